@@ -25,12 +25,12 @@ fn config() -> Config {
 
 /// A disk on which every command succeeds.
 #[derive(Default)]
-struct Agreeable {
+struct StubDisk {
     key: Option<Key>,
     held: bool,
 }
 
-impl Agreeable {
+impl StubDisk {
     fn answer(&mut self, verb: &Verb) -> Answer {
         Answer::Done(match verb {
             Verb::ReadCapabilities => Reply::Capabilities(Capabilities {
@@ -91,7 +91,7 @@ fn state(key: Option<Key>, held: bool, challengers: u32) -> PersistentState {
 /// Returns an owner whose round has one read in flight, together with the ID of that read.
 fn owner() -> (Arbitration, Instant, CommandId, Option<Key>) {
     let mut machine = Arbitration::new(config());
-    let mut disk = Agreeable::default();
+    let mut disk = StubDisk::default();
     let mut now = Instant::ZERO;
     machine.handle(now, Input::Start { serials: (1, 1000) });
     loop {

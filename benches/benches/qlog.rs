@@ -83,16 +83,16 @@ fn scan(criterion: &mut Criterion) {
 }
 
 fn open_all(storage: Arc<MemoryStorage>) -> u64 {
-    let mut seen = Bytes(0);
+    let mut seen = ByteCounter(0);
     let found = qlog::open(storage, &mut seen).expect("it was just written");
     drop(found);
     seen.0
 }
 
 /// Counts the replayed bytes.
-struct Bytes(u64);
+struct ByteCounter(u64);
 
-impl Replay for Bytes {
+impl Replay for ByteCounter {
     fn checkpoint(&mut self, _: Lsn, state: &[u8]) {
         self.0 += state.len() as u64;
     }

@@ -34,12 +34,12 @@ const REAL_DISK: &str = "QCTL_BENCH_DISK";
 
 const INITIATOR: &str = "iqn.2026-01.local.qctl:criterion";
 const TARGET: &str = "iqn.2026-01.local.qctl:criterion-disk";
-const BOUND: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A directory that is removed on drop.
-struct Folder(PathBuf);
+struct TempDir(PathBuf);
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _best_effort = std::fs::remove_dir_all(&self.0);
     }
@@ -53,8 +53,8 @@ struct Target {
 }
 
 impl Target {
-    fn start(folder: &Path) -> Self {
-        let store = FileStore::open(&folder.join("disk"), Some(8 << 20)).unwrap();
+    fn start(dir: &Path) -> Self {
+        let store = FileStore::open(&dir.join("disk"), Some(8 << 20)).unwrap();
         let config = UnitConfig {
             behaviour: Behaviour::Standard,
             seed: 0,
@@ -95,7 +95,7 @@ impl Drop for Target {
 
 fn open(name: &str) -> Disk {
     let options = Options {
-        bound: BOUND,
+        bound: TIMEOUT,
         purpose: Purpose::Arbitrate,
         initiator: Some(INITIATOR),
         ..Options::default()
@@ -104,7 +104,9 @@ fn open(name: &str) -> Disk {
 }
 
 fn state(disk: &mut Disk) -> PersistentState {
-    let exchange = disk.paths[0].reservations.perform(&Verb::ReadState, BOUND);
+    let exchange = disk.paths[0]
+        .reservations
+        .perform(&Verb::ReadState, TIMEOUT);
     match exchange.answer {
         Answer::Done(Reply::State(state)) => state,
         Answer::Done(_)
@@ -118,7 +120,7 @@ fn state(disk: &mut Disk) -> PersistentState {
 }
 
 /// Measures the time from an arbiter's start until it holds the disk, then releases the disk.
-fn take(name: &str, folder: &Path) -> Duration {
+fn take(name: &str, dir: &Path) -> Duration {
     let disk = open(name);
     let times = Profile::Fast.times(Mode::Persistent);
     let mut config = Config::new(Mode::Persistent, "criterion", NodeNumber(1), times);
@@ -131,8 +133,8 @@ fn take(name: &str, folder: &Path) -> Duration {
             .iter()
             .flat_map(|path| path.lock_names.clone())
             .collect(),
-        state_dir: folder.join("state"),
-        runtime_dir: folder.join("run"),
+        state_dir: dir.join("state"),
+        runtime_dir: dir.join("run"),
         watchdog: None,
     };
     let paths = disk.paths.into_iter().map(|path| path.reservations);
@@ -150,7 +152,7 @@ fn take(name: &str, folder: &Path) -> Duration {
     took.unwrap()
 }
 
-fn bench(group: &mut BenchmarkGroup<'_, WallTime>, name: &str, folder: &Path) {
+fn bench(group: &mut BenchmarkGroup<'_, WallTime>, name: &str, dir: &Path) {
     let mut disk = open(name);
     assert!(disk.usages.is_empty(), "{name} is used: {:?}", disk.usages);
     let found = state(&mut disk);
@@ -162,26 +164,26 @@ fn bench(group: &mut BenchmarkGroup<'_, WallTime>, name: &str, folder: &Path) {
     drop(disk);
     group.sample_size(10);
     group.bench_function("take", |bencher| {
-        bencher.iter_custom(|count| (0..count).map(|_| take(name, folder)).sum());
+        bencher.iter_custom(|count| (0..count).map(|_| take(name, dir)).sum());
     });
 }
 
 fn takes(criterion: &mut Criterion) {
     let path = std::env::temp_dir().join(format!("qctl-takes-{}", std::process::id()));
     std::fs::create_dir_all(&path).unwrap();
-    let folder = Folder(path);
-    let emulated = format!("emu:{}?nexus=a", folder.0.join("emulated").display());
-    let target = Target::start(&folder.0);
+    let dir = TempDir(path);
+    let emulated = format!("emu:{}?nexus=a", dir.0.join("emulated").display());
+    let target = Target::start(&dir.0);
     let real = std::env::var(REAL_DISK).ok();
-    let ways = [
+    let transports = [
         ("emulated", Some(emulated)),
         ("iscsi", Some(target.url.clone())),
         ("real", real),
     ];
-    for (way, name) in ways {
+    for (transport, name) in transports {
         let Some(name) = name else { continue };
-        let mut group = criterion.benchmark_group(format!("arbitration/{way}"));
-        bench(&mut group, &name, &folder.0);
+        let mut group = criterion.benchmark_group(format!("arbitration/{transport}"));
+        bench(&mut group, &name, &dir.0);
         group.finish();
     }
 }

@@ -243,7 +243,7 @@ mod tests {
     use scsi::reservation::{HostId, NexusId};
 
     #[test]
-    fn a_size_is_whole_blocks() {
+    fn size_must_be_a_multiple_of_the_block_size() {
         for text in ["64MiB", "64M", "64MB", "67108864"] {
             assert_eq!(size(text), Ok(64 << 20));
         }
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_type_has_a_name_and_a_number_of_each_protocol() {
+    fn type_parses_by_name_or_protocol_number() {
         use ReservationType::{WriteExclusive, WriteExclusiveRegistrantsOnly};
         for text in ["we-ro", "scsi:5", "nvme:3"] {
             assert_eq!(kind(text), Ok(WriteExclusiveRegistrantsOnly), "{text}");
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_name_is_not_the_name() {
+    fn substring_does_not_match_a_nexus() {
         let nexus = "iqn.2026-01.example:node10,i,0x800000000001>1";
         for name in [
             nexus,

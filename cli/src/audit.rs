@@ -6,7 +6,7 @@
 //! then shows that the event was not logged.
 
 use crate::clock::{self, Moment};
-use crate::disk::session::About;
+use crate::disk::session::DiskInfo;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io;
@@ -43,7 +43,7 @@ pub(crate) struct Event {
 impl Event {
     /// Creates an event for the current time and user.
     pub(crate) fn now(
-        about: &About,
+        about: &DiskInfo,
         verb: &str,
         outcome: &'static str,
         before: Value,
@@ -107,13 +107,13 @@ mod tests {
     use scsi::disk::Identity;
 
     #[test]
-    fn the_log_is_told_who_changed_what() {
+    fn audit_event_records_the_user_and_the_change() {
         let directory = std::env::temp_dir().join(format!("qctl-audit-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let path = directory.join("log");
         let log = UnixDatagram::bind(&path).unwrap();
         let event = Event::now(
-            &About {
+            &DiskInfo {
                 name: "/dev/sdb".to_owned(),
                 identity: Identity {
                     wwid: Some("naa.5000".to_owned()),

@@ -108,7 +108,7 @@ impl Exit {
     }
 
     /// Returns a one-line description for the manual page.
-    pub(crate) const fn words(self) -> &'static str {
+    pub(crate) const fn description(self) -> &'static str {
         match self {
             Self::Done => "done; yes",
             Self::Usage => "the arguments are wrong",
@@ -162,7 +162,7 @@ impl Outcome {
     }
 
     /// Returns the warning to show the user, if any.
-    pub(crate) const fn words(self) -> Option<&'static str> {
+    pub(crate) const fn warning(self) -> Option<&'static str> {
         match self {
             Self::None => None,
             Self::Unknown => Some(
@@ -228,7 +228,7 @@ impl Failure {
     }
 
     /// Converts an error from opening a disk.
-    pub(crate) fn of_open(error: &OpenError) -> Self {
+    pub(crate) fn from_open_error(error: &OpenError) -> Self {
         let exit = match error {
             OpenError::BadName { .. }
             | OpenError::Partition { .. }
@@ -250,7 +250,7 @@ impl Failure {
     /// succeeded.
     ///
     /// `disk` is the name that the user gave, and is used in the next step.
-    pub(crate) fn of_answer(verb: &Verb, answer: &Answer, disk: &str) -> Option<Self> {
+    pub(crate) fn from_answer(verb: &Verb, answer: &Answer, disk: &str) -> Option<Self> {
         let name = verb.name();
         Some(match answer {
             Answer::Done(_) => return None,
@@ -277,7 +277,7 @@ impl Failure {
                     quoted(disk)
                 ),
             ),
-            Answer::Refused(refusal) => Self::of_refusal(name, refusal, disk),
+            Answer::Refused(refusal) => Self::from_refusal(name, refusal, disk),
             Answer::Unsupported => Self::new(
                 Exit::Unsupported,
                 format!("{name} is not supported by this disk, or by this way to it"),
@@ -286,19 +286,19 @@ impl Failure {
                     quoted(disk)
                 ),
             ),
-            Answer::OutcomeUnknown(why) => Self::of_uncertainty(verb, why, disk),
-            Answer::NotSent(why) => Self::of_unsent(name, why, disk),
+            Answer::OutcomeUnknown(why) => Self::from_uncertainty(verb, why, disk),
+            Answer::NotSent(why) => Self::from_unsent(name, why, disk),
         })
     }
 
-    fn of_refusal(name: &str, refusal: &Refusal, disk: &str) -> Self {
+    fn from_refusal(name: &str, refusal: &Refusal, disk: &str) -> Self {
         let show = format!(
             "qctl --trace disk show {}   (every command and its answer)",
             quoted(disk)
         );
         match refusal {
             Refusal::Sense(sense) => Self::new(
-                of_sense(sense),
+                exit_for_sense(sense),
                 format!("{name} was refused: {sense}"),
                 show,
             ),
@@ -315,7 +315,7 @@ impl Failure {
                 )
             }
             Refusal::Nvme(status) => Self::new(
-                of_nvme(*status),
+                exit_for_nvme_status(*status),
                 format!("{name} was refused with NVMe status {status:#05x}"),
                 show,
             ),
@@ -332,7 +332,7 @@ impl Failure {
         }
     }
 
-    fn of_uncertainty(verb: &Verb, why: &Uncertainty, disk: &str) -> Self {
+    fn from_uncertainty(verb: &Verb, why: &Uncertainty, disk: &str) -> Self {
         let name = verb.name();
         let changes = !verb.is_read();
         let (exit, message) = match why {
@@ -365,7 +365,7 @@ impl Failure {
         }
     }
 
-    fn of_unsent(name: &str, why: &Unsent, disk: &str) -> Self {
+    fn from_unsent(name: &str, why: &Unsent, disk: &str) -> Self {
         match why {
             Unsent::NotPermitted(_) => Self::new(
                 Exit::CannotOpen,
@@ -398,7 +398,7 @@ fn held_by(holder: Option<&Reservation>) -> String {
 }
 
 /// Maps a sense key (SPC-4 4.5.6) to an exit code, as sg3_utils does.
-fn of_sense(sense: &Sense) -> Exit {
+fn exit_for_sense(sense: &Sense) -> Exit {
     match (sense.key, sense.asc) {
         (0x2, _) => Exit::NotReady,
         (0x3 | 0x4, _) => Exit::Medium,
@@ -411,7 +411,7 @@ fn of_sense(sense: &Sense) -> Exit {
 }
 
 /// Maps an NVMe status (NVMe 2.0 figure "Generic Command Status Values") to an exit code.
-fn of_nvme(status: u16) -> Exit {
+fn exit_for_nvme_status(status: u16) -> Exit {
     match status & 0x7ff {
         0x001 => Exit::Unsupported,
         0x007 => Exit::Aborted,

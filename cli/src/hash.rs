@@ -13,7 +13,7 @@ mod tests {
     use super::fnv1a64;
 
     #[test]
-    fn the_numbers_are_those_of_the_algorithm() {
+    fn hash_matches_the_reference_values() {
         assert_eq!(fnv1a64(b""), 0xcbf2_9ce4_8422_2325);
         assert_eq!(fnv1a64(b"a"), 0xaf63_dc4c_8601_ec8c);
     }

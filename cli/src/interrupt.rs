@@ -25,12 +25,12 @@ enum State {
     /// A signal is only recorded.
     Armed,
     /// A signal has been recorded.
-    Noted,
+    Received,
 }
 
 /// Interval at which a wait checks the boot clock, which, unlike the wait's own timer, advances
 /// while the host is suspended.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A handle to the program's signal handling.
 pub(crate) struct Interrupts(Arc<Shared>);
@@ -38,7 +38,7 @@ pub(crate) struct Interrupts(Arc<Shared>);
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
-    noted: Condvar,
+    received: Condvar,
 }
 
 impl Shared {
@@ -66,7 +66,7 @@ impl Interrupts {
         let shared = Arc::new(Shared::default());
         if signals.thread_block().is_ok() {
             let seen = Arc::clone(&shared);
-            std::thread::spawn(move || take(&signals, &seen, json));
+            std::thread::spawn(move || handle_signals(&signals, &seen, json));
         }
         Self(shared)
     }
@@ -78,24 +78,27 @@ impl Interrupts {
 
     /// Lets signals terminate the program again. Returns whether one arrived since [`Self::arm`].
     pub(crate) fn disarm(&self) -> bool {
-        std::mem::take(&mut *self.0.state()) == State::Noted
+        std::mem::take(&mut *self.0.state()) == State::Received
     }
 
     /// Returns whether a signal has arrived since [`Self::arm`].
-    pub(crate) fn came(&self) -> bool {
-        *self.0.state() == State::Noted
+    pub(crate) fn is_interrupted(&self) -> bool {
+        *self.0.state() == State::Received
     }
 
     /// Waits for `span`, or until a signal arrives.
     pub(crate) fn wait(&self, span: Duration) {
         let end = crate::clock::since_boot() + span;
         let mut state = self.0.state();
-        while *state != State::Noted {
+        while *state != State::Received {
             let left = end.saturating_sub(crate::clock::since_boot());
             if left.is_zero() {
                 return;
             }
-            let waited = self.0.noted.wait_timeout(state, left.min(LOOK_INTERVAL));
+            let waited = self
+                .0
+                .received
+                .wait_timeout(state, left.min(CLOCK_CHECK_INTERVAL));
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -106,9 +109,9 @@ impl Interrupts {
 type Undo = Box<dyn FnOnce() -> String + Send>;
 
 /// Signal handling for a command that creates something which is useless until it is complete.
-pub(crate) struct Undoing(Arc<Mutex<Option<Undo>>>);
+pub(crate) struct UndoOnSignal(Arc<Mutex<Option<Undo>>>);
 
-impl Undoing {
+impl UndoOnSignal {
     /// Starts handling SIGINT and SIGTERM. Must be called before any other thread starts.
     pub(crate) fn catch(json: bool) -> Self {
         let undo = Arc::new(Mutex::new(None::<Undo>));
@@ -128,7 +131,7 @@ impl Undoing {
                         format!("interrupted: {left}"),
                         "run the same command again",
                     );
-                    output::last_words(json, &failure);
+                    output::print_fatal(json, &failure);
                 }
                 std::process::exit(i32::from(status));
             });
@@ -158,26 +161,26 @@ fn is_ignored(signal: Signal) -> Option<bool> {
     Some(mask & (1 << (signal as u8 - 1)) != 0)
 }
 
-fn take(signals: &SigSet, shared: &Shared, json: bool) {
+fn handle_signals(signals: &SigSet, shared: &Shared, json: bool) {
     loop {
         let Ok(signal) = signals.wait() else { return };
         let mut state = shared.state();
         match *state {
             State::Idle => std::process::exit(128 + signal as i32),
             State::Armed => {
-                *state = State::Noted;
-                shared.noted.notify_all();
+                *state = State::Received;
+                shared.received.notify_all();
             }
             // A closing terminal may send SIGHUP twice: through the shell and through the kernel.
-            State::Noted if signal == Signal::SIGHUP => {}
-            State::Noted => {
+            State::Received if signal == Signal::SIGHUP => {}
+            State::Received => {
                 let failure = Failure::new(
                     Exit::Unknown,
                     "interrupted twice, before the change could be read back",
                     "`qctl disk show` tells what is true now",
                 )
                 .outcome(Outcome::Unknown);
-                output::last_words(json, &failure);
+                output::print_fatal(json, &failure);
                 std::process::exit(i32::from(Exit::Unknown.code()));
             }
         }

@@ -205,7 +205,7 @@ pub(crate) struct Context {
 }
 
 fn main() -> ExitCode {
-    let arguments = pacemaker::of_link(std::env::args_os().collect());
+    let arguments = pacemaker::expand_agent_link(std::env::args_os().collect());
     if let Some(role) = keeper::Role::of(&arguments) {
         return Output::new(false, output::Colour::Auto).end(role.run());
     }
@@ -225,6 +225,6 @@ fn main() -> ExitCode {
         let typed = Cli::command().get_matches_from(&arguments);
         cluster::Redirection::begin(destination, &typed)
     });
-    let ending = (redirection.transpose()).and_then(|_redirection| cli.command.run(&mut context));
-    context.output.end(ending)
+    let result = (redirection.transpose()).and_then(|_redirection| cli.command.run(&mut context));
+    context.output.end(result)
 }

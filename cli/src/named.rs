@@ -54,7 +54,7 @@ pub(crate) fn mode() -> Named<Mode> {
 
 /// Returns the parser for `target serve --behaviour`: a behaviour, a quirk, or a comma-separated
 /// list. Lists cannot be completed.
-pub(crate) fn manners<T>(read: fn(&str) -> Result<T, String>) -> Named<T> {
+pub(crate) fn behaviour_or_quirks<T>(read: fn(&str) -> Result<T, String>) -> Named<T> {
     Named {
         read,
         names: || {

@@ -107,7 +107,7 @@ impl Output {
     }
 
     /// Redirects further results to `to`, which leaves stdout to a child command.
-    pub(crate) fn send_results(&mut self, to: &Results) -> Result<(), Failure> {
+    pub(crate) fn redirect_results(&mut self, to: &Results) -> Result<(), Failure> {
         self.muted = *to == Results::Nowhere;
         self.out = match to {
             Results::Stdout => stream(io::stdout(), self.colour),
@@ -187,8 +187,8 @@ impl Output {
     }
 
     /// Prints the failure, if any, and returns the program's exit code.
-    pub(crate) fn end(mut self, ending: Result<Exit, Failure>) -> ExitCode {
-        match ending {
+    pub(crate) fn end(mut self, result: Result<Exit, Failure>) -> ExitCode {
+        match result {
             Ok(exit) => exit.into(),
             Err(failure) => {
                 self.failure(&failure);
@@ -242,8 +242,8 @@ fn can_draw(terminal: &impl IsTerminal) -> bool {
 /// Prints a clap error. Help and version text are results, and anything else is a usage error.
 pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     let json = std::env::args_os().any(|arg| arg == "--json");
-    let here = other_tool(error);
-    if !error.use_stderr() || !json && here.is_none() {
+    let suggestion = subcommand_hint(error);
+    if !error.use_stderr() || !json && suggestion.is_none() {
         // Even if the terminal is gone, the exit code reports the outcome.
         drop(error.print());
     } else {
@@ -252,7 +252,7 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
         let failure = Failure::new(
             Exit::Usage,
             message.trim_start_matches("error: ").trim(),
-            here.unwrap_or_else(|| hint.trim().to_owned()),
+            suggestion.unwrap_or_else(|| hint.trim().to_owned()),
         );
         Output::new(json, Colour::Auto).failure(&failure);
     }
@@ -265,7 +265,7 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
 
 /// Returns our equivalent of another tool's subcommand. A suggestion based on spelling could mean
 /// the opposite, as with `move` and `remove`.
-fn other_tool(error: &clap::Error) -> Option<String> {
+fn subcommand_hint(error: &clap::Error) -> Option<String> {
     let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else {
         return None;
     };
@@ -290,7 +290,7 @@ pub(crate) fn warning(text: &str) {
 }
 
 /// Prints a failure outside the normal return path, just before the program exits.
-pub(crate) fn last_words(json: bool, failure: &Failure) {
+pub(crate) fn print_fatal(json: bool, failure: &Failure) {
     Output::new(json, Colour::Auto).failure(failure);
 }
 
@@ -314,7 +314,7 @@ pub(crate) fn document(
 /// Writes a failure as text.
 pub(crate) fn error_text(err: &mut dyn Write, failure: &Failure) -> io::Result<()> {
     writeln!(err, "{BAD}error:{BAD:#} {}", failure.message)?;
-    if let Some(words) = failure.outcome.words() {
+    if let Some(words) = failure.outcome.warning() {
         writeln!(err, "  {words}")?;
     }
     for (index, line) in failure.next.lines().enumerate() {

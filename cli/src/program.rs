@@ -16,11 +16,11 @@ const NOT_EXECUTABLE: Exit = Exit::Command(126);
 const PATH: &str = "/bin:/usr/bin";
 
 /// Rejects a trailing `--` without a command.
-pub(crate) fn refuse_none(command: &[OsString]) -> Result<(), Failure> {
-    let ends_there = std::env::args_os()
+pub(crate) fn reject_empty_command(command: &[OsString]) -> Result<(), Failure> {
+    let ends_with_separator = std::env::args_os()
         .next_back()
         .is_some_and(|last| last == "--");
-    if command.is_empty() && ends_there {
+    if command.is_empty() && ends_with_separator {
         return Err(Failure::usage(
             "there is no command behind --",
             "name the command behind it, or leave -- out",
@@ -31,19 +31,19 @@ pub(crate) fn refuse_none(command: &[OsString]) -> Result<(), Failure> {
 
 /// Refuses a command whose program cannot be started.
 pub(crate) fn refuse_unknown(command: &[OsString]) -> Result<(), Failure> {
-    refuse_none(command)?;
+    reject_empty_command(command)?;
     let Some(program) = command.first() else {
         return Ok(());
     };
     let path = std::env::var_os("PATH").unwrap_or_else(|| PATH.into());
-    match look(program, &path) {
-        Lookup::Yes => Ok(()),
+    match find_program(program, &path) {
+        Lookup::Found => Ok(()),
         Lookup::NotExecutable(file) => Err(Failure::new(
             NOT_EXECUTABLE,
             format!("not started: {} cannot be executed", file.display()),
             "see its permissions (chmod +x), or name the program that reads it",
         )),
-        Lookup::No => Err(Failure::new(
+        Lookup::NotFound => Err(Failure::new(
             NOT_FOUND,
             format!("not started: there is no program {}", program.display()),
             "name it by its full path; PATH may be another one here than in your shell",
@@ -53,28 +53,28 @@ pub(crate) fn refuse_unknown(command: &[OsString]) -> Result<(), Failure> {
 
 #[derive(PartialEq, Eq, Debug)]
 enum Lookup {
-    Yes,
+    Found,
     NotExecutable(PathBuf),
-    No,
+    NotFound,
 }
 
 /// Searches for `program` as execvp(3) does.
-fn look(program: &OsStr, path: &OsStr) -> Lookup {
-    let by_its_path = program.as_encoded_bytes().contains(&b'/');
-    let folders = if by_its_path {
+fn find_program(program: &OsStr, path: &OsStr) -> Lookup {
+    let has_slash = program.as_encoded_bytes().contains(&b'/');
+    let directories = if has_slash {
         vec![PathBuf::new()]
     } else {
         std::env::split_paths(path).collect()
     };
-    let mut found = Lookup::No;
-    for file in folders.iter().map(|folder| folder.join(program)) {
+    let mut found = Lookup::NotFound;
+    for file in directories.iter().map(|directory| directory.join(program)) {
         if !file.is_file() {
             continue;
         }
         if can_execute(&file) {
-            return Lookup::Yes;
+            return Lookup::Found;
         }
-        if found == Lookup::No {
+        if found == Lookup::NotFound {
             found = Lookup::NotExecutable(file);
         }
     }
@@ -87,19 +87,19 @@ fn can_execute(file: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Lookup, look};
+    use super::{Lookup, find_program};
     use std::ffi::OsStr;
 
     #[test]
-    fn a_program_is_found_as_the_kernel_will_find_it() {
-        let look = |program: &str, path: &str| look(OsStr::new(program), OsStr::new(path));
-        assert_eq!(look("sh", "/nowhere:/bin:/usr/bin"), Lookup::Yes);
-        assert_eq!(look("sh", "/nowhere"), Lookup::No);
-        assert_eq!(look("/bin/sh", "/nowhere"), Lookup::Yes);
-        assert_eq!(look("/bin/no-such-program", "/bin"), Lookup::No);
+    fn program_lookup_matches_execvp() {
+        let find = |program: &str, path: &str| find_program(OsStr::new(program), OsStr::new(path));
+        assert_eq!(find("sh", "/nowhere:/bin:/usr/bin"), Lookup::Found);
+        assert_eq!(find("sh", "/nowhere"), Lookup::NotFound);
+        assert_eq!(find("/bin/sh", "/nowhere"), Lookup::Found);
+        assert_eq!(find("/bin/no-such-program", "/bin"), Lookup::NotFound);
         // A directory is not a program.
-        assert_eq!(look("/bin", "/"), Lookup::No);
+        assert_eq!(find("/bin", "/"), Lookup::NotFound);
         let text = "/etc/passwd";
-        assert_eq!(look(text, "/bin"), Lookup::NotExecutable(text.into()));
+        assert_eq!(find(text, "/bin"), Lookup::NotExecutable(text.into()));
     }
 }

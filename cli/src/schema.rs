@@ -135,7 +135,7 @@ impl Args {
             })?;
         context
             .output
-            .raw(format!("{:#}\n", alone(text)).as_bytes())?;
+            .raw(format!("{:#}\n", self_contained(text)).as_bytes())?;
         Ok(Exit::Done)
     }
 }
@@ -145,18 +145,18 @@ const SHARED: &str = "urn:qctl:schema:common#/$defs/";
 const OWN: &str = "#/$defs/";
 
 /// Returns the schema together with all shared definitions that it references.
-fn alone(text: &str) -> Value {
+fn self_contained(text: &str) -> Value {
     let shared = parsed(include_str!("../schemas/common.json"));
     let mut schema = parsed(text);
     let mut wanted = BTreeSet::new();
-    take_home(&mut schema, &mut wanted);
+    localize_refs(&mut schema, &mut wanted);
     let mut definitions = Map::new();
     while let Some(name) = wanted.pop_first() {
         if definitions.contains_key(&name) {
             continue;
         }
         let mut definition = shared["$defs"][&name].clone();
-        take_home(&mut definition, &mut wanted);
+        localize_refs(&mut definition, &mut wanted);
         definitions.insert(name, definition);
     }
     if !definitions.is_empty()
@@ -176,7 +176,7 @@ fn parsed(text: &str) -> Value {
 }
 
 /// Rewrites references to shared definitions as local ones, and collects their names in `wanted`.
-fn take_home(schema: &mut Value, wanted: &mut BTreeSet<String>) {
+fn localize_refs(schema: &mut Value, wanted: &mut BTreeSet<String>) {
     match schema {
         Value::Object(fields) => {
             for (name, value) in fields {
@@ -185,11 +185,13 @@ fn take_home(schema: &mut Value, wanted: &mut BTreeSet<String>) {
                     wanted.insert(definition.to_owned());
                     *value = format!("{OWN}{definition}").into();
                 } else {
-                    take_home(value, wanted);
+                    localize_refs(value, wanted);
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| take_home(item, wanted)),
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| localize_refs(item, wanted)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -201,7 +203,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     /// The service responses that `--json` prints unchanged, each with its schema and JSON pointer.
-    const ANSWERS: [(&str, &str, &str); 11] = [
+    const RESPONSES: [(&str, &str, &str); 11] = [
         ("Status", "cluster-status", ""),
         ("Check", "cluster-check", ""),
         ("Event", "cluster-event", ""),
@@ -222,9 +224,9 @@ mod tests {
     /// The schema files are a released contract, and stricter than the types. Other tests would
     /// miss a field that is rarely set.
     #[test]
-    fn every_field_of_an_answer_is_in_its_published_schema() {
+    fn every_response_field_is_in_its_published_schema() {
         let generated = quorum::service::requests::openapi::description();
-        for (answer, name, pointer) in ANSWERS {
+        for (answer, name, pointer) in RESPONSES {
             let (_, text) = SCHEMAS.iter().find(|(known, _)| *known == name).unwrap();
             let file = parsed(text);
             let published = fields(file.pointer(pointer).unwrap());

@@ -56,7 +56,7 @@ pub(crate) fn key_owner(key: Key) -> Option<String> {
 /// Formats a command with all its parameters, for plans and reports.
 pub(crate) fn verb(verb: &Verb) -> String {
     let key = |key: &Option<Key>| key.map_or_else(|| "0".to_owned(), |key| key.to_string());
-    let carried = match verb {
+    let parameters = match verb {
         Verb::TestUnitReady
         | Verb::ReadState
         | Verb::ReadCapabilities
@@ -102,7 +102,7 @@ pub(crate) fn verb(verb: &Verb) -> String {
             }
         }
     };
-    format!("{}{carried}", verb.name())
+    format!("{}{parameters}", verb.name())
 }
 
 fn bits(options: &RegisterOptions) -> String {
@@ -124,7 +124,7 @@ mod tests {
     use super::quoted;
 
     #[test]
-    fn a_name_is_quoted_only_where_a_shell_looks_at_it() {
+    fn name_is_quoted_only_if_it_has_shell_metacharacters() {
         assert_eq!(
             quoted("/dev/disk/by-id/wwn-0x5000"),
             "/dev/disk/by-id/wwn-0x5000"

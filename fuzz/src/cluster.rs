@@ -60,10 +60,10 @@ pub fn cluster_copy(data: &[u8]) -> bool {
         file.extend(crc32fast::hash(frame).to_be_bytes());
         file.extend(frame);
     }
-    let Ok(copy) = store::read(&file, None) else {
+    let Ok(replica) = store::read(&file, None) else {
         return false;
     };
-    let database = copy.database();
+    let database = replica.database();
     assert_eq!(
         Database::from_bytes(&database.to_bytes()).as_ref(),
         Ok(database)

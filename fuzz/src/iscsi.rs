@@ -27,7 +27,7 @@ pub fn iscsi_pdu(data: &[u8]) -> bool {
     let mut accepted = false;
     while let Ok(Some(frame)) = decoder.next_frame() {
         assert!(frame.data.len() <= stream.len(), "more than arrived");
-        accepted |= comes_back(frame, digests);
+        accepted |= check_round_trip(frame, digests);
     }
     accepted
 }
@@ -40,7 +40,7 @@ fn decoder(digests: Digests) -> Decoder {
 
 /// Asserts that a frame that parses as a request or response round-trips. Returns whether it
 /// parsed.
-fn comes_back(frame: Frame, digests: Digests) -> bool {
+fn check_round_trip(frame: Frame, digests: Digests) -> bool {
     let again = |bytes: &[u8]| {
         let mut decoder = decoder(digests);
         decoder.push(bytes);

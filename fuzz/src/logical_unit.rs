@@ -7,7 +7,7 @@ use scsi::wire::persistent_out::{BasicList, MoveList};
 use scsi::wire::transport_id::TransportId;
 
 /// An initiator that appears in no image.
-const STRANGER: TransportId = TransportId::Sop(0xfade);
+const UNKNOWN_INITIATOR: TransportId = TransportId::Sop(0xfade);
 
 /// Fuzzes the state image parser. An accepted unit must round-trip, and keep working for known and
 /// unknown nexuses, across a reset and a power cycle.
@@ -19,28 +19,28 @@ pub fn logical_unit(data: &[u8]) -> bool {
             return false;
         }
     };
-    comes_back(&unit);
-    let mut unit = works_on(unit);
+    assert_round_trip(&unit);
+    let mut unit = exercise(unit);
     unit.reset(ResetScope::Lun);
-    comes_back(&unit);
+    assert_round_trip(&unit);
     unit.power_cycle();
-    comes_back(&unit);
+    assert_round_trip(&unit);
     true
 }
 
-fn comes_back(unit: &LogicalUnit) {
+fn assert_round_trip(unit: &LogicalUnit) {
     let back = LogicalUnit::from_image(&unit.to_image());
     assert_eq!(back.as_ref(), Ok(unit), "the image says something else");
 }
 
 /// Runs the queued commands, then one command of each kind.
-fn works_on(mut unit: LogicalUnit) -> LogicalUnit {
+fn exercise(mut unit: LogicalUnit) -> LogicalUnit {
     let mut media = MemoryMedia::new();
     let waiting: Vec<_> = unit
         .waiting()
         .map(|(tag, nexus)| (tag, nexus.clone()))
         .collect();
-    let mut actors = vec![Nexus::new(STRANGER, 1)];
+    let mut actors = vec![Nexus::new(UNKNOWN_INITIATOR, 1)];
     for (tag, nexus) in waiting {
         unit.run(tag, &mut media);
         actors.push(nexus);
@@ -55,7 +55,7 @@ fn works_on(mut unit: LogicalUnit) -> LogicalUnit {
                 unit.run(tag, &mut media);
             }
         }
-        comes_back(&unit);
+        assert_round_trip(&unit);
     }
     unit
 }

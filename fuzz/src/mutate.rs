@@ -2,14 +2,14 @@
 
 /// Length of the prefix in which single bits and bytes are mutated. It covers headers and first
 /// entries.
-const REACH: usize = 160;
+const MUTATED_PREFIX_BYTES: usize = 160;
 /// Number of mutations with several random changes.
 const SCRAMBLED: u64 = 64;
 
 /// Returns all mutations of `seed`: truncated, padded, with one bit flipped, with one byte set to
 /// an extreme, and with several bytes changed pseudo-randomly.
 pub fn mutations(seed: &[u8]) -> impl Iterator<Item = Vec<u8>> + '_ {
-    let reach = seed.len().min(REACH);
+    let reach = seed.len().min(MUTATED_PREFIX_BYTES);
     let cut = (0..=reach).map(|length| seed[..length].to_vec());
     let padded = [1, 7, 64, 1024].into_iter().map(|more| {
         let mut bytes = seed.to_vec();

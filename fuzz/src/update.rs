@@ -7,8 +7,8 @@ use quorum_core::update::{Copy, Parcel, Record};
 /// accepted replica must round-trip and stay within the maximum file size.
 pub fn update_copy(data: &[u8]) -> bool {
     assert!(Copy::from_bytes(data).is_err(), "bytes without a checksum");
-    let copy = Copy::from_bytes(&summed(data));
-    let database = Database::from_bytes(&summed(data));
+    let replica = Copy::from_bytes(&with_checksum(data));
+    let database = Database::from_bytes(&with_checksum(data));
     if let Ok(database) = &database {
         assert!(database.is_sound());
         assert_eq!(
@@ -16,16 +16,16 @@ pub fn update_copy(data: &[u8]) -> bool {
             Ok(database)
         );
     }
-    let Ok(copy) = copy else {
+    let Ok(replica) = replica else {
         return database.is_ok();
     };
-    let bytes = copy.to_bytes();
+    let bytes = replica.to_bytes();
     assert!(bytes.len() <= Copy::FILE_BYTES_MAX);
-    assert_eq!(Copy::from_bytes(&bytes).as_ref(), Ok(&copy));
+    assert_eq!(Copy::from_bytes(&bytes).as_ref(), Ok(&replica));
     true
 }
 
-fn summed(data: &[u8]) -> Vec<u8> {
+fn with_checksum(data: &[u8]) -> Vec<u8> {
     let mut bytes = data.to_vec();
     bytes.extend(crc32fast::hash(data).to_be_bytes());
     bytes
@@ -40,10 +40,10 @@ pub fn update_record(data: &[u8]) -> bool {
         Err(_) => return false,
     };
     assert_eq!(record.bytes(), data);
-    let mut copy = Copy::new(Database::new());
-    if copy.follow(record.clone()).is_ok() {
-        assert_eq!(copy.position(), record.position());
-        assert!(copy.database().is_sound());
+    let mut replica = Copy::new(Database::new());
+    if replica.follow(record.clone()).is_ok() {
+        assert_eq!(replica.position(), record.position());
+        assert!(replica.database().is_sound());
     }
     true
 }
@@ -55,9 +55,9 @@ pub fn update_parcel(data: &[u8]) -> bool {
         return false;
     };
     assert_eq!(Parcel::from_bytes(&parcel.to_bytes()).as_ref(), Ok(&parcel));
-    let mut copy = Copy::new(Database::new());
-    let received = copy.receive(parcel);
-    assert!(copy.database().is_sound());
-    assert!(received.is_err() || copy.check().is_none());
+    let mut replica = Copy::new(Database::new());
+    let received = replica.receive(parcel);
+    assert!(replica.database().is_sound());
+    assert!(received.is_err() || replica.check().is_none());
     true
 }

@@ -21,7 +21,7 @@ use scsi::wire::{ParameterError, nvme};
 use std::fmt::Debug;
 
 /// Asserts that an accepted value round-trips. Returns whether it was accepted.
-fn again<T, E>(parsed: Result<T, E>, reparse: impl FnOnce(&T) -> Result<T, E>) -> bool
+fn check_round_trip<T, E>(parsed: Result<T, E>, reparse: impl FnOnce(&T) -> Result<T, E>) -> bool
 where
     T: PartialEq + Debug,
     E: PartialEq + Debug,
@@ -39,9 +39,9 @@ where
 /// Fuzzes CDBs, both at their exact length and in a padded field.
 pub fn cdb(data: &[u8]) -> bool {
     let emit = |command: &Command| Command::parse(command.cdb().as_bytes());
-    let whole = again(Command::parse(data), emit);
-    let padded =
-        Cdb::from_padded(data).is_some_and(|cdb| again(Command::parse(cdb.as_bytes()), emit));
+    let whole = check_round_trip(Command::parse(data), emit);
+    let padded = Cdb::from_padded(data)
+        .is_some_and(|cdb| check_round_trip(Command::parse(cdb.as_bytes()), emit));
     if let Err(error) = Command::parse(data) {
         assert!(!error.to_string().is_empty());
         assert_eq!(Sense::parse(&error.sense().fixed()), Some(error.sense()));
@@ -66,7 +66,7 @@ pub fn sense(data: &[u8]) -> bool {
 /// Fuzzes READ KEYS, READ RESERVATION, REPORT CAPABILITIES and READ FULL STATUS data.
 pub fn persistent_in(data: &[u8]) -> bool {
     let arrived = u16::try_from(data.len()).unwrap_or(u16::MAX);
-    let mut accepted = again(ReportedCapabilities::parse(data), |value| {
+    let mut accepted = check_round_trip(ReportedCapabilities::parse(data), |value| {
         ReportedCapabilities::parse(&value.emit())
     });
     for asked in [arrived, 4096, LAST_ALLOCATION] {
@@ -74,23 +74,23 @@ pub fn persistent_in(data: &[u8]) -> bool {
         if let Ok(keys) = &keys {
             assert!(keys.keys.len() * 8 <= data.len(), "more keys than arrived");
         }
-        asks_for_more(keys.as_ref().err(), asked);
-        accepted |= again(keys, |value| {
+        assert_allocation_grows(keys.as_ref().err(), asked);
+        accepted |= check_round_trip(keys, |value| {
             RegisteredKeys::parse(&value.emit(), LAST_ALLOCATION)
         });
-        accepted |= again(HeldReservation::parse(data, asked), |value| {
+        accepted |= check_round_trip(HeldReservation::parse(data, asked), |value| {
             HeldReservation::parse(&value.emit(), LAST_ALLOCATION)
         });
         let status = FullStatus::parse(data, asked);
-        asks_for_more(status.as_ref().err(), asked);
-        accepted |= status.is_ok_and(|status| holds(status, data.len()));
+        assert_allocation_grows(status.as_ref().err(), asked);
+        accepted |= status.is_ok_and(|status| check_full_status(status, data.len()));
     }
     accepted
 }
 
 /// Asserts that a full status has no more entries than the input could hold, converts to a state,
 /// and round-trips.
-fn holds(status: FullStatus, arrived: usize) -> bool {
+fn check_full_status(status: FullStatus, arrived: usize) -> bool {
     let entries = status.entries.len();
     assert!(entries <= arrived / 24, "more entries than arrived");
     let bytes = status.emit();
@@ -105,7 +105,7 @@ fn holds(status: FullStatus, arrived: usize) -> bool {
 }
 
 /// Asserts that an `Incomplete` error leads to a larger allocation length or to no retry.
-fn asks_for_more(error: Option<&ParameterError>, asked: u16) {
+fn assert_allocation_grows(error: Option<&ParameterError>, asked: u16) {
     if let Some(&ParameterError::Incomplete { needed }) = error {
         assert!(needed > usize::from(asked));
         assert!(next_allocation(asked, needed).is_none_or(|next| next > asked));
@@ -114,10 +114,10 @@ fn asks_for_more(error: Option<&ParameterError>, asked: u16) {
 
 /// Fuzzes the parameter lists of PERSISTENT RESERVE OUT.
 pub fn persistent_out(data: &[u8]) -> bool {
-    let basic = again(BasicList::parse(data), |value| {
+    let basic = check_round_trip(BasicList::parse(data), |value| {
         BasicList::parse(&value.emit())
     });
-    let moving = again(MoveList::parse(data), |value| {
+    let moving = check_round_trip(MoveList::parse(data), |value| {
         MoveList::parse(&value.emit())
     });
     basic || moving
@@ -129,7 +129,7 @@ pub fn transport_id(data: &[u8]) -> bool {
         assert!(length <= data.len(), "longer than what arrived");
         id
     });
-    let one = again(one, |id| {
+    let one = check_round_trip(one, |id| {
         TransportId::parse(&id.emit()).map(|(back, _)| back)
     });
     let list = TransportId::parse_list(data);
@@ -139,7 +139,7 @@ pub fn transport_id(data: &[u8]) -> bool {
             "more identifiers than arrived"
         );
     }
-    let list = again(list, |ids| {
+    let list = check_round_trip(list, |ids| {
         let bytes: Vec<u8> = ids.iter().flat_map(TransportId::emit).collect();
         TransportId::parse_list(&bytes)
     });
@@ -158,12 +158,12 @@ pub fn transport_id_text(data: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(data) else {
         return false;
     };
-    again(text.parse::<TransportId>(), |id| id.to_string().parse())
+    check_round_trip(text.parse::<TransportId>(), |id| id.to_string().parse())
 }
 
 /// Fuzzes standard INQUIRY data.
 pub fn inquiry(data: &[u8]) -> bool {
-    again(StandardInquiry::parse(data), |value| {
+    check_round_trip(StandardInquiry::parse(data), |value| {
         StandardInquiry::parse(&value.emit())
     })
 }
@@ -175,16 +175,16 @@ pub fn vpd(data: &[u8]) -> bool {
         let name = page.wwid();
         assert!(name.is_none_or(|name| !name.contains(char::is_control)));
     }
-    let pages = again(SupportedPages::parse(data), |value| {
+    let pages = check_round_trip(SupportedPages::parse(data), |value| {
         SupportedPages::parse(&value.emit())
     });
-    let serial = again(UnitSerial::parse(data), |value| {
+    let serial = check_round_trip(UnitSerial::parse(data), |value| {
         UnitSerial::parse(&value.emit())
     });
-    let identification = again(DeviceIdentification::parse(data), |value| {
+    let identification = check_round_trip(DeviceIdentification::parse(data), |value| {
         DeviceIdentification::parse(&value.emit())
     });
-    let limits = again(BlockLimits::parse(data), |value| {
+    let limits = check_round_trip(BlockLimits::parse(data), |value| {
         BlockLimits::parse(&value.emit())
     });
     pages || serial || identification || limits
@@ -192,10 +192,10 @@ pub fn vpd(data: &[u8]) -> bool {
 
 /// Fuzzes READ CAPACITY (10) and (16) data.
 pub fn capacity(data: &[u8]) -> bool {
-    let short = again(Capacity10::parse(data), |value| {
+    let short = check_round_trip(Capacity10::parse(data), |value| {
         Capacity10::parse(&value.emit())
     });
-    let long = again(Capacity16::parse(data), |value| {
+    let long = check_round_trip(Capacity16::parse(data), |value| {
         Capacity16::parse(&value.emit())
     });
     short || long
@@ -211,17 +211,17 @@ pub fn luns(data: &[u8]) -> bool {
             assert!(!lun.to_string().is_empty());
         }
     }
-    again(ReportedLuns::parse(data), |value| {
+    check_round_trip(ReportedLuns::parse(data), |value| {
         ReportedLuns::parse(&value.emit())
     })
 }
 
 /// Fuzzes REPORT SUPPORTED OPERATION CODES data, in the all-commands and one-command formats.
 pub fn opcodes(data: &[u8]) -> bool {
-    let all = again(SupportedCommands::parse(data), |value| {
+    let all = check_round_trip(SupportedCommands::parse(data), |value| {
         SupportedCommands::parse(&value.emit())
     });
-    let one = again(OneCommand::parse(data), |value| {
+    let one = check_round_trip(OneCommand::parse(data), |value| {
         OneCommand::parse(&value.emit())
     });
     all || one
@@ -229,10 +229,10 @@ pub fn opcodes(data: &[u8]) -> bool {
 
 /// Fuzzes MODE SENSE (6) and (10) data.
 pub fn mode(data: &[u8]) -> bool {
-    let six = again(ModeData::parse(ModeForm::Six, data), |value| {
+    let six = check_round_trip(ModeData::parse(ModeForm::Six, data), |value| {
         ModeData::parse(ModeForm::Six, &value.emit(ModeForm::Six))
     });
-    let ten = again(ModeData::parse(ModeForm::Ten, data), |value| {
+    let ten = check_round_trip(ModeData::parse(ModeForm::Ten, data), |value| {
         ModeData::parse(ModeForm::Ten, &value.emit(ModeForm::Ten))
     });
     six || ten
@@ -245,7 +245,7 @@ pub fn nvme_command(data: &[u8]) -> bool {
     };
     let cdw10 = u32::from_le_bytes([*a, *b, *c, *d]);
     let parsed = ReservationCommand::parse(*opcode, cdw10, u32::from(*cdw11), data);
-    again(parsed.ok_or(()), |command| {
+    check_round_trip(parsed.ok_or(()), |command| {
         let data = command.data_out().unwrap_or_default();
         ReservationCommand::parse(command.opcode(), command.cdw10(), command.cdw11(), &data)
             .ok_or(())
@@ -262,7 +262,7 @@ pub fn nvme_report(data: &[u8]) -> bool {
             let state = report.clone().into_state();
             assert!(state.registrations.len() <= report.registrants.len());
         }
-        accepted |= again(report, |value| {
+        accepted |= check_round_trip(report, |value| {
             ReservationReport::parse(form, &value.emit(form))
         });
     }
@@ -273,10 +273,10 @@ pub fn nvme_report(data: &[u8]) -> bool {
 pub fn nvme_identify(data: &[u8]) -> bool {
     let mut whole = data.to_vec();
     whole.resize(nvme::IDENTIFY_LENGTH, 0);
-    let namespace = again(IdentifyNamespace::parse(&whole), |value| {
+    let namespace = check_round_trip(IdentifyNamespace::parse(&whole), |value| {
         IdentifyNamespace::parse(&value.emit())
     });
-    let controller = again(IdentifyController::parse(&whole), |value| {
+    let controller = check_round_trip(IdentifyController::parse(&whole), |value| {
         IdentifyController::parse(&value.emit())
     });
     assert!(controller, "every structure of the right length is one");

@@ -10,21 +10,21 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-fn here(path: &str) -> PathBuf {
+fn crate_path(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
 /// Returns the file names in a directory, without extensions.
-fn names(folder: &str) -> BTreeSet<String> {
-    let entries = fs::read_dir(here(folder)).unwrap();
+fn names(directory: &str) -> BTreeSet<String> {
+    let entries = fs::read_dir(crate_path(directory)).unwrap();
     let stem = |path: PathBuf| path.file_stem().unwrap().to_str().unwrap().to_owned();
     entries.map(|entry| stem(entry.unwrap().path())).collect()
 }
 
 /// Returns a target's corpus, sorted by file name.
 fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
-    let folder = format!("corpus/{target}");
-    let mut inputs: Vec<_> = fs::read_dir(here(&folder))
+    let directory = format!("corpus/{target}");
+    let mut inputs: Vec<_> = fs::read_dir(crate_path(&directory))
         .unwrap()
         .map(|entry| {
             let path = entry.unwrap().path();
@@ -37,25 +37,25 @@ fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn every_body_holds_over_the_corpus_and_some_of_its_mutations() {
+fn harnesses_pass_on_the_corpus_and_sampled_mutations() {
     // The step is coprime to the 8 bit flips and 5 values per byte, so all of them are sampled.
     mutate(7);
 }
 
 #[test]
 #[ignore = "half a minute: .ci/long has it"]
-fn whole_sweep_every_body_holds_over_every_mutation() {
+fn whole_sweep_harnesses_pass_on_every_mutation() {
     mutate(1);
 }
 
 /// Runs every harness over its corpus, and over one in every `step` mutations.
-fn mutate(of: usize) {
-    for (target, body) in TARGETS {
+fn mutate(step: usize) {
+    for (target, harness) in TARGETS {
         for (name, input) in corpus(target) {
             let held = std::panic::catch_unwind(|| {
-                body(&input);
-                for mutation in mutations(&input).step_by(of) {
-                    let held = std::panic::catch_unwind(|| body(&mutation));
+                harness(&input);
+                for mutation in mutations(&input).step_by(step) {
+                    let held = std::panic::catch_unwind(|| harness(&mutation));
                     assert!(held.is_ok(), "on the mutation {mutation:02x?}");
                 }
             });
@@ -65,16 +65,16 @@ fn mutate(of: usize) {
 }
 
 #[test]
-fn every_corpus_reaches_both_ends_of_its_parsers() {
-    for (target, body) in TARGETS {
+fn every_corpus_yields_accepted_and_rejected_inputs() {
+    for (target, harness) in TARGETS {
         let inputs = corpus(target);
         let mutated = || inputs.iter().flat_map(|(_, input)| mutations(input));
         assert!(
-            inputs.iter().any(|(_, input)| body(input)),
+            inputs.iter().any(|(_, input)| harness(input)),
             "{target}: nothing in the corpus is accepted"
         );
         assert!(
-            mutated().any(|input| !body(&input)),
+            mutated().any(|input| !harness(&input)),
             "{target}: nothing is refused"
         );
     }
@@ -90,11 +90,11 @@ fn the_corpus_is_small() {
 }
 
 #[test]
-fn manifest_targets_and_corpus_are_those_of_the_list() {
+fn manifest_targets_and_corpus_match_the_target_list() {
     let listed: BTreeSet<String> = TARGETS.iter().map(|(name, _)| (*name).to_owned()).collect();
     assert_eq!(names("fuzz_targets"), listed);
     assert_eq!(names("corpus"), listed);
-    let manifest = fs::read_to_string(here("Cargo.toml")).unwrap();
+    let manifest = fs::read_to_string(crate_path("Cargo.toml")).unwrap();
     let bins: BTreeSet<String> = manifest
         .split("[[bin]]")
         .skip(1)
@@ -102,7 +102,7 @@ fn manifest_targets_and_corpus_are_those_of_the_list() {
         .collect();
     assert_eq!(bins, listed);
     for name in &listed {
-        let source = fs::read_to_string(here(&format!("fuzz_targets/{name}.rs"))).unwrap();
+        let source = fs::read_to_string(crate_path(&format!("fuzz_targets/{name}.rs"))).unwrap();
         assert!(source.contains(&format!("fuzz::{name}(data)")), "{name}");
     }
 }

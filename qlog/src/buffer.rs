@@ -148,7 +148,7 @@ mod tests {
     use super::Aligned;
 
     #[test]
-    fn starts_at_a_page_and_what_is_cut_off_comes_back_as_zeros() {
+    fn buffer_is_page_aligned_and_truncated_bytes_are_zeroed() {
         for len in [5000, 300 << 10, 5 << 20] {
             let mut bytes = Aligned::copy_of(&vec![7; len]);
             assert_eq!(bytes.as_ptr().align_offset(4096), 0);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_stays_when_it_grows() {
+    fn growing_preserves_the_contents() {
         let mut bytes = Aligned::copy_of(&[7; 5000]);
         for len in [6000, 1 << 20, 3 << 20] {
             bytes.resize(len);

@@ -64,7 +64,7 @@ impl Catalogue {
                 put_object(&mut out, state);
             }
         }
-        put32(&mut out, crate::words::small(self.objects.len()));
+        put32(&mut out, crate::words::to_u32(self.objects.len()));
         for (name, object) in &self.objects {
             out.push(u8::try_from(name.len()).expect("at most 64 bytes"));
             out.extend_from_slice(name.as_bytes());
@@ -186,7 +186,7 @@ impl<'a> Input<'a> {
 mod tests {
     use super::*;
     use crate::layout::Format;
-    use crate::words::small;
+    use crate::words::to_u32;
     use proptest::prelude::*;
 
     fn layout() -> Layout {
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn comes_back_as_it_was_written() {
+    fn catalogue_round_trips() {
         let mut catalogue = Catalogue {
             number: 9,
             state: Some(object(7, 50_000, 0)),
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_has_a_chunk_twice_is_nothing() {
+    fn duplicate_chunk_is_rejected() {
         let catalogue = Catalogue {
             state: Some(object(7, 50_000, 0)),
             previous: Some(object(3, 50_000, 2)),
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fullest_one_fits_its_place() {
+    fn largest_catalogue_fits_its_slot() {
         let layout = Format::for_region(1 << 30, 4096).unwrap().layout().unwrap();
         let largest = layout.max_object_bytes();
         let chunks = largest.div_ceil(layout.format().chunk_bytes);
@@ -250,7 +250,7 @@ mod tests {
         let mut indexes = 0..layout.format().chunks;
         let mut object = || Object {
             lsn: Lsn(1),
-            bytes: largest.min(small(indexes.len()) * layout.format().chunk_bytes),
+            bytes: largest.min(to_u32(indexes.len()) * layout.format().chunk_bytes),
             chunks: indexes
                 .by_ref()
                 .take(chunks as usize)
@@ -280,12 +280,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_a_catalogue_or_nothing(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn parsing_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _parsed = Catalogue::parse(&bytes, &layout());
         }
 
         #[test]
-        fn a_cut_one_is_nothing(at in 0_usize..60) {
+        fn truncated_catalogue_is_rejected(at in 0_usize..60) {
             let catalogue = Catalogue { number: 9, state: Some(object(7, 50_000, 0)), ..Catalogue::default() };
             prop_assert_eq!(Catalogue::parse(&catalogue.emit()[..at], &layout()), None);
         }

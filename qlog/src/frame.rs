@@ -7,8 +7,8 @@
 //! The header has its own checksum, so the length can be trusted before the body is read.
 
 use crate::ids::{Epoch, Generation, Lsn};
-use crate::sum::{Seed, Sums, crc32c, flipped_bit, sealed, verified};
-use crate::words::{Le16, Le32, Le64, round_up, small};
+use crate::sum::{Seed, Sums, crc32c, flipped_bit, verified, with_checksum};
+use crate::words::{Le16, Le32, Le64, round_up, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
 
 pub(crate) const HEADER_BYTES: usize = 64;
@@ -99,15 +99,15 @@ impl Header {
             incarnation: Le64::new(self.incarnation),
             generation: Le64::new(self.generation.0),
         };
-        sealed(bytes_of(&raw), seed)
+        with_checksum(bytes_of(&raw), seed)
     }
 
     /// Parses and verifies a header, correcting one flipped bit if `repair` is set.
-    pub(crate) fn parse(bytes: &[u8], seed: Seed, mend: bool) -> Option<Self> {
-        if !mend && !looks_like_one(bytes) {
+    pub(crate) fn parse(bytes: &[u8], seed: Seed, repair: bool) -> Option<Self> {
+        if !repair && !has_frame_magic(bytes) {
             return None;
         }
-        let bytes: [u8; HEADER_BYTES] = verified(bytes, seed, MAGIC, mend)?;
+        let bytes: [u8; HEADER_BYTES] = verified(bytes, seed, MAGIC, repair)?;
         let raw: HeaderBytes = pod_read_unaligned(&bytes);
         let header = Self {
             kind: match raw.kind.get() {
@@ -145,7 +145,7 @@ impl Header {
         body: &mut [u8],
         seed: Seed,
         known: Option<u32>,
-        mend: bool,
+        repair: bool,
     ) -> Option<Body> {
         let is_whole = if known == Some(self.body.crc32) {
             crc32c(seed, body) == self.body.crc32c
@@ -155,12 +155,12 @@ impl Header {
         if is_whole {
             return Some(Body::AsWritten);
         }
-        if !mend {
+        if !repair {
             return None;
         }
         let (index, mask) = flipped_bit(seed, body, self.body)?;
         body[index] ^= mask;
-        Some(Body::Mended)
+        Some(Body::Repaired)
     }
 }
 
@@ -168,22 +168,22 @@ impl Header {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Body {
     AsWritten,
-    Mended,
+    Repaired,
 }
 
 /// Returns whether `bytes` starts with the frame magic, as a cheap filter for searches.
-pub(crate) fn looks_like_one(bytes: &[u8]) -> bool {
+pub(crate) fn has_frame_magic(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC.to_le_bytes())
 }
 
 /// Returns the next nonzero offset that has the frame magic, or the offset past all candidates if
 /// there is none. Frames begin at multiples of [`ALIGN`].
-pub(crate) fn next_like_one(bytes: &[u8]) -> u64 {
+pub(crate) fn next_magic_offset(bytes: &[u8]) -> u64 {
     const STEP: usize = 8;
     const _: () = assert!(STEP as u64 == ALIGN);
     let places = bytes.get(STEP..).unwrap_or_default().chunks_exact(STEP);
     let behind_all = 1 + places.len();
-    let found = places.into_iter().position(looks_like_one);
+    let found = places.into_iter().position(has_frame_magic);
     (found.map_or(behind_all, |index| 1 + index) * STEP) as u64
 }
 
@@ -208,7 +208,7 @@ fn length_bytes(length: usize) -> usize {
 
 /// Appends a record to a body.
 pub(crate) fn push_record(body: &mut Vec<u8>, record: &[u8]) {
-    let mut length = small(record.len());
+    let mut length = to_u32(record.len());
     while length >= 0x80 {
         body.push((length & 0x7f) as u8 | 0x80);
         length >>= 7;
@@ -317,7 +317,7 @@ mod tests {
             previous: 0x1234_5678,
             first_lsn: Lsn(10),
             records,
-            body_bytes: small(body.len()),
+            body_bytes: to_u32(body.len()),
             body: Sums::of(seed(), body),
             sum: 0,
         }
@@ -325,7 +325,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn records_come_back_as_they_went_in(records in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..300), 0..20)) {
+        fn records_round_trip(records in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..300), 0..20)) {
             let mut body = Vec::new();
             for record in &records {
                 let before = body.len();
@@ -339,14 +339,14 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_records_or_nothing(body in proptest::collection::vec(any::<u8>(), 0..200), count in 0_u16..9) {
+        fn record_parsing_stays_within_arbitrary_input(body in proptest::collection::vec(any::<u8>(), 0..200), count in 0_u16..9) {
             let _ = Records::are_well_formed(&body, count);
             let taken: usize = Records::new(&body).map(<[u8]>::len).sum();
             prop_assert!(taken <= body.len());
         }
 
         #[test]
-        fn any_bytes_are_a_header_or_nothing(bytes in proptest::collection::vec(any::<u8>(), 0..100), mend: bool) {
+        fn arbitrary_bytes_are_not_a_header(bytes in proptest::collection::vec(any::<u8>(), 0..100), mend: bool) {
             prop_assert_eq!(Header::parse(&bytes, seed(), mend), None);
         }
     }
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_and_its_body_survive_any_one_bit_and_no_two() {
+    fn single_bit_flips_in_header_and_body_are_repaired() {
         let mut body = Vec::new();
         push_record(&mut body, b"a record");
         let header = header(&body, 1);
@@ -383,7 +383,7 @@ mod tests {
             assert_eq!(parsed.check_body(&mut bad, seed(), None, false), None);
             assert_eq!(
                 parsed.check_body(&mut bad, seed(), None, true),
-                Some(Body::Mended)
+                Some(Body::Repaired)
             );
             assert_eq!(bad, body);
         }

@@ -18,7 +18,7 @@ impl Huge {
         let map = MmapMut::map_anon(whole.checked_add(HUGE_PAGE)?).ok()?;
         let start = map.as_ptr().align_offset(HUGE_PAGE);
         // If the advice fails, the mapping simply uses ordinary pages.
-        let _is_known = map.advise_range(Advice::HugePage, start, whole);
+        let _best_effort = map.advise_range(Advice::HugePage, start, whole);
         Some(Self { map, start })
     }
 

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn places_do_not_overlap_and_leave_spare_bytes_behind_the_chunks_only() {
+    fn structures_are_contiguous_except_after_the_chunks() {
         for (region, block) in [
             (512 << 10, 4096),
             (4 << 20, 4096),
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_do_not_go_together_are_refused() {
+    fn invalid_formats_are_rejected() {
         let good = Format::for_region(4 << 20, 4096).unwrap();
         for bad in [
             Format {

@@ -4,7 +4,7 @@
 use crate::frame::{HEADER_BYTES, Header, Kind, Records, push_record};
 use crate::ids::{Epoch, Generation, LogId, Lsn};
 use crate::sum::{Seed, Sums};
-use crate::words::small;
+use crate::words::to_u32;
 
 const SEED: Seed = Seed {
     log: LogId([7; 16]),
@@ -39,7 +39,7 @@ pub fn encode(records: &[Vec<u8>], out: &mut Vec<u8>) {
         previous: 1,
         first_lsn: Lsn(1),
         records: u16::try_from(records.len()).expect("at most 65535 records"),
-        body_bytes: small(body.len()),
+        body_bytes: to_u32(body.len()),
         body: Sums::of(SEED, body),
         sum: 0,
     };

@@ -9,7 +9,8 @@ use crate::inspect::{self, Stored};
 use crate::layout::{Format, MAX_SEGMENTS};
 use crate::log::{create_from, left_by_appends};
 use crate::recover::{
-    Entry, Frame, Replay, heads, open, open_to_rescue, replay_from_any_checkpoint, roots, state,
+    Entry, LogContext, Replay, heads, open, open_for_salvage, replay_from_any_checkpoint, roots,
+    state,
 };
 use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Cluster, Parsed, Superblock};
@@ -74,7 +75,7 @@ impl Source {
         let guards = crate::Guards::ALL_ON;
         let superblock = roots::newest(from, guards, &mut Vec::new())?;
         let (prefix, damage) = read(from, &superblock)?;
-        let shared = Frame::of(&superblock, guards);
+        let shared = LogContext::of(&superblock, guards);
         let stored = inspect::stored(from).ok();
         let objects = stored
             .iter()
@@ -88,7 +89,7 @@ impl Source {
             damage,
             last_epoch: last_epoch(from, &superblock),
             objects: objects.collect(),
-            older_objects: stored.is_some_and(|stored| stored.are_older()),
+            older_objects: stored.is_some_and(|stored| stored.objects_may_be_stale()),
             cluster: superblock.cluster,
         })
     }
@@ -123,7 +124,7 @@ fn read<S: Storage>(
     superblock: &Superblock,
 ) -> Result<(Prefix, Option<OpenError>), OpenError> {
     let mut prefix = Prefix::default();
-    let damage = match open_to_rescue(Ref(from), &mut prefix) {
+    let damage = match open_for_salvage(Ref(from), &mut prefix) {
         Ok(_whole) => return Ok((prefix, None)),
         Err(damage @ OpenError::Corrupt(_)) => damage,
         Err(error) => return Err(error),
@@ -145,7 +146,7 @@ fn read<S: Storage>(
 
 /// Returns whether the log has objects but has never stored a checkpoint.
 fn has_only_objects<S: Storage>(from: &S, superblock: &Superblock) -> bool {
-    let shared = Frame::of(superblock, crate::Guards::ALL_ON);
+    let shared = LogContext::of(superblock, crate::Guards::ALL_ON);
     state::load(from, &shared, superblock, &mut Vec::new())
         .is_ok_and(|found| found.state.is_none() && !found.catalogue.objects.is_empty())
 }
@@ -158,12 +159,12 @@ fn last_epoch<S: Storage>(from: &S, superblock: &Superblock) -> Epoch {
         superblock.format.superblock_place(),
         superblock.format.region_bytes,
     );
-    let places = roots::read_of(from, place, region, guards);
+    let places = roots::read_places_for_length(from, place, region, guards);
     let claimed = places.iter().filter_map(|place| match &place.found {
-        Parsed::Whole(other) if other.id == superblock.id => Some(other.epoch),
-        Parsed::Whole(_) | Parsed::Newer { .. } | Parsed::Remains | Parsed::Nothing => None,
+        Parsed::Valid(other) if other.id == superblock.id => Some(other.epoch),
+        Parsed::Valid(_) | Parsed::Newer { .. } | Parsed::Damaged | Parsed::Absent => None,
     });
-    let heads = heads::read_heads(from, &Frame::of(superblock, guards));
+    let heads = heads::read_heads(from, &LogContext::of(superblock, guards));
     let begun = heads.iter().flatten().map(|head| head.epoch);
     claimed.chain(begun).fold(superblock.epoch, Epoch::max)
 }

@@ -4,7 +4,7 @@
 use crate::claim::Owner;
 use crate::frame::Header;
 use crate::ids::{Epoch, Generation, Lsn};
-use crate::sum::{Seed, sealed, verified};
+use crate::sum::{Seed, verified, with_checksum};
 use crate::words::{Le32, Le64};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
 
@@ -57,7 +57,7 @@ const _: () = assert!(size_of::<HeadBytes>() == HEAD_BYTES);
 
 impl Head {
     /// Reconstructs a lost head from a frame, except for the link to the preceding segment.
-    pub(crate) const fn of_a_lost_one(frame: &Header) -> Self {
+    pub(crate) const fn from_frame(frame: &Header) -> Self {
         Self {
             generation: frame.generation,
             epoch: frame.epoch,
@@ -89,12 +89,12 @@ impl Head {
             key: Le64::new(owner.key),
             reserved: [0; 56],
         };
-        sealed(bytes_of(&raw), seed)
+        with_checksum(bytes_of(&raw), seed)
     }
 
     /// Parses and verifies a head, correcting one flipped bit if `repair` is set.
-    pub(crate) fn parse(bytes: &[u8], seed: Seed, mend: bool) -> Option<Self> {
-        let bytes: [u8; HEAD_BYTES] = verified(bytes, seed, HEAD_MAGIC, mend)?;
+    pub(crate) fn parse(bytes: &[u8], seed: Seed, repair: bool) -> Option<Self> {
+        let bytes: [u8; HEAD_BYTES] = verified(bytes, seed, HEAD_MAGIC, repair)?;
         let raw: HeadBytes = pod_read_unaligned(&bytes);
         let head = Self {
             generation: Generation(raw.generation.get()),
@@ -157,7 +157,7 @@ impl ShadowHead {
             bytes: Le32::new(self.bytes),
             reserved: [0; 40],
         };
-        sealed(bytes_of(&raw), seed)
+        with_checksum(bytes_of(&raw), seed)
     }
 
     /// Returns the unverified generation field, or `None` if the bytes are not a shadow slot head.
@@ -169,8 +169,8 @@ impl ShadowHead {
 
     /// Parses and verifies a shadow slot head. Correcting one flipped bit is safe, because the
     /// image is verified frame by frame.
-    pub(crate) fn parse(bytes: &[u8], seed: Seed, mend: bool) -> Option<Self> {
-        let bytes: [u8; SHADOW_HEAD_BYTES] = verified(bytes, seed, SHADOW_MAGIC, mend)?;
+    pub(crate) fn parse(bytes: &[u8], seed: Seed, repair: bool) -> Option<Self> {
+        let bytes: [u8; SHADOW_HEAD_BYTES] = verified(bytes, seed, SHADOW_MAGIC, repair)?;
         let raw: ShadowBytes = pod_read_unaligned(&bytes);
         Some(Self {
             generation: Generation(raw.generation.get()),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_come_back_as_they_were_written() {
+    fn heads_round_trip() {
         assert_eq!(head().first_lsn, Lsn(42));
         assert_eq!(
             Head::parse(&head().emit(seed()), seed(), false),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn any_one_bit_is_refused_or_mended_and_two_are_not() {
+    fn one_flipped_bit_is_repairable_and_more_are_rejected() {
         let good = head().emit(seed());
         for bit in 0..HEAD_BYTES * 8 {
             let mut bad = good;
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_is_good_at_its_place_only() {
+    fn head_verifies_only_at_its_own_offset() {
         let elsewhere = Seed {
             offset: 8192,
             ..seed()

@@ -63,11 +63,11 @@ const CASTAGNOLI: u32 = 0x82F6_3B78;
 /// Finds the bit of `content` whose flip makes both checksums match, and returns its byte index and
 /// mask. CRCs are linear, so the difference of the checksums is the CRC of that bit alone, which a
 /// backward scan finds.
-pub(crate) fn flipped_bit(seed: Seed, content: &[u8], right: Sums) -> Option<(usize, u8)> {
+pub(crate) fn flipped_bit(seed: Seed, content: &[u8], expected: Sums) -> Option<(usize, u8)> {
     let found = Sums::of(seed, content);
-    let wanted = (found.crc32 ^ right.crc32, found.crc32c ^ right.crc32c);
-    let mut ieee = Walk::new(IEEE);
-    let mut castagnoli = Walk::new(CASTAGNOLI);
+    let wanted = (found.crc32 ^ expected.crc32, found.crc32c ^ expected.crc32c);
+    let mut ieee = BitEffects::new(IEEE);
+    let mut castagnoli = BitEffects::new(CASTAGNOLI);
     for index in (0..content.len()).rev() {
         for bit in (0..8).rev() {
             if (ieee.next(), castagnoli.next()) == wanted {
@@ -79,7 +79,7 @@ pub(crate) fn flipped_bit(seed: Seed, content: &[u8], right: Sums) -> Option<(us
 }
 
 /// Returns `raw` with its checksum field set to the CRC of the bytes after it.
-pub(crate) fn sealed<const N: usize>(raw: &[u8], seed: Seed) -> [u8; N] {
+pub(crate) fn with_checksum<const N: usize>(raw: &[u8], seed: Seed) -> [u8; N] {
     let mut bytes = [0; N];
     bytes.copy_from_slice(raw);
     let sum = crc32(seed, &bytes[SUMMED_FROM..]);
@@ -93,7 +93,7 @@ pub(crate) fn verified<const N: usize>(
     bytes: &[u8],
     seed: Seed,
     magic: u32,
-    mend: bool,
+    repair: bool,
 ) -> Option<[u8; N]> {
     let mut bytes: [u8; N] = bytes.get(..N)?.try_into().ok()?;
     let word = |bytes: &[u8; N], at: usize| {
@@ -104,7 +104,7 @@ pub(crate) fn verified<const N: usize>(
     if found == magic && stored == sum {
         return Some(bytes);
     }
-    if !mend {
+    if !repair {
         return None;
     }
     let one_bit = |difference: u32| difference.is_power_of_two();
@@ -116,16 +116,16 @@ pub(crate) fn verified<const N: usize>(
     if found != magic {
         return None;
     }
-    let (index, mask) = flipped_bit_of_short(seed, &bytes[SUMMED_FROM..], stored)?;
+    let (index, mask) = flipped_bit_crc32(seed, &bytes[SUMMED_FROM..], stored)?;
     bytes[SUMMED_FROM + index] ^= mask;
     Some(bytes)
 }
 
 /// Like [`flipped_bit`], but with CRC-32 alone. Use it only for short data that another check
 /// confirms afterwards.
-pub(crate) fn flipped_bit_of_short(seed: Seed, content: &[u8], right: u32) -> Option<(usize, u8)> {
-    let wanted = crc32(seed, content) ^ right;
-    let mut walk = Walk::new(IEEE);
+pub(crate) fn flipped_bit_crc32(seed: Seed, content: &[u8], expected: u32) -> Option<(usize, u8)> {
+    let wanted = crc32(seed, content) ^ expected;
+    let mut walk = BitEffects::new(IEEE);
     for index in (0..content.len()).rev() {
         for bit in (0..8).rev() {
             if walk.next() == wanted {
@@ -137,12 +137,12 @@ pub(crate) fn flipped_bit_of_short(seed: Seed, content: &[u8], right: u32) -> Op
 }
 
 /// Yields the effect of each single-bit flip on a reflected CRC, from the last bit backwards.
-struct Walk {
+struct BitEffects {
     polynomial: u32,
     effect: u32,
 }
 
-impl Walk {
+impl BitEffects {
     const fn new(polynomial: u32) -> Self {
         // The last input bit (the top bit of the last byte) is shifted once.
         Self {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_the_lap_and_the_log_are_part_of_the_sum() {
+    fn checksum_covers_offset_generation_and_log_id() {
         let here = Sums::of(seed(4096), b"content");
         assert_ne!(here, Sums::of(seed(8192), b"content"));
         let lap = Seed {
@@ -189,17 +189,17 @@ mod tests {
     #[test]
     fn every_flipped_bit_is_found() {
         let content = b"every bit of this".to_vec();
-        let right = Sums::of(seed(0), &content);
+        let expected = Sums::of(seed(0), &content);
         for index in 0..content.len() {
             for bit in 0..8 {
                 let mut damaged = content.clone();
                 damaged[index] ^= 1 << bit;
                 assert_eq!(
-                    flipped_bit(seed(0), &damaged, right),
+                    flipped_bit(seed(0), &damaged, expected),
                     Some((index, 1 << bit))
                 );
                 assert_eq!(
-                    flipped_bit_of_short(seed(0), &damaged, right.crc32),
+                    flipped_bit_crc32(seed(0), &damaged, expected.crc32),
                     Some((index, 1 << bit))
                 );
             }
@@ -207,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn more_than_one_bit_is_not_taken_for_one() {
+    fn two_flipped_bits_are_not_mistaken_for_one() {
         let content = vec![0x5a; 4096];
-        let right = Sums::of(seed(0), &content);
+        let expected = Sums::of(seed(0), &content);
         for other in 1..4096 {
             let mut damaged = content.clone();
             damaged[0] ^= 1;
             damaged[other] ^= 0x80;
-            assert_eq!(flipped_bit(seed(0), &damaged, right), None);
+            assert_eq!(flipped_bit(seed(0), &damaged, expected), None);
         }
     }
 }

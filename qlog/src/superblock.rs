@@ -8,7 +8,7 @@ use crate::guards::{Guard, Guards};
 use crate::ids::{Epoch, Generation, LogId, Lsn};
 use crate::layout::{Format, Layout, MAX_SEGMENTS, RingSet, SUPERBLOCK_BYTES};
 use crate::sum::{Seed, Sums};
-use crate::words::{Le16, Le32, Le64, small};
+use crate::words::{Le16, Le32, Le64, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
 
 /// The format version that this program writes.
@@ -170,13 +170,13 @@ const PARKED: u16 = 2;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Parsed {
     /// The superblock magic is missing.
-    Nothing,
+    Absent,
     /// The magic is present, but the checksums or values are invalid.
-    Remains,
+    Damaged,
     /// An intact superblock in a newer format.
     Newer { major: u32, features: u64 },
     /// An intact superblock.
-    Whole(Box<Superblock>),
+    Valid(Box<Superblock>),
 }
 
 /// Returns the checksum seed, which makes a superblock valid only at its own offset.
@@ -196,7 +196,7 @@ impl Superblock {
     /// Returns the generations that an owner with the segments `in_use` may have started after
     /// `after`. There are two candidates: one for the ring as this superblock left it, and one for
     /// the ring while it was being written.
-    pub(crate) fn may_come_next(
+    pub(crate) fn possible_successors(
         &self,
         layout: &Layout,
         after: Generation,
@@ -224,7 +224,7 @@ impl Superblock {
             chunk_bytes: Le32::new(self.format.chunk_bytes),
             chunks: Le32::new(self.format.chunks),
             region_bytes: Le64::new(self.format.region_bytes),
-            sealed_count: short(self.sealed.len()),
+            sealed_count: length_as_le16(self.sealed.len()),
             flags: Le16::new(
                 if self.clean.is_some() { CLEAN } else { 0 } | if self.parked { PARKED } else { 0 },
             ),
@@ -232,8 +232,8 @@ impl Superblock {
             incarnation: Le64::new(self.incarnation),
             key: Le64::new(self.owner.key),
             node: Le32::new(self.owner.node),
-            name_bytes: short(self.cluster.name.len()),
-            times_bytes: short(self.cluster.times.len()),
+            name_bytes: length_as_le16(self.cluster.name.len()),
+            times_bytes: length_as_le16(self.cluster.times.len()),
             start: Le64::new(self.start.0),
             start_lsn: Le64::new(self.start_lsn.0),
             objects: Le64::new(self.objects),
@@ -262,25 +262,25 @@ impl Superblock {
     /// Parses `bytes`, which were read from `offset`.
     pub(crate) fn parse(bytes: &[u8], offset: u64, guards: Guards) -> Parsed {
         let Some(bytes) = bytes.get(..SUPERBLOCK_BYTES) else {
-            return Parsed::Nothing;
+            return Parsed::Absent;
         };
         let raw: Bytes = pod_read_unaligned(&bytes[..size_of::<Bytes>()]);
         if raw.magic != MAGIC {
-            return Parsed::Nothing;
+            return Parsed::Absent;
         }
         let sums = Sums {
             crc32: raw.crc32.get(),
             crc32c: raw.crc32c.get(),
         };
         if Sums::of(seed(offset, guards), &bytes[SUMMED_FROM..]) != sums {
-            return Parsed::Remains;
+            return Parsed::Damaged;
         }
         let (major, features) = (raw.major.get(), raw.features.get());
         if major != MAJOR || features != 0 {
             return Parsed::Newer { major, features };
         }
         raw.values()
-            .map_or(Parsed::Remains, |all| Parsed::Whole(Box::new(all)))
+            .map_or(Parsed::Damaged, |all| Parsed::Valid(Box::new(all)))
     }
 
     /// Returns the hand-over mark, if the owner parked the log.
@@ -432,8 +432,8 @@ fn catalogue_bytes(reference: Option<CatalogueRef>) -> CatalogueRefBytes {
     })
 }
 
-fn short(length: usize) -> Le16 {
-    Le16::new(u16::try_from(small(length)).expect("bounded below 64 KiB"))
+fn length_as_le16(length: usize) -> Le16 {
+    Le16::new(u16::try_from(to_u32(length)).expect("bounded below 64 KiB"))
 }
 
 #[cfg(test)]
@@ -486,23 +486,23 @@ mod tests {
     }
 
     #[test]
-    fn comes_back_as_it_was_written_and_only_at_its_place() {
+    fn superblock_round_trips_only_at_its_own_offset() {
         let bytes = example().emit(4096, Guards::ALL_ON);
         assert_eq!(
             Superblock::parse(&bytes, 4096, Guards::ALL_ON),
-            Parsed::Whole(Box::new(example()))
+            Parsed::Valid(Box::new(example()))
         );
         assert_eq!(
             Superblock::parse(&bytes, 8192, Guards::ALL_ON),
-            Parsed::Remains
+            Parsed::Damaged
         );
         assert_eq!(
             Superblock::parse(&[0; SUPERBLOCK_BYTES], 0, Guards::ALL_ON),
-            Parsed::Nothing
+            Parsed::Absent
         );
         assert_eq!(
             Superblock::parse(&bytes[..100], 4096, Guards::ALL_ON),
-            Parsed::Nothing
+            Parsed::Absent
         );
     }
 
@@ -513,9 +513,9 @@ mod tests {
             let mut bad = bytes.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
             let expected = if bit / 8 < 8 {
-                Parsed::Nothing
+                Parsed::Absent
             } else {
-                Parsed::Remains
+                Parsed::Damaged
             };
             assert_eq!(
                 Superblock::parse(&bad, 0, Guards::ALL_ON),

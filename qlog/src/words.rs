@@ -29,7 +29,7 @@ word!(Le64, u64);
 ///
 /// # Panics
 /// Panics if the value does not fit, which would be a broken invariant.
-pub(crate) fn small(length: usize) -> u32 {
+pub(crate) fn to_u32(length: usize) -> u32 {
     u32::try_from(length).expect("bounded below 4 GiB")
 }
 

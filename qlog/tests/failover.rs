@@ -17,14 +17,14 @@ const CHECKPOINT: usize = 1 << 20;
 /// A storage that records every command.
 struct Disk {
     medium: MemoryStorage,
-    asked: Mutex<Vec<String>>,
+    commands: Mutex<Vec<String>>,
     remembered: Mutex<Vec<(u64, Vec<u8>)>>,
 }
 
 impl Disk {
     fn note(&self, what: &str, offset: u64, bytes: usize) {
         let command = format!("{what} {bytes} bytes at {offset}");
-        self.asked.lock().unwrap().push(command);
+        self.commands.lock().unwrap().push(command);
     }
 }
 
@@ -104,7 +104,7 @@ fn store(log: &Log<Arc<Disk>>, byte: u8) {
 fn used(owners: u8) -> (Arc<Disk>, Log<Arc<Disk>>) {
     let disk = Arc::new(Disk {
         medium: MemoryStorage::new(REGION, 4096),
-        asked: Mutex::default(),
+        commands: Mutex::default(),
         remembered: Mutex::default(),
     });
     let format = Format::for_region(REGION as u64, 4096).unwrap();
@@ -121,23 +121,23 @@ fn used(owners: u8) -> (Arc<Disk>, Log<Arc<Disk>>) {
 }
 
 /// Returns the commands that the next owner sends until its first record is durable.
-fn asked_by_the_next(disk: &Arc<Disk>, checkpoint: u8) -> Vec<String> {
-    disk.asked.lock().unwrap().clear();
+fn takeover_commands(disk: &Arc<Disk>, checkpoint: u8) -> Vec<String> {
+    disk.commands.lock().unwrap().clear();
     let (seen, log) = owner(disk, 99);
     log.append_durable(b"the first").unwrap();
-    let asked = disk.asked.lock().unwrap().clone();
+    let commands = disk.commands.lock().unwrap().clone();
     assert_eq!(seen.checkpoint, vec![checkpoint; CHECKPOINT]);
     assert_eq!(seen.records, vec![vec![5; 300]; 3]);
     let (seen, _) = owner(disk, 100);
     assert_eq!(seen.records.last().unwrap(), b"the first");
-    asked
+    commands
 }
 
 /// At any ring position, a takeover needs at most seven reads or writes and three flushes. The
 /// flushes make durable, in order, the previous owner's cached writes, the claim and the first
 /// record.
 #[test]
-fn whoever_follows_an_owner_writes_within_ten_commands() {
+fn next_owner_writes_within_ten_commands() {
     for owners in 3..=11 {
         for end in ["killed under a write", "killed when idle", "parked"] {
             let (disk, last) = used(owners);
@@ -148,16 +148,22 @@ fn whoever_follows_an_owner_writes_within_ten_commands() {
                 _ => {}
             }
             drop(last);
-            let asked = asked_by_the_next(&disk, owners);
-            println!("{owners} owners, the last {end}: {} commands", asked.len());
-            let flushes = asked
+            let commands = takeover_commands(&disk, owners);
+            println!(
+                "{owners} owners, the last {end}: {} commands",
+                commands.len()
+            );
+            let flushes = commands
                 .iter()
                 .filter(|what| what.starts_with("flush"))
                 .count();
             let may_flush = if end == "killed under a write" { 3 } else { 2 };
-            assert!(flushes <= may_flush, "{owners} owners, {end}: {asked:#?}");
-            let others = asked.len() - flushes;
-            assert!(others <= 7, "{owners} owners, {end}: {asked:#?}");
+            assert!(
+                flushes <= may_flush,
+                "{owners} owners, {end}: {commands:#?}"
+            );
+            let others = commands.len() - flushes;
+            assert!(others <= 7, "{owners} owners, {end}: {commands:#?}");
         }
     }
 }
@@ -174,15 +180,15 @@ fn a_checkpoint_that_was_stored_after_the_look_ahead_is_read() {
         last.append_durable(&[5; 300]).unwrap();
     }
     drop(last);
-    asked_by_the_next(&disk, 23);
+    takeover_commands(&disk, 23);
 }
 
 #[test]
-fn whoever_waits_for_long_reads_a_checkpoint_once() {
+fn repeated_look_ahead_reads_the_checkpoint_once() {
     let (disk, _last) = used(3);
     look_ahead(&disk).unwrap();
-    disk.asked.lock().unwrap().clear();
+    disk.commands.lock().unwrap().clear();
     look_ahead(&disk).unwrap();
-    let asked = disk.asked.lock().unwrap();
-    assert_eq!(asked.len(), 2, "the superblocks: {asked:#?}");
+    let commands = disk.commands.lock().unwrap();
+    assert_eq!(commands.len(), 2, "the superblocks: {commands:#?}");
 }

@@ -81,7 +81,7 @@ fn on_medium(disk: &Disk) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_crowd_that_shrinks_and_pauses_leaves_nobody_asleep() {
+fn no_committer_hangs_when_others_pause_or_finish() {
     let disk = disk(None);
     let log = claim(&disk);
     let records = |thread: u8| 20 * (u32::from(thread) + 1);
@@ -111,7 +111,7 @@ fn a_crowd_that_shrinks_and_pauses_leaves_nobody_asleep() {
 }
 
 #[test]
-fn everybody_is_told_when_the_disk_fails() {
+fn disk_failure_is_reported_to_every_committer() {
     for fails in [1, 2, 3, 10] {
         let disk = disk(Some(fails));
         let log = claim(&disk);
@@ -134,7 +134,7 @@ fn everybody_is_told_when_the_disk_fails() {
 }
 
 #[test]
-fn a_log_that_ends_waits_for_the_seal_that_is_on_its_way() {
+fn close_waits_for_a_seal_in_flight() {
     for _ in 0..20 {
         let disk = disk(None);
         let log = claim(&disk);
@@ -151,7 +151,7 @@ fn a_log_that_ends_waits_for_the_seal_that_is_on_its_way() {
 /// Another thread's frame may already carry a record when its committer arrives. That committer
 /// must be woken when the frame completes.
 #[test]
-fn who_comes_late_for_a_record_that_is_under_way_is_woken() {
+fn late_committer_of_an_in_flight_record_is_woken() {
     for _ in 0..50 {
         let disk = disk(None);
         let log = claim(&disk);

@@ -49,11 +49,11 @@ fn used_region() -> Arc<MemoryStorage> {
     storage
 }
 
-fn look(storage: &impl Storage) -> Inspection {
+fn inspect_quietly(storage: &impl Storage) -> Inspection {
     inspect(storage, &mut |_, _| {})
 }
 
-fn worst(inspection: &Inspection) -> Vec<(String, Health)> {
+fn unhealthy_parts(inspection: &Inspection) -> Vec<(String, Health)> {
     let parts = inspection.parts().into_iter();
     parts
         .filter(|part| !part.health.is_good())
@@ -75,7 +75,7 @@ fn damaged(storage: &MemoryStorage, ranges: &[(u64, u64)]) -> MemoryStorage {
 
 #[test]
 fn an_empty_region_is_no_log() {
-    let inspection = look(&MemoryStorage::new(REGION, 4096));
+    let inspection = inspect_quietly(&MemoryStorage::new(REGION, 4096));
     assert!(inspection.log.is_none());
     assert!(matches!(inspection.refused, Some(OpenError::NotALog)));
     assert!(
@@ -89,8 +89,8 @@ fn an_empty_region_is_no_log() {
 
 #[test]
 fn a_new_log_is_good_and_fresh() {
-    let inspection = look(&new_region());
-    assert!(inspection.is_good(), "{:?}", worst(&inspection));
+    let inspection = inspect_quietly(&new_region());
+    assert!(inspection.is_good(), "{:?}", unhealthy_parts(&inspection));
     let log = inspection.log.unwrap();
     assert_eq!((log.epoch.0, log.next), (0, Some(Lsn(1))));
     assert!(
@@ -102,9 +102,9 @@ fn a_new_log_is_good_and_fresh() {
 }
 
 #[test]
-fn every_part_of_a_used_log_is_told() {
-    let inspection = look(&used_region());
-    assert!(inspection.is_good(), "{:?}", worst(&inspection));
+fn every_part_of_a_used_log_is_described() {
+    let inspection = inspect_quietly(&used_region());
+    assert!(inspection.is_good(), "{:?}", unhealthy_parts(&inspection));
     let log = inspection.log.as_ref().unwrap();
     assert_eq!(log.cluster.name, "alpha");
     assert_eq!((log.epoch.0, log.owner.node, log.cut), (2, 2, Lsn(21)));
@@ -152,18 +152,27 @@ fn a_term_without_records_is_good_and_names_its_owner() {
             1 => log.close().unwrap(),
             _ => drop(log.park().unwrap()),
         }
-        let inspection = look(&storage);
-        assert!(inspection.is_good(), "{node}: {:?}", worst(&inspection));
+        let inspection = inspect_quietly(&storage);
+        assert!(
+            inspection.is_good(),
+            "{node}: {:?}",
+            unhealthy_parts(&inspection)
+        );
         let log = inspection.log.unwrap();
         let last = log.segments.iter().find(|it| it.role == Role::Last);
         let started = last.unwrap().epoch_start.unwrap();
         assert_eq!(started.owner.node, node);
         assert_eq!((started.epoch, started.cut), (log.epoch, Lsn(next)));
         let items: Vec<_> = dump(&storage, Lsn(next)..Lsn(u64::MAX)).unwrap().collect();
-        let [Item::EpochStart { started: told, .. }] = items[..] else {
+        let [
+            Item::EpochStart {
+                started: reported, ..
+            },
+        ] = items[..]
+        else {
             panic!("{node}: {items:?}")
         };
-        assert_eq!(told, started);
+        assert_eq!(reported, started);
         if node % 4 == 0 {
             // Advance the ring.
             let log = claim(&storage, node);
@@ -177,15 +186,15 @@ fn a_term_without_records_is_good_and_names_its_owner() {
 #[test]
 fn a_damaged_superblock_copy_degrades_and_all_of_them_are_fatal() {
     let storage = used_region();
-    let places: Vec<_> = look(&storage).superblocks;
+    let places: Vec<_> = inspect_quietly(&storage).superblocks;
     let newest = places
         .iter()
         .find(|copy| matches!(copy.state, CopyState::Whole { counts: true, .. }))
         .unwrap();
     let one = damaged(&storage, &[(newest.offset + 100, newest.offset + 101)]);
-    let inspection = look(&one);
+    let inspection = inspect_quietly(&one);
     assert!(inspection.refused.is_none() && !inspection.is_good());
-    let bad = worst(&inspection);
+    let bad = unhealthy_parts(&inspection);
     assert_eq!(bad.len(), 2, "the damaged one and the lonely one: {bad:?}");
     assert!(
         bad.iter()
@@ -195,10 +204,10 @@ fn a_damaged_superblock_copy_degrades_and_all_of_them_are_fatal() {
         .iter()
         .map(|copy| (copy.offset + 100, copy.offset + 101))
         .collect();
-    let inspection = look(&damaged(&storage, &all));
+    let inspection = inspect_quietly(&damaged(&storage, &all));
     assert!(inspection.log.is_none());
     assert!(
-        worst(&inspection)
+        unhealthy_parts(&inspection)
             .iter()
             .all(|(_, health)| health.is_corrupt())
     );
@@ -207,7 +216,7 @@ fn a_damaged_superblock_copy_degrades_and_all_of_them_are_fatal() {
 #[test]
 fn damage_in_acknowledged_records_is_corrupt_with_its_range() {
     let storage = used_region();
-    let log = look(&storage).log.unwrap();
+    let log = inspect_quietly(&storage).log.unwrap();
     let sealed = log
         .segments
         .iter()
@@ -216,8 +225,8 @@ fn damage_in_acknowledged_records_is_corrupt_with_its_range() {
     let place = sealed.offset + sealed.used_bytes - 100;
     // The last block may also be in a shadow slot.
     let shadows = (sealed.offset - 8192, sealed.offset);
-    let inspection = look(&damaged(&storage, &[(place, place + 8), shadows]));
-    let bad = worst(&inspection);
+    let inspection = inspect_quietly(&damaged(&storage, &[(place, place + 8), shadows]));
+    let bad = unhealthy_parts(&inspection);
     let [(name, Health::Corrupt { range, .. })] = &bad[..] else {
         panic!("{bad:?}")
     };
@@ -228,7 +237,7 @@ fn damage_in_acknowledged_records_is_corrupt_with_its_range() {
 
 /// A log that ends before the superblock's watermark is damaged, even without other evidence.
 #[test]
-fn a_log_that_ends_too_early_is_corrupt_from_there_to_the_end_of_its_segment() {
+fn log_ending_before_the_watermark_is_corrupt_to_the_segment_end() {
     let storage = new_region();
     let log = claim(&storage, 1);
     for number in 1..=3_u8 {
@@ -252,9 +261,9 @@ fn a_log_that_ends_too_early_is_corrupt_from_there_to_the_end_of_its_segment() {
     });
     let frame = frame.unwrap();
     let cut = damaged(&storage, &[(frame, frame + 5000)]);
-    let inspection = look(&cut);
+    let inspection = inspect_quietly(&cut);
     assert!(matches!(inspection.refused, Some(OpenError::Corrupt(_))));
-    let worst = worst(&inspection);
+    let worst = unhealthy_parts(&inspection);
     let [(_, Health::Corrupt { range, .. })] = &worst[..] else {
         panic!("{worst:?}");
     };
@@ -271,16 +280,16 @@ fn a_log_that_ends_too_early_is_corrupt_from_there_to_the_end_of_its_segment() {
 #[test]
 fn damage_that_the_checkpoint_covers_degrades() {
     let storage = used_region();
-    let log = look(&storage).log.unwrap();
+    let log = inspect_quietly(&storage).log.unwrap();
     let sealed = log
         .segments
         .iter()
         .find(|segment| segment.role == Role::Sealed)
         .unwrap();
     let place = sealed.offset + 1000;
-    let inspection = look(&damaged(&storage, &[(place, place + 8)]));
+    let inspection = inspect_quietly(&damaged(&storage, &[(place, place + 8)]));
     assert!(inspection.refused.is_none());
-    let bad = worst(&inspection);
+    let bad = unhealthy_parts(&inspection);
     assert!(
         matches!(&bad[..], [(_, Health::Degraded { .. })]),
         "{bad:?}"
@@ -290,14 +299,14 @@ fn damage_that_the_checkpoint_covers_degrades() {
 #[test]
 fn a_damaged_object_is_named() {
     let storage = used_region();
-    let log = look(&storage).log.unwrap();
+    let log = inspect_quietly(&storage).log.unwrap();
     let object = log
         .contents
         .iter()
         .find(|content| content.is_object)
         .unwrap();
-    let inspection = look(&damaged(&storage, &[(object.offset, object.offset + 1)]));
-    let bad = worst(&inspection);
+    let inspection = inspect_quietly(&damaged(&storage, &[(object.offset, object.offset + 1)]));
+    let bad = unhealthy_parts(&inspection);
     assert!(
         matches!(&bad[..], [(name, Health::Corrupt { .. })] if name == "object disk"),
         "{bad:?}"
@@ -306,7 +315,7 @@ fn a_damaged_object_is_named() {
 
 /// Returns a copy of the region with its newest catalogue damaged.
 fn without_the_newest_catalogue(storage: &MemoryStorage) -> MemoryStorage {
-    let log = look(storage).log.unwrap();
+    let log = inspect_quietly(storage).log.unwrap();
     let newest = log.catalogues.iter().find(|it| it.newest).unwrap();
     damaged(storage, &[(newest.offset, newest.offset + 16)])
 }
@@ -318,22 +327,22 @@ fn contents_that_are_good(inspection: &Inspection) -> Vec<String> {
 }
 
 #[test]
-fn an_object_that_may_be_older_is_neither_good_nor_handed_out() {
+fn possibly_stale_object_is_degraded_and_not_extracted() {
     let storage = used_region();
     claim(&storage, 3).put_object("disk", b"another").unwrap();
     let taken = extract(&*storage, Which::Object("disk")).unwrap().unwrap();
     assert_eq!(taken.1, b"another");
     let lost = without_the_newest_catalogue(&storage);
-    let inspection = look(&lost);
+    let inspection = inspect_quietly(&lost);
     assert!(matches!(inspection.refused, Some(OpenError::Corrupt(_))));
     assert_eq!(contents_that_are_good(&inspection), ["checkpoint"]);
-    let bad = worst(&inspection);
-    let says = |part: &str, corrupt| {
+    let bad = unhealthy_parts(&inspection);
+    let has_part = |part: &str, corrupt| {
         let mut parts = bad.iter();
         parts.any(|(name, health)| name.starts_with(part) && health.is_corrupt() == corrupt)
     };
     assert!(
-        says("object disk", false) && says("catalogue", true),
+        has_part("object disk", false) && has_part("catalogue", true),
         "{bad:?}"
     );
     let error = extract(&lost, Which::Object("disk"))
@@ -346,14 +355,14 @@ fn an_object_that_may_be_older_is_neither_good_nor_handed_out() {
 }
 
 #[test]
-fn a_checkpoint_that_may_be_older_is_not_handed_out() {
+fn possibly_stale_checkpoint_is_not_extracted() {
     let storage = new_region();
     let log = claim(&storage, 1);
     log.put_object("disk", b"an object").unwrap();
     log.append_durable(b"a record").unwrap();
     log.checkpoint(Lsn(1), b"a state").unwrap();
     let lost = without_the_newest_catalogue(&storage);
-    let inspection = look(&lost);
+    let inspection = inspect_quietly(&lost);
     assert!(inspection.refused.is_none(), "the log makes good for it");
     let error = extract(&lost, Which::Checkpoint).unwrap_err().to_string();
     assert!(error.contains("may be older"), "{error}");
@@ -363,16 +372,19 @@ fn a_checkpoint_that_may_be_older_is_not_handed_out() {
 
 /// A later epoch may have changed everything.
 #[test]
-fn nothing_is_handed_out_when_superblocks_were_lost() {
+fn extract_fails_when_superblocks_were_lost() {
     let storage = used_region();
     claim(&storage, 3).put_object("disk", b"another").unwrap();
-    let superblocks = look(&storage).superblocks;
+    let superblocks = inspect_quietly(&storage).superblocks;
     let of_epoch_3 = superblocks.iter().filter(|copy| copy.slot == 3);
     let places: Vec<_> = of_epoch_3
         .map(|copy| (copy.offset + 100, copy.offset + 101))
         .collect();
     let lost = damaged(&storage, &places);
-    assert_eq!(contents_that_are_good(&look(&lost)), ["checkpoint"]);
+    assert_eq!(
+        contents_that_are_good(&inspect_quietly(&lost)),
+        ["checkpoint"]
+    );
     for which in [Which::Checkpoint, Which::Object("disk")] {
         let error = extract(&lost, which).unwrap_err().to_string();
         assert!(error.contains("superblocks were lost"), "{error}");
@@ -390,7 +402,7 @@ impl Replay for Records {
 }
 
 #[test]
-fn a_dump_has_what_a_replay_has_and_what_the_checkpoint_covers() {
+fn dump_includes_replayed_and_checkpointed_records() {
     let storage = used_region();
     let mut replayed = Records::default();
     let _log = open(Arc::clone(&storage), &mut replayed).unwrap();
@@ -417,9 +429,9 @@ fn a_dump_has_what_a_replay_has_and_what_the_checkpoint_covers() {
 }
 
 #[test]
-fn a_dump_goes_on_behind_damage() {
+fn dump_continues_past_damage() {
     let storage = used_region();
-    let log = look(&storage).log.unwrap();
+    let log = inspect_quietly(&storage).log.unwrap();
     let sealed = log
         .segments
         .iter()
@@ -441,10 +453,12 @@ fn a_dump_goes_on_behind_damage() {
 
 #[test]
 fn progress_ends_at_its_total() {
-    let mut told = Vec::new();
-    let _described = inspect(&used_region(), &mut |done, total| told.push((done, total)));
-    assert!(told.windows(2).all(|pair| pair[0].0 <= pair[1].0));
-    let (done, total) = told.last().unwrap();
+    let mut reported = Vec::new();
+    let _described = inspect(&used_region(), &mut |done, total| {
+        reported.push((done, total));
+    });
+    assert!(reported.windows(2).all(|pair| pair[0].0 <= pair[1].0));
+    let (done, total) = reported.last().unwrap();
     assert_eq!(done, total);
 }
 
@@ -462,7 +476,7 @@ proptest! {
         }
         image.truncate(cut * 4096);
         let storage = MemoryStorage::from_image(image, 4096);
-        let inspection = look(&storage);
+        let inspection = inspect_quietly(&storage);
         let opened = open(storage_ref(&storage), &mut ()).is_ok();
         prop_assert_eq!(inspection.refused.is_none(), opened);
         // In a log that opens, only objects may be corrupt.

@@ -3,7 +3,7 @@
 mod failover;
 mod group_commit;
 mod inspect;
-mod life;
+mod lifecycle;
 mod released;
 mod salvage;
 mod sim;

@@ -88,7 +88,7 @@ fn damage(storage: &MemoryStorage, ranges: &[Range<u64>]) {
     });
 }
 
-fn refused(storage: &Arc<MemoryStorage>) -> bool {
+fn is_corrupt(storage: &Arc<MemoryStorage>) -> bool {
     matches!(
         open(Arc::clone(storage), &mut ()),
         Err(OpenError::Corrupt(_))
@@ -105,13 +105,13 @@ fn rescue(storage: &MemoryStorage) -> (Salvaged, Seen) {
 }
 
 #[test]
-fn the_older_catalogue_serves_where_opening_refuses_it_for_an_object() {
+fn salvage_uses_the_older_catalogue_despite_a_stale_object() {
     let storage = region(|log| {
         log.put_object("disk", b"older").unwrap();
         log.put_object("disk", b"newer").unwrap();
     });
     damage(&storage, &[newest_catalogue(&storage)]);
-    assert!(refused(&storage));
+    assert!(is_corrupt(&storage));
     let (salvaged, seen) = rescue(&storage);
     assert_eq!(salvaged.checkpoint, Some(Lsn(20)));
     assert!(salvaged.damage.is_some() && salvaged.older_objects);
@@ -124,12 +124,12 @@ fn the_older_catalogue_serves_where_opening_refuses_it_for_an_object() {
 }
 
 #[test]
-fn the_older_checkpoint_serves_when_the_catalogue_and_the_newest_are_damaged() {
+fn salvage_falls_back_to_the_older_catalogue_and_checkpoint() {
     let storage = region(|log| log.put_object("disk", b"an object").unwrap());
     let newest = places(&storage, |name| name == "checkpoint");
     damage(&storage, &[newest_catalogue(&storage)]);
     damage(&storage, &newest);
-    assert!(refused(&storage));
+    assert!(is_corrupt(&storage));
     let (salvaged, seen) = rescue(&storage);
     assert_eq!(salvaged.checkpoint, Some(Lsn(10)));
     assert_eq!(seen.checkpoint, Some((10, vec![10; 300])));
@@ -137,13 +137,13 @@ fn the_older_checkpoint_serves_when_the_catalogue_and_the_newest_are_damaged() {
 }
 
 #[test]
-fn nothing_is_copied_when_no_checkpoint_is_whole_and_records_are_gone_with_them() {
+fn salvage_fails_if_all_checkpoints_and_their_records_are_lost() {
     let storage = region(|_| {});
     damage(
         &storage,
         &places(&storage, |name| name.contains("checkpoint")),
     );
-    assert!(refused(&storage));
+    assert!(is_corrupt(&storage));
     let new = MemoryStorage::new(REGION, 4096);
     let error = salvage(&*storage, new, format(), &mut |_| {}).unwrap_err();
     assert!(
@@ -166,7 +166,7 @@ fn records_are_copied_up_to_an_epoch_whose_superblocks_are_lost() {
     let storage = region(|log| log.put_object("disk", b"of epoch 1").unwrap());
     claim(&storage).put_object("disk", b"of epoch 2").unwrap();
     lose_superblocks_of(&storage, 2);
-    assert!(refused(&storage));
+    assert!(is_corrupt(&storage));
     let (salvaged, seen) = rescue(&storage);
     let damage = salvaged.damage.unwrap().to_string();
     assert!(damage.contains("superblocks were lost"), "{damage}");
@@ -179,7 +179,7 @@ fn records_are_copied_up_to_an_epoch_whose_superblocks_are_lost() {
 }
 
 #[test]
-fn the_epochs_of_the_new_log_go_on_from_the_highest_that_is_found() {
+fn new_log_continues_after_the_highest_epoch_found() {
     let storage = region(|_| {});
     for _ in 2..=7 {
         claim(&storage);
@@ -194,7 +194,7 @@ fn the_epochs_of_the_new_log_go_on_from_the_highest_that_is_found() {
     // Only the segment heads will show the last epoch.
     claim(&storage).append_durable(b"of epoch 8").unwrap();
     lose_superblocks_of(&storage, 8 % 4);
-    assert!(refused(&storage));
+    assert!(is_corrupt(&storage));
     assert_eq!(epoch_after(&storage), (9, 10));
 }
 
@@ -220,14 +220,14 @@ fn a_late_record_of_the_epoch_before_is_not_copied() {
         }
     });
     lose_superblocks_of(&storage, 2);
-    assert!(refused(&storage));
+    assert!(is_corrupt(&storage));
     let (_, seen) = rescue(&storage);
     assert_eq!(seen.checkpoint, None);
     assert_eq!(seen.records, (1..=10).collect::<Vec<_>>());
 }
 
 /// Zeroes the whole ring, while the superblock still refers to records.
-fn without_a_ring(storage: &MemoryStorage) {
+fn erase_ring(storage: &MemoryStorage) {
     let layout = format().layout().unwrap();
     let ring = layout.shadow(0, 0)..layout.catalogue(0);
     let at = |offset: u64| usize::try_from(offset).unwrap();
@@ -240,8 +240,8 @@ fn objects_are_copied_when_there_was_no_checkpoint_and_all_records_are_gone() {
     let log = claim(&storage);
     log.append_durable(b"a record").unwrap();
     log.put_object("disk", b"an object").unwrap();
-    without_a_ring(&storage);
-    assert!(refused(&storage));
+    erase_ring(&storage);
+    assert!(is_corrupt(&storage));
     let (salvaged, seen) = rescue(&storage);
     assert_eq!(salvaged.objects, ["disk"]);
     assert_eq!((salvaged.checkpoint, salvaged.records), (None, 0));
@@ -308,7 +308,7 @@ fn a_log_that_needs_a_larger_ring_gets_one() {
 }
 
 #[test]
-fn what_no_ring_in_the_region_takes_is_told_as_full() {
+fn too_small_destination_is_reported_as_full() {
     let large = Format::for_region(4 * REGION as u64, 4096).unwrap();
     let storage = Arc::new(MemoryStorage::new(4 * REGION, 4096));
     create(&storage, large, Cluster::default(), &mut |_| {}).unwrap();

@@ -23,14 +23,14 @@ use std::time::Duration;
 
 const UNKNOWN_ACTION: u8 = 3;
 const NOT_ONLINE: u8 = 7;
-const A_MOMENT: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let action = std::env::args().nth(1).unwrap_or_default();
     let call: Value = serde_json::from_reader(std::io::stdin())?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let given = |name: &str| text(&call["parameters"][name]);
-    let notes = format!(
+    let pid_file = format!(
         "/run/answering-{}.{}",
         text(&call["group"]),
         text(&call["resource"])
@@ -40,35 +40,35 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         "describe" => println!("{}", description()),
         "start" => {
             let port = port()?;
-            let server = match noted(&notes) {
+            let server = match running_server(&pid_file) {
                 Some(runs) => Some(runs),
-                None => start(&given("server"), &notes)?,
+                None => start(&given("server"), &pid_file)?,
             };
             // A start does not time out while it keeps reporting progress.
-            while !answers(port) {
-                if !server.as_ref().is_some_and(Server::lives) {
-                    return Ok(fails("it ended before it answered"));
+            while !accepts_connections(port) {
+                if !server.as_ref().is_some_and(Server::is_alive) {
+                    return Ok(report_failure("it ended before it answered"));
                 }
                 println!(
                     "{}",
                     json!({ "progress": format!("it does not answer at port {port} yet") })
                 );
-                sleep(A_MOMENT);
+                sleep(POLL_INTERVAL);
             }
         }
-        "check" => match noted(&notes) {
+        "check" => match running_server(&pid_file) {
             None => return Ok(ExitCode::from(NOT_ONLINE)),
-            Some(_) if call["thorough"] == true && !answers(port()?) => {
-                return Ok(fails("it runs, and does not answer"));
+            Some(_) if call["thorough"] == true && !accepts_connections(port()?) => {
+                return Ok(report_failure("it runs, and does not answer"));
             }
             Some(_) => {}
         },
         "stop" => {
-            if let Some(server) = noted(&notes) {
+            if let Some(server) = running_server(&pid_file) {
                 Command::new("kill").arg(&server.pid).status()?;
                 // A server that never exits is killed when the stop times out.
-                while server.lives() {
-                    sleep(A_MOMENT);
+                while server.is_alive() {
+                    sleep(POLL_INTERVAL);
                 }
             }
         }
@@ -90,12 +90,12 @@ fn description() -> Value {
     } })
 }
 
-fn fails(why: &str) -> ExitCode {
+fn report_failure(why: &str) -> ExitCode {
     println!("{}", json!({ "outcome": why }));
     ExitCode::FAILURE
 }
 
-fn answers(port: u16) -> bool {
+fn accepts_connections(port: u16) -> bool {
     TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
@@ -103,7 +103,7 @@ fn answers(port: u16) -> bool {
 #[derive(PartialEq)]
 struct Server {
     pid: String,
-    begun: String,
+    start_time: String,
 }
 
 impl Server {
@@ -114,18 +114,18 @@ impl Server {
         let has_ended = fields[0] == "Z";
         let server = Self {
             pid: pid.to_owned(),
-            begun: (*fields.get(19)?).to_owned(),
+            start_time: (*fields.get(19)?).to_owned(),
         };
         (!has_ended).then_some(server)
     }
 
-    fn lives(&self) -> bool {
+    fn is_alive(&self) -> bool {
         Self::find(&self.pid).as_ref() == Some(self)
     }
 }
 
 /// Starts the server. Returns `None` if it exits immediately.
-fn start(server: &str, notes: &str) -> std::io::Result<Option<Server>> {
+fn start(server: &str, pid_file: &str) -> std::io::Result<Option<Server>> {
     let child = Command::new("sh")
         .args(["-c", &format!("exec {server}")])
         .stdin(Stdio::null())
@@ -133,15 +133,19 @@ fn start(server: &str, notes: &str) -> std::io::Result<Option<Server>> {
         .process_group(0)
         .spawn()?;
     let server = Server::find(&child.id().to_string());
-    if let Some(Server { pid, begun }) = &server {
-        fs::write(notes, format!("{pid} {begun}"))?;
+    if let Some(Server {
+        pid,
+        start_time: begun,
+    }) = &server
+    {
+        fs::write(pid_file, format!("{pid} {begun}"))?;
     }
     Ok(server)
 }
 
 /// Returns the server recorded in the PID file, if it is still running.
-fn noted(notes: &str) -> Option<Server> {
-    let text = fs::read_to_string(notes).ok()?;
-    let (pid, begun) = text.split_once(' ')?;
-    Server::find(pid).filter(|server| server.begun == begun)
+fn running_server(pid_file: &str) -> Option<Server> {
+    let text = fs::read_to_string(pid_file).ok()?;
+    let (pid, start_time) = text.split_once(' ')?;
+    Server::find(pid).filter(|server| server.start_time == start_time)
 }

@@ -44,8 +44,8 @@ fn main() -> Outcome {
 
 /// Runs the service until it exits. Returns whether it should be restarted.
 pub(crate) fn run(arguments: &[&str]) -> Outcome<bool> {
-    let (folder, rest) = arguments.split_first().ok_or(USAGE)?;
-    let places = Places::under(Path::new(folder));
+    let (directory, rest) = arguments.split_first().ok_or(USAGE)?;
+    let places = Places::under(Path::new(directory));
     match *rest {
         ["found", node, address, disk, cluster] => {
             found(&places, local(node, address)?, disk, cluster)?;

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 const USAGE: &str = "usage: daemon DISK --create | daemon DISK NODE [classic | default | fast]";
 const CLUSTER: &str = "daemon-example";
-const BOUND: Duration = Duration::from_secs(5);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The daemon's persistent state: the number of terms that its cluster has seen.
 #[derive(Default)]
@@ -52,7 +52,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let name = arguments.next().ok_or(USAGE)?;
     let what = arguments.next().ok_or(USAGE)?;
     let options = Options {
-        bound: BOUND,
+        bound: COMMAND_TIMEOUT,
         purpose: Purpose::Arbitrate,
         ..Options::default()
     };
@@ -61,7 +61,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .device
         .take()
         .ok_or("this disk has no way to read and write blocks")?;
-    let lun = Lun::open(device, BOUND)?;
+    let lun = Lun::open(device, COMMAND_TIMEOUT)?;
     if what == "--create" {
         return create(&lun.unfenced());
     }

@@ -33,7 +33,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 /// Timeout for a request, which the service serves from its own replica.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between attempts to reconnect to a restarting service.
 const RECONNECT: Duration = Duration::from_millis(200);
@@ -101,8 +101,8 @@ impl App {
     /// See [`AppError`].
     pub fn from_environment() -> Result<Self, AppError> {
         let group = env::var("QCTL_GROUP").map_err(|_unset| AppError::NoGroup)?;
-        let played = crate::host::host_files().map(|folder| folder.join("run"));
-        Self::of_group(&played.unwrap_or_else(|| "/run/qctl".into()), &group)
+        let simulated = crate::host::host_files().map(|directory| directory.join("run"));
+        Self::of_group(&simulated.unwrap_or_else(|| "/run/qctl".into()), &group)
     }
 
     /// Creates a handle for `group` on the node whose sockets are in `run`, usually `/run/qctl`.
@@ -113,7 +113,7 @@ impl App {
     pub fn of_group(run: &Path, group: &str) -> Result<Self, AppError> {
         let not_here = || AppError::NotHere(group.to_owned());
         check_name(group).map_err(|_why| not_here())?;
-        let rights = run.join(published::FOLDER);
+        let rights = run.join(published::DIR);
         let is_own = env::var("QCTL_GROUP").is_ok_and(|own| own == group);
         let given = env::var("QCTL_FENCE").ok().filter(|_| is_own);
         let given = given.and_then(|text| text.parse().ok());
@@ -176,7 +176,7 @@ impl App {
             &GetConfig {
                 below: below.clone(),
             },
-            ANSWER_MAX,
+            REPLY_TIMEOUT,
         )?;
         Ok(relative(&below, &values))
     }
@@ -189,7 +189,7 @@ impl App {
     pub fn latest_settings(&self, application: &str) -> Result<Settings, AdminError> {
         let below = format!("apps/{application}");
         let request = GetConfig { below };
-        let reading = self.client.read_latest(&request, ANSWER_MAX)?;
+        let reading = self.client.read_latest(&request, REPLY_TIMEOUT)?;
         Ok(relative(&request.below, &reading.value))
     }
 

@@ -115,8 +115,8 @@ pub fn claim<'a, S: Storage, R: Replay>(
     mut replay: impl FnMut() -> R,
 ) -> Result<Claimed<S, R>, LogError> {
     let open = || {
-        let mut told = replay();
-        Ok((qlog::open(storage()?, &mut told)?, told))
+        let mut replayed = replay();
+        Ok((qlog::open(storage()?, &mut replayed)?, replayed))
     };
     claim_opened(open, ownership, cluster.into(), node)
 }
@@ -133,11 +133,11 @@ pub(crate) fn claim_opened<S: Storage, R>(
         let seen = ownership.proved_until();
         ownership.check()?;
         let error = match open() {
-            Ok((found, told)) => match begin(found, ownership, cluster, node) {
+            Ok((found, replayed)) => match begin(found, ownership, cluster, node) {
                 Ok((log, notes)) => {
                     return Ok(Claimed {
                         log,
-                        replay: told,
+                        replay: replayed,
                         notes,
                     });
                 }
@@ -146,7 +146,7 @@ pub(crate) fn claim_opened<S: Storage, R>(
             Err(error) => error,
         };
         tries -= 1;
-        if tries == 0 || !may_pass(&error) {
+        if tries == 0 || !is_transient(&error) {
             return Err(error);
         }
         ownership.wait_for_proof_beyond(seen)?;
@@ -198,7 +198,7 @@ fn begin<S: Storage>(
 
 /// Returns whether a retry may succeed. Unit attentions are transient; damage and other owners are
 /// not.
-fn may_pass(error: &LogError) -> bool {
+fn is_transient(error: &LogError) -> bool {
     match error {
         LogError::Open(OpenError::Read { .. } | OpenError::NoSuperblock { .. })
         | LogError::Claim(ClaimError::Io { .. }) => true,

@@ -58,13 +58,13 @@ const READ_BYTES_MAX: usize = 4 << 20;
 const HOSTED_FIRST_BYTES: usize = 32 << 10;
 
 /// A read is given up when it has made no progress for this long and cannot be made smaller.
-const READ_PATIENCE: Duration = Duration::from_secs(2);
+const READ_STALL_MAX: Duration = Duration::from_secs(2);
 
 /// The pause before a read is repeated. An arbiter on the same session gets its turn meanwhile.
 const READ_PAUSE: Duration = Duration::from_millis(20);
 
 /// Minimum timeout of the initial capacity query, on which no ownership depends.
-const FIRST_LOOK: Duration = Duration::from_secs(5);
+const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of unit attentions before a reply: one for each kind of reset, and for a
 /// reservation change.
@@ -75,7 +75,7 @@ const ATTENTIONS_MAX: usize = 8;
 const PART_ALIGN: u64 = 4096;
 
 /// Cached reads, each with its byte offset.
-type Remembered = Vec<(u64, Vec<u8>)>;
+type ReadCache = Vec<(u64, Vec<u8>)>;
 
 /// A logical unit that blocks are read from and written to, or a part of one.
 #[derive(Clone)]
@@ -84,16 +84,16 @@ pub struct Lun {
     /// The byte range on the unit.
     range: Range<u64>,
     /// Whether the current owner's last write is readable, although the log has failed since.
-    has_arrived: Arc<AtomicBool>,
+    last_write_is_readable: Arc<AtomicBool>,
     /// Data that was read ahead for the disk's next owner.
-    remembered: Arc<Mutex<Remembered>>,
+    remembered: Arc<Mutex<ReadCache>>,
 }
 
 struct Shared {
     device: Mutex<Box<dyn Device>>,
     block_bytes: u32,
     /// The time limit of each command.
-    bound: Duration,
+    timeout: Duration,
     is_hosted: bool,
     reads: Mutex<Pace>,
     writes: Mutex<Pace>,
@@ -121,33 +121,39 @@ impl Lun {
     ///
     /// # Errors
     /// Fails if the unit does not report its size, or has a block size that a log cannot use.
-    pub fn open(device: Box<dyn Device>, bound: Duration) -> io::Result<Self> {
-        Self::open_with(device, bound, None)
+    pub fn open(device: Box<dyn Device>, timeout: Duration) -> io::Result<Self> {
+        Self::open_with(device, timeout, None)
     }
 
     /// Like [`Self::open`]. `hosted` is a longer timeout for a disk that `qctl` hosts: its log has
     /// a separate connection, so its commands delay no arbiter.
     pub(crate) fn open_with(
         mut device: Box<dyn Device>,
-        bound: Duration,
+        timeout: Duration,
         hosted: Option<Duration>,
     ) -> io::Result<Self> {
         let command = Command::ReadCapacity16 {
             allocation_length: ALLOCATION_LENGTH_16,
         };
         let (name, cdb) = (command.name(), command.cdb());
-        let mut answer = [0; ALLOCATION_LENGTH_16 as usize];
+        let mut reply = [0; ALLOCATION_LENGTH_16 as usize];
         // A unit attention goes to the first command. Consuming it here is safe, because nothing
         // relies on it yet.
         let mut tries = ATTENTIONS_MAX;
         let moved = loop {
-            let data = Data::In(&mut answer);
-            match send(&mut *device, name, &cdb, data, bound.max(FIRST_LOOK)) {
+            let data = Data::In(&mut reply);
+            match send(
+                &mut *device,
+                name,
+                &cdb,
+                data,
+                timeout.max(CAPACITY_TIMEOUT),
+            ) {
                 Err(failure) if failure.cause == Cause::Attention && tries > 1 => tries -= 1,
                 sent => break sent?,
             }
         };
-        let size = Capacity16::parse(&answer[..moved])
+        let size = Capacity16::parse(&reply[..moved])
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
         if !size.block_bytes.is_power_of_two() || size.block_bytes > 1 << 16 {
             let why = format!(
@@ -161,12 +167,12 @@ impl Lun {
                 Some(_) => (HOSTED_FIRST_BYTES, TRANSFER_BYTES_MAX),
                 None => (most, most),
             };
-            Mutex::new(Pace::new(first, most, size.block_bytes as usize, bound))
+            Mutex::new(Pace::new(first, most, size.block_bytes as usize, timeout))
         };
         let shared = Shared {
             device: Mutex::new(device),
             block_bytes: size.block_bytes,
-            bound: hosted.map_or(bound, |longer| longer.max(bound)),
+            timeout: hosted.map_or(timeout, |longer| longer.max(timeout)),
             is_hosted: hosted.is_some(),
             reads: pace(READ_BYTES_MAX),
             writes: pace(TRANSFER_BYTES_MAX),
@@ -175,7 +181,7 @@ impl Lun {
         Ok(Self {
             shared: Arc::new(shared),
             range: 0..bytes,
-            has_arrived: Arc::default(),
+            last_write_is_readable: Arc::default(),
             remembered: Arc::default(),
         })
     }
@@ -205,7 +211,7 @@ impl Lun {
         Ok(Self {
             shared: Arc::clone(&self.shared),
             range: self.range.start + start..self.range.start + end,
-            has_arrived: Arc::default(),
+            last_write_is_readable: Arc::default(),
             remembered: Arc::default(),
         })
     }
@@ -226,7 +232,7 @@ impl Lun {
     /// Returns a writable storage for the owner.
     #[must_use]
     pub fn owned_by(&self, ownership: Ownership) -> LunStorage {
-        self.has_arrived.store(false, Ordering::Release);
+        self.last_write_is_readable.store(false, Ordering::Release);
         LunStorage::new(self.clone(), Right::Owned(ownership))
     }
 
@@ -234,7 +240,7 @@ impl Lun {
     /// first copy of a duplicated write. In both cases a reader finds the last write.
     #[must_use]
     pub fn only_a_read_failed(&self) -> bool {
-        self.has_arrived.load(Ordering::Acquire)
+        self.last_write_is_readable.load(Ordering::Acquire)
     }
 
     /// Returns a writable storage without fencing, to create a log on a disk that no cluster uses
@@ -248,7 +254,7 @@ impl Lun {
         self.range.end - self.range.start
     }
 
-    fn remembered(&self) -> MutexGuard<'_, Remembered> {
+    fn remembered(&self) -> MutexGuard<'_, ReadCache> {
         lock(&self.remembered)
     }
 
@@ -297,7 +303,7 @@ impl Lun {
         right: Option<&Right>,
         command: impl Fn(Range<usize>) -> Cdb,
     ) -> io::Result<()> {
-        let Shared { reads, bound, .. } = &*self.shared;
+        let Shared { reads, timeout, .. } = &*self.shared;
         let mut attentions = if right.is_some() { 1 } else { ATTENTIONS_MAX };
         let (mut done, mut progress_at) = (0, Instant::now());
         while done < buffer.len() {
@@ -306,10 +312,10 @@ impl Lun {
             let step = lock(reads).bytes().min(buffer.len() - done);
             let (cdb, piece) = (command(done..done + step), &mut buffer[done..done + step]);
             let began = Instant::now();
-            let sent = send(&mut **device, "READ", &cdb, Data::In(piece), *bound);
+            let sent = send(&mut **device, "READ", &cdb, Data::In(piece), *timeout);
             let failure = match sent {
                 Ok(moved) if moved == step => {
-                    lock(reads).took(step, began.elapsed());
+                    lock(reads).record_transfer(step, began.elapsed());
                     (done, progress_at) = (done + step, Instant::now());
                     continue;
                 }
@@ -327,7 +333,7 @@ impl Lun {
                     if failure.cause == Cause::TimedOut && lock(reads).timed_out(step) {
                         progress_at = Instant::now();
                     }
-                    if progress_at.elapsed() >= READ_PATIENCE {
+                    if progress_at.elapsed() >= READ_STALL_MAX {
                         return Err(failure.into());
                     }
                     std::thread::sleep(READ_PAUSE);
@@ -354,20 +360,20 @@ impl Lun {
     }
 
     /// Sizes reads so that they do not delay other commands that have this timeout.
-    pub(crate) fn pace_for(&self, bound: Duration) {
-        lock(&self.shared.reads).set_bound(bound);
+    pub(crate) fn pace_for(&self, timeout: Duration) {
+        lock(&self.shared.reads).set_timeout(timeout);
     }
 
     /// Sends one read-only command, and returns the length of its reply, or `None` if it failed. A
     /// unit attention is an error, because an owner must not skip it.
-    pub(crate) fn ask(
+    pub(crate) fn query(
         &self,
         cdb: &Cdb,
-        answer: &mut [u8],
-        bound: Duration,
+        reply: &mut [u8],
+        timeout: Duration,
     ) -> io::Result<Option<usize>> {
         let mut device = lock(&self.shared.device);
-        match send(&mut **device, "READ", cdb, Data::In(answer), bound) {
+        match send(&mut **device, "READ", cdb, Data::In(reply), timeout) {
             Err(failure) if failure.cause == Cause::Attention => Err(failure.into()),
             sent => Ok(sent.ok()),
         }
@@ -377,10 +383,10 @@ impl Lun {
     /// CDB for each piece.
     pub(crate) fn fetch(
         &self,
-        answer: &mut [u8],
+        reply: &mut [u8],
         command: impl Fn(Range<usize>) -> Cdb,
     ) -> io::Result<()> {
-        self.read_in_pieces(answer, Some(&Right::Unfenced), command)
+        self.read_in_pieces(reply, Some(&Right::Unfenced), command)
     }
 }
 
@@ -394,7 +400,7 @@ pub struct LunStorage {
     lun: Lun,
     right: Right,
     /// Set when a command has failed, after which nothing more is sent.
-    ended: Arc<AtomicBool>,
+    has_failed: Arc<AtomicBool>,
     /// A hosted disk has acknowledged a write since the last flush, so it has flushed already.
     is_flushed: Arc<AtomicBool>,
 }
@@ -407,12 +413,12 @@ enum Right {
 
 impl Right {
     /// Checks ownership, and limits `timeout` to the proof's remaining time.
-    fn bound(&self, bound: Duration) -> io::Result<Duration> {
+    fn limit_timeout(&self, timeout: Duration) -> io::Result<Duration> {
         let Self::Owned(ownership) = self else {
-            return Ok(bound);
+            return Ok(timeout);
         };
         ownership.check_before_write().map_err(fenced)?;
-        Ok(bound.min(ownership.proved_until().saturating_since(now())))
+        Ok(timeout.min(ownership.proved_until().saturating_since(now())))
     }
 
     /// Waits for the next clean round, which a slow read on the same session may have delayed.
@@ -441,13 +447,13 @@ impl LunStorage {
         Self {
             lun,
             right,
-            ended: Arc::default(),
+            has_failed: Arc::default(),
             is_flushed: Arc::default(),
         }
     }
 
-    fn check_whole(&self) -> io::Result<()> {
-        if self.ended.load(Ordering::Acquire) {
+    fn check_not_failed(&self) -> io::Result<()> {
+        if self.has_failed.load(Ordering::Acquire) {
             let why = "a command before met an attention or an error: ownership and log are to be verified first";
             return Err(io::Error::new(io::ErrorKind::NotConnected, why));
         }
@@ -455,14 +461,14 @@ impl LunStorage {
     }
 
     /// Runs `act` unless an earlier command failed, and disables the storage if `act` fails.
-    fn once_whole(&self, act: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        self.check_whole()?;
-        act().inspect_err(|_| self.ended.store(true, Ordering::Release))
+    fn unless_failed(&self, act: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.check_not_failed()?;
+        act().inspect_err(|_| self.has_failed.store(true, Ordering::Release))
     }
 
     fn flush_all(&self) -> io::Result<()> {
         let mut device = lock(&self.lun.shared.device);
-        let bound = self.right.bound(self.lun.shared.bound)?;
+        let timeout = self.right.limit_timeout(self.lun.shared.timeout)?;
         if self.is_flushed.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
@@ -471,7 +477,7 @@ impl LunStorage {
             immediate: false,
         };
         let (name, cdb) = (command.name(), command.cdb());
-        send(&mut **device, name, &cdb, Data::None, bound)?;
+        send(&mut **device, name, &cdb, Data::None, timeout)?;
         Ok(())
     }
 
@@ -482,18 +488,18 @@ impl LunStorage {
         while !bytes.is_empty() {
             let step = lock(&shared.writes).bytes().min(bytes.len());
             let (piece, rest) = bytes.split_at(step);
-            let bound = self.right.bound(shared.bound)?;
+            let timeout = self.right.limit_timeout(shared.timeout)?;
             let (range, access) = (self.lun.blocks(offset, step), Access::default());
             let command = Command::Write { range, access };
             let (name, cdb, began) = (command.name(), command.cdb(), Instant::now());
-            if let Err(failure) = send(&mut **device, name, &cdb, Data::Out(piece), bound) {
+            if let Err(failure) = send(&mut **device, name, &cdb, Data::Out(piece), timeout) {
                 // A write is never retried, but the next claim writes smaller pieces.
                 if failure.cause == Cause::TimedOut {
                     lock(&shared.writes).timed_out(step);
                 }
                 return Err(failure.into());
             }
-            lock(&shared.writes).took(step, began.elapsed());
+            lock(&shared.writes).record_transfer(step, began.elapsed());
             self.is_flushed.store(shared.is_hosted, Ordering::Release);
             (offset, bytes) = (offset + step as u64, rest);
         }
@@ -511,23 +517,25 @@ impl Storage for LunStorage {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.check_whole()?;
+        self.check_not_failed()?;
         let read = self.lun.read(offset, buffer, Some(&self.right));
         read.inspect_err(|error| {
-            self.lun.has_arrived.store(true, Ordering::Release);
+            self.lun
+                .last_write_is_readable
+                .store(true, Ordering::Release);
             // A damaged block says nothing about the reservation, and the log reads around it.
             if error.kind() != io::ErrorKind::InvalidData {
-                self.ended.store(true, Ordering::Release);
+                self.has_failed.store(true, Ordering::Release);
             }
         })
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.once_whole(|| self.write(offset, bytes))
+        self.unless_failed(|| self.write(offset, bytes))
     }
 
     fn flush(&self) -> io::Result<()> {
-        self.once_whole(|| self.flush_all())
+        self.unless_failed(|| self.flush_all())
     }
 
     fn write_all_durable(&self, writes: &[(u64, &[u8])]) -> io::Result<()> {
@@ -540,7 +548,9 @@ impl Storage for LunStorage {
         let written = writes.iter().try_for_each(write);
         let durable = written.and_then(|()| self.flush());
         if durable.is_err() && can_be_read {
-            self.lun.has_arrived.store(true, Ordering::Release);
+            self.lun
+                .last_write_is_readable
+                .store(true, Ordering::Release);
         }
         durable
     }
@@ -586,9 +596,9 @@ fn send(
     name: &str,
     cdb: &Cdb,
     data: Data<'_>,
-    bound: Duration,
+    timeout: Duration,
 ) -> Result<usize, Failure> {
-    match device.execute(cdb, data, bound) {
+    match device.execute(cdb, data, timeout) {
         Ok(completion) if completion.status == Status::GOOD => Ok(completion.transferred),
         Ok(completion) => Err(Failure::refused(name, &completion)),
         Err(error) => Err(Failure::unanswered(name, &error)),

@@ -17,7 +17,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-const BOUND: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a per-test path at which no file exists.
 fn fresh(test: &str) -> PathBuf {
@@ -29,7 +29,7 @@ fn fresh(test: &str) -> PathBuf {
 }
 
 fn open(path: &std::path::Path, nexus: &str) -> EmulatedDevice {
-    emulated::open(&format!("emu:{}?nexus={nexus}", path.display()), BOUND).unwrap()
+    emulated::open(&format!("emu:{}?nexus={nexus}", path.display()), TIMEOUT).unwrap()
 }
 
 fn send(device: &mut EmulatedDevice, command: Command, data_out: &[u8]) -> Completion {
@@ -38,7 +38,7 @@ fn send(device: &mut EmulatedDevice, command: Command, data_out: &[u8]) -> Compl
     } else {
         Data::Out(data_out)
     };
-    device.execute(&command.cdb(), data, BOUND).unwrap()
+    device.execute(&command.cdb(), data, TIMEOUT).unwrap()
 }
 
 fn pr_out(
@@ -78,14 +78,14 @@ fn read(device: &mut EmulatedDevice, lba: u64) -> Vec<u8> {
         access: Access::default(),
     };
     let done = device
-        .execute(&command.cdb(), Data::In(&mut block), BOUND)
+        .execute(&command.cdb(), Data::In(&mut block), TIMEOUT)
         .unwrap();
     assert_eq!((done.status, done.transferred), (Status::GOOD, 512));
     block
 }
 
 #[test]
-fn two_hosts_share_what_one_of_them_reserved_also_after_it_has_gone() {
+fn reservation_applies_to_other_hosts_after_the_holder_closes() {
     let path = fresh("shared");
     let mut a = open(&path, "a");
     assert_eq!(
@@ -102,7 +102,7 @@ fn two_hosts_share_what_one_of_them_reserved_also_after_it_has_gone() {
     let mut b = open(&path, "b");
     assert_eq!(write(&mut b, 7, 0x11), Status::RESERVATION_CONFLICT);
     assert_eq!(read(&mut b, 7), [0x77; 512]);
-    let state = b.look(BOUND).unwrap().persistent_state();
+    let state = b.look(TIMEOUT).unwrap().persistent_state();
     assert!(state.is_held_by(Key::new(0xa).unwrap()));
     assert_eq!(
         state.reservation.unwrap().kind,
@@ -113,7 +113,7 @@ fn two_hosts_share_what_one_of_them_reserved_also_after_it_has_gone() {
 }
 
 #[test]
-fn an_spc2_reservation_stays_with_the_name_until_the_nexus_is_lost_or_the_unit_reset() {
+fn spc2_reservation_lasts_until_nexus_loss_or_reset() {
     let path = fresh("spc2");
     assert_eq!(
         send(&mut open(&path, "a"), Command::Reserve6, &[]).status,
@@ -124,14 +124,14 @@ fn an_spc2_reservation_stays_with_the_name_until_the_nexus_is_lost_or_the_unit_r
     assert_eq!(ready(&mut b), Status::RESERVATION_CONFLICT);
     assert_eq!(ready(&mut open(&path, "a")), Status::GOOD);
 
-    open(&path, "a").nexus_loss(BOUND).unwrap();
+    open(&path, "a").nexus_loss(TIMEOUT).unwrap();
     assert_eq!(ready(&mut b), Status::GOOD);
 
     assert_eq!(send(&mut b, Command::Reserve10, &[]).status, Status::GOOD);
     open(&path, "c")
-        .reset(ResetScope::Lun, false, BOUND)
+        .reset(ResetScope::Lun, false, TIMEOUT)
         .unwrap();
-    assert!(b.look(BOUND).unwrap().spc2_holder().is_none());
+    assert!(b.look(TIMEOUT).unwrap().spc2_holder().is_none());
     let attention = send(&mut b, Command::TestUnitReady, &[]).sense.unwrap();
     assert_eq!((attention.key, attention.asc, attention.ascq), (6, 0x29, 3));
 }
@@ -145,8 +145,8 @@ fn a_power_cycle_drops_registrations_that_were_made_without_aptpl() {
         Status::GOOD
     );
     assert_eq!(write(&mut a, 0, 0x33), Status::GOOD);
-    a.power_cycle(BOUND).unwrap();
-    let unit = a.look(BOUND).unwrap();
+    a.power_cycle(TIMEOUT).unwrap();
+    let unit = a.look(TIMEOUT).unwrap();
     assert!(unit.persistent_state().registrations.is_empty());
     assert_eq!(unit.persistent_state().generation, 0);
     assert_eq!(
@@ -157,11 +157,11 @@ fn a_power_cycle_drops_registrations_that_were_made_without_aptpl() {
 }
 
 #[test]
-fn the_size_and_the_behaviour_are_those_that_it_was_made_with() {
+fn size_and_behaviour_are_fixed_at_creation() {
     let path = fresh("made");
     let name = |rest: &str| format!("emu:{}?nexus=a{rest}", path.display());
-    drop(emulated::open(&name("&size=1M&behaviour=tgt"), BOUND).unwrap());
-    let store_error = |rest: &str| match emulated::open(&name(rest), BOUND).unwrap_err() {
+    drop(emulated::open(&name("&size=1M&behaviour=tgt"), TIMEOUT).unwrap());
+    let store_error = |rest: &str| match emulated::open(&name(rest), TIMEOUT).unwrap_err() {
         EmulatedError::Store { why, .. } => why,
         EmulatedError::Name { why, .. } => panic!("{why}"),
     };
@@ -176,13 +176,13 @@ fn the_size_and_the_behaviour_are_those_that_it_was_made_with() {
         store_error("&behaviour=lio"),
         StoreError::OtherBehaviour { .. }
     ));
-    let mut again = emulated::open(&name(""), BOUND).unwrap();
+    let mut again = emulated::open(&name(""), TIMEOUT).unwrap();
     let mut capacity = [0; 8];
     let done = again
         .execute(
             &Command::ReadCapacity10.cdb(),
             Data::In(&mut capacity),
-            BOUND,
+            TIMEOUT,
         )
         .unwrap();
     assert_eq!(done.status, Status::GOOD);
@@ -190,11 +190,11 @@ fn the_size_and_the_behaviour_are_those_that_it_was_made_with() {
 }
 
 #[test]
-fn a_file_that_is_something_else_is_refused_and_left_as_it_is() {
+fn foreign_file_is_rejected_and_left_unchanged() {
     let path = fresh("foreign");
     fs::write(&path, b"dear diary").unwrap();
     let name = format!("emu:{}?nexus=a", path.display());
-    let error = emulated::open(&name, BOUND).unwrap_err();
+    let error = emulated::open(&name, TIMEOUT).unwrap_err();
     assert!(
         error.to_string().contains("not an emulated disk"),
         "{error}"
@@ -206,14 +206,14 @@ fn a_file_that_is_something_else_is_refused_and_left_as_it_is() {
 const SLOTS: [u64; 2] = [4096, 4096 + 272 * 1024];
 
 #[test]
-fn a_torn_state_leaves_the_one_before_and_two_torn_ones_are_damage() {
+fn one_torn_slot_rolls_back_and_two_are_corruption() {
     let path = fresh("torn");
     let mut a = open(&path, "a");
     assert_eq!(pr_out(&mut a, PrOutAction::Register, 0, 0, 1), Status::GOOD);
     assert_eq!(pr_out(&mut a, PrOutAction::Register, 0, 1, 2), Status::GOOD);
     assert_eq!(pr_out(&mut a, PrOutAction::Register, 0, 2, 3), Status::GOOD);
     let key = |a: &mut EmulatedDevice| {
-        a.look(BOUND)
+        a.look(TIMEOUT)
             .map(|unit| unit.persistent_state().registrations[0].key.get())
     };
     assert_eq!(key(&mut a).unwrap(), 3);
@@ -228,7 +228,7 @@ fn a_torn_state_leaves_the_one_before_and_two_torn_ones_are_damage() {
         file.write_all_at(&[0xff; 8], slot + 40).unwrap();
     }
     assert!(matches!(key(&mut a), Err(StoreError::Damaged { .. })));
-    let refused = a.execute(&Command::TestUnitReady.cdb(), Data::None, BOUND);
+    let refused = a.execute(&Command::TestUnitReady.cdb(), Data::None, TIMEOUT);
     assert!(matches!(
         refused,
         Err(DeviceError::NotSent(Unsent::NoPath(_)))
@@ -236,7 +236,7 @@ fn a_torn_state_leaves_the_one_before_and_two_torn_ones_are_damage() {
 }
 
 #[test]
-fn every_byte_of_the_header_counts() {
+fn header_corruption_is_detected() {
     let path = fresh("header");
     drop(open(&path, "a"));
     let whole = fs::read(&path).unwrap();
@@ -245,7 +245,7 @@ fn every_byte_of_the_header_counts() {
         damaged[at] ^= 0x40;
         fs::write(&path, &damaged).unwrap();
         let name = format!("emu:{}?nexus=a", path.display());
-        assert!(emulated::open(&name, BOUND).is_err(), "byte {at}");
+        assert!(emulated::open(&name, TIMEOUT).is_err(), "byte {at}");
         assert_eq!(fs::read(&path).unwrap(), damaged, "byte {at}");
     }
 }
@@ -280,7 +280,7 @@ fn child_that_never_ends_but_by_being_killed() {
     };
     let mut a = open(&PathBuf::from(path), "a");
     let mut key = a
-        .look(BOUND)
+        .look(TIMEOUT)
         .unwrap()
         .persistent_state()
         .registrations
@@ -294,7 +294,7 @@ fn child_that_never_ends_but_by_being_killed() {
 }
 
 #[test]
-fn a_kill_at_any_point_leaves_a_state_that_was() {
+fn kill_at_any_point_leaves_a_consistent_state() {
     let path = fresh("killed");
     let mut seen = 0;
     for round in 0..40_u64 {
@@ -309,7 +309,7 @@ fn a_kill_at_any_point_leaves_a_state_that_was() {
             .unwrap();
         // Wait until the child has made progress, then kill it at an arbitrary point.
         loop {
-            let unit = open(&path, "b").look(BOUND).unwrap();
+            let unit = open(&path, "b").look(TIMEOUT).unwrap();
             let state = unit.persistent_state();
             if state
                 .registrations
@@ -324,7 +324,7 @@ fn a_kill_at_any_point_leaves_a_state_that_was() {
         child.kill().unwrap();
         child.wait().unwrap();
 
-        let state = open(&path, "b").look(BOUND).unwrap().persistent_state();
+        let state = open(&path, "b").look(TIMEOUT).unwrap().persistent_state();
         let key = state.registrations[0].key.get();
         assert!(key > seen, "an older state came back");
         // Each change increments both, so equality shows that they come from the same state.
@@ -334,7 +334,7 @@ fn a_kill_at_any_point_leaves_a_state_that_was() {
 }
 
 #[test]
-fn it_opens_as_a_disk_whose_verbs_and_plain_commands_are_one_nexus() {
+fn reservations_and_raw_commands_share_one_nexus() {
     use scsi::disk::{self, OpenError, Options};
     use scsi::reservation::{Answer, RegisterOptions, Reply, Verb};
 
@@ -342,39 +342,41 @@ fn it_opens_as_a_disk_whose_verbs_and_plain_commands_are_one_nexus() {
     let name = format!("emu:{}?nexus=a&size=1M", path.display());
     let mut opened = disk::open(&name, &Options::default()).unwrap();
     assert_eq!(opened.identity.size_bytes(), Some(1 << 20));
-    let way = &mut opened.paths[0];
+    let first_path = &mut opened.paths[0];
     let key = Key::new(0xa);
     let register = Verb::Register {
         existing: None,
         new: key,
         options: RegisterOptions::default(),
     };
-    let answer = way.reservations.perform(&register, BOUND).answer;
+    let answer = first_path.reservations.perform(&register, TIMEOUT).answer;
     assert_eq!(answer, Answer::Done(Reply::Good));
     let reserve = Verb::Reserve {
         key: key.unwrap(),
         kind: ReservationType::WriteExclusive,
     };
     assert_eq!(
-        way.reservations.perform(&reserve, BOUND).answer,
+        first_path.reservations.perform(&reserve, TIMEOUT).answer,
         Answer::Done(Reply::Good)
     );
-    let Answer::Done(Reply::State(state)) =
-        way.reservations.perform(&Verb::ReadState, BOUND).answer
+    let Answer::Done(Reply::State(state)) = first_path
+        .reservations
+        .perform(&Verb::ReadState, TIMEOUT)
+        .answer
     else {
         panic!("the state is read");
     };
-    assert_eq!(state.registrations[0].nexus, way.nexus);
+    assert_eq!(state.registrations[0].nexus, first_path.nexus);
     assert_eq!(state.registrations[0].holder, Some(true));
     let write = Command::Write {
         range: BlockRange::new(0, 1),
         access: Access::FUA,
     };
-    let done = way
+    let done = first_path
         .device
         .as_mut()
         .unwrap()
-        .execute(&write.cdb(), Data::Out(&[1; 512]), BOUND)
+        .execute(&write.cdb(), Data::Out(&[1; 512]), TIMEOUT)
         .unwrap();
     assert_eq!(done.status, Status::GOOD);
 

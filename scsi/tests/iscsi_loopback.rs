@@ -25,7 +25,7 @@ use std::time::Duration;
 
 const NAME: &str = "iqn.2026-01.test:disk";
 /// A timeout that only a hang can reach.
-const BOUND: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const TUR: [u8; 6] = [0; 6];
 const RESERVE6: [u8; 6] = [0x16, 0, 0, 0, 0, 0];
 
@@ -92,7 +92,7 @@ impl Target {
 
     /// Opens a session and consumes its power-on unit attention.
     fn connect(&self, options: Options) -> IscsiDevice {
-        let mut device = IscsiDevice::connect(options, BOUND).unwrap();
+        let mut device = IscsiDevice::connect(options, TIMEOUT).unwrap();
         assert_eq!(run(&mut device, &TUR), Ok("29/01".to_owned()));
         device
     }
@@ -108,15 +108,15 @@ impl Drop for Target {
 
 /// Runs a command without data, and returns its status or sense code.
 fn run(device: &mut IscsiDevice, cdb: &[u8]) -> Result<String, DeviceError> {
-    run_within(device, cdb, BOUND)
+    run_within(device, cdb, TIMEOUT)
 }
 
 fn run_within(
     device: &mut IscsiDevice,
     cdb: &[u8],
-    bound: Duration,
+    timeout: Duration,
 ) -> Result<String, DeviceError> {
-    let done = device.execute(&Cdb::new(cdb).unwrap(), Data::None, bound)?;
+    let done = device.execute(&Cdb::new(cdb).unwrap(), Data::None, timeout)?;
     Ok(match done.sense {
         Some(sense) => format!("{:02x}/{:02x}", sense.asc, sense.ascq),
         None => done.status.to_string(),
@@ -126,11 +126,11 @@ fn run_within(
 fn write(device: &mut IscsiDevice, data: &[u8]) -> Result<Completion, DeviceError> {
     let blocks = u8::try_from(data.len() >> 17).unwrap();
     let cdb = Cdb::new(&[0x2a, 0, 0, 0, 0, 8, 0, blocks, 0, 0]).unwrap();
-    device.execute(&cdb, Data::Out(data), BOUND)
+    device.execute(&cdb, Data::Out(data), TIMEOUT)
 }
 
 #[test]
-fn what_is_written_is_read_back_whatever_was_negotiated() {
+fn data_round_trips_under_all_negotiated_parameters() {
     let target = Target::start("", "");
     let data: Vec<u8> = (0..512 * 1024_u32).map(|at| (at / 7 % 251) as u8).collect();
     for (at, digests) in [
@@ -159,7 +159,7 @@ fn what_is_written_is_read_back_whatever_was_negotiated() {
             assert_eq!((done.status, done.transferred), (Status::GOOD, data.len()));
             let mut back = vec![0; data.len()];
             let cdb = Cdb::new(&[0x28, 0, 0, 0, 0, 8, 0, 4, 0, 0]).unwrap();
-            let done = device.execute(&cdb, Data::In(&mut back), BOUND).unwrap();
+            let done = device.execute(&cdb, Data::In(&mut back), TIMEOUT).unwrap();
             assert_eq!((done.status, done.transferred), (Status::GOOD, data.len()));
             assert!(back == data, "{wishes:?}");
         }
@@ -174,9 +174,9 @@ fn resets_and_clear_task_set_reach_the_unit() {
     for scope in [ResetScope::Lun, ResetScope::Target] {
         assert_eq!(run(&mut holder, &RESERVE6), Ok("GOOD".to_owned()));
         assert_eq!(run(&mut other, &TUR), Ok("RESERVATION CONFLICT".to_owned()));
-        assert_eq!(other.clear_task_set(BOUND), Ok(()));
+        assert_eq!(other.clear_task_set(TIMEOUT), Ok(()));
         assert_eq!(run(&mut other, &TUR), Ok("RESERVATION CONFLICT".to_owned()));
-        assert_eq!(other.reset(scope, false, BOUND), Ok(()));
+        assert_eq!(other.reset(scope, false, TIMEOUT), Ok(()));
         for device in [&mut holder, &mut other] {
             assert_eq!(run(device, &TUR), Ok("29/03".to_owned()));
             assert_eq!(run(device, &TUR), Ok("GOOD".to_owned()));
@@ -185,18 +185,18 @@ fn resets_and_clear_task_set_reach_the_unit() {
 }
 
 #[test]
-fn a_reset_that_the_target_refuses_has_not_happened() {
+fn refused_reset_has_no_effect() {
     let target = Target::start("on RESET: conflict", "");
     let mut device = target.connect(target.options());
     assert_eq!(run(&mut device, &RESERVE6), Ok("GOOD".to_owned()));
-    let refused = device.reset(ResetScope::Lun, false, BOUND);
+    let refused = device.reset(ResetScope::Lun, false, TIMEOUT);
     let expected = ResetError::Refused("function rejected".to_owned());
     assert_eq!(refused, Err(expected));
     assert_eq!(run(&mut device, &TUR), Ok("GOOD".to_owned()));
 }
 
 #[test]
-fn the_same_port_takes_over_and_the_one_that_was_replaced_learns_it() {
+fn same_isid_replaces_the_session_and_the_loss_is_reported() {
     let target = Target::start("", "");
     let options = Options {
         isid: Isid([0x80, 1, 2, 3, 4, 5]),
@@ -204,7 +204,7 @@ fn the_same_port_takes_over_and_the_one_that_was_replaced_learns_it() {
     };
     let mut old = target.connect(options.clone());
     assert_eq!(run(&mut old, &RESERVE6), Ok("GOOD".to_owned()));
-    let mut new = IscsiDevice::connect(options, BOUND).unwrap();
+    let mut new = IscsiDevice::connect(options, TIMEOUT).unwrap();
     assert_eq!(run(&mut new, &TUR), Ok("29/07".to_owned()));
     // The old session is lost, so the command's outcome is unknown.
     assert!(matches!(
@@ -229,7 +229,7 @@ fn a_lost_session_is_reported_before_the_next_command_is_sent() {
     let mut other = target.connect(target.options());
     // The RESERVE is not performed, because the loss is reported first.
     let attention = device
-        .execute(&Cdb::new(&RESERVE6).unwrap(), Data::None, BOUND)
+        .execute(&Cdb::new(&RESERVE6).unwrap(), Data::None, TIMEOUT)
         .unwrap()
         .sense
         .unwrap()
@@ -239,7 +239,7 @@ fn a_lost_session_is_reported_before_the_next_command_is_sent() {
 }
 
 #[test]
-fn a_login_is_sent_on_again_after_the_loss_of_its_session() {
+fn relogin_follows_the_redirect_again() {
     let target = Target::with_quirks("at 2 on TUR: drop", "", &[Quirk::Redirects]);
     let mut device = target.connect(target.options());
     assert!(matches!(
@@ -250,7 +250,7 @@ fn a_login_is_sent_on_again_after_the_loss_of_its_session() {
 }
 
 #[test]
-fn a_target_that_is_gone_is_no_path_and_nothing_was_sent() {
+fn stopped_target_is_reported_as_no_path() {
     let target = Target::start("", "");
     let mut device = target.connect(target.options());
     drop(target);
@@ -265,42 +265,44 @@ fn a_target_that_is_gone_is_no_path_and_nothing_was_sent() {
 }
 
 #[test]
-fn a_command_without_an_answer_ends_at_its_bound_and_the_session_goes_on() {
+fn unanswered_command_times_out_and_the_session_continues() {
     let target = Target::start("at 2 on TUR: timeout-without-effect", "");
     let mut device = target.connect(target.options());
-    let bound = Duration::from_millis(50);
+    let timeout = Duration::from_millis(50);
     assert_eq!(
-        run_within(&mut device, &TUR, bound),
+        run_within(&mut device, &TUR, timeout),
         Err(DeviceError::TimedOut)
     );
     assert_eq!(run(&mut device, &TUR), Ok("GOOD".to_owned()));
 }
 
 #[test]
-fn a_late_answer_is_not_taken_for_that_of_the_next_command() {
+fn late_response_does_not_affect_the_next_command() {
     let target = Target::start("at 1 on READ: delay 2s", "");
     let mut device = target.connect(target.options());
     let read = Cdb::new(&[0x28, 0, 0, 0, 0, 0, 0, 0, 1, 0]).unwrap();
     let mut block = [9; 512];
-    let bound = Duration::from_millis(50);
-    let given_up = device.execute(&read, Data::In(&mut block), bound);
-    assert_eq!(given_up, Err(DeviceError::TimedOut));
+    let timeout = Duration::from_millis(50);
+    let timed_out = device.execute(&read, Data::In(&mut block), timeout);
+    assert_eq!(timed_out, Err(DeviceError::TimedOut));
     std::thread::sleep(Duration::from_millis(2100));
     assert_eq!(run(&mut device, &TUR), Ok("GOOD".to_owned()));
     assert_eq!(block, [9; 512]);
-    let done = device.execute(&read, Data::In(&mut block), BOUND).unwrap();
+    let done = device
+        .execute(&read, Data::In(&mut block), TIMEOUT)
+        .unwrap();
     assert_eq!((done.transferred, block), (512, [0; 512]));
 }
 
 #[test]
-fn a_target_that_answers_nothing_is_given_up_and_logged_in_to_again() {
+fn session_survives_repeated_timeouts_if_aborts_complete() {
     let target = Target::start("after 1 on TUR: timeout-without-effect", "");
     let mut device = target.connect(target.options());
-    let bound = Duration::from_millis(20);
+    let timeout = Duration::from_millis(20);
     // The target responds to the aborts, so the session survives any number of timeouts.
     for _ in 0..20 {
         assert_eq!(
-            run_within(&mut device, &TUR, bound),
+            run_within(&mut device, &TUR, timeout),
             Err(DeviceError::TimedOut)
         );
         assert_eq!(run(&mut device, &RESERVE6), Ok("GOOD".to_owned()));
@@ -308,7 +310,7 @@ fn a_target_that_answers_nothing_is_given_up_and_logged_in_to_again() {
 }
 
 #[test]
-fn a_session_that_nobody_uses_outlives_the_patience_of_a_strict_target() {
+fn idle_session_is_kept_alive_on_a_strict_target() {
     let target = Target::with_quirks("", "", &[Quirk::EndsSilent]);
     let mut device = target.connect(target.options());
     assert_eq!(run(&mut device, &RESERVE6), Ok("GOOD".to_owned()));
@@ -324,22 +326,22 @@ fn handles_of_one_session_take_turns() {
     let target = Target::start("on RESERVE: delay 3s", "");
     let device = target.connect(target.options());
     let mut slow = device.clone();
-    let mut hasty = device;
+    let mut impatient = device;
     let waits = std::thread::spawn(move || run(&mut slow, &RESERVE6));
     // The session is free until the other thread starts its command.
     let busy = loop {
-        match run_within(&mut hasty, &TUR, Duration::from_millis(1500)) {
+        match run_within(&mut impatient, &TUR, Duration::from_millis(1500)) {
             Ok(_) => std::thread::sleep(Duration::from_millis(1)),
             Err(error) => break error,
         }
     };
     assert_eq!(busy, DeviceError::NotSent(Unsent::Busy));
     assert_eq!(waits.join().unwrap(), Ok("GOOD".to_owned()));
-    assert_eq!(run(&mut hasty, &TUR), Ok("GOOD".to_owned()));
+    assert_eq!(run(&mut impatient, &TUR), Ok("GOOD".to_owned()));
 }
 
 #[test]
-fn both_ends_prove_who_they_are() {
+fn mutual_chap_authenticates_both_sides() {
     const SECRETS: &str = "initiator me my-long-secret\ntarget disk its-own-secret";
     let target = Target::start("", SECRETS);
     let login = |secrets: &str| {
@@ -349,7 +351,7 @@ fn both_ends_prove_who_they_are() {
             target_credentials: keyring.target,
             ..target.options()
         };
-        IscsiDevice::connect(options, BOUND)
+        IscsiDevice::connect(options, TIMEOUT)
     };
     assert!(login(SECRETS).is_ok());
     assert!(login("initiator me my-long-secret").is_ok());
@@ -378,11 +380,11 @@ fn both_ends_prove_who_they_are() {
         target_credentials: keyring.target,
         ..open.options()
     };
-    assert!(IscsiDevice::connect(options, BOUND).is_err());
+    assert!(IscsiDevice::connect(options, TIMEOUT).is_err());
 }
 
 #[test]
-fn a_refused_port_and_a_silent_one_are_told_apart() {
+fn closed_and_unresponsive_ports_get_distinct_errors() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = free.local_addr().unwrap().port();
     let target = Target::start("", "");
@@ -397,7 +399,7 @@ fn a_refused_port_and_a_silent_one_are_told_apart() {
     let silent = IscsiDevice::connect(options.clone(), Duration::from_millis(100));
     assert_eq!(silent.unwrap_err(), ConnectError::TimedOut);
     drop(free);
-    let refused = IscsiDevice::connect(options, BOUND).unwrap_err();
+    let refused = IscsiDevice::connect(options, TIMEOUT).unwrap_err();
     assert!(
         matches!(refused, ConnectError::Connection(_)),
         "{refused:?}"

@@ -26,7 +26,7 @@ use scsi::wire::transport_id::TransportId;
 use scsi::wire::vpd::{self, BlockLimits, DeviceIdentification, SupportedPages, UnitSerial};
 use std::time::Duration;
 
-const BOUND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 fn device() -> SharedDevice {
     let nexus = Nexus::new(TransportId::Sas([0x50, 0, 0, 0, 0, 0, 0, 1]), 1);
@@ -36,7 +36,7 @@ fn device() -> SharedDevice {
 fn read(device: &mut SharedDevice, command: Command) -> Vec<u8> {
     let mut buffer = vec![0xee; usize::from(u16::MAX)];
     let done = device
-        .execute(&command.cdb(), Data::In(&mut buffer), BOUND)
+        .execute(&command.cdb(), Data::In(&mut buffer), TIMEOUT)
         .unwrap();
     assert_eq!(done.status, Status::GOOD, "{command:?}: {:?}", done.sense);
     buffer.truncate(done.transferred);
@@ -52,7 +52,7 @@ fn write(device: &mut SharedDevice, action: PrOutAction, list: &BasicList) {
         parameter_list_length: u32::try_from(list.len()).unwrap(),
     };
     let done = device
-        .execute(&command.cdb(), Data::Out(&list), BOUND)
+        .execute(&command.cdb(), Data::Out(&list), TIMEOUT)
         .unwrap();
     assert_eq!(done.status, Status::GOOD, "{action:?}: {:?}", done.sense);
 }
@@ -66,7 +66,7 @@ fn page(device: &mut SharedDevice, page: u8) -> Vec<u8> {
 }
 
 #[test]
-fn who_it_is() {
+fn inquiry_data_identifies_the_unit() {
     let device = &mut device();
     let standard = read(
         device,
@@ -108,7 +108,7 @@ fn who_it_is() {
 }
 
 #[test]
-fn how_large_it_is_and_how_it_caches() {
+fn capacity_mode_pages_and_luns_match_the_unit() {
     let device = &mut device();
     let config = Config::default();
     let short = Capacity10::parse(&read(device, Command::ReadCapacity10)).unwrap();
@@ -151,7 +151,7 @@ fn how_large_it_is_and_how_it_caches() {
 }
 
 #[test]
-fn what_it_supports() {
+fn supported_opcodes_match_the_unit() {
     let device = &mut device();
     let ask = |query| Command::ReportSupportedOperationCodes {
         query,
@@ -189,7 +189,7 @@ fn what_it_supports() {
 }
 
 #[test]
-fn who_is_registered_and_who_holds() {
+fn persistent_reserve_in_reports_registrant_and_holder() {
     let device = &mut device();
     let key = Key::new(0x1122_3344_5566_7788).unwrap();
     let list = BasicList {
@@ -233,9 +233,9 @@ fn who_is_registered_and_who_holds() {
         TransportId::Sas([0x50, 0, 0, 0, 0, 0, 0, 1])
     );
     assert_eq!(only.relative_target_port, Some(1));
-    let told = ReportedCapabilities::parse(&pr_in(PrInAction::ReportCapabilities)).unwrap();
-    assert!(!told.replace_lost);
-    let types = told.types.unwrap();
+    let reported = ReportedCapabilities::parse(&pr_in(PrInAction::ReportCapabilities)).unwrap();
+    assert!(!reported.replace_lost);
+    let types = reported.types.unwrap();
     assert!(
         ReservationType::ALL
             .iter()
@@ -244,7 +244,7 @@ fn who_is_registered_and_who_holds() {
 }
 
 #[test]
-fn what_it_answers_to_request_sense() {
+fn request_sense_returns_no_sense_in_both_forms() {
     let device = &mut device();
     for descriptor in [false, true] {
         let command = Command::RequestSense {

@@ -141,7 +141,7 @@ mod tests {
     use std::mem::{offset_of, size_of};
 
     #[test]
-    fn the_header_is_laid_out_as_the_kernel_has_it() {
+    fn header_layout_matches_the_kernel() {
         assert_eq!(size_of::<Header>(), 88);
         assert_eq!(offset_of!(Header, dxferp), 16);
         assert_eq!(offset_of!(Header, timeout), 40);

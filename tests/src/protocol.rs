@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_reads_back_as_it_was_written() {
+    fn request_round_trips_as_one_line() {
         let request = Request::Event {
             name: "owner".into(),
             fields: vec![("to".into(), "owner".into())],

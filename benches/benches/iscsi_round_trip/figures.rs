@@ -58,7 +58,11 @@ pub(crate) fn summaries(batches: &[Batch]) -> Vec<Summary> {
         .map(|pair| Summary {
             pair,
             median_us: median(medians_of(batches, pair)),
-            p99_us: median(of(batches, pair).map(|batch| batch.p99_us).collect()),
+            p99_us: median(
+                batches_of(batches, pair)
+                    .map(|batch| batch.p99_us)
+                    .collect(),
+            ),
         })
         .collect()
 }
@@ -138,12 +142,14 @@ fn pairs(batches: &[Batch]) -> Vec<Pair> {
     pairs
 }
 
-fn of(batches: &[Batch], pair: Pair) -> impl Iterator<Item = &Batch> {
+fn batches_of(batches: &[Batch], pair: Pair) -> impl Iterator<Item = &Batch> {
     batches.iter().filter(move |batch| batch.pair == pair)
 }
 
 fn medians_of(batches: &[Batch], pair: Pair) -> Vec<f64> {
-    of(batches, pair).map(|batch| batch.median_us).collect()
+    batches_of(batches, pair)
+        .map(|batch| batch.median_us)
+        .collect()
 }
 
 fn median(mut values: Vec<f64>) -> f64 {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process;
 use std::time::{Duration, Instant};
 
-const BOUND: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const NAME: &str = "iqn.2026-01.bench:initiator";
 /// Number of unmeasured commands at the start. They also clear a new nexus's unit attentions.
 const WARM_UP: usize = 200;
@@ -75,13 +75,13 @@ impl Initiator {
     /// Runs one batch in a new session and returns each command's latency in nanoseconds.
     pub(crate) fn run(&self, url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
         match self {
-            Self::Ours => ours(url, command, count),
-            Self::Libiscsi(program) => theirs(program, url, command, count),
+            Self::Ours => run_ours(url, command, count),
+            Self::Libiscsi(program) => run_libiscsi(program, url, command, count),
         }
     }
 }
 
-fn ours(url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
+fn run_ours(url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
     let url = Url::parse(url).map_err(|why| anyhow!(why))?;
     let options = Options {
         portal: url.portals[0].clone(),
@@ -93,7 +93,7 @@ fn ours(url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
         target_credentials: None,
         wishes: Wishes::default(),
     };
-    let mut device = IscsiDevice::connect(options, BOUND)?;
+    let mut device = IscsiDevice::connect(options, TIMEOUT)?;
     let cdb = match command {
         Command::TestUnitReady => Cdb::new(&TEST_UNIT_READY),
         Command::Read4K => Cdb::new(&READ_4K),
@@ -107,7 +107,7 @@ fn ours(url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
             Command::Read4K => Data::In(&mut buffer),
         };
         let began = Instant::now();
-        let done = device.execute(&cdb, data, BOUND)?;
+        let done = device.execute(&cdb, data, TIMEOUT)?;
         let took = began.elapsed();
         if number < WARM_UP {
             continue;
@@ -127,7 +127,7 @@ fn ours(url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
     Ok(took_ns)
 }
 
-fn theirs(program: &Path, url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
+fn run_libiscsi(program: &Path, url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
     let word = match command {
         Command::TestUnitReady => "tur",
         Command::Read4K => "read4k",

@@ -42,37 +42,31 @@ fn main() -> Result<()> {
     let rounds = numbers.next().unwrap_or(ROUNDS);
     let commands = numbers.next().unwrap_or(COMMANDS);
 
-    let folder = build_folder()?;
-    let work = folder.join("iscsi-round-trip");
+    let dir = build_dir()?;
+    let work = dir.join("iscsi-round-trip");
     std::fs::create_dir_all(&work)?;
-    let mut targets = vec![targets::ours(&folder, &work)?];
+    let mut targets = vec![targets::ours(&dir, &work)?];
     let resident_kib = targets[0].resident_kib()?;
-    targets.extend(or_say(targets::tgt(&work)));
+    targets.extend(ok_or_report(targets::tgt(&work)));
     let mut initiators = vec![Initiator::Ours];
-    initiators.extend(or_say(initiators::libiscsi(&work)));
+    initiators.extend(ok_or_report(initiators::libiscsi(&work)));
 
     let batches = measure(&initiators, &targets, rounds, commands)?;
     let after_kib = targets[0].resident_kib()?;
-    report(
-        &folder,
-        &batches,
-        rounds,
-        commands,
-        [resident_kib, after_kib],
-    )
+    report(&dir, &batches, rounds, commands, [resident_kib, after_kib])
 }
 
-fn or_say<T>(found: Result<T>) -> Option<T> {
+fn ok_or_report<T>(found: Result<T>) -> Option<T> {
     found
         .inspect_err(|missing| println!("not measured: {missing:#}"))
         .ok()
 }
 
 /// Returns `target/release`, the directory in which this benchmark was built.
-fn build_folder() -> Result<PathBuf> {
+fn build_dir() -> Result<PathBuf> {
     let own = std::env::current_exe()?;
-    let folder = own.ancestors().nth(2).context("a bench is in deps/")?;
-    Ok(folder.to_owned())
+    let dir = own.ancestors().nth(2).context("a bench is in deps/")?;
+    Ok(dir.to_owned())
 }
 
 /// Measures every pair in every round. The first pair of one round runs last in the next.
@@ -109,7 +103,7 @@ fn measure(
 }
 
 fn report(
-    folder: &Path,
+    dir: &Path,
     batches: &[Batch],
     rounds: usize,
     commands: usize,
@@ -155,7 +149,7 @@ fn report(
         "ratio_max": RATIO_MAX,
         "resident_kib": { "before": resident_kib[0], "after": resident_kib[1], "max": RESIDENT_KIB_MAX },
     });
-    let place = folder.with_file_name("iscsi-round-trip.json");
+    let place = dir.with_file_name("iscsi-round-trip.json");
     std::fs::write(&place, serde_json::to_string_pretty(&document)? + "\n")?;
     println!("written: {}", place.display());
     Ok(())

@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const DISK_BYTES: usize = 64 << 20;
-const START_BOUND: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A target process, killed on drop.
 #[derive(Debug)]
@@ -53,12 +53,12 @@ fn disk(work: &Path, name: &str) -> Result<PathBuf> {
 }
 
 /// Builds `qctl` in release mode and starts our target.
-pub(crate) fn ours(folder: &Path, work: &Path) -> Result<Target> {
+pub(crate) fn ours(dir: &Path, work: &Path) -> Result<Target> {
     let built = Command::new(env!("CARGO"))
         .args(["build", "--quiet", "--release", "--package", "qctl"])
         .status()?;
     ensure!(built.success(), "qctl cannot be built");
-    let mut process = Command::new(folder.join("qctl"))
+    let mut process = Command::new(dir.join("qctl"))
         .args([
             "--json",
             "target",
@@ -112,7 +112,7 @@ pub(crate) fn tgt(work: &Path) -> Result<Target> {
     };
     let began = Instant::now();
     while !admin(&["new", "--mode", "target", "-T", TARGET])? {
-        if began.elapsed() > START_BOUND {
+        if began.elapsed() > START_TIMEOUT {
             bail!("tgt: it does not start");
         }
         std::thread::sleep(Duration::from_millis(50));

@@ -21,7 +21,7 @@ use std::time::Duration;
 ///
 /// # Errors
 /// Fails if a sync does not return in time, which means that writes are still in flight.
-pub(super) fn drain(disk: &Disk, bound: Duration) -> Result<Vec<String>, Failure> {
+pub(super) fn drain(disk: &Disk, timeout: Duration) -> Result<Vec<String>, Failure> {
     let mut nodes = Vec::new();
     for path in &disk.paths {
         nodes.extend(block_nodes(&path.name, &Roots::default()));
@@ -30,7 +30,7 @@ pub(super) fn drain(disk: &Disk, bound: Duration) -> Result<Vec<String>, Failure
     nodes.dedup();
     let mut remarks = Vec::new();
     for node in nodes {
-        match within(&node, bound)? {
+        match sync_with_timeout(&node, timeout)? {
             Ok(()) => {}
             Err(error) => remarks.push(format!(
                 "{node}: what this host may still have had to write there could not be written: {error}"
@@ -41,13 +41,13 @@ pub(super) fn drain(disk: &Disk, bound: Duration) -> Result<Vec<String>, Failure
 }
 
 /// Synchronises `node` on a separate thread, which is abandoned if it hangs in the kernel.
-fn within(node: &str, bound: Duration) -> Result<io::Result<()>, Failure> {
-    let (done_in, done) = channel();
+fn sync_with_timeout(node: &str, timeout: Duration) -> Result<io::Result<()>, Failure> {
+    let (done_tx, done) = channel();
     let name = node.to_owned();
     std::thread::spawn(move || {
-        let _nobody_waits_any_more = done_in.send(synchronise(&name));
+        let _receiver_gone = done_tx.send(synchronise(&name));
     });
-    done.recv_timeout(bound).map_err(|_| {
+    done.recv_timeout(timeout).map_err(|_| {
         Failure::new(
             Exit::TimedOut,
             format!("not started: {node} does not finish what this host had written to it"),

@@ -3,7 +3,10 @@
 //! The fields are a stable interface (`qctl schema arbitrate`). Keys and world-wide names are
 //! strings, and the names of durations end in `_ms`.
 
-use super::phrases::{barrier, by, found, lost, one, span, stalled, started, stopped, with};
+use super::phrases::{
+    barrier, describe_holder, describe_registration, found, key_suffix, lost, span, stalled,
+    started, stopped,
+};
 use super::record::{Holder, Registration};
 use crate::output::{BAD, FAINT, GOOD, STRONG, WARN};
 use anstyle::Style;
@@ -128,7 +131,7 @@ events! {
     } => {
         let wait = span(*for_ms);
         line("waiting", PLAIN, match holder {
-            Some(holder) => format!("{wait} for {} to defend", by(holder)),
+            Some(holder) => format!("{wait} for {} to defend", describe_holder(holder)),
             None => format!("{wait} for an owner that may only look gone"),
         })
     };
@@ -172,13 +175,13 @@ events! {
     Held {
         /// The key of this term.
         key: Option<String>,
-    } => line("held", GOOD, format!("the disk refuses everybody else{}", with(key.as_deref())));
+    } => line("held", GOOD, format!("the disk refuses everybody else{}", key_suffix(key.as_deref())));
 
     /// This node is the owner and may start work that the disk cannot fence.
     Owner {
         /// The key of this term.
         key: Option<String>,
-    } => line("OWNER", GOOD.bold(), format!("what the disk cannot fence may start{}", with(key.as_deref())));
+    } => line("OWNER", GOOD.bold(), format!("what the disk cannot fence may start{}", key_suffix(key.as_deref())));
 
     /// A clean round completed.
     Defended {
@@ -250,7 +253,7 @@ events! {
         /// Whether the key belongs to another cluster or uses different timings.
         foreign: bool,
     } => {
-        let key = one(registration);
+        let key = describe_registration(registration);
         if *foreign {
             line("removed", WARN, format!("a foreign key: {key}"))
         } else {
@@ -265,7 +268,7 @@ events! {
     } => line("CONTESTED", BAD, format!(
         "three foreign registrations within a minute, the last {}: somebody else arbitrates over this disk; its nexus \
          tells who",
-        one(registration)
+        describe_registration(registration)
     ));
 
     /// A round had more keys to remove than the timings allow for.

@@ -13,11 +13,12 @@
 //! * [`systemd`]: notifications to the service manager.
 
 mod drain;
-mod ending;
+mod event_text;
 mod events;
+mod live_status;
 mod mount;
+mod outcome;
 mod phrases;
-mod picture;
 pub(crate) mod presence;
 mod printer;
 mod quorum_log;
@@ -25,7 +26,6 @@ pub(crate) mod record;
 mod session;
 pub(crate) mod setup;
 mod systemd;
-mod telling;
 pub(crate) mod timeline;
 
 use crate::Context;
@@ -33,7 +33,7 @@ use crate::exit::{Exit, Failure};
 use crate::metrics;
 use crate::output::Results;
 use crate::program;
-use picture::Picture;
+use live_status::LiveStatus;
 use setup::{ModeArg, ProfileArg};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -115,7 +115,7 @@ pub(crate) struct Args {
     /// the disk instead of releasing it: the disk stays held, and the next node takes it
     /// immediately
     #[arg(long, value_name = "WHERE")]
-    log: Option<quorum_log::Where>,
+    log: Option<quorum_log::LogLocation>,
     /// Mount this file system after winning the disk and before CMD starts, and unmount it after
     /// CMD exits. The log may be a file in it; a clean stop then releases the disk, because no
     /// other node could read the parked mark
@@ -152,21 +152,21 @@ pub(crate) struct Args {
 
 impl Args {
     /// Validates the command line before the disk is touched.
-    fn refuse_slips(&self) -> Result<(), Failure> {
+    fn validate(&self) -> Result<(), Failure> {
         // The program may be on the file system of --mount, which is not mounted yet.
         if self.mount.is_some() {
-            return program::refuse_none(&self.command);
+            return program::reject_empty_command(&self.command);
         }
         program::refuse_unknown(&self.command)
     }
 
     /// Starts the metrics server, if requested, and returns a note with its URL.
-    fn serve_metrics(&self, picture: &Arc<Picture>) -> Result<Option<String>, Failure> {
+    fn serve_metrics(&self, status: &Arc<LiveStatus>) -> Result<Option<String>, Failure> {
         let Some(address) = self.metrics else {
             return Ok(None);
         };
-        let picture = Arc::clone(picture);
-        let at = metrics::serve(address, move || picture.metrics())?;
+        let status = Arc::clone(status);
+        let at = metrics::serve(address, move || status.metrics())?;
         Ok(Some(format!("metrics at http://{at}/metrics")))
     }
 
@@ -175,12 +175,12 @@ impl Args {
         // Block signals first so that all threads inherit the mask. Opening a disk may start a
         // thread.
         let signals = session::block_signals()?;
-        context.output.send_results(&self.events)?;
-        self.refuse_slips()?;
-        let picture = Arc::new(Picture::default());
-        let metrics = self.serve_metrics(&picture)?;
+        context.output.redirect_results(&self.events)?;
+        self.validate()?;
+        let status = Arc::new(LiveStatus::default());
+        let metrics = self.serve_metrics(&status)?;
         let mut setup = setup::setup(&self, context)?;
         setup.remarks.extend(metrics);
-        session::run(&self, setup, &picture, signals, context)
+        session::run(&self, setup, &status, signals, context)
     }
 }

@@ -22,14 +22,14 @@ pub(super) fn started(
 
 pub(super) fn found(holder: Option<&Holder>, registrations: &[Registration]) -> String {
     let held = match holder {
-        Some(holder) => format!("held by {}", by(holder)),
+        Some(holder) => format!("held by {}", describe_holder(holder)),
         None => "nobody holds the disk".to_owned(),
     };
     match registrations {
         [] => format!("{held}, nobody is registered"),
-        [only] => format!("{held}; registered: {}", one(only)),
+        [only] => format!("{held}; registered: {}", describe_registration(only)),
         several => {
-            let list: Vec<String> = several.iter().map(one).collect();
+            let list: Vec<String> = several.iter().map(describe_registration).collect();
             format!("{held}; registered: {}", list.join(", "))
         }
     }
@@ -37,7 +37,7 @@ pub(super) fn found(holder: Option<&Holder>, registrations: &[Registration]) -> 
 
 pub(super) fn lost(holder: Option<&Holder>, again_in_ms: Option<f64>) -> String {
     let to = match holder {
-        Some(holder) => format!("to {}", by(holder)),
+        Some(holder) => format!("to {}", describe_holder(holder)),
         None => "to another".to_owned(),
     };
     match again_in_ms {
@@ -49,12 +49,12 @@ pub(super) fn lost(holder: Option<&Holder>, again_in_ms: Option<f64>) -> String 
 
 pub(super) fn stopped(words: &str, holder: Option<&Holder>) -> String {
     match holder {
-        Some(holder) => format!("{words}: {}", by(holder)),
+        Some(holder) => format!("{words}: {}", describe_holder(holder)),
         None => words.to_owned(),
     }
 }
 
-pub(super) fn by(holder: &Holder) -> String {
+pub(super) fn describe_holder(holder: &Holder) -> String {
     match (&holder.key, holder.node) {
         (Some(key), Some(node)) => format!("node {node} ({key})"),
         (Some(key), None) => format!("{key} ({})", holder.kind),
@@ -63,7 +63,7 @@ pub(super) fn by(holder: &Holder) -> String {
 }
 
 /// Describes a registration by its node if it belongs to this cluster, and otherwise by its nexus.
-pub(super) fn one(registration: &Registration) -> String {
+pub(super) fn describe_registration(registration: &Registration) -> String {
     match (registration.node, &registration.nexus) {
         (Some(node), _) => format!("node {node} ({})", registration.key),
         (None, Some(nexus)) => format!("{} (foreign, {nexus})", registration.key),
@@ -99,7 +99,7 @@ pub(super) fn barrier(by: &str) -> String {
     format!("what an earlier owner still had queued {how}")
 }
 
-pub(super) fn with(key: Option<&str>) -> String {
+pub(super) fn key_suffix(key: Option<&str>) -> String {
     key.map(|key| format!(" (key {key})")).unwrap_or_default()
 }
 

@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-const START: &str = "arbitrating-";
+const FILE_PREFIX: &str = "arbitrating-";
 
 /// Maximum size of a valid presence file.
 const BYTES_MAX: u64 = 64 * 1024;
 
 /// Number of attempts to read or lock a file, which may briefly be half written.
-const LOOKS: u32 = 5;
+const ATTEMPTS: u32 = 5;
 
 /// The pause between two attempts to read or lock a file.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -55,19 +55,19 @@ impl Presence {
 }
 
 /// This process's presence file, removed on drop.
-pub(super) struct Note {
+pub(super) struct PresenceFile {
     path: PathBuf,
-    news: SyncSender<()>,
+    refresh_tx: SyncSender<()>,
 }
 
-impl Note {
+impl PresenceFile {
     /// Creates the file. `presence` supplies the contents for each refresh. Returns `None` on
     /// failure, which must not prevent arbitration.
-    pub(super) fn begin(
-        folder: &Path,
+    pub(super) fn create(
+        dir: &Path,
         presence: impl Fn() -> Presence + Send + 'static,
     ) -> Option<Self> {
-        let path = folder.join(format!("{START}{}.json", std::process::id()));
+        let path = dir.join(format!("{FILE_PREFIX}{}.json", std::process::id()));
         let file = File::options()
             .read(true)
             .write(true)
@@ -76,29 +76,29 @@ impl Note {
             .open(&path)
             .ok()?;
         // A reader holds the lock for an instant. Another user must not block this call.
-        (0..LOOKS).find(|_| {
+        (0..ATTEMPTS).find(|_| {
             file.try_lock()
                 .inspect_err(|_| std::thread::sleep(PAUSE))
                 .is_ok()
         })?;
-        let (news, told) = sync_channel(1);
+        let (refresh_tx, refresh_rx) = sync_channel(1);
         std::thread::spawn(move || {
-            while let Ok(()) = told.recv() {
+            while let Ok(()) = refresh_rx.recv() {
                 // Ignore errors: the next refresh rewrites the file.
                 drop(write(&file, &presence()));
             }
         });
-        Some(Self { path, news })
+        Some(Self { path, refresh_tx })
     }
 
     /// Asks the background thread to rewrite the file.
-    pub(super) fn renew(&self) {
+    pub(super) fn refresh(&self) {
         // If a refresh is already queued, it covers this one too.
-        let _waits = self.news.try_send(());
+        let _waits = self.refresh_tx.try_send(());
     }
 }
 
-impl Drop for Note {
+impl Drop for PresenceFile {
     fn drop(&mut self) {
         drop(std::fs::remove_file(&self.path));
     }
@@ -119,16 +119,17 @@ fn write(file: &File, presence: &Presence) -> io::Result<()> {
 }
 
 /// Returns all running arbitrations on this host, sorted by disk.
-pub(crate) fn all(folder: &Path) -> Vec<Presence> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let notes = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(START));
+pub(crate) fn all(dir: &Path) -> Vec<Presence> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let notes =
+        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(FILE_PREFIX));
     let mut all: Vec<Presence> = notes.filter_map(|entry| read(&entry.path())).collect();
     all.sort_by(|one, other| (&one.disk, one.pid).cmp(&(&other.disk, other.pid)));
     all
 }
 
 fn read(path: &Path) -> Option<Presence> {
-    for _ in 0..LOOKS {
+    for _ in 0..ATTEMPTS {
         let file = File::open(path).ok()?;
         if !matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
             return None;
@@ -148,25 +149,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_is_there_as_long_as_its_process_keeps_it() {
-        let folder = std::env::temp_dir().join(format!("qctl-presence-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let left_over = folder.join(format!("{START}1.json"));
+    fn presence_is_listed_only_while_its_file_is_locked() {
+        let dir = std::env::temp_dir().join(format!("qctl-presence-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
+        let left_over = dir.join(format!("{FILE_PREFIX}1.json"));
         std::fs::write(
             &left_over,
             serde_json::to_vec(&Presence::default()).unwrap(),
         )
         .unwrap();
-        let note = Note::begin(&folder, Presence::default).unwrap();
-        note.renew();
+        let note = PresenceFile::create(&dir, Presence::default).unwrap();
+        note.refresh();
         let found = (0..1000).find_map(|_| {
             std::thread::sleep(Duration::from_millis(2));
-            Some(all(&folder)).filter(|all| !all.is_empty())
+            Some(all(&dir)).filter(|all| !all.is_empty())
         });
         let pids: Vec<i32> = found.unwrap().iter().map(|note| note.pid).collect();
         assert_eq!(pids, [std::process::id().cast_signed()]);
         drop(note);
-        assert_eq!(all(&folder), []);
-        std::fs::remove_dir_all(folder).unwrap();
+        assert_eq!(all(&dir), []);
+        std::fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -12,10 +12,10 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
 /// Queue capacity in records, enough for minutes of a busy arbitration.
-const WAITING_MAX: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 
 /// How long shutdown waits for a stalled reader.
-const END_MAX: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A handle that queues records for the printing thread.
 pub(super) struct Printer {
@@ -27,10 +27,10 @@ pub(super) struct Printer {
 impl Printer {
     /// Starts the printing thread. Timeline offsets are relative to `began_ns`.
     pub(super) fn start(mut output: Output, began_ns: u64) -> Self {
-        let (records, records_in) = sync_channel::<Record>(WAITING_MAX);
-        let (ended_in, ended) = sync_channel(1);
+        let (records, records_rx) = sync_channel::<Record>(QUEUE_CAPACITY);
+        let (ended_tx, ended) = sync_channel(1);
         std::thread::spawn(move || {
-            while let Ok(record) = records_in.recv() {
+            while let Ok(record) = records_rx.recv() {
                 let line = Line {
                     record: &record,
                     began_ns,
@@ -39,7 +39,7 @@ impl Printer {
                 // An output error, such as a closed pipe, must not cause the loss of the disk.
                 let _unprinted = output.event(&line);
             }
-            let _nobody_waits = ended_in.send(output);
+            let _receiver_gone = ended_tx.send(output);
         });
         Self {
             records,
@@ -68,8 +68,8 @@ impl Printer {
     }
 
     /// Waits for the queue to drain. Returns the output, or `None` if its reader is stalled.
-    pub(super) fn end(self) -> Option<Output> {
+    pub(super) fn finish(self) -> Option<Output> {
         drop(self.records);
-        self.ended.recv_timeout(END_MAX).ok()
+        self.ended.recv_timeout(DRAIN_TIMEOUT).ok()
     }
 }

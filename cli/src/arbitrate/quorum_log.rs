@@ -20,16 +20,16 @@ use std::sync::Arc;
 
 /// Where the log is.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Where {
+pub(super) enum LogLocation {
     /// On the arbitrated disk, starting at its first block.
     Disk,
     /// In this file or on this block device.
     Path(PathBuf),
 }
 
-impl Where {
+impl LogLocation {
     /// Fails if the file or block device does not exist.
-    pub(super) fn refuse_missing(&self) -> Result<(), Failure> {
+    pub(super) fn ensure_exists(&self) -> Result<(), Failure> {
         match self {
             Self::Path(path) if !path.exists() => Err(missing(path)),
             Self::Path(_) | Self::Disk => Ok(()),
@@ -37,7 +37,7 @@ impl Where {
     }
 }
 
-impl FromStr for Where {
+impl FromStr for LogLocation {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -50,15 +50,15 @@ impl FromStr for Where {
 }
 
 /// Access to the log, both before and after it is claimed.
-pub(super) struct Place {
-    means: Means,
+pub(super) struct LogAccess {
+    backing: Backing,
     cluster: String,
     times: Times,
     node: u8,
 }
 
 #[derive(Clone)]
-enum Means {
+enum Backing {
     Lun(Lun),
     Path(PathBuf),
 }
@@ -75,19 +75,19 @@ pub(super) struct Claim {
     pub(super) notes: Vec<String>,
 }
 
-impl Place {
+impl LogAccess {
     /// Prepares access to the log. For a log on the disk itself, takes one path's device for block
     /// I/O.
     pub(super) fn new(
-        place: &Where,
+        location: &LogLocation,
         disk: &mut Disk,
         cluster: &str,
         node: u8,
         times: Times,
     ) -> Result<Self, Failure> {
-        let means = match place {
-            Where::Path(path) => Means::Path(path.clone()),
-            Where::Disk => {
+        let backing = match location {
+            LogLocation::Path(path) => Backing::Path(path.clone()),
+            LogLocation::Disk => {
                 let device = disk.paths.iter_mut().find_map(|path| path.device.take());
                 let Some(device) = device else {
                     return Err(Failure::new(
@@ -106,11 +106,11 @@ impl Place {
                         format!("qctl disk show {}", quoted(&disk.name)),
                     )
                 })?;
-                Means::Lun(lun)
+                Backing::Lun(lun)
             }
         };
         Ok(Self {
-            means,
+            backing,
             cluster: cluster.to_owned(),
             times,
             node,
@@ -120,12 +120,12 @@ impl Place {
     /// Rejects storage that holds no log or another cluster's log, before any command that other
     /// nodes would notice. If another node's reservation prevents the read, the check is deferred
     /// until this node holds the disk.
-    pub(super) fn refuse_wrong(&self, place: &Where, disk: &str) -> Result<(), Failure> {
-        let root = match &self.means {
-            Means::Lun(lun) => qlog::peek(&lun.reader()),
-            Means::Path(path) => match FileStorage::open(path) {
+    pub(super) fn validate(&self, location: &LogLocation, disk: &str) -> Result<(), Failure> {
+        let root = match &self.backing {
+            Backing::Lun(lun) => qlog::peek(&lun.reader()),
+            Backing::Path(path) => match FileStorage::open(path) {
                 Ok(storage) => qlog::peek(&storage),
-                Err(error) => return Err(failure(place, disk, &error.into())),
+                Err(error) => return Err(failure(location, disk, &error.into())),
             },
         };
         let wanted = Wanted {
@@ -137,32 +137,32 @@ impl Place {
             Err(error @ (OpenError::NotALog | OpenError::NewerFormat { .. })) => Err(error.into()),
             Err(_) => Ok(()),
         };
-        checked.map_err(|error| failure(place, disk, &error))
+        checked.map_err(|error| failure(location, disk, &error))
     }
 
     /// Returns whether every write returned GOOD and only a read failed. If the mark was sent, that
     /// read was its read-back.
     pub(super) fn only_a_read_failed(&self) -> bool {
-        match &self.means {
-            Means::Lun(lun) => lun.only_a_read_failed(),
-            Means::Path(_) => false,
+        match &self.backing {
+            Backing::Lun(lun) => lun.only_a_read_failed(),
+            Backing::Path(_) => false,
         }
     }
 
     /// Keeps the arbiter's nexus locked while a log write is in flight. Applies only to a log on
     /// the disk itself, which is written over that nexus.
-    pub(super) fn accompany(&self, with: Companion) {
-        match &self.means {
-            Means::Lun(lun) => lun.accompany(with),
-            Means::Path(_) => {}
+    pub(super) fn set_companion(&self, with: Companion) {
+        match &self.backing {
+            Backing::Lun(lun) => lun.accompany(with),
+            Backing::Path(_) => {}
         }
     }
 
     /// Returns a reader with which the arbiter polls for the hand-over mark.
     pub(super) fn reader(&self) -> Box<dyn QuorumLog> {
-        match &self.means {
-            Means::Lun(lun) => Box::new(lun.reader()),
-            Means::Path(path) => Box::new(PathReader(path.clone())),
+        match &self.backing {
+            Backing::Lun(lun) => Box::new(lun.reader()),
+            Backing::Path(path) => Box::new(PathReader(path.clone())),
         }
     }
 
@@ -170,18 +170,18 @@ impl Place {
     pub(super) fn claim(
         &self,
         ownership: Ownership,
-        told: impl FnOnce(Result<Claim, LogError>) + Send + 'static,
+        on_done: impl FnOnce(Result<Claim, LogError>) + Send + 'static,
     ) {
-        let (means, cluster) = (self.means.clone(), self.cluster.clone());
+        let (backing, cluster) = (self.backing.clone(), self.cluster.clone());
         let (times, node) = (self.times, self.node);
         std::thread::spawn(move || {
-            let storage = || means.owned_by(&ownership);
+            let storage = || backing.owned_by(&ownership);
             let wanted = Wanted {
                 name: &cluster,
                 times: Some(&times),
             };
             let claimed = claim(storage, &ownership, wanted, u32::from(node), Count::default);
-            told(claimed.map(|Claimed { log, replay, notes }| Claim {
+            on_done(claimed.map(|Claimed { log, replay, notes }| Claim {
                 next: log.position().next,
                 log: Arc::new(log),
                 checkpoint: replay.checkpoint,
@@ -192,7 +192,7 @@ impl Place {
     }
 }
 
-impl Means {
+impl Backing {
     fn owned_by(&self, ownership: &Ownership) -> io::Result<Arc<dyn Storage>> {
         Ok(match self {
             Self::Lun(lun) => Arc::new(lun.owned_by(ownership.clone())),
@@ -205,9 +205,9 @@ impl Means {
 pub(super) fn park(
     log: Arc<OwnedLog>,
     ownership: Ownership,
-    told: impl FnOnce(Result<(), ParkError>) + Send + 'static,
+    on_done: impl FnOnce(Result<(), ParkError>) + Send + 'static,
 ) {
-    std::thread::spawn(move || told(quorum::log::park(&log, &ownership)));
+    std::thread::spawn(move || on_done(quorum::log::park(&log, &ownership)));
 }
 
 /// A reader that opens the file for each read, so the file need not exist in advance.
@@ -249,10 +249,10 @@ fn missing(path: &Path) -> Failure {
 }
 
 /// Builds the error for an unusable log, because of which the disk was not taken or was released.
-pub(super) fn failure(place: &Where, disk: &str, error: &LogError) -> Failure {
-    let place = match place {
-        Where::Disk => disk.to_owned(),
-        Where::Path(path) => path.display().to_string(),
+pub(super) fn failure(location: &LogLocation, disk: &str, error: &LogError) -> Failure {
+    let location = match location {
+        LogLocation::Disk => disk.to_owned(),
+        LogLocation::Path(path) => path.display().to_string(),
     };
     let (exit, hint) = match error {
         LogError::Fenced(_) => (Exit::Lost, "qctl disk show   (who holds it)".to_owned()),
@@ -260,7 +260,7 @@ pub(super) fn failure(place: &Where, disk: &str, error: &LogError) -> Failure {
             Exit::CannotOpen,
             format!(
                 "qctl log show {}   (what can be read of it)",
-                quoted(&place)
+                quoted(&location)
             ),
         ),
         LogError::Foreign { found, .. } => (
@@ -274,23 +274,27 @@ pub(super) fn failure(place: &Where, disk: &str, error: &LogError) -> Failure {
             Exit::Foreign,
             format!(
                 "the --profile or --takeover, and the --mode, that the log was made for: qctl log show {}",
-                quoted(&place)
+                quoted(&location)
             ),
         ),
         LogError::Open(error) if error.is_inconclusive() => {
             (Exit::Unknown, crate::log::READ_AGAIN.to_owned())
         }
         LogError::Open(error) => match error {
-            OpenError::NotALog => (Exit::NoSuch, format!("qctl log create {}", quoted(&place))),
+            OpenError::NotALog => (
+                Exit::NoSuch,
+                format!("qctl log create {}", quoted(&location)),
+            ),
             OpenError::NewerFormat { .. } => (Exit::Unsupported, "use a newer qctl".to_owned()),
             OpenError::Read { .. }
             | OpenError::NoSuperblock { .. }
             | OpenError::TwoOwners { .. }
             | OpenError::Region(_)
-            | OpenError::Corrupt(_) => {
-                (Exit::Medium, format!("qctl log verify {}", quoted(&place)))
-            }
+            | OpenError::Corrupt(_) => (
+                Exit::Medium,
+                format!("qctl log verify {}", quoted(&location)),
+            ),
         },
     };
-    Failure::new(exit, format!("the quorum log on {place}: {error}"), hint)
+    Failure::new(exit, format!("the quorum log on {location}: {error}"), hint)
 }

@@ -57,7 +57,7 @@ pub(crate) struct Registration {
     pub(crate) node: Option<u8>,
 }
 
-pub(crate) fn text(key: Key) -> String {
+pub(crate) fn key_to_string(key: Key) -> String {
     key.to_string()
 }
 
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn every_event_is_as_the_schema_says_and_the_schema_knows_no_other() {
+    fn events_match_the_schema_exactly() {
         let schema: Value =
             serde_json::from_str(include_str!("../../schemas/arbitrate.json")).unwrap();
         let validator = jsonschema::validator_for(&schema).unwrap();
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn every_event_reads_back_as_it_was_printed() {
+    fn every_event_round_trips_through_json() {
         for what in samples() {
             let read: Record = serde_json::from_value(printed(what.clone())).unwrap();
             assert_eq!(read.what, what);

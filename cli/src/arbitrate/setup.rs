@@ -1,7 +1,7 @@
 //! Turns the arguments into arbiter settings: opens the disk, chooses the protocol and resolves the
 //! names.
 
-use super::quorum_log::Place;
+use super::quorum_log::LogAccess;
 use super::record::{What, ms};
 use super::{Args, drain};
 use crate::Context;
@@ -23,10 +23,10 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 /// Timeout for opening the disk and for querying its capabilities.
-const OPEN_MAX: Duration = Duration::from_secs(5);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Number of in-use checks of a block device, because another process may be probing it briefly.
-const CLAIM_LOOKS: u32 = 10;
+const IN_USE_CHECKS: u32 = 10;
 
 /// Advice for a file system that is still active.
 pub(super) const STILL_IN_USE_HINT: &str =
@@ -39,7 +39,7 @@ pub(super) struct Setup {
     /// The arbiter's settings.
     pub(super) settings: Settings,
     /// The quorum log.
-    pub(super) log: Option<Place>,
+    pub(super) log: Option<LogAccess>,
     /// The first event.
     pub(super) started: What,
     /// Notes to show the user at the start.
@@ -55,7 +55,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     // Check the log first, because opening an emulated disk may create it. Files under --mount are
     // visible only once this node holds the disk.
     if let (Some(place), None) = (&args.log, &args.mount) {
-        place.refuse_missing()?;
+        place.ensure_exists()?;
     }
     let mut disk = open(args, context)?;
     refuse_in_use(&disk)?;
@@ -63,11 +63,11 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     refuse_attached(&disk)?;
     let (mode, why) = mode(args, &mut disk)?;
     if mode == Mode::Spc2 {
-        leave_dead_paths_out(&mut disk);
+        remove_dead_paths(&mut disk);
     }
     let times = times(args, mode)?;
     let mut remarks = std::mem::take(&mut disk.remarks);
-    remarks.extend(drain::drain(&disk, OPEN_MAX)?);
+    remarks.extend(drain::drain(&disk, OPEN_TIMEOUT)?);
     let wwid = disk.identity.wwid.clone().unwrap_or_else(|| {
         // All device nodes of a path share the same address.
         let address = disk.identity.address.map(|address| address.to_string());
@@ -80,7 +80,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let node = match args.node {
         Some(node) => NodeNumber(node),
         None => {
-            let (node, of) = own_node(&disk);
+            let (node, of) = default_node_number(&disk);
             remarks.push(format!("this is node {} by {of}; --node sets it", node.0));
             node
         }
@@ -88,13 +88,13 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let log = args
         .log
         .as_ref()
-        .map(|place| Place::new(place, &mut disk, &args.cluster, node.0, times))
+        .map(|place| LogAccess::new(place, &mut disk, &args.cluster, node.0, times))
         .transpose()?;
     if let (Some(place), Some(log)) = (&args.log, &log)
         // Files under --mount are readable only once this node holds the disk.
         && args.mount.is_none()
     {
-        log.refuse_wrong(place, &args.disk)?;
+        log.validate(place, &args.disk)?;
     }
     let count = u16::try_from(disk.paths.len()).map_err(|_| too_many_paths(&disk))?;
     let mut config = Config::new(mode, &args.cluster, node, times);
@@ -137,7 +137,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
 
 fn open(args: &Args, context: &Context) -> Result<Disk, Failure> {
     let options = Options {
-        bound: OPEN_MAX,
+        bound: OPEN_TIMEOUT,
         purpose: Purpose::Arbitrate,
         ..Options::default()
     };
@@ -172,13 +172,13 @@ fn refuse_claimed(args: &Args, disk: &Disk) -> Result<(), Failure> {
         let nodes = claimable_nodes(&path.name, &Roots::default());
         devices.extend(nodes.into_iter().map(PathBuf::from));
     }
-    let (found_in, found) = channel();
+    let (found_tx, found) = channel();
     std::thread::spawn(move || {
         // If a device cannot be opened, the error is reported when it is used.
-        let look = |device: &PathBuf| in_use::claimed(device, CLAIM_LOOKS).ok().flatten();
-        let _nobody_waits_any_more = found_in.send(devices.iter().find_map(look));
+        let probe = |device: &PathBuf| in_use::claimed(device, IN_USE_CHECKS).ok().flatten();
+        let _receiver_gone = found_tx.send(devices.iter().find_map(probe));
     });
-    match found.recv_timeout(2 * OPEN_MAX) {
+    match found.recv_timeout(2 * OPEN_TIMEOUT) {
         Ok(None) => Ok(()),
         Ok(Some(claimed)) => Err(Failure::new(
             Exit::Unsafe,
@@ -269,7 +269,9 @@ fn mode(args: &Args, disk: &mut Disk) -> Result<(Mode, String), Failure> {
 /// Returns the capabilities from the first path that responds, or the cached ones if none does.
 fn capabilities(disk: &mut Disk) -> Capabilities {
     for path in &mut disk.paths {
-        let exchange = path.reservations.perform(&Verb::ReadCapabilities, OPEN_MAX);
+        let exchange = path
+            .reservations
+            .perform(&Verb::ReadCapabilities, OPEN_TIMEOUT);
         if let Answer::Done(Reply::Capabilities(can)) = exchange.answer {
             return can;
         }
@@ -279,12 +281,14 @@ fn capabilities(disk: &mut Disk) -> Capabilities {
 
 /// Removes paths that do not work. A SCSI-2 reservation belongs to one path, and the user should
 /// not have to choose between a working path and a dead one.
-fn leave_dead_paths_out(disk: &mut Disk) {
+fn remove_dead_paths(disk: &mut Disk) {
     // Paths that failed when the disk was opened come last.
     let mut is_first = true;
     disk.paths.retain_mut(|path| {
         let mut is_dead = || {
-            let exchange = path.reservations.perform(&Verb::ReadCapabilities, OPEN_MAX);
+            let exchange = path
+                .reservations
+                .perform(&Verb::ReadCapabilities, OPEN_TIMEOUT);
             matches!(
                 exchange.answer,
                 Answer::NotSent(_) | Answer::OutcomeUnknown(_)
@@ -301,7 +305,7 @@ fn host_files(args: &Args, disk: &Disk) -> Result<(PathBuf, PathBuf), Failure> {
     let Some(dir) = args.host_files.clone().or_else(quorum::host::host_files) else {
         return Ok((state_dir(), runtime_dir()));
     };
-    if !disk.paths.iter().all(is_played) {
+    if !disk.paths.iter().all(is_simulated) {
         return Err(Failure::usage(
             "--host-files is for disks that are emulated on this host, and so is QCTL_HOST_FILES: \
              a lock elsewhere would not keep a second arbiter off",
@@ -311,7 +315,7 @@ fn host_files(args: &Args, disk: &Disk) -> Result<(PathBuf, PathBuf), Failure> {
     Ok((dir.join("state"), dir.join("run")))
 }
 
-fn is_played(path: &Path) -> bool {
+fn is_simulated(path: &Path) -> bool {
     let loopback = ["iscsi://127.", "iscsi://[::1]"];
     match path.way {
         Way::Emulated => true,
@@ -321,7 +325,7 @@ fn is_played(path: &Path) -> bool {
 }
 
 /// Derives a default node number that is stable across restarts and unlikely to collide.
-fn own_node(disk: &Disk) -> (NodeNumber, &'static str) {
+fn default_node_number(disk: &Disk) -> (NodeNumber, &'static str) {
     let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let machine = match machine.trim() {
         "" => nix::unistd::gethostname()
@@ -393,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_this_host_mounts_swaps_to_or_stacks_on_is_refused_with_107() {
+    fn disk_in_use_by_this_host_is_refused_with_107() {
         let (directory, mut disk) = disk("arbitrate-in-use");
         assert!(refuse_in_use(&disk).is_ok());
         let mounted = UsageKind::Mounted {
@@ -418,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_is_also_a_block_device_of_this_host_is_refused_with_107_and_named() {
+    fn attached_disk_is_refused_with_107_naming_its_devices() {
         let (directory, mut disk) = disk("arbitrate-attached");
         assert!(refuse_attached(&disk).is_ok());
         disk.attached = vec!["/dev/sdb".to_owned(), "/dev/sdc".to_owned()];

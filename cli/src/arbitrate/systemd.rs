@@ -13,7 +13,7 @@ pub(super) struct ServiceManager {
 
 impl ServiceManager {
     /// Detects the service manager that started this process.
-    pub(super) fn of_environment() -> Self {
+    pub(super) fn from_env() -> Self {
         Self {
             watchdog: sd_notify::watchdog_enabled().is_some(),
         }
@@ -21,31 +21,31 @@ impl ServiceManager {
 
     /// Reports readiness: this node owns the disk and may start work that the disk cannot fence.
     pub(super) fn ready(&self) {
-        tell(&[NotifyState::Ready]);
+        notify(&[NotifyState::Ready]);
     }
 
     /// Sets the text that `systemctl status` shows.
     pub(super) fn status(&self, words: &str) {
-        tell(&[NotifyState::Status(words)]);
+        notify(&[NotifyState::Status(words)]);
     }
 
     /// Pings the watchdog after a clean round.
     pub(super) fn defended(&self) {
         if self.watchdog {
-            tell(&[NotifyState::Watchdog]);
+            notify(&[NotifyState::Watchdog]);
         }
     }
 
     /// Reports that the process is stopping, which may take up to `at_most`.
     pub(super) fn stopping(&self, at_most: Duration) {
         let micros = u32::try_from(at_most.as_micros()).unwrap_or(u32::MAX);
-        tell(&[
+        notify(&[
             NotifyState::Stopping,
             NotifyState::ExtendTimeoutUsec(micros),
         ]);
     }
 }
 
-fn tell(state: &[NotifyState<'_>]) {
-    let _not_heard = sd_notify::notify(state);
+fn notify(state: &[NotifyState<'_>]) {
+    let _best_effort = sd_notify::notify(state);
 }

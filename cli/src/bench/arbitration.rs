@@ -1,10 +1,10 @@
 //! `qctl bench arbitration`: measures taking a free disk, handing it over, and defending it.
 
-use super::field::Field;
-use super::series::{PARKED_TOLD, Sample, Series};
-use super::told::{Check, Run};
-use super::witness::Witness;
-use super::{Begun, Contended, end, peer, spread};
+use super::contender_pool::ContenderPool;
+use super::events::{Check, Run};
+use super::series::{PARKED_NOTIFIED, Sample, Series};
+use super::timer_probe::TimerProbe;
+use super::{BenchSetup, Contended, finish, peer, spread};
 use crate::Context;
 use crate::arbitrate::record::{What, ms};
 use crate::clock;
@@ -20,7 +20,7 @@ use std::time::Duration;
 const PARKED: &str = "parked";
 
 /// Interval between samples of the defender's resource usage.
-const LOOK: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `qctl bench arbitration`.
 #[derive(clap::Args, Debug)]
@@ -61,7 +61,7 @@ impl Args {
         let Some(begun) = self.contended.begin("arbitration", context)? else {
             return Ok(Exit::Done);
         };
-        let Begun {
+        let BenchSetup {
             site,
             times,
             without_log,
@@ -72,34 +72,40 @@ impl Args {
             args: &self,
             lateness: times.lateness,
             cycle: times.challenge_wait + times.defend_interval,
-            witness: Witness::start(),
+            probe: TimerProbe::start(),
             series: Vec::new(),
             deposed: Check::new("a live owner was not deposed"),
         };
-        bench.takes(&mut Field::new(&mut contest, &site, &without_log), context)?;
+        bench.takes(
+            &mut ContenderPool::new(&mut contest, &site, &without_log),
+            context,
+        )?;
         match &with_log {
             // Only a node with a registered key reads the mark, and SPC-2 has no keys.
             Some(terms) if without_log.mode == "pr" => {
-                bench.parking(&mut Field::new(&mut contest, &site, terms), context)?;
+                bench.parking(&mut ContenderPool::new(&mut contest, &site, terms), context)?;
             }
             Some(_) => {}
             None => outcome
                 .remarks
                 .push("no hand-over by parking: there is no quorum log (--log WHERE)".to_owned()),
         }
-        bench.contest(&mut Field::new(&mut contest, &site, &without_log), context)?;
+        bench.contest(
+            &mut ContenderPool::new(&mut contest, &site, &without_log),
+            context,
+        )?;
         let Bench {
-            witness,
+            probe,
             mut series,
             deposed,
             ..
         } = bench;
         outcome.peers = peer::hand_overs(&self.contended.peer, &series);
-        series.push(witness.series());
+        series.push(probe.series());
         outcome.series = series;
         outcome.checks = vec![deposed];
         outcome.conditions.end();
-        end(&outcome, self.contended.html.as_deref(), context)
+        finish(&outcome, self.contended.html.as_deref(), context)
     }
 }
 
@@ -108,27 +114,31 @@ struct Bench<'a> {
     lateness: Duration,
     /// The period of the contenders' challenge cycle.
     cycle: Duration,
-    witness: Witness,
+    probe: TimerProbe,
     series: Vec<Series>,
     deposed: Check,
 }
 
 impl Bench<'_> {
     /// Measures a single contender repeatedly taking a free disk.
-    fn takes(&mut self, field: &mut Field<'_>, context: &mut Context) -> Result<(), Failure> {
+    fn takes(
+        &mut self,
+        pool: &mut ContenderPool<'_>,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
         let mut held = Series::new("take: held", "ms");
         let mut beyond = Series::new("take: beyond the wait", "ms");
         let mut commands = Series::new("take: commands to held", "commands");
         let mut polls = Series::new("take: of these, TEST UNIT READY", "commands");
         for run in 1..=self.args.runs {
-            let _before = self.witness.worst();
-            field.start(1, true)?;
-            field.until_held(1)?;
-            let sent = field.sent(1)?;
-            field.until_owner_but(None)?;
+            let _before = self.probe.worst();
+            pool.start(1, true)?;
+            pool.wait_until_held(1)?;
+            let sent = pool.sent(1)?;
+            pool.wait_for_new_owner(None)?;
             let (lateness, late) = self.lateness();
-            let began_ns = began(field, 1).unwrap_or_default();
-            let phases = Phases::of(&field.records, 1, began_ns).ok_or_else(untold)?;
+            let began_ns = started_at(pool, 1).unwrap_or_default();
+            let phases = Phases::of(&pool.records, 1, began_ns).ok_or_else(missing_events_error)?;
             held.samples.push(Sample {
                 value: phases.held_ms,
                 late,
@@ -137,9 +147,9 @@ impl Bench<'_> {
             beyond.push(phases.beyond_wait_ms, late);
             commands.push(f64::from(sent.all), late);
             polls.push(f64::from(sent.polls), late);
-            self.tell("take", run, phases.held_ms, lateness, context)?;
-            field.stop(1)?;
-            field.records.clear();
+            self.report_run("take", run, phases.held_ms, lateness, context)?;
+            pool.stop(1)?;
+            pool.records.clear();
         }
         self.series.extend([held, beyond, commands, polls]);
         Ok(())
@@ -147,89 +157,99 @@ impl Bench<'_> {
 
     /// Measures hand-overs by parking, with and without notifying the waiting nodes. Those nodes
     /// also poll for the mark ten times per defend interval.
-    fn parking(&mut self, field: &mut Field<'_>, context: &mut Context) -> Result<(), Failure> {
+    fn parking(
+        &mut self,
+        pool: &mut ContenderPool<'_>,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
         for node in 1..=self.args.contended.contenders {
-            field.start(node, false)?;
+            pool.start(node, false)?;
         }
-        let mut owner = field.until_ready(None, 0)?;
+        let mut owner = pool.wait_until_ready(None, 0)?;
         let mut since_ns = clock::now().monotonic_ns;
-        let mut found = [(true, PARKED_TOLD), (false, PARKED)].map(|(told, name)| {
+        let mut found = [(true, PARKED_NOTIFIED), (false, PARKED)].map(|(notified, name)| {
             let named = |what: &str| Series::new(format!("{name}: {what}"), "ms");
-            (told, name, named("next held"), named("next owner"))
+            (notified, name, named("next held"), named("next owner"))
         });
         for run in 1..=self.args.runs {
-            for (told, name, held, next_owner) in &mut found {
-                field.listen(self.cycle.mul_f64(spread(run)))?;
-                let _before = self.witness.worst();
-                let lost = field.loss(owner, since_ns).is_some();
-                let asked_ns = field.signal(owner, Signal::SIGTERM);
-                let parked = !lost && field.until_parked(owner)?;
-                if *told {
-                    field.tell_of_hand_over(owner);
+            for (notified, name, held, next_owner) in &mut found {
+                pool.listen(self.cycle.mul_f64(spread(run)))?;
+                let _before = self.probe.worst();
+                let lost = pool.loss(owner, since_ns).is_some();
+                let asked_ns = pool.signal(owner, Signal::SIGTERM);
+                let parked = !lost && pool.wait_until_parked(owner)?;
+                if *notified {
+                    pool.notify_hand_over(owner);
                 }
                 let from_ns = if lost { since_ns } else { asked_ns };
-                let next = field.until_ready(Some(owner), from_ns)?;
+                let next = pool.wait_until_ready(Some(owner), from_ns)?;
                 let (lateness, late) = self.lateness();
                 if parked {
-                    let phases = Phases::of(&field.records, next, asked_ns).ok_or_else(untold)?;
+                    let phases = Phases::of(&pool.records, next, asked_ns)
+                        .ok_or_else(missing_events_error)?;
                     held.samples.push(Sample {
                         value: phases.held_ms,
                         late,
                         phases: Some(phases),
                     });
                     next_owner.push(phases.owner_ms, late);
-                    self.tell(name, run, phases.owner_ms, lateness, context)?;
+                    self.report_run(name, run, phases.owner_ms, lateness, context)?;
                 } else {
                     let words = format!("node {owner} lost the disk before hand-over {run}");
                     self.deposed.count(Err(words));
                 }
                 since_ns = clock::now().monotonic_ns;
-                field.until_ended(owner)?;
-                field.start(owner, false)?;
-                field.until_contending(owner)?;
-                field.forget();
+                pool.wait_for_exit(owner)?;
+                pool.start(owner, false)?;
+                pool.wait_until_contending(owner)?;
+                pool.prune_events();
                 owner = next;
             }
         }
         for (.., held, next_owner) in found {
             self.series.extend([held, next_owner]);
         }
-        field.stop_all(Some(owner))
+        pool.stop_all(Some(owner))
     }
 
     /// Measures hand-overs by release, and then the last owner's defence.
-    fn contest(&mut self, field: &mut Field<'_>, context: &mut Context) -> Result<(), Failure> {
+    fn contest(
+        &mut self,
+        pool: &mut ContenderPool<'_>,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
         for node in 1..=self.args.contended.contenders {
-            field.start(node, false)?;
+            pool.start(node, false)?;
         }
-        let mut owner = field.until_owner_but(None)?;
+        let mut owner = pool.wait_for_new_owner(None)?;
         let mut held = Series::new("hand-over: next held", "ms");
         let mut next_owner = Series::new("hand-over: next owner", "ms");
         for run in 1..=self.args.runs {
-            let _before = self.witness.worst();
-            let asked_ns = field.signal(owner, Signal::SIGTERM);
-            let next = field.until_owner_but(Some(owner))?;
+            let _before = self.probe.worst();
+            let asked_ns = pool.signal(owner, Signal::SIGTERM);
+            let next = pool.wait_for_new_owner(Some(owner))?;
             let (lateness, late) = self.lateness();
-            let phases = Phases::of(&field.records, next, asked_ns).ok_or_else(untold)?;
+            let phases =
+                Phases::of(&pool.records, next, asked_ns).ok_or_else(missing_events_error)?;
             held.samples.push(Sample {
                 value: phases.held_ms,
                 late,
                 phases: Some(phases),
             });
             next_owner.push(phases.owner_ms, late);
-            self.tell("hand-over", run, phases.owner_ms, lateness, context)?;
-            field.until_ended(owner)?;
-            field.start(owner, false)?;
-            field.until_contending(owner)?;
-            field.forget();
+            self.report_run("hand-over", run, phases.owner_ms, lateness, context)?;
+            pool.wait_for_exit(owner)?;
+            pool.start(owner, false)?;
+            pool.wait_until_contending(owner)?;
+            pool.prune_events();
             owner = next;
         }
         self.series.extend([held, next_owner]);
-        self.defend(field, owner)?;
-        field.stop_all(field.owner_since(0))
+        self.defend(pool, owner)?;
+        pool.stop_all(pool.owner_since(0))
     }
 
-    fn defend(&mut self, field: &mut Field<'_>, owner: u8) -> Result<(), Failure> {
+    fn defend(&mut self, pool: &mut ContenderPool<'_>, owner: u8) -> Result<(), Failure> {
         let mut held = true;
         let mut cpu = Series::new("defender: processor time", "% of a core");
         let mut resident = Series::new("defender: resident", "MiB");
@@ -237,21 +257,21 @@ impl Bench<'_> {
         let load = self.args.load.then(Load::start);
         let began_ns = clock::now().monotonic_ns;
         let end = clock::since_boot() + self.args.defend;
-        let _before = self.witness.worst();
+        let _before = self.probe.worst();
         while clock::since_boot() < end {
-            let Some(pid) = field.pid(owner) else { break };
-            let (from, used) = (clock::since_boot(), on_cpu(pid));
-            field.listen(LOOK)?;
+            let Some(pid) = pool.pid(owner) else { break };
+            let (from, used) = (clock::since_boot(), cpu_time(pid));
+            pool.listen(SAMPLE_INTERVAL)?;
             let span = clock::since_boot().saturating_sub(from).as_secs_f64();
             let late = self.lateness().1;
-            if let (Some(before), Some(after)) = (used, on_cpu(pid)) {
+            if let (Some(before), Some(after)) = (used, cpu_time(pid)) {
                 let share = after.saturating_sub(before).as_secs_f64() / span;
                 cpu.push((share * 1e5).round() / 1e3, late);
             }
             if let Some(kib) = resident_kib(pid) {
                 resident.push(f64::from(kib) / 1024.0, late);
             }
-            if let Some(record) = field.loss(owner, began_ns) {
+            if let Some(record) = pool.loss(owner, began_ns) {
                 let after = Duration::from_nanos(record.monotonic_ns - began_ns);
                 held = false;
                 self.deposed.count(Err(format!(
@@ -266,7 +286,7 @@ impl Bench<'_> {
         if held {
             self.deposed.count(Ok(()));
         }
-        for record in field.told(owner, began_ns) {
+        for record in pool.events_since(owner, began_ns) {
             if let What::Defended { age_ms } = record.what {
                 age.push(age_ms, false);
             }
@@ -276,11 +296,11 @@ impl Bench<'_> {
     }
 
     fn lateness(&self) -> (Duration, bool) {
-        let lateness = self.witness.worst();
+        let lateness = self.probe.worst();
         (lateness, lateness > self.lateness)
     }
 
-    fn tell(
+    fn report_run(
         &self,
         name: &str,
         run: u32,
@@ -301,14 +321,14 @@ impl Bench<'_> {
 }
 
 /// Returns when the node's current process started to arbitrate.
-fn began(field: &Field<'_>, node: u8) -> Option<u64> {
-    let began = field
-        .told(node, 0)
+fn started_at(pool: &ContenderPool<'_>, node: u8) -> Option<u64> {
+    let began = pool
+        .events_since(node, 0)
         .filter(|record| matches!(record.what, What::Started { .. }));
     began.last().map(|record| record.monotonic_ns)
 }
 
-fn untold() -> Failure {
+fn missing_events_error() -> Failure {
     Failure::new(
         Exit::Unknown,
         "a node is the owner and does not tell how it came to be",
@@ -317,7 +337,7 @@ fn untold() -> Failure {
 }
 
 /// Returns the total CPU time of all threads of a process.
-fn on_cpu(pid: u32) -> Option<Duration> {
+fn cpu_time(pid: u32) -> Option<Duration> {
     let mut nanoseconds = 0;
     for thread in std::fs::read_dir(format!("/proc/{pid}/task")).ok()? {
         let stat = thread.ok()?.path().join("schedstat");

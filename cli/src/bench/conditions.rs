@@ -97,7 +97,7 @@ impl Conditions {
     }
 
     /// Describes the conditions in one line.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let name = |part: &Option<String>| part.clone().unwrap_or_default().trim().to_owned();
         let contest = self.contest.as_ref().map_or_else(String::new, |rules| {
             format!(

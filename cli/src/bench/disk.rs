@@ -1,11 +1,11 @@
 //! `qctl bench disk`: measures round trips of sequential commands. Sends only reads.
 
 use super::conditions::Conditions;
+use super::events::{BenchStarted, Outcome};
 use super::series::Series;
-use super::site::Site;
-use super::told::{Began, Outcome};
-use super::witness::Witness;
-use super::{end, report};
+use super::test_disk::TestDisk;
+use super::timer_probe::TimerProbe;
+use super::{finish, report};
 use crate::Context;
 use crate::clock;
 use crate::disk::session::Session;
@@ -21,7 +21,7 @@ use std::time::Duration;
 const LATENESS: Duration = Duration::from_millis(1);
 
 /// Buffer size that fits any response.
-const ANSWER_BYTES: u16 = 4096;
+const RESPONSE_BYTES: u16 = 4096;
 
 /// Maximum number of attempts for a command that keeps getting unit attentions.
 const ATTENTIONS_MAX: usize = 8;
@@ -47,12 +47,12 @@ pub(super) struct Args {
 impl Args {
     /// Runs the benchmark.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        report::refuse_unwritable(self.html.as_deref())?;
+        report::ensure_writable(self.html.as_deref())?;
         let disks: Vec<String> = self.disk.clone().into_iter().collect();
-        let site = Site::open(&disks, 1, context)?;
+        let site = TestDisk::open(&disks, 1, context)?;
         let mut session = site.session(context)?;
         let conditions = Conditions::now(site.name(), site.way.name(), &site.identity, None);
-        context.output.event(&Began {
+        context.output.event(&BenchStarted {
             bench: "disk",
             conditions: &conditions,
         })?;
@@ -64,24 +64,24 @@ impl Args {
             peers: Vec::new(),
             remarks: Vec::new(),
         };
-        let witness = Witness::start();
-        self.commands(&mut session, &witness, &mut outcome);
-        self.verbs(&mut session, &witness, &mut outcome);
-        outcome.series.push(witness.series());
+        let probe = TimerProbe::start();
+        self.commands(&mut session, &probe, &mut outcome);
+        self.measure_state_read(&mut session, &probe, &mut outcome);
+        outcome.series.push(probe.series());
         outcome.conditions.end();
-        end(&outcome, self.html.as_deref(), context)
+        finish(&outcome, self.html.as_deref(), context)
     }
 
     /// Measures the commands in rotation, so that noise on this host affects all of them equally.
-    fn commands(&self, session: &mut Session, witness: &Witness, outcome: &mut Outcome) {
-        let bound = session.bound();
+    fn commands(&self, session: &mut Session, probe: &TimerProbe, outcome: &mut Outcome) {
+        let timeout = session.timeout();
         let Some(device) = session.disk.paths[0].device.as_mut() else {
             let why = "no single commands: this way to the disk has verbs only";
             outcome.remarks.push(why.to_owned());
             return;
         };
         let block = session.disk.identity.block_bytes.unwrap_or(512);
-        let mut buffer = vec![0; usize::from(ANSWER_BYTES).max(block as usize)];
+        let mut buffer = vec![0; usize::from(RESPONSE_BYTES).max(block as usize)];
         let mut list: Vec<(Command, usize, Series)> = commands(block)
             .into_iter()
             .map(|(name, command, bytes)| (command, bytes, Series::new(name, "us")))
@@ -90,7 +90,7 @@ impl Args {
         list.retain(|(command, bytes, series)| {
             let mut last = String::new();
             for _ in 0..ATTENTIONS_MAX {
-                match device.execute(&command.cdb(), data(&mut buffer, *bytes), bound) {
+                match device.execute(&command.cdb(), data(&mut buffer, *bytes), timeout) {
                     Ok(done) if done.status == Status::GOOD => return true,
                     Ok(done) => last = done.status.to_string(),
                     Err(error) => last = error.to_string(),
@@ -100,16 +100,16 @@ impl Args {
             false
         });
         for _ in 0..self.runs {
-            let _before = witness.worst();
+            let _before = probe.worst();
             let mut took = Vec::with_capacity(list.len());
             for (command, bytes, _) in &list {
                 let sent = clock::since_boot();
-                let ended = device.execute(&command.cdb(), data(&mut buffer, *bytes), bound);
+                let ended = device.execute(&command.cdb(), data(&mut buffer, *bytes), timeout);
                 let span = clock::since_boot().saturating_sub(sent);
                 let good = ended.is_ok_and(|done| done.status == Status::GOOD);
                 took.push(good.then_some(span));
             }
-            let late = witness.worst() > LATENESS;
+            let late = probe.worst() > LATENESS;
             for ((.., series), span) in list.iter_mut().zip(took) {
                 if let Some(span) = span {
                     series.push(micros(span), late);
@@ -123,23 +123,23 @@ impl Args {
     }
 
     /// Measures the state read of a defence round.
-    fn verbs(&self, session: &mut Session, witness: &Witness, outcome: &mut Outcome) {
+    fn measure_state_read(&self, session: &mut Session, probe: &TimerProbe, outcome: &mut Outcome) {
         let verb = Verb::ReadState;
         let mut series = Series::new("the state, as a defence round reads it", "us");
         for _ in 0..self.runs {
-            let _before = witness.worst();
+            let _before = probe.worst();
             let sent = clock::since_boot();
             let exchange = session.perform(0, &verb);
             let span = clock::since_boot().saturating_sub(sent);
             if !matches!(exchange.answer, Answer::Done(_)) {
-                let why = Failure::of_answer(&verb, &exchange.answer, session.name());
+                let why = Failure::from_answer(&verb, &exchange.answer, session.name());
                 let why = why.map_or_else(String::new, |failure| failure.message);
                 outcome
                     .remarks
                     .push(format!("the state cannot be read: {why}"));
                 break;
             }
-            series.push(micros(span), witness.worst() > LATENESS);
+            series.push(micros(span), probe.worst() > LATENESS);
         }
         if !series.samples.is_empty() {
             outcome.series.push(series);
@@ -149,10 +149,10 @@ impl Args {
 
 /// Returns the commands to measure, as (name, command, response size in bytes).
 fn commands(block: u32) -> Vec<(&'static str, Command, usize)> {
-    let answer = usize::from(ANSWER_BYTES);
+    let answer = usize::from(RESPONSE_BYTES);
     let pr_in = |action| Command::PersistentReserveIn {
         action,
-        allocation_length: ANSWER_BYTES,
+        allocation_length: RESPONSE_BYTES,
     };
     let inquiry = Command::Inquiry {
         vpd: None,

@@ -4,13 +4,13 @@
 //! for the next owner, and restarts the failed node. The injection times are spread evenly over the
 //! contenders' cycle.
 
-use super::field::{Field, stood_down};
+use super::contender_pool::{ContenderPool, check_stepped_down};
+use super::events::{Check, Run};
 use super::proxy::Proxy;
 use super::series::{Sample, Series};
-use super::site::Site;
-use super::told::{Check, Run};
-use super::witness::Witness;
-use super::{Begun, Contended, end, peer, spread};
+use super::test_disk::TestDisk;
+use super::timer_probe::TimerProbe;
+use super::{BenchSetup, Contended, finish, peer, spread};
 use crate::Context;
 use crate::arbitrate::record::{What, ms};
 use crate::contest::Contest;
@@ -86,7 +86,7 @@ impl Args {
         let Some(begun) = self.contended.begin("failover", context)? else {
             return Ok(Exit::Done);
         };
-        let Begun {
+        let BenchSetup {
             site,
             times,
             without_log,
@@ -98,10 +98,10 @@ impl Args {
             contenders: self.contended.contenders,
             cycle: times.challenge_wait + times.defend_interval,
             lateness: times.lateness,
-            witness: Witness::start(),
+            probe: TimerProbe::start(),
             undisturbed: Check::new("an owner that nobody struck stayed the owner"),
             stood_down: Check::new("who lost the disk stood down, and ended with 106"),
-            apart: Check::new("who lost the disk knew before the next owner started anything"),
+            no_overlap: Check::new("who lost the disk knew before the next owner started anything"),
         };
         for cause in self.causes() {
             let proxies = if cause == Cause::CutOff {
@@ -118,15 +118,15 @@ impl Args {
             } else {
                 BTreeMap::new()
             };
-            let mut field = Field::new(&mut contest, &site, terms);
-            let measured = bench.contest(&mut field, cause, &proxies, self.runs, context)?;
+            let mut pool = ContenderPool::new(&mut contest, &site, terms);
+            let measured = bench.contest(&mut pool, cause, &proxies, self.runs, context)?;
             outcome
                 .series
                 .extend([measured.held, measured.owner, measured.beyond]);
         }
         if terms.has_log {
             // The last owner has parked, so the disk is still held.
-            Field::new(&mut contest, &site, &without_log).leave_it_free()?;
+            ContenderPool::new(&mut contest, &site, &without_log).release_parked_disk()?;
         }
         outcome.peers = peer::figures(
             &self.contended.peer,
@@ -136,13 +136,13 @@ impl Args {
             self.contended.no_abort,
             context,
         )?;
-        outcome.series.push(bench.witness.series());
-        outcome.checks = [bench.undisturbed, bench.stood_down, bench.apart]
+        outcome.series.push(bench.probe.series());
+        outcome.checks = [bench.undisturbed, bench.stood_down, bench.no_overlap]
             .into_iter()
             .filter(|check| check.passed + check.failed > 0)
             .collect();
         outcome.conditions.end();
-        end(&outcome, self.contended.html.as_deref(), context)
+        finish(&outcome, self.contended.html.as_deref(), context)
     }
 
     fn causes(&self) -> Vec<Cause> {
@@ -160,16 +160,16 @@ struct Bench {
     cycle: Duration,
     /// The timer delay on this host above which a run counts as late.
     lateness: Duration,
-    witness: Witness,
+    probe: TimerProbe,
     undisturbed: Check,
     stood_down: Check,
-    apart: Check,
+    no_overlap: Check,
 }
 
 impl Bench {
     fn contest(
         &mut self,
-        field: &mut Field<'_>,
+        pool: &mut ContenderPool<'_>,
         cause: Cause,
         proxies: &BTreeMap<u8, Proxy>,
         runs: u32,
@@ -182,40 +182,41 @@ impl Bench {
             beyond: named("beyond the wait"),
         };
         for (node, proxy) in proxies {
-            field.rename(*node, proxy.url().to_owned());
+            pool.set_disk_name(*node, proxy.url().to_owned());
         }
         for node in 1..=self.contenders {
-            field.start(node, false)?;
+            pool.start(node, false)?;
         }
-        let mut owner = field.until_ready(None, 0)?;
+        let mut owner = pool.wait_until_ready(None, 0)?;
         let mut since_ns = crate::clock::now().monotonic_ns;
         for run in 1..=runs {
-            field.listen(self.cycle.mul_f64(spread(run)))?;
-            if let Some(next) = field.owner_since(since_ns) {
+            pool.listen(self.cycle.mul_f64(spread(run)))?;
+            if let Some(next) = pool.owner_since(since_ns) {
                 let words = format!("node {owner} lost the disk to node {next} in run {run}");
                 self.undisturbed.count(Err(words));
-                field.until_ended(owner)?;
-                field.start(owner, false)?;
-                field.until_contending(owner)?;
+                pool.wait_for_exit(owner)?;
+                pool.start(owner, false)?;
+                pool.wait_until_contending(owner)?;
                 owner = next;
             } else {
                 self.undisturbed.count(Ok(()));
             }
-            let _before = self.witness.worst();
+            let _before = self.probe.worst();
             let lost_ns = match cause {
-                Cause::Killed => field.signal(owner, Signal::SIGKILL),
-                Cause::Stopped => field.signal(owner, Signal::SIGSTOP),
+                Cause::Killed => pool.signal(owner, Signal::SIGKILL),
+                Cause::Stopped => pool.signal(owner, Signal::SIGSTOP),
                 Cause::CutOff => {
                     let at_ns = crate::clock::now().monotonic_ns;
                     proxies.get(&owner).into_iter().for_each(Proxy::cut);
                     at_ns
                 }
             };
-            let next = field.until_ready(Some(owner), lost_ns)?;
+            let next = pool.wait_until_ready(Some(owner), lost_ns)?;
             since_ns = crate::clock::now().monotonic_ns;
-            let lateness = self.witness.worst();
+            let lateness = self.probe.worst();
             let late = lateness > self.lateness;
-            let phases = Phases::of(&field.records, next, lost_ns).ok_or_else(|| untold(next))?;
+            let phases = Phases::of(&pool.records, next, lost_ns)
+                .ok_or_else(|| missing_events_error(next))?;
             let sample = |value| Sample {
                 value,
                 late,
@@ -239,21 +240,21 @@ impl Bench {
                 lateness_ms: ms(lateness),
                 late,
             })?;
-            self.aftermath(field, cause, owner, lost_ns, phases)?;
+            self.check_deposed_owner(pool, cause, owner, lost_ns, phases)?;
             proxies.get(&owner).into_iter().for_each(Proxy::heal);
-            field.start(owner, false)?;
-            field.until_contending(owner)?;
-            field.forget();
+            pool.start(owner, false)?;
+            pool.wait_until_contending(owner)?;
+            pool.prune_events();
             owner = next;
         }
-        field.stop_all(Some(owner))?;
+        pool.stop_all(Some(owner))?;
         Ok(measured)
     }
 
     /// Checks how the deposed owner behaves once it can run again.
-    fn aftermath(
+    fn check_deposed_owner(
         &mut self,
-        field: &mut Field<'_>,
+        pool: &mut ContenderPool<'_>,
         cause: Cause,
         loser: u8,
         lost_ns: u64,
@@ -261,22 +262,22 @@ impl Bench {
     ) -> Result<(), Failure> {
         let since_ns = match cause {
             Cause::Killed => {
-                field.until_ended(loser)?;
+                pool.wait_for_exit(loser)?;
                 return Ok(());
             }
-            Cause::Stopped => field.signal(loser, Signal::SIGCONT),
+            Cause::Stopped => pool.signal(loser, Signal::SIGCONT),
             // A round that was in flight may still have completed.
             Cause::CutOff => lost_ns + 5_000_000,
         };
-        let code = field.until_ended(loser)?;
-        stood_down(&mut self.stood_down, field, loser, since_ns, code);
+        let code = pool.wait_for_exit(loser)?;
+        check_stepped_down(&mut self.stood_down, pool, loser, since_ns, code);
         if cause == Cause::CutOff {
-            let knew = field
-                .told(loser, lost_ns)
+            let knew = pool
+                .events_since(loser, lost_ns)
                 .find(|record| matches!(record.what, What::Fenced { .. } | What::Stopped { .. }));
             let knew_ms =
                 knew.map(|record| ms(Duration::from_nanos(record.monotonic_ns - lost_ns)));
-            self.apart.count(match knew_ms {
+            self.no_overlap.count(match knew_ms {
                 Some(knew_ms) if knew_ms <= phases.owner_ms => Ok(()),
                 Some(knew_ms) => Err(format!(
                     "node {loser} knew {:.1} ms after it",
@@ -290,7 +291,7 @@ impl Bench {
 }
 
 /// Starts a proxy for each contender, so that its network can be cut.
-fn proxies(site: &Site, contenders: u8) -> Result<Option<BTreeMap<u8, Proxy>>, Failure> {
+fn proxies(site: &TestDisk, contenders: u8) -> Result<Option<BTreeMap<u8, Proxy>>, Failure> {
     let mut proxies = BTreeMap::new();
     for node in 1..=contenders {
         match Proxy::start(site.name_of(node)) {
@@ -310,7 +311,7 @@ fn proxies(site: &Site, contenders: u8) -> Result<Option<BTreeMap<u8, Proxy>>, F
     Ok(Some(proxies))
 }
 
-fn untold(node: u8) -> Failure {
+fn missing_events_error(node: u8) -> Failure {
     Failure::new(
         Exit::Unknown,
         format!("node {node} is the owner and does not tell how it came to be"),

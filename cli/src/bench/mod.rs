@@ -19,27 +19,27 @@
 
 mod arbitration;
 mod conditions;
+mod contender_pool;
 mod disk;
+mod events;
 mod failover;
-mod field;
 mod peer;
 mod proxy;
 mod report;
 mod series;
-mod site;
-mod told;
-pub(crate) mod witness;
+mod test_disk;
+pub(crate) mod timer_probe;
 
 use crate::Context;
 use crate::arbitrate::setup::{ModeArg, ProfileArg};
 use crate::exit::{Exit, Failure};
 use conditions::{Conditions, Rules};
-use field::Terms;
+use contender_pool::ContenderOptions;
+use events::{BenchStarted, Outcome};
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Times;
-use site::Site;
 use std::path::{Path, PathBuf};
-use told::{Began, Outcome};
+use test_disk::TestDisk;
 
 /// `qctl bench`.
 #[derive(clap::Args, Debug)]
@@ -139,22 +139,26 @@ impl Contended {
 
     /// Opens the disk, prepares the contenders' options and reports the start. Returns `None` if
     /// the user only asked for the plan.
-    fn begin(&self, bench: &'static str, context: &mut Context) -> Result<Option<Begun>, Failure> {
-        report::refuse_unwritable(self.html.as_deref())?;
-        let Some(site) = Site::contended(self, context)? else {
+    fn begin(
+        &self,
+        bench: &'static str,
+        context: &mut Context,
+    ) -> Result<Option<BenchSetup>, Failure> {
+        report::ensure_writable(self.html.as_deref())?;
+        let Some(site) = TestDisk::contended(self, context)? else {
             return Ok(None);
         };
         let times = self.times()?;
         let mode = self.mode()?.name();
         let rules = Rules::of(mode, self.profile.0.name(), self.contenders, &times);
         let conditions = Conditions::now(site.name(), site.way.name(), &site.identity, Some(rules));
-        context.output.event(&Began {
+        context.output.event(&BenchStarted {
             bench,
             conditions: &conditions,
         })?;
-        let without_log = self.terms(mode, None);
+        let without_log = self.contender_options(mode, None);
         let log = self.log.as_deref().or_else(|| site.log());
-        let with_log = log.map(|log| self.terms(mode, Some(log)));
+        let with_log = log.map(|log| self.contender_options(mode, Some(log)));
         let outcome = Outcome {
             bench: bench.to_owned(),
             conditions,
@@ -163,7 +167,7 @@ impl Contended {
             peers: Vec::new(),
             remarks: site.remarks.clone(),
         };
-        Ok(Some(Begun {
+        Ok(Some(BenchSetup {
             site,
             times,
             without_log,
@@ -172,7 +176,7 @@ impl Contended {
         }))
     }
 
-    fn terms(&self, mode: &'static str, log: Option<&str>) -> Terms {
+    fn contender_options(&self, mode: &'static str, log: Option<&str>) -> ContenderOptions {
         let mut options: Vec<String> = log.iter().map(|log| format!("--log={log}")).collect();
         if self.no_abort {
             options.push("--no-abort".to_owned());
@@ -180,7 +184,7 @@ impl Contended {
         if self.accept_no_aptpl {
             options.push("--accept-no-aptpl".to_owned());
         }
-        Terms {
+        ContenderOptions {
             mode,
             profile: self.profile.0.name(),
             options,
@@ -190,13 +194,13 @@ impl Contended {
 }
 
 /// The setup of a started benchmark with contenders.
-struct Begun {
-    site: Site,
+struct BenchSetup {
+    site: TestDisk,
     times: Times,
-    without_log: Terms,
+    without_log: ContenderOptions,
     /// The options with a quorum log, or `None` if no log was given and the disk has no default
     /// one.
-    with_log: Option<Terms>,
+    with_log: Option<ContenderOptions>,
     outcome: Outcome,
 }
 
@@ -207,7 +211,7 @@ fn spread(run: u32) -> f64 {
 }
 
 /// Prints the result, writes the HTML page if requested, and derives the exit code from the checks.
-fn end(result: &Outcome, html: Option<&Path>, context: &mut Context) -> Result<Exit, Failure> {
+fn finish(result: &Outcome, html: Option<&Path>, context: &mut Context) -> Result<Exit, Failure> {
     context.output.event(result)?;
     if let Some(path) = html {
         report::write(path, std::slice::from_ref(&result.document()))?;
@@ -224,7 +228,7 @@ mod tests {
     use super::spread;
 
     #[test]
-    fn the_moments_are_spread_over_the_whole_cycle() {
+    fn offsets_cover_the_cycle_evenly() {
         let moments: Vec<f64> = (1..=100).map(spread).collect();
         let tenths = (0..10).map(|tenth| {
             let from = f64::from(tenth) / 10.0;

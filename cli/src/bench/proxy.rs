@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 /// Interval at which a blocked forwarding thread checks whether the link has healed.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Large enough for any PDU that arbitration sends.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -24,7 +24,7 @@ pub(super) struct Proxy {
 struct State {
     cut: AtomicBool,
     /// Incremented on each heal. Connections of an earlier generation are dead.
-    era: AtomicU32,
+    generation: AtomicU32,
 }
 
 impl Proxy {
@@ -44,14 +44,14 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let url = format!("{before}{}{after}", listener.local_addr()?);
         let state = Arc::new(State::default());
-        let theirs = Arc::clone(&state);
+        let thread_state = Arc::clone(&state);
         let portal = portal.to_owned();
         std::thread::spawn(move || {
             for near in listener.incoming().flatten() {
                 let Ok(far) = TcpStream::connect(&portal) else {
                     continue;
                 };
-                join(&near, &far, &theirs);
+                join(&near, &far, &thread_state);
             }
         });
         Ok(Self { state, url })
@@ -69,7 +69,7 @@ impl Proxy {
 
     /// Restores the link for new connections.
     pub(super) fn heal(&self) {
-        self.state.era.fetch_add(1, Ordering::SeqCst);
+        self.state.generation.fetch_add(1, Ordering::SeqCst);
         self.state.cut.store(false, Ordering::SeqCst);
     }
 }
@@ -86,18 +86,18 @@ fn portal(url: &str) -> Option<(&str, usize, usize)> {
 }
 
 fn join(near: &TcpStream, far: &TcpStream, state: &Arc<State>) {
-    let era = state.era.load(Ordering::SeqCst);
+    let generation = state.generation.load(Ordering::SeqCst);
     for (from, to) in [(near, far), (far, near)] {
         let _slower = from.set_nodelay(true);
         let (Ok(from), Ok(to)) = (from.try_clone(), to.try_clone()) else {
             return;
         };
         let state = Arc::clone(state);
-        std::thread::spawn(move || pump(from, to, &state, era));
+        std::thread::spawn(move || pump(from, to, &state, generation));
     }
 }
 
-fn pump(mut from: TcpStream, mut to: TcpStream, state: &State, era: u32) {
+fn pump(mut from: TcpStream, mut to: TcpStream, state: &State, generation: u32) {
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let length = match from.read(&mut buffer) {
@@ -105,10 +105,12 @@ fn pump(mut from: TcpStream, mut to: TcpStream, state: &State, era: u32) {
             Ok(length) => length,
         };
         // While the link is cut, hold back EOF as well as data.
-        while state.cut.load(Ordering::SeqCst) && state.era.load(Ordering::SeqCst) == era {
-            std::thread::sleep(LOOK);
+        while state.cut.load(Ordering::SeqCst)
+            && state.generation.load(Ordering::SeqCst) == generation
+        {
+            std::thread::sleep(POLL_INTERVAL);
         }
-        let dead = state.era.load(Ordering::SeqCst) != era;
+        let dead = state.generation.load(Ordering::SeqCst) != generation;
         if length == 0 || dead || to.write_all(&buffer[..length]).is_err() {
             let _gone = to.shutdown(Shutdown::Both);
             let _gone = from.shutdown(Shutdown::Both);
@@ -122,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_portal_is_found_whatever_stands_around_it() {
+    fn portal_is_extracted_from_every_url_form() {
         let found = |url| portal(url).map(|(portal, ..)| portal);
         assert_eq!(found("iscsi://h/iqn.x/0"), Some("h"));
         assert_eq!(found("iscsi://u%p@h:1/iqn.x/0"), Some("h:1"));
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_while_it_is_cut_never_arrives() {
+    fn data_sent_over_a_cut_link_never_arrives() {
         let target = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("iscsi://{}/iqn.x/0", target.local_addr().unwrap());
         let proxy = Proxy::start(&url).unwrap().unwrap();

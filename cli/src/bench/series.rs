@@ -7,7 +7,7 @@ use crate::contest::phases::Phases;
 use serde::{Deserialize, Serialize};
 
 /// Series name for a hand-over by parking in which the next owner is notified.
-pub(super) const PARKED_TOLD: &str = "parked, and the next told";
+pub(super) const PARKED_NOTIFIED: &str = "parked, and the next told";
 
 /// One measurement.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub(super) struct Series {
 }
 
 /// Formats a value with a precision that suits its magnitude.
-pub(super) fn short(value: f64) -> String {
+pub(super) fn format_value(value: f64) -> String {
     if value.fract() == 0.0 && value.abs() < 1e6 || value.abs() >= 1000.0 {
         format!("{value:.0}")
     } else if value.abs() >= 10.0 {

@@ -1,7 +1,7 @@
 //! `qctl access`: remote access to the console and the HTTP API, and the tokens that it requires.
 
 use super::change::Change;
-use super::host::{Host, LOOK_MAX};
+use super::host::{Host, QUERY_TIMEOUT};
 use crate::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{Report, STRONG};
@@ -123,7 +123,7 @@ impl Args {
             Verb::List(host) => {
                 context
                     .output
-                    .report(&Listed(host.ask(&GetAccess {}, LOOK_MAX)?))?;
+                    .report(&Listed(host.ask(&GetAccess {}, QUERY_TIMEOUT)?))?;
                 Ok(Exit::Done)
             }
             Verb::Revoke(Revoke { name, change }) => change.make(context, &RevokeAccess { name }),
@@ -140,13 +140,13 @@ impl Open {
             certificate: self.certificate,
             key: self.key,
         };
-        if !self.change.is_patient() {
+        if !self.change.should_wait() {
             return self.change.make(context, &open);
         }
-        self.change.ask(context, &open)?;
-        let until = Instant::now() + LOOK_MAX;
+        self.change.submit(context, &open)?;
+        let until = Instant::now() + QUERY_TIMEOUT;
         let access = loop {
-            let access = self.change.host.ask(&GetAccess {}, LOOK_MAX)?;
+            let access = self.change.host.ask(&GetAccess {}, QUERY_TIMEOUT)?;
             if access.listening.is_some() || Instant::now() >= until {
                 break access;
             }
@@ -175,7 +175,7 @@ impl Grant {
                 .span
                 .map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX)),
         };
-        self.change.ask(context, &grant)?;
+        self.change.submit(context, &grant)?;
         let name = grant.name;
         if !context.output.is_json() {
             context

@@ -39,8 +39,9 @@ impl Args {
         let settings = Settings::from([("address".to_owned(), self.address)]);
         let mut groups = status.groups.iter();
         if let Some(group) = groups.find(|group| group.name == GROUP) {
-            let is_it = group.resources.len() == 1 && group.resources.contains_key("address");
-            if !is_it {
+            let is_address_group =
+                group.resources.len() == 1 && group.resources.contains_key("address");
+            if !is_address_group {
                 let message = format!("there is a group {GROUP} already, and it is another one");
                 let next = "qctl group create NAME --address IP/PREFIX   (any name will do)";
                 return Err(Failure::new(Exit::Unsafe, message, next));

@@ -1,6 +1,6 @@
 //! The first and last lines of `qctl status`: a one-line summary of problems, and the next steps.
 
-use super::quorum_advice::{self, is_missed};
+use super::quorum_advice::{self, is_unexpectedly_offline};
 use super::status::fault;
 use quorum::service::node::{Group, Status};
 
@@ -19,7 +19,7 @@ const NOWHERE: &str = " has nowhere to go";
 /// Summarises the problems. If there are several, groups are only named, because each has its own
 /// line below.
 pub(super) fn headline(status: &Status) -> String {
-    let is_told_by = |problem: &str, group: &Group| {
+    let is_about_group = |problem: &str, group: &Group| {
         let why = problem.strip_prefix(group.name.as_str());
         why.and_then(|why| why.strip_prefix(' ')) == Some(group.why.as_str())
     };
@@ -33,7 +33,7 @@ pub(super) fn headline(status: &Status) -> String {
             continue;
         }
         let mut all = status.groups.iter();
-        match all.find(|group| is_told_by(problem, group)) {
+        match all.find(|group| is_about_group(problem, group)) {
             Some(group) if status.problems.len() > 1 => groups.push(group.name.as_str()),
             Some(_) | None => parts.push(problem.clone()),
         }
@@ -84,8 +84,8 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
     if status.groups.iter().any(|group| is_stopped(&group)) {
         steps.push("qctl cluster start   (the whole cluster was stopped)".to_owned());
     }
-    let missed = status.nodes.iter();
-    for node in missed.filter(|node| is_missed(node)) {
+    let missing = status.nodes.iter();
+    for node in missing.filter(|node| is_unexpectedly_offline(node)) {
         let name = &node.name;
         steps.push(format!(
             "start {name}, or on it: qctl cluster start. If it is gone for good: qctl node evict {name} --yes"
@@ -109,10 +109,10 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
         ));
     }
     let running = status.groups.iter().filter(|group| group.state == "online");
-    let in_part = running
+    let degraded = running
         .clone()
         .filter_map(|one| Some((&one.name, fault(one)?)));
-    for (name, resource) in in_part.take(GROUPS_MAX) {
+    for (name, resource) in degraded.take(GROUPS_MAX) {
         steps.push(format!(
             "qctl why {name}   (shows the cause). After fixing it: qctl resource clear {name}.{resource}"
         ));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn much_that_is_wrong_fits_a_line() {
+    fn headline_condenses_multiple_problems() {
         let groups = [
             group("db", "failed", "has failed: x"),
             group("web", "failed", "has failed: y"),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_without_the_quorum_disk_wants_no_other_one_to_start() {
+    fn node_without_quorum_disk_advises_leaving_others_off() {
         let problems = [
             "the quorum disk /dev/sdb does not answer, and this machine runs without it: nothing keeps another one from running the same",
             "b is offline",
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_without_a_link_blames_nobody_else() {
+    fn isolated_node_advises_repairing_its_own_link() {
         let problem = "no network leads to this machine, so it cannot reach the other nodes: look at its cables and its switch";
         let nodes = [node("a", "online", false), node("b", "unknown", false)];
         let steps = next_steps(&status(None, &[problem], &nodes, &[]));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_that_is_wrong_has_its_next_step() {
+    fn each_problem_has_a_next_step() {
         let well = status(Some("a"), &[], &[node("b", "offline", true)], &[]);
         assert!(next_steps(&well).is_empty());
         let nodes = [node("a", "online", false), node("b", "offline", false)];

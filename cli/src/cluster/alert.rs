@@ -14,7 +14,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 /// Timeout for an alert test, in which a program and a URL get 30 seconds each.
-const TESTED_WITHIN: Duration = Duration::from_secs(75);
+const TEST_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// `qctl alert`.
 #[derive(clap::Args, Debug)]
@@ -94,7 +94,7 @@ impl Args {
                 all_nodes,
                 host,
             }) => {
-                let tests = host.ask(&TestAlerts { alert, all_nodes }, TESTED_WITHIN)?;
+                let tests = host.ask(&TestAlerts { alert, all_nodes }, TEST_TIMEOUT)?;
                 let are_sent = tests.iter().all(|test| test.error.is_none());
                 context.output.report(&Tests(tests))?;
                 Ok(if are_sent { Exit::Done } else { Exit::No })

@@ -76,10 +76,13 @@ impl Args {
                 left > span.unwrap_or_default(),
                 format!("proved for {} ms", left.as_millis()),
             ),
-            Verb::Notice { .. } => (right.notice.is_some(), in_words(right.notice.as_ref())),
+            Verb::Notice { .. } => (
+                right.notice.is_some(),
+                describe_notice(right.notice.as_ref()),
+            ),
             Verb::Fence(_) => (true, app.fence().to_string()),
         };
-        context.output.report(&Standing {
+        context.output.report(&AppState {
             app,
             right,
             left,
@@ -89,7 +92,7 @@ impl Args {
     }
 }
 
-fn in_words(notice: Option<&Notice>) -> String {
+fn describe_notice(notice: Option<&Notice>) -> String {
     match notice {
         None => "none".to_owned(),
         Some(Notice::Move { to: Some(node) }) => format!("move {node}"),
@@ -99,14 +102,14 @@ fn in_words(notice: Option<&Notice>) -> String {
     }
 }
 
-struct Standing {
+struct AppState {
     app: App,
     right: Right,
     left: Duration,
     line: String,
 }
 
-impl Report for Standing {
+impl Report for AppState {
     fn schema(&self) -> &'static str {
         "cluster-app"
     }

@@ -4,8 +4,8 @@
 //! for the groups.
 
 use super::change::Change;
-use super::dry_run::{Ending, OfFile, Planned};
-use super::host::{Host, LOOK_MAX};
+use super::dry_run::{FileDetails, PlanState, Planned};
+use super::host::{Host, QUERY_TIMEOUT};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::Report;
 use crate::words::quoted;
@@ -22,11 +22,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Interval between polls of the groups.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long groups must be stable to count as settled, because a node's report of a restart may
 /// still be in flight.
-const STEADY: Duration = Duration::from_millis(500);
+const STABLE_FOR: Duration = Duration::from_millis(500);
 
 /// `qctl config export`.
 #[derive(clap::Args, Debug)]
@@ -93,7 +93,7 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let (host, within) = (&self.change.host, self.change.within());
+        let (host, within) = (&self.change.host, self.change.timeout());
         let request = PlanConfig {
             file: text_file::read(&self.file, FILE_BYTES_MAX)?,
             name: text_file::name(&self.file),
@@ -103,10 +103,10 @@ impl Args {
             let next = "check that the command that wrote it has succeeded";
             return Err(Failure::usage(message, next));
         }
-        let made = host.ask(&request, within.max(LOOK_MAX))?;
+        let made = host.ask(&request, within.max(QUERY_TIMEOUT))?;
         let mut plan = made.plan;
         for step in &made.steps {
-            let checked = host.ask(&CheckStep(step.clone()), LOOK_MAX)?;
+            let checked = host.ask(&CheckStep(step.clone()), QUERY_TIMEOUT)?;
             plan.remarks.extend(checked.remarks);
         }
         let is_stale = |seen: &String| *seen != made.token && *seen != plan.position;
@@ -115,8 +115,8 @@ impl Args {
         let next = format!("qctl config apply {file} --yes --if {}", made.token);
         let mut planned = Planned {
             plan,
-            ending: Ending::Open,
-            of_file: Some(OfFile {
+            state: PlanState::Incomplete,
+            file_details: Some(FileDetails {
                 token: made.token,
                 invite: made.invite,
                 secrets: made.secrets,
@@ -129,14 +129,14 @@ impl Args {
                 return Err(Failure::new(Exit::Unsafe, message, next).with(planned));
             }
             if self.change.is_dry_run() {
-                planned.ending = Ending::DryRun;
+                planned.state = PlanState::DryRun;
             } else if self.yes {
                 let until = Instant::now() + within;
                 if let Err(failure) = self.send(context, &made.steps, &planned, until) {
                     return Err(failure.with(planned));
                 }
-                planned.ending = Ending::Applied;
-                if self.change.is_patient()
+                planned.state = PlanState::Applied;
+                if self.change.should_wait()
                     && let Err(failure) = settle(context, host, &planned.plan.actions, until)
                 {
                     return Err(failure.outcome(Outcome::Done).with(planned));
@@ -178,7 +178,7 @@ impl Args {
                 let next = "the same command again, without --if: it applies the rest";
                 Failure::new(failure.exit, message, next).outcome(Outcome::Done)
             };
-            let sent = change.ask(context, step);
+            let sent = change.submit(context, step);
             sent.map_err(|failure| partly(at, failure))?;
             change.only_at = None;
             if at + 1 < steps.len() && !step.removes.is_empty() {
@@ -206,10 +206,10 @@ fn settle(
     if actions.is_empty() {
         return Ok(());
     }
-    let groups = wait(context, host, until, STEADY, |groups| {
+    let groups = wait(context, host, until, STABLE_FOR, |groups| {
         actions.iter().find_map(|action| {
             let group = groups.get(&action.group)?;
-            is_under_way(action, group).then(|| format!("{}, which {}", group.name, group.why))
+            is_in_progress(action, group).then(|| format!("{}, which {}", group.name, group.why))
         })
     })?;
     let started = actions.iter().filter(|action| action.action != Act::Stop);
@@ -225,7 +225,7 @@ fn settle(
     })
 }
 
-fn is_under_way(action: &Action, group: &Group) -> bool {
+fn is_in_progress(action: &Action, group: &Group) -> bool {
     let is_moving = |state: &str| ["starting", "stopping"].contains(&state);
     if is_moving(&group.state) || group.resources.values().any(|one| is_moving(&one.state)) {
         return true;
@@ -246,7 +246,7 @@ fn wait(
     waits_for: impl Fn(&Groups) -> Option<String>,
 ) -> Result<Groups, Failure> {
     let mut quiet_since: Option<Instant> = None;
-    let ending = loop {
+    let result = loop {
         let groups: Result<Groups, Failure> = host.status().map(|status| {
             let groups = status.groups.into_iter();
             groups.map(|group| (group.name.clone(), group)).collect()
@@ -270,8 +270,8 @@ fn wait(
             }
             context.output.progress(&format!("waiting for {what}"));
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     };
     context.output.progress("");
-    ending
+    result
 }

@@ -1,6 +1,6 @@
 //! The options shared by all changes, and the reporting of a change's outcome.
 
-use super::host::{Host, LOOK_MAX};
+use super::host::{Host, QUERY_TIMEOUT};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{GOOD, Report};
@@ -12,12 +12,12 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 /// Default timeout for a change.
-const WAIT: Duration = Duration::from_secs(90);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Delay before the user is shown what a change is waiting for.
-const SILENCE: Duration = Duration::from_secs(3);
+const PROGRESS_DELAY: Duration = Duration::from_secs(3);
 /// Interval between updates of the progress line.
-const LOOK: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The options shared by all changes.
 #[derive(clap::Args, Clone, Debug)]
@@ -56,7 +56,7 @@ impl Change {
         if self.dry_run {
             return super::dry_run::print(context, self, request);
         }
-        let changed = self.ask(context, request)?;
+        let changed = self.submit(context, request)?;
         context.output.report(&Outcome(changed))?;
         Ok(Exit::Done)
     }
@@ -68,17 +68,19 @@ impl Change {
     }
 
     /// Returns the timeout for the change.
-    pub(super) fn within(&self) -> Duration {
-        self.wait.filter(|wait| !wait.is_zero()).unwrap_or(WAIT)
+    pub(super) fn timeout(&self) -> Duration {
+        self.wait
+            .filter(|wait| !wait.is_zero())
+            .unwrap_or(DEFAULT_TIMEOUT)
     }
 
     /// Returns whether the command waits for the change to take effect.
-    pub(super) fn is_patient(&self) -> bool {
+    pub(super) fn should_wait(&self) -> bool {
         self.wait != Some(Duration::ZERO)
     }
 
     /// Submits the change and waits for the reply.
-    pub(super) fn ask<R: Request<Answer = Changed> + Sync>(
+    pub(super) fn submit<R: Request<Answer = Changed> + Sync>(
         &self,
         context: &mut Context,
         request: &R,
@@ -87,39 +89,39 @@ impl Change {
             let next = "the same command without --dry-run";
             return Err(Failure::usage("this command has no dry run", next));
         }
-        let within = self.within();
+        let timeout = self.timeout();
         let waiter = std::process::id().to_string();
         let terms = Terms {
             only_at: self.only_at.clone(),
             reason: self.reason.clone().unwrap_or_default(),
-            at_once: !self.is_patient(),
+            at_once: !self.should_wait(),
             waiter: waiter.clone(),
         };
         let client = self.host.client();
         if !io::stderr().is_terminal() {
-            let answer = client.change(request, &terms, within);
-            return answer.map_err(|why| self.host.failure(why));
+            let reply = client.change(request, &terms, timeout);
+            return reply.map_err(|why| self.host.failure(why));
         }
-        let (answered, answer) = mpsc::channel();
-        let answer = std::thread::scope(|scope| {
-            scope.spawn(|| answered.send(client.change(request, &terms, within)));
-            let mut pause = SILENCE;
+        let (reply_tx, reply) = mpsc::channel();
+        let reply = std::thread::scope(|scope| {
+            scope.spawn(|| reply_tx.send(client.change(request, &terms, timeout)));
+            let mut pause = PROGRESS_DELAY;
             loop {
-                match answer.recv_timeout(pause) {
-                    Ok(answer) => return answer,
-                    Err(_) => pause = LOOK,
+                match reply.recv_timeout(pause) {
+                    Ok(reply) => return reply,
+                    Err(_) => pause = PROGRESS_INTERVAL,
                 }
                 let by = waiter.clone();
                 if let Ok(Waits {
                     waits_for: Some(what),
-                }) = client.ask(&GetWaiting { by }, LOOK_MAX)
+                }) = client.ask(&GetWaiting { by }, QUERY_TIMEOUT)
                 {
                     context.output.progress(&format!("waiting for {what}"));
                 }
             }
         });
         context.output.progress("");
-        answer.map_err(|why| self.host.failure(why))
+        reply.map_err(|why| self.host.failure(why))
     }
 }
 

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 /// Timeout for the check. A node needs several seconds to report a hung disk.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// `qctl cluster check`.
 #[derive(clap::Args, Debug)]
@@ -29,18 +29,18 @@ impl Args {
     /// Prints every node's findings.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         context.output.progress("every node looks at itself");
-        let check = self.host.ask(&GetCheck::default(), ANSWERS_WITHIN);
+        let check = self.host.ask(&GetCheck::default(), CHECK_TIMEOUT);
         context.output.progress("");
         let check = check?;
         let exit = if check.good { Exit::Done } else { Exit::No };
-        context.output.report(&Page(check))?;
+        context.output.report(&CheckReport(check))?;
         Ok(exit)
     }
 }
 
-struct Page(Check);
+struct CheckReport(Check);
 
-impl Report for Page {
+impl Report for CheckReport {
     fn schema(&self) -> &'static str {
         "cluster-check"
     }

@@ -85,7 +85,7 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let (name, value) = pair.ok_or(
         "a name, \"=\" and a value are wanted, without spaces around the \"=\": stop_s=20",
     )?;
-    Ok((name.to_owned(), super::times::plain(name, value)))
+    Ok((name.to_owned(), super::times::normalize(name, value)))
 }
 
 /// Validates a name for use as a key segment, so that an invalid name cannot address another key.

@@ -1,6 +1,6 @@
 //! The copies of replicated groups, in `qctl status`, `qctl group show` and `qctl group create`.
 
-use super::host::{Host, LOOK_MAX};
+use super::host::{Host, QUERY_TIMEOUT};
 use super::status::span;
 use crate::Context;
 use crate::output::{BAD, GOOD, Report, WARN};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A report, and the copies of its groups.
 pub(super) struct WithCopies<R>(pub(super) R, pub(super) GroupCopies);
@@ -39,7 +39,7 @@ impl GroupCopies {
     }
 
     fn named(host: &Host, groups: &[&str]) -> Self {
-        let mut all = host.ask(&GetCopies {}, LOOK_MAX).unwrap_or_default();
+        let mut all = host.ask(&GetCopies {}, QUERY_TIMEOUT).unwrap_or_default();
         all.retain(|copy| groups.contains(&copy.group.as_str()));
         Self(all)
     }
@@ -71,7 +71,7 @@ impl GroupCopies {
                 page,
                 "{heading:<8}{mark} {group:<groups$} on {node:<nodes$}  "
             )?;
-            writeln!(page, "{style}{}{style:#}", words(copy))?;
+            writeln!(page, "{style}{}{style:#}", describe_copy(copy))?;
             let faults = copy
                 .faults
                 .iter()
@@ -104,7 +104,7 @@ impl GroupCopies {
 }
 
 /// Briefly describes a copy's state.
-fn words(copy: &DataCopy) -> String {
+fn describe_copy(copy: &DataCopy) -> String {
     let mut text = match (copy.state.as_str(), copy.stale_ms) {
         ("catching-up", _) if copy.asynchronous && copy.lag_bytes.is_some() => {
             "asynchronous".to_owned()
@@ -135,7 +135,7 @@ fn words(copy: &DataCopy) -> String {
 
 /// Shows the progress of a new group's initial synchronisation for at most `within`. Returns a
 /// remark for each copy that is still not current.
-pub(super) fn watch_first(
+pub(super) fn watch_initial_sync(
     context: &mut Context,
     host: &Host,
     group: &str,
@@ -154,7 +154,7 @@ pub(super) fn watch_first(
             {
                 format!("the copy on {} is about to be filled", copy.node)
             }
-            _ => format!("the copy on {} is {}", copy.node, words(copy)),
+            _ => format!("the copy on {} is {}", copy.node, describe_copy(copy)),
         };
         let lines: Vec<String> = copies.iter().map(line).collect();
         if lines.is_empty() || began.elapsed() >= within || !io::stderr().is_terminal() {
@@ -164,7 +164,7 @@ pub(super) fn watch_first(
         }
         let text = format!("{group} runs, and ^C is safe; {}", lines.join("; "));
         context.output.progress(&text);
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

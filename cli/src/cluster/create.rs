@@ -4,13 +4,13 @@ use super::disk::wwid_of;
 use super::disk_set;
 use super::host::Host;
 use super::listen::ListenArgs;
-use super::place::{self, Standing, TO_LEAVE, is_disk, taken};
+use super::local_seat::{self, LEAVE_HINT, MembershipState, already_member_error, is_disk};
 use super::{start, witness};
 use crate::Context;
 use crate::arbitrate::setup::ProfileArg;
-use crate::disk::plan::{Consent, OVER_CONTENT};
+use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::exit::{Exit, Failure};
-use crate::log::cluster::{Rest, make_log};
+use crate::log::cluster::{RemainingSpace, make_log};
 use crate::output::{GOOD, Report};
 use crate::words::quoted;
 use quorum::service::admin::possible_name;
@@ -27,11 +27,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// Timeout for taking ownership of a free disk.
-const OWNED_WITHIN: Duration = Duration::from_secs(60);
+const OWNERSHIP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `qctl cluster create`.
 #[derive(clap::Args, Debug)]
-#[command(mut_arg("yes", |yes| yes.help(OVER_CONTENT)))]
+#[command(mut_arg("yes", |yes| yes.help(OVERWRITE_HELP)))]
 pub(super) struct Args {
     /// The cluster's name
     name: String,
@@ -63,17 +63,19 @@ impl Args {
         self.listen.check()?;
         self.check_disks(context)?;
         let mut former = None;
-        if let Some(seat) = place::seat(&self.host)? {
-            self.refuse_another(&seat)?;
-            match place::standing(context, &self.host, &seat)? {
-                Standing::Member(status) => return self.again(context, &seat, *status),
-                Standing::Out(was) => former = Some(was),
-                Standing::Apart(why) => return Err(why),
+        if let Some(seat) = local_seat::seat(&self.host)? {
+            self.refuse_other_cluster(&seat)?;
+            match local_seat::membership_state(context, &self.host, &seat)? {
+                MembershipState::Member(status) => {
+                    return self.confirm_existing(context, &seat, *status);
+                }
+                MembershipState::Removed(was) => former = Some(was),
+                MembershipState::Isolated(why) => return Err(why),
             }
         }
         let created = self.create(context);
         if let Some(former) = former {
-            former.settle(context);
+            former.restore_or_forget(context);
         }
         created
     }
@@ -100,26 +102,35 @@ impl Args {
 
     /// Fails if this machine belongs to a different cluster, without starting a stopped service
     /// just to report that.
-    fn refuse_another(&self, seat: &Seat) -> Result<(), Failure> {
-        if seat.name == self.name || start::answers(&self.host) {
+    fn refuse_other_cluster(&self, seat: &Seat) -> Result<(), Failure> {
+        if seat.name == self.name || start::is_running(&self.host) {
             return Ok(());
         }
         let is_out = is_out(&self.host.places(), seat);
-        if is_out.map_err(|why| place::unreadable(&why))? {
+        if is_out.map_err(|why| local_seat::unreadable(&why))? {
             return Ok(());
         }
         let next = "qctl cluster start; if the others have evicted it: then the same command again";
-        Err(taken(&seat.name, "", next))
+        Err(already_member_error(&seat.name, "", next))
     }
 
     /// Handles a machine that is already a node. Succeeds if its cluster matches the arguments.
-    fn again(self, context: &mut Context, seat: &Seat, status: Status) -> Result<Exit, Failure> {
+    fn confirm_existing(
+        self,
+        context: &mut Context,
+        seat: &Seat,
+        status: Status,
+    ) -> Result<Exit, Failure> {
         let cluster = &seat.name;
         if *cluster != self.name {
-            return Err(taken(cluster, "", TO_LEAVE));
+            return Err(already_member_error(cluster, "", LEAVE_HINT));
         }
         if let Some(differs) = self.listen.differs(&status.seen_by, seat)? {
-            return Err(taken(cluster, &differs.but, &differs.next));
+            return Err(already_member_error(
+                cluster,
+                &differs.detail,
+                &differs.next,
+            ));
         }
         let (mode, profile) = (self.mode.name(), self.profile.0.name());
         if (mode, profile) != (seat.mode.as_str(), seat.profile.as_str()) {
@@ -127,7 +138,7 @@ impl Args {
                 ", with --mode {} and --profile {}, which stay",
                 seat.mode, seat.profile
             );
-            return Err(taken(cluster, &but, TO_LEAVE));
+            return Err(already_member_error(cluster, &but, LEAVE_HINT));
         }
         let set = disk_set::set_of(&status);
         let has = |disk: &String| {
@@ -141,7 +152,7 @@ impl Args {
                 1 => format!("qctl cluster disk {}", quoted(other)),
                 _ => "qctl cluster disk list; then add or replace".to_owned(),
             };
-            return Err(taken(cluster, &but, &next));
+            return Err(already_member_error(cluster, &but, &next));
         }
         context.output.report(&Created {
             cluster: self.name,
@@ -165,7 +176,7 @@ impl Args {
                 let next = format!("a plain name will do: {}", possible_name(&self.name));
                 return Failure::usage(text, next);
             }
-            not_a_node(&why)
+            founding_failure(&why)
         };
         let places = self.host.places();
         let founding = Founding::new(&places, &self.name, self.mode, self.profile.0, node);
@@ -183,7 +194,7 @@ impl Args {
                 (&label.cluster, label.id),
                 &label.times,
                 &self.consent,
-                Rest::IsEmptied,
+                RemainingSpace::Erase,
                 context,
             )?);
         }
@@ -221,13 +232,13 @@ fn add_disks(context: &mut Context, host: &Host, logs: Vec<LogOnDisk>) -> Result
         name: log.disk,
         log_bytes: log.bytes,
     });
-    let wish = disk_set::Wish {
+    let desired = disk_set::DesiredSet {
         disks: disks.collect(),
         spares: Vec::new(),
     };
     let reason = "the quorum disks of its creation";
-    disk_set::want(host, &host.status()?, wish, reason, OWNED_WITHIN)?;
-    disk_set::wait_for_set(context, host, Instant::now() + OWNED_WITHIN)
+    disk_set::request_set(host, &host.status()?, desired, reason, OWNERSHIP_TIMEOUT)?;
+    disk_set::wait_for_set(context, host, Instant::now() + OWNERSHIP_TIMEOUT)
 }
 
 /// Describes this machine as a node, with the iSCSI credentials from the global options.
@@ -239,11 +250,11 @@ pub(super) fn local_node(context: &Context, name: String, listen: Vec<SocketAddr
 }
 
 /// Maps a failure to found, join or recover a cluster to an exit code and a next step.
-pub(super) fn not_a_node(why: &FoundingError) -> Failure {
+pub(super) fn founding_failure(why: &FoundingError) -> Failure {
     let (exit, next) = match why {
-        FoundingError::NotAdmitted(why) => return super::join::not_let_in(why),
+        FoundingError::NotAdmitted(why) => return super::join::admission_failure(why),
         FoundingError::Invalid(text) => return Failure::usage(text.clone(), "qctl cluster --help"),
-        FoundingError::AlreadyNode(_) => (Exit::Unsafe, TO_LEAVE),
+        FoundingError::AlreadyNode(_) => (Exit::Unsafe, LEAVE_HINT),
         FoundingError::Identity(_) => (Exit::CannotOpen, "look at the folder /etc/qctl"),
         FoundingError::BadAnswer(_) => (Exit::Transport, "qctl events"),
         FoundingError::NoCluster => (Exit::NoSuch, "run this on a node of the cluster"),
@@ -270,12 +281,12 @@ pub(super) fn not_a_node(why: &FoundingError) -> Failure {
 }
 
 pub(super) fn wait_for_owner(context: &mut Context, host: &Host) -> Result<(), Failure> {
-    let until = Instant::now() + OWNED_WITHIN;
+    let until = Instant::now() + OWNERSHIP_TIMEOUT;
     loop {
         // The service is briefly unresponsive while it starts a new incarnation.
         let status = host.status();
         if matches!(&status, Ok(status) if status.owner.is_some()) {
-            host.let_catch_up();
+            host.wait_for_catch_up();
             context.output.progress("");
             return Ok(());
         }
@@ -328,7 +339,7 @@ impl Report for Created {
             ..
         } = self;
         let is_hosted = DiskName::parse(disk).is_some();
-        let disk = witness::short(disk);
+        let disk = witness::display_name(disk);
         if !changed {
             return writeln!(
                 page,

@@ -1,7 +1,7 @@
 //! `qctl group definition` and `qctl group define`: the stored definition of a virtual machine.
 
 use super::change::{Change, Outcome};
-use super::guest::wrong;
+use super::guest::vm_usage_error;
 use super::host::Host;
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 /// Number of unchanged lines shown around a difference.
 const CONTEXT_LINES: usize = 2;
 /// Interval between polls for the result of a live change.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The only guest of a group.
-struct Stored {
+struct StoredGuest {
     cluster: String,
     position: String,
     group: Group,
@@ -31,7 +31,7 @@ struct Stored {
     parameters: Settings,
 }
 
-impl Stored {
+impl StoredGuest {
     fn find(host: &Host, name: &str) -> Result<Self, Failure> {
         let status = host.status()?;
         let group = status.groups.into_iter().find(|one| one.name == name);
@@ -65,16 +65,18 @@ impl Stored {
             );
             if let Some((volume, minor)) = volume.zip(minor) {
                 let device = format!("/dev/drbd{minor}");
-                definition = definition.with_device(volume, &device).map_err(wrong)?;
+                definition = definition
+                    .with_device(volume, &device)
+                    .map_err(vm_usage_error)?;
             }
         }
         Ok(definition)
     }
 }
 
-struct Printed(Stored, String);
+struct DefinitionReport(StoredGuest, String);
 
-impl Report for Printed {
+impl Report for DefinitionReport {
     fn schema(&self) -> &'static str {
         "cluster-definition"
     }
@@ -92,11 +94,11 @@ impl Report for Printed {
 /// `qctl group definition`.
 pub(super) fn print(context: &mut Context, group: &str, host: &Host) -> Result<Exit, Failure> {
     host.warn_if_stale(context);
-    let stored = Stored::find(host, group)?;
+    let stored = StoredGuest::find(host, group)?;
     let xml = Definition::of(&stored.parameters)
-        .map_err(wrong)?
+        .map_err(vm_usage_error)?
         .indented();
-    context.output.report(&Printed(stored, xml))?;
+    context.output.report(&DefinitionReport(stored, xml))?;
     Ok(Exit::Done)
 }
 
@@ -118,8 +120,8 @@ pub(super) struct Define {
 impl Define {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let text = text_file::read(Path::new(&self.file), Definition::FILE_BYTES_MAX)?;
-        let new = Definition::parse(&text).map_err(wrong)?;
-        let stored = Stored::find(&self.change.host, &self.group)?;
+        let new = Definition::parse(&text).map_err(vm_usage_error)?;
+        let stored = StoredGuest::find(&self.change.host, &self.group)?;
         let new = stored.on_mirrors(new)?;
         let settings: Settings = new.parameters().into_iter().collect();
         let mut all = stored.parameters.clone();
@@ -146,7 +148,7 @@ impl Define {
         let request = RedefineGuest::new(group, resource, settings);
         self.make(context, &request, difference, |changed| {
             let is_due =
-                changed.changed && stored.group.state == "online" && self.change.is_patient();
+                changed.changed && stored.group.state == "online" && self.change.should_wait();
             is_due.then(|| self.pending(&stored)).transpose()
         })
     }
@@ -163,7 +165,7 @@ impl Define {
             context.output.report(&Planned(plan, difference))?;
             return Ok(Exit::Done);
         }
-        let mut changed = self.change.ask(context, request)?;
+        let mut changed = self.change.submit(context, request)?;
         let remark = remark(&changed)?;
         changed.remarks.extend(remark);
         context.output.report(&Outcome(changed))?;
@@ -172,16 +174,16 @@ impl Define {
 
     /// Waits until the guest's node has applied the live changes, and describes those still
     /// pending.
-    fn pending(&self, stored: &Stored) -> Result<String, Failure> {
+    fn pending(&self, stored: &StoredGuest) -> Result<String, Failure> {
         let (host, group) = (&self.change.host, &self.group);
         let above = format!("groups/{group}/resources/{}", stored.resource);
-        let until = Instant::now() + self.change.within();
+        let until = Instant::now() + self.change.timeout();
         while Instant::now() < until {
             let values = host.config(&above)?;
             let parameters = values.iter().filter_map(|(key, value)| {
                 Some((key.split_once("/parameters/")?.1.to_owned(), value.clone()))
             });
-            let definition = Definition::of(&parameters.collect()).map_err(wrong)?;
+            let definition = Definition::of(&parameters.collect()).map_err(vm_usage_error)?;
             let running = values.get(&format!("{above}/running"));
             match running.and_then(|text| vm::pending(&definition, text, &stored.cluster, group)) {
                 Some(parts) if parts.is_empty() => {
@@ -190,7 +192,7 @@ impl Define {
                 Some(parts) => {
                     return Ok(format!("pending until the next boot: {}", parts.join(", ")));
                 }
-                None => std::thread::sleep(LOOK),
+                None => std::thread::sleep(POLL_INTERVAL),
             }
         }
         Ok(format!(

@@ -1,6 +1,6 @@
 //! `qctl cluster destroy`: destroys a cluster and releases its quorum disk.
 
-use super::host::{Host, LOOK_MAX};
+use super::host::{Host, QUERY_TIMEOUT};
 use crate::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{GOOD, Report};
@@ -12,10 +12,10 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 /// Timeout for stopping the cluster. It is long because each resource has its own stop timeout.
-const STOPPED_WITHIN: Duration = Duration::from_mins(30);
+const STOP_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Timeout for the destroy request. The service times out sooner and reports the reason.
-const ENDED_WITHIN: Duration = Duration::from_secs(90);
+const DESTROY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Maximum number of groups named in the plan.
 const GROUPS_MAX: usize = 10;
@@ -46,33 +46,35 @@ impl Args {
     /// Prints the plan, or carries it out.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         // Request the plan first, so that any refusal comes before groups are stopped.
-        let plan = self.host.ask(&DestroyCluster::default(), LOOK_MAX)?;
+        let plan = self.host.ask(&DestroyCluster::default(), QUERY_TIMEOUT)?;
         let cluster = plan.cluster.clone();
         if let Some(name) = self.name.as_ref().filter(|name| **name != cluster) {
             let message = format!("this is the cluster {cluster}, not {name}");
             return Err(Failure::new(Exit::Unsafe, message, "qctl status"));
         }
         if self.dry_run {
-            context.output.report(&Page(plan))?;
+            context.output.report(&DestroyReport(plan))?;
             return Ok(Exit::Done);
         }
         if !self.yes {
             let message = format!("nothing was changed: to destroy {cluster} takes --yes");
             let next = format!("qctl cluster destroy {cluster} --yes");
-            return Err(Failure::new(Exit::Unsafe, message, next).with(Page(plan)));
+            return Err(Failure::new(Exit::Unsafe, message, next).with(DestroyReport(plan)));
         }
         let done = self.destroy(context);
         context.output.progress("");
-        context.output.report(&Page(done?))?;
+        context.output.report(&DestroyReport(done?))?;
         Ok(Exit::Done)
     }
 
     fn destroy(&self, context: &mut Context) -> Result<Destruction, Failure> {
         context.output.progress("stopping the groups");
         let reason = "it is being destroyed";
-        self.host.change(&StopCluster {}, reason, STOPPED_WITHIN)?;
+        self.host.change(&StopCluster {}, reason, STOP_TIMEOUT)?;
         context.output.progress("releasing the quorum disk");
-        let done = self.host.ask(&DestroyCluster { yes: true }, ENDED_WITHIN);
+        let done = self
+            .host
+            .ask(&DestroyCluster { yes: true }, DESTROY_TIMEOUT);
         let done = done.map_err(|mut why| {
             if why.outcome == Outcome::None {
                 why.message += "; the cluster is stopped, and not destroyed";
@@ -82,7 +84,7 @@ impl Args {
             why
         })?;
         // Wait for the service to stop, because the next command may be `cluster create`.
-        let until = Instant::now() + LOOK_MAX;
+        let until = Instant::now() + QUERY_TIMEOUT;
         while self.host.status().is_ok() && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -90,9 +92,9 @@ impl Args {
     }
 }
 
-struct Page(Destruction);
+struct DestroyReport(Destruction);
 
-impl Report for Page {
+impl Report for DestroyReport {
     fn schema(&self) -> &'static str {
         "cluster-destroy"
     }

@@ -4,12 +4,12 @@
 //! log on it and requests the move. The owner takes the new disk, writes a final record on the
 //! current disk that points to it, and continues there. The other nodes follow.
 
-use super::disk_set::{self, Terms, Wish};
+use super::disk_set::{self, DesiredSet, Terms};
 use super::host::Host;
 use crate::Context;
 use crate::disk::plan::Consent;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::log::cluster::{Rest, make_log};
+use crate::log::cluster::{RemainingSpace, make_log};
 use crate::output::{GOOD, Report};
 use crate::words::quoted;
 use quorum::service::node::{Seat, Status};
@@ -20,7 +20,7 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 /// Timeout for a query to all members. Members that do not reply in time are named in the result.
-pub(super) const SEEN_WITHIN: Duration = Duration::from_secs(20);
+pub(super) const PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// `qctl cluster disk`.
 #[derive(clap::Args, Debug)]
@@ -83,11 +83,11 @@ impl Move {
             return Err(Failure::new(Exit::Unsafe, message, next));
         }
         let wwid = disk.wwid.clone();
-        let wish = Wish {
+        let desired = DesiredSet {
             disks: vec![disk],
             spares: Vec::new(),
         };
-        if let Some(changed) = disk_set::change(context, &self.terms, &status, wish)? {
+        if let Some(changed) = disk_set::change(context, &self.terms, &status, desired)? {
             context.output.report(&Moved {
                 cluster: status.cluster,
                 disk: self.disk,
@@ -114,8 +114,8 @@ impl Move {
         let wwid = wwid_of(context, &self.disk)?;
         let known = self.terms.host.config("cluster")?;
         let is = |key: &str| known.get(key).is_some_and(|value| *value == wwid);
-        let (is_present, is_next) = (is("cluster/disk"), is("cluster/next_disk"));
-        let mut changed = !is_present;
+        let (is_current, is_next) = (is("cluster/disk"), is("cluster/next_disk"));
+        let mut changed = !is_current;
         let outcome = |disk, wwid, changed| Moved {
             cluster: status.cluster,
             disk,
@@ -128,19 +128,20 @@ impl Move {
             let next = "qctl events --of disk   (how far it is)";
             return Err(Failure::new(Exit::NotReady, message, next));
         }
-        if self.terms.consent.dry_run && is_present {
+        if self.terms.consent.dry_run && is_current {
             context.output.report(&outcome(self.disk, wwid, false))?;
             return Ok(Exit::Done);
         }
-        if !is_present && !is_next {
-            refuse_unseen(context, &self.terms.host, &self.disk, &wwid)?;
+        if !is_current && !is_next {
+            ensure_visible_to_members(context, &self.terms.host, &self.disk, &wwid)?;
         }
-        if is_present || !is_next {
+        if is_current || !is_next {
             // Send the request even for the current disk, because that cancels any pending move.
-            let log_bytes = if is_present {
+            let log_bytes = if is_current {
                 None
             } else {
-                match empty_log(context, &self.terms.host, &self.disk, &self.terms.consent)? {
+                match create_empty_log(context, &self.terms.host, &self.disk, &self.terms.consent)?
+                {
                     Some(bytes) => bytes,
                     None => return Ok(Exit::Done),
                 }
@@ -181,7 +182,7 @@ pub(super) fn wwid_of(context: &Context, disk: &str) -> Result<String, Failure> 
     })
 }
 
-pub(super) fn refuse_unseen(
+pub(super) fn ensure_visible_to_members(
     context: &mut Context,
     host: &Host,
     name: &str,
@@ -195,7 +196,7 @@ pub(super) fn refuse_unseen(
         name: name.to_owned(),
         ..SeeDisk::default()
     };
-    let unseen = host.ask(&disk, SEEN_WITHIN);
+    let unseen = host.ask(&disk, PEER_QUERY_TIMEOUT);
     context.output.progress("");
     let unseen = unseen?;
     let Some((node, why)) = unseen.first_key_value() else {
@@ -213,7 +214,7 @@ pub(super) fn refuse_unseen(
 }
 
 /// Creates an empty log on `disk`. Returns the log's byte range, or `None` after a dry run.
-pub(super) fn empty_log(
+pub(super) fn create_empty_log(
     context: &mut Context,
     host: &Host,
     disk: &str,
@@ -231,7 +232,7 @@ pub(super) fn empty_log(
         cluster,
         &times,
         consent,
-        Rest::IsEmptied,
+        RemainingSpace::Erase,
         context,
     )?;
     Ok(made.map(|log| log.bytes))
@@ -257,7 +258,7 @@ fn wait_for_all(
             Some("the owner to go there".to_owned())
         } else {
             let of = Some("members".to_owned());
-            let check = host.ask(&GetCheck { of }, SEEN_WITHIN)?;
+            let check = host.ask(&GetCheck { of }, PEER_QUERY_TIMEOUT)?;
             let mut findings = check.findings.into_iter();
             findings
                 .find(|finding| finding.about == "disk" && !finding.good)

@@ -5,11 +5,13 @@
 //! log on each and requests the new set. The owner takes the disks, copies its log to them and
 //! changes the set, even if this command has exited by then.
 
-use super::disk::{SEEN_WITHIN, empty_log, own_seat, refuse_unseen, wwid_of};
+use super::disk::{
+    PEER_QUERY_TIMEOUT, create_empty_log, ensure_visible_to_members, own_seat, wwid_of,
+};
 use super::host::Host;
-use super::witness::short;
+use super::witness::display_name;
 use crate::Context;
-use crate::disk::plan::{Consent, OVER_CONTENT};
+use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{BAD, GOOD, Report};
 use quorum::service::node::{DiskSet, SetDisk, Status};
@@ -66,7 +68,7 @@ pub(super) enum Verb {
 
 /// The options shared by all changes to the quorum disks.
 #[derive(clap::Args, Debug)]
-#[command(mut_arg("yes", |yes| yes.help(OVER_CONTENT)))]
+#[command(mut_arg("yes", |yes| yes.help(OVERWRITE_HELP)))]
 pub(super) struct Terms {
     /// How long to wait for the change to complete
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::args::positive_duration)]
@@ -82,7 +84,7 @@ pub(super) struct Terms {
 
 /// The desired quorum disks and spares.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Wish {
+pub(super) struct DesiredSet {
     pub(super) disks: Vec<NewDisk>,
     pub(super) spares: Vec<NewDisk>,
 }
@@ -91,7 +93,7 @@ impl Verb {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let (terms, out, new, is_spare) = match self {
             Self::List { host } => {
-                let set = Set::of(host.status()?, None);
+                let set = SetReport::of(host.status()?, None);
                 context.output.report(&set)?;
                 return Ok(Exit::Done);
             }
@@ -102,11 +104,11 @@ impl Verb {
         };
         let status = terms.host.status()?;
         let set = set_of(&status);
-        let mut wish = Wish::of(&set);
+        let mut desired = DesiredSet::of(&set);
         for name in &new {
             let disk = identify(context, &set, name)?;
             let has = |disks: &[NewDisk]| disks.iter().any(|one| one.wwid == disk.wwid);
-            if is_spare && has(&wish.disks) {
+            if is_spare && has(&desired.disks) {
                 let message = format!("{name} is one of the quorum disks, so it cannot be a spare");
                 return Err(Failure::new(
                     Exit::Unsafe,
@@ -114,18 +116,18 @@ impl Verb {
                     "qctl cluster disk list",
                 ));
             }
-            if is_spare && !has(&wish.spares) {
-                wish.spares.push(disk);
-            } else if !is_spare && !has(&wish.disks) {
-                wish.spares.retain(|spare| spare.wwid != disk.wwid);
-                wish.disks.push(disk);
+            if is_spare && !has(&desired.spares) {
+                desired.spares.push(disk);
+            } else if !is_spare && !has(&desired.disks) {
+                desired.spares.retain(|spare| spare.wwid != disk.wwid);
+                desired.disks.push(disk);
             }
         }
         // If the command is repeated, the old disks are already gone and nothing changes.
-        let is_repeated = !new.is_empty() && wish == Wish::of(&set);
+        let is_repeated = !new.is_empty() && desired == DesiredSet::of(&set);
         for name in &out {
             match identify(context, &set, name) {
-                Ok(disk) => wish.forget(&disk.wwid),
+                Ok(disk) => desired.remove(&disk.wwid),
                 Err(_) if is_repeated => {}
                 Err(_) => {
                     let message = format!("{name} is none of the quorum disks");
@@ -137,34 +139,34 @@ impl Verb {
                 }
             }
         }
-        let Some(changed) = change(context, &terms, &status, wish)? else {
+        let Some(changed) = change(context, &terms, &status, desired)? else {
             return Ok(Exit::Done);
         };
-        let set = Set::of(terms.host.status()?, Some(changed));
+        let set = SetReport::of(terms.host.status()?, Some(changed));
         context.output.report(&set)?;
         Ok(Exit::Done)
     }
 }
 
-impl Wish {
+impl DesiredSet {
     /// Returns the current set, with any pending change applied. The log locations are omitted
     /// because the service knows them.
     pub(super) fn of(set: &DiskSet) -> Self {
-        let those =
+        let select =
             |is: fn(&SetDisk) -> bool| set.list.iter().filter(|one| is(one)).map(known).collect();
         Self {
-            disks: those(|one| one.wanted),
-            spares: those(|one| one.spare && !one.wanted),
+            disks: select(|one| one.wanted),
+            spares: select(|one| one.spare && !one.wanted),
         }
     }
 
-    fn forget(&mut self, wwid: &str) {
+    fn remove(&mut self, wwid: &str) {
         self.disks.retain(|disk| disk.wwid != wwid);
         self.spares.retain(|disk| disk.wwid != wwid);
     }
 
     /// Returns whether both sets have the same disks in the same roles.
-    fn is_like(&self, other: &Self) -> bool {
+    fn has_same_disks(&self, other: &Self) -> bool {
         let wwids = |disks: &[NewDisk]| {
             let wwids = disks.iter().map(|disk| disk.wwid.clone());
             wwids.collect::<std::collections::BTreeSet<_>>()
@@ -208,9 +210,14 @@ pub(super) fn set_of(status: &Status) -> DiskSet {
 /// Resolves a disk name. A member of the set is not opened, because it may be dead.
 pub(super) fn identify(context: &Context, set: &DiskSet, name: &str) -> Result<NewDisk, Failure> {
     let mut list = set.list.iter();
-    if let Some(disk) = list
-        .find(|disk| [disk.disk.as_str(), disk.wwid.as_str(), short(&disk.disk)].contains(&name))
-    {
+    if let Some(disk) = list.find(|disk| {
+        [
+            disk.disk.as_str(),
+            disk.wwid.as_str(),
+            display_name(&disk.disk),
+        ]
+        .contains(&name)
+    }) {
         return Ok(known(disk));
     }
     Ok(NewDisk {
@@ -239,27 +246,27 @@ pub(super) fn change(
     context: &mut Context,
     terms: &Terms,
     status: &Status,
-    mut wish: Wish,
+    mut desired: DesiredSet,
 ) -> Result<Option<bool>, Failure> {
     let (host, set) = (&terms.host, set_of(status));
     let until = Instant::now() + terms.wait;
-    check_size(wish.disks.len())?;
-    let changes = !wish.is_like(&Wish::of(&set));
+    check_size(desired.disks.len())?;
+    let changes = !desired.has_same_disks(&DesiredSet::of(&set));
     if changes {
-        refuse_unready(host, status)?;
+        ensure_ready(host, status)?;
         let is_new = |disk: &&mut NewDisk| set.list.iter().all(|one| one.wwid != disk.wwid);
-        let all = wish.disks.iter_mut().chain(&mut wish.spares);
+        let all = desired.disks.iter_mut().chain(&mut desired.spares);
         let mut new: Vec<&mut NewDisk> = all.filter(is_new).collect();
         for disk in &new {
-            refuse_unseen(context, host, &disk.name, &disk.wwid)?;
+            ensure_visible_to_members(context, host, &disk.name, &disk.wwid)?;
         }
         for disk in &mut new {
-            let made = empty_log(context, host, &disk.name, &terms.consent)?;
+            let made = create_empty_log(context, host, &disk.name, &terms.consent)?;
             disk.log_bytes = made.flatten();
         }
         if terms.consent.dry_run {
             if new.is_empty() {
-                let names: Vec<&str> = wish.disks.iter().map(|one| one.name.as_str()).collect();
+                let names: Vec<&str> = desired.disks.iter().map(|one| one.name.as_str()).collect();
                 let text = format!("would make these the quorum disks: {}", names.join(", "));
                 context.output.message(&text);
             }
@@ -269,7 +276,7 @@ pub(super) fn change(
             .reason
             .as_deref()
             .unwrap_or("other quorum disks are wanted");
-        want(host, status, wish, reason, terms.wait)?;
+        request_set(host, status, desired, reason, terms.wait)?;
     }
     if !terms.consent.dry_run {
         wait_for_set(context, host, until)?;
@@ -278,10 +285,10 @@ pub(super) fn change(
 }
 
 /// Sends the desired set to the owner. New disks must already have empty logs.
-pub(super) fn want(
+pub(super) fn request_set(
     host: &Host,
     status: &Status,
-    wish: Wish,
+    desired: DesiredSet,
     reason: &str,
     within: Duration,
 ) -> Result<(), Failure> {
@@ -292,17 +299,17 @@ pub(super) fn want(
         name: status.disk.name.clone(),
         log_bytes: seat.and_then(|seat| seat.log_bytes),
     };
-    let Wish { disks, spares } = wish;
-    let wish = WantDisks {
+    let DesiredSet { disks, spares } = desired;
+    let desired = WantDisks {
         disks,
         spares,
         present,
     };
-    host.change(&wish, reason, within).map(drop)
+    host.change(&desired, reason, within).map(drop)
 }
 
 /// Checks, before any disk is written, that the cluster can accept a change of the set.
-fn refuse_unready(host: &Host, status: &Status) -> Result<(), Failure> {
+fn ensure_ready(host: &Host, status: &Status) -> Result<(), Failure> {
     if status.owner.is_none() {
         let message = "nobody owns the quorum disks, and only their owner can change them";
         let next = "qctl events   (why); if a majority of them is lost for good: qctl cluster recover --help";
@@ -325,7 +332,7 @@ fn refuse_unready(host: &Host, status: &Status) -> Result<(), Failure> {
         name: views::DiskSet::NO_SINGLE_DISK.to_owned(),
         ..SeeDisk::default()
     };
-    let old: Vec<String> = host.ask(&test, SEEN_WITHIN)?.into_keys().collect();
+    let old: Vec<String> = host.ask(&test, PEER_QUERY_TIMEOUT)?.into_keys().collect();
     if old.is_empty() {
         return Ok(());
     }
@@ -371,11 +378,11 @@ pub(super) fn lines(set: &DiskSet, page: &mut dyn Write) -> io::Result<()> {
     let width = set
         .list
         .iter()
-        .map(|one| short(&one.disk).len())
+        .map(|one| display_name(&one.disk).len())
         .max()
         .unwrap_or(0);
     for disk in &set.list {
-        write!(page, "{:10}{:width$}   ", "", short(&disk.disk))?;
+        write!(page, "{:10}{:width$}   ", "", display_name(&disk.disk))?;
         match disk.state.as_str() {
             "not-responding" => write!(page, "{BAD}does not respond{BAD:#}"),
             "catching-up" => write!(page, "being added"),
@@ -407,7 +414,7 @@ pub(super) fn summary(set: &DiskSet) -> String {
     }
 }
 
-struct Set {
+struct SetReport {
     cluster: String,
     owner: Option<String>,
     disks: DiskSet,
@@ -415,7 +422,7 @@ struct Set {
     changed: Option<bool>,
 }
 
-impl Set {
+impl SetReport {
     fn of(status: Status, changed: Option<bool>) -> Self {
         Self {
             disks: set_of(&status),
@@ -426,7 +433,7 @@ impl Set {
     }
 }
 
-impl Report for Set {
+impl Report for SetReport {
     fn schema(&self) -> &'static str {
         "cluster-disks"
     }

@@ -29,12 +29,12 @@ pub(super) fn plan<R: Request<Answer = Changed>>(
         ..Terms::default()
     };
     let host = &change.host;
-    let plan = host.client().dry_run(request, &terms, change.within());
+    let plan = host.client().dry_run(request, &terms, change.timeout());
     let plan = plan.map_err(|why| host.failure(why))?;
     Ok(Planned {
         plan,
-        ending: Ending::DryRun,
-        of_file: None,
+        state: PlanState::DryRun,
+        file_details: None,
     })
 }
 
@@ -42,24 +42,24 @@ pub(super) fn plan<R: Request<Answer = Changed>>(
 #[derive(Clone)]
 pub(super) struct Planned {
     pub(super) plan: ChangePlan,
-    pub(super) ending: Ending,
-    pub(super) of_file: Option<OfFile>,
+    pub(super) state: PlanState,
+    pub(super) file_details: Option<FileDetails>,
 }
 
 /// Whether a plan was applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum PlanState {
     /// Only the plan was requested.
     DryRun,
     /// The plan was not applied, or only in part. An error follows.
-    Open,
+    Incomplete,
     /// The change is in the log.
     Applied,
 }
 
 /// Additional details in the plan for a configuration file.
 #[derive(Clone)]
-pub(super) struct OfFile {
+pub(super) struct FileDetails {
     pub(super) token: String,
     /// Nodes that have yet to join.
     pub(super) invite: Vec<String>,
@@ -74,8 +74,8 @@ impl Report for Planned {
 
     fn json(&self) -> Value {
         let mut document = json!(self.plan);
-        document["applied"] = json!(self.ending == Ending::Applied);
-        if let Some(file) = &self.of_file {
+        document["applied"] = json!(self.state == PlanState::Applied);
+        if let Some(file) = &self.file_details {
             document["token"] = json!(file.token);
             document["invite"] = json!(file.invite);
             document["secrets"] = json!(file.secrets);
@@ -102,7 +102,7 @@ impl Report for Planned {
         for remark in &plan.remarks {
             writeln!(page, "{WARN}note:{WARN:#} {}", printable(remark))?;
         }
-        if let Some(file) = &self.of_file {
+        if let Some(file) = &self.file_details {
             for node in &file.invite {
                 let next = format!("qctl cluster invite | ssh {node} qctl cluster join");
                 writeln!(page, "{WARN}node to invite:{WARN:#} {next} --name {node}")?;
@@ -114,15 +114,15 @@ impl Report for Planned {
                 )?;
             }
         }
-        match (self.ending, &self.of_file) {
+        match (self.state, &self.file_details) {
             _ if !plan.changed => writeln!(page, "{GOOD}unchanged{GOOD:#}")?,
-            (Ending::DryRun, None) => writeln!(page, "dry run: nothing was changed")?,
-            (Ending::DryRun, Some(OfFile { token, .. })) => writeln!(
+            (PlanState::DryRun, None) => writeln!(page, "dry run: nothing was changed")?,
+            (PlanState::DryRun, Some(FileDetails { token, .. })) => writeln!(
                 page,
                 "dry run: nothing was changed. To apply exactly this: --yes --if {token}"
             )?,
-            (Ending::Applied, _) => writeln!(page, "{GOOD}applied{GOOD:#}")?,
-            (Ending::Open, _) => {}
+            (PlanState::Applied, _) => writeln!(page, "{GOOD}applied{GOOD:#}")?,
+            (PlanState::Incomplete, _) => {}
         }
         page.flush()
     }

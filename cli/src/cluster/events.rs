@@ -1,7 +1,7 @@
 //! `qctl events`: prints this node's event history.
 
 use super::host::Host;
-use super::moments::{self, Since};
+use super::timestamps::{self, Since};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{FAINT, Report};
@@ -42,7 +42,7 @@ pub(crate) struct Args {
     after: u64,
     /// Only events since this time: 10m, 2h, 14:05, today, yesterday, or a time as it is printed; a
     /// date without an offset is in UTC
-    #[arg(long, value_name = "TIME", value_parser = moments::since)]
+    #[arg(long, value_name = "TIME", value_parser = timestamps::since)]
     since: Option<Since>,
     /// The same as NAME
     #[arg(long, value_name = "NAME")]
@@ -54,7 +54,7 @@ pub(crate) struct Args {
 impl Args {
     /// Prints the events.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        if self.since.as_ref().is_some_and(|since| since.is_bare) && moments::has_zone() {
+        if self.since.as_ref().is_some_and(|since| since.is_bare) && timestamps::has_zone() {
             let text = "--since has no offset, so it is read as UTC; for local time add one, as in the times below";
             context.output.message(text);
         }
@@ -145,7 +145,7 @@ impl Report for Line<'_> {
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let time = moments::local(&self.0.time);
+        let time = timestamps::local(&self.0.time);
         let text = self.0.text.replace(char::is_control, " ");
         writeln!(page, "{FAINT}{time}{FAINT:#}  {text}")
     }

@@ -255,9 +255,9 @@ impl Args {
                 change,
             }) => {
                 let mut settings: Settings = settings.into_iter().collect();
-                super::guest::plain_memory(&mut settings)?;
+                super::guest::normalize_memory(&mut settings)?;
                 if !super::times::split_failback(&mut settings) {
-                    forget_days(&change.host, &group, &mut settings)?;
+                    clear_failback_days(&change.host, &group, &mut settings)?;
                 }
                 change.make(context, &SetGroup { group, settings })
             }
@@ -290,11 +290,11 @@ impl Create {
         ];
         for (name, value) in named {
             if let Some(value) = value {
-                settings.insert(name.to_owned(), super::times::plain(name, value));
+                settings.insert(name.to_owned(), super::times::normalize(name, value));
             }
         }
         super::times::split_failback(&mut settings);
-        super::guest::plain_memory(&mut settings)?;
+        super::guest::normalize_memory(&mut settings)?;
         self.parts
             .plan_mirrors(&self.change.host, &self.group, &mut settings)?;
         self.parts.read_guest(&self.change.host)?;
@@ -315,14 +315,14 @@ impl Create {
     }
 
     fn create(&self, context: &mut Context, new: &CreateGroup) -> Result<Exit, Failure> {
-        if !self.parts.is_replicated() || self.change.is_dry_run() || !self.change.is_patient() {
+        if !self.parts.is_replicated() || self.change.is_dry_run() || !self.change.should_wait() {
             return self.change.make(context, new);
         }
-        let mut changed = self.change.ask(context, new)?;
-        let (host, within) = (&self.change.host, self.change.within());
-        changed
-            .remarks
-            .extend(copies::watch_first(context, host, &new.group, within));
+        let mut changed = self.change.submit(context, new)?;
+        let (host, within) = (&self.change.host, self.change.timeout());
+        changed.remarks.extend(copies::watch_initial_sync(
+            context, host, &new.group, within,
+        ));
         context.output.report(&Outcome(changed))?;
         Ok(Exit::Done)
     }
@@ -330,7 +330,7 @@ impl Create {
 
 /// Clears `failback_days`, because new failback hours without days apply to every day. The setting
 /// is cleared only if it is set, because earlier versions do not know it.
-fn forget_days(host: &Host, group: &str, settings: &mut Settings) -> Result<(), Failure> {
+fn clear_failback_days(host: &Host, group: &str, settings: &mut Settings) -> Result<(), Failure> {
     let key = format!("groups/{}/failback_days", super::config::segment(group)?);
     if settings.contains_key("failback") && !host.config(&key)?.is_empty() {
         settings.entry("failback_days".to_owned()).or_default();
@@ -346,15 +346,15 @@ fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure>
         let message = format!("there is no group {name}");
         return Err(Failure::new(Exit::NoSuch, message, "qctl group list"));
     };
-    let above = format!("groups/{}", super::config::segment(name)?);
-    let settings = host.config(&above)?;
+    let prefix = format!("groups/{}", super::config::segment(name)?);
+    let settings = host.config(&prefix)?;
     let copies = GroupCopies::of(host, std::slice::from_ref(&group));
-    let group = status::Groups::in_full(vec![group]);
+    let group = status::Groups::detailed(vec![group]);
     context.output.report(&WithCopies(
-        Shown {
+        GroupDetails {
             group,
             settings,
-            above,
+            prefix,
         },
         copies,
     ))?;
@@ -362,14 +362,14 @@ fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure>
 }
 
 /// One group with all its operator-defined settings.
-struct Shown {
+struct GroupDetails {
     group: status::Groups,
     /// The database entries below the group's key.
     settings: BTreeMap<String, String>,
-    above: String,
+    prefix: String,
 }
 
-impl Report for Shown {
+impl Report for GroupDetails {
     fn schema(&self) -> &'static str {
         self.group.schema()
     }
@@ -384,7 +384,7 @@ impl Report for Shown {
             .iter()
             .filter(|one| one.by == By::People)
         {
-            let key = format!("{}/{}", self.above, field.name);
+            let key = format!("{}/{}", self.prefix, field.name);
             if let Some(value) = self.settings.get(&key) {
                 writeln!(page, "            {}={value}", field.name)?;
             }

@@ -16,12 +16,12 @@ use std::path::Path;
 
 const HELP: &str = "qctl resource kinds vm";
 
-pub(super) fn wrong(why: Trouble) -> Failure {
+pub(super) fn vm_usage_error(why: Trouble) -> Failure {
     Failure::usage(why.0, HELP)
 }
 
 /// Returns `typed` if it is the name of a libvirt guest rather than a file.
-fn libvirts(typed: &str) -> Option<&str> {
+fn libvirt_guest_name(typed: &str) -> Option<&str> {
     let path = Path::new(typed);
     let is_file = path.is_file() || path.extension().is_some_and(|ending| ending == "xml");
     (!is_file && check_name(typed).is_ok()).then_some(typed)
@@ -66,10 +66,10 @@ impl NewGuest {
             })
         });
         let mut settings: Vec<_> = settings.collect::<Result<_, _>>()?;
-        let Some(name) = libvirts(source) else {
+        let Some(name) = libvirt_guest_name(source) else {
             let text = text_file::read(Path::new(source), Definition::FILE_BYTES_MAX)?;
             return Ok(Self {
-                definition: Definition::parse(&text).map_err(wrong)?,
+                definition: Definition::parse(&text).map_err(vm_usage_error)?,
                 settings,
                 hand_over: None,
                 is_returned: false,
@@ -123,7 +123,7 @@ impl NewGuest {
         };
         let name = self.definition.name();
         let had_autostart = vm::has_autostart(name);
-        vm::disable_autostart(name).map_err(wrong)?;
+        vm::disable_autostart(name).map_err(vm_usage_error)?;
         let mut created = create();
         let exists = created
             .as_ref()
@@ -150,7 +150,7 @@ impl NewGuest {
 }
 
 /// Converts a `memory` setting with a unit to MiB, which the database uses.
-pub(super) fn plain_memory(settings: &mut Settings) -> Result<(), Failure> {
+pub(super) fn normalize_memory(settings: &mut Settings) -> Result<(), Failure> {
     let has_unit = |typed: &&mut String| typed.ends_with(char::is_alphabetic);
     if let Some(typed) = settings.get_mut("memory").filter(has_unit) {
         let bytes = crate::args::size(typed)
@@ -161,7 +161,7 @@ pub(super) fn plain_memory(settings: &mut Settings) -> Result<(), Failure> {
 }
 
 /// Writes how much of a node's capacity its groups use, for the node's line in `status`.
-pub(super) fn room(node: &NodeStatus, page: &mut dyn Write) -> io::Result<()> {
+pub(super) fn write_capacity(node: &NodeStatus, page: &mut dyn Write) -> io::Result<()> {
     let Some(room) = node.room.as_ref().filter(|room| room.memory_mib > 0) else {
         return Ok(());
     };
@@ -182,7 +182,7 @@ pub(super) fn room(node: &NodeStatus, page: &mut dyn Write) -> io::Result<()> {
 
 /// Writes whether the remaining nodes could take over the groups of any one failed node. Writes
 /// nothing unless the cluster tracks capacity.
-pub(super) fn reserve(status: &Status, page: &mut dyn Write) -> io::Result<()> {
+pub(super) fn write_failover_capacity(status: &Status, page: &mut dyn Write) -> io::Result<()> {
     if !status.nodes.iter().any(|node| node.room.is_some()) {
         return Ok(());
     }

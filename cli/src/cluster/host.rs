@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Timeout for a request that the service can handle without other nodes.
-pub(super) const LOOK_MAX: Duration = Duration::from_secs(10);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The host that a command acts on.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -28,8 +28,8 @@ pub(super) struct Host {
 impl Host {
     /// Returns the host's directories.
     pub(super) fn places(&self) -> Places {
-        let folder = self.host_files.as_deref();
-        folder.map_or_else(Places::of_host, Places::under)
+        let dir = self.host_files.as_deref();
+        dir.map_or_else(Places::of_host, Places::under)
     }
 
     /// Returns a client for the host's service.
@@ -41,10 +41,10 @@ impl Host {
     pub(super) fn ask<R: Request>(
         &self,
         request: &R,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<R::Answer, Failure> {
-        let answer = self.client().ask(request, within);
-        answer.map_err(|why| self.failure(why))
+        let reply = self.client().ask(request, timeout);
+        reply.map_err(|why| self.failure(why))
     }
 
     /// Sends a change request to the service, with a reason for the log.
@@ -52,14 +52,14 @@ impl Host {
         &self,
         request: &R,
         reason: &str,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Changed, Failure> {
         let terms = Terms {
             reason: reason.to_owned(),
             ..Terms::default()
         };
-        let answer = self.client().change(request, &terms, within);
-        answer.map_err(|why| self.failure(why))
+        let reply = self.client().change(request, &terms, timeout);
+        reply.map_err(|why| self.failure(why))
     }
 
     /// Sends a request and streams the documents that the service returns.
@@ -75,18 +75,18 @@ impl Host {
     /// Returns the database values at and below the key `below`.
     pub(super) fn config(&self, below: &str) -> Result<BTreeMap<String, String>, Failure> {
         let below = below.to_owned();
-        self.ask(&GetConfig { below }, LOOK_MAX)
+        self.ask(&GetConfig { below }, QUERY_TIMEOUT)
     }
 
     /// Returns the cluster's status as the service sees it.
     pub(super) fn status(&self) -> Result<Status, Failure> {
-        self.ask(&GetStatus {}, LOOK_MAX)
+        self.ask(&GetStatus {}, QUERY_TIMEOUT)
     }
 
     /// Waits for a node that has just found an owner to catch up, so that the next command shows
     /// the current state.
-    pub(super) fn let_catch_up(&self) {
-        let until = Instant::now() + LOOK_MAX;
+    pub(super) fn wait_for_catch_up(&self) {
+        let until = Instant::now() + QUERY_TIMEOUT;
         while self.status().is_ok_and(|status| status.is_behind()) && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(10));
         }

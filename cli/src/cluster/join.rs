@@ -1,9 +1,9 @@
 //! `qctl cluster invite` and `join`: adds a machine to the cluster.
 
-use super::create::{local_node, not_a_node};
-use super::host::{Host, LOOK_MAX};
+use super::create::{founding_failure, local_node};
+use super::host::{Host, QUERY_TIMEOUT};
 use super::listen::{ListenArgs, lost_address};
-use super::place::{self, Standing, TO_LEAVE, taken};
+use super::local_seat::{self, LEAVE_HINT, MembershipState, already_member_error};
 use super::{start, witness};
 use crate::Context;
 use crate::exit::{Exit, Failure, Outcome};
@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 const TOKEN_BYTES_MAX: u64 = 8192;
 
 /// Timeout for joining. Like any change, an admission may have to wait for a new owner.
-const JOIN_MAX: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `qctl cluster invite`.
 #[derive(clap::Args, Debug)]
@@ -54,9 +54,9 @@ impl InviteArgs {
             replaces: self.replaces,
         };
         let invitation = if self.witness {
-            self.host.ask(&InviteWitness { for_ms }, LOOK_MAX)?
+            self.host.ask(&InviteWitness { for_ms }, QUERY_TIMEOUT)?
         } else {
-            self.host.ask(&invite, LOOK_MAX)?
+            self.host.ask(&invite, QUERY_TIMEOUT)?
         };
         context.output.report(&Invited(invitation))?;
         Ok(Exit::Done)
@@ -109,26 +109,28 @@ impl Join {
                 kept.0.extend(names);
                 kept.write(&state)
             });
-            kept.map_err(|why| place::unreadable(&why))?;
+            kept.map_err(|why| local_seat::unreadable(&why))?;
         }
         let (mut former, mut kept) = (None, None);
-        if let Some(seat) = place::seat(&self.host)? {
-            match place::standing(context, &self.host, &seat)? {
-                Standing::Member(status) => return self.again(context, seat, &status, &token),
-                Standing::Out(was) => former = Some(was),
-                Standing::Apart(why) => kept = Some((seat, why)),
+        if let Some(seat) = local_seat::seat(&self.host)? {
+            match local_seat::membership_state(context, &self.host, &seat)? {
+                MembershipState::Member(status) => {
+                    return self.confirm_existing(context, seat, &status, &token);
+                }
+                MembershipState::Removed(was) => former = Some(was),
+                MembershipState::Isolated(why) => kept = Some((seat, why)),
             }
         }
         let joined = self.join(context, &token, kept);
         if let Some(former) = former {
-            former.settle(context);
+            former.restore_or_forget(context);
         }
         joined
     }
 
     /// Returns the `--disk` value that has no world-wide name.
     fn disk(&self) -> Option<&String> {
-        self.disks.iter().find(|text| with_wwid(text).is_none())
+        self.disks.iter().find(|text| split_wwid(text).is_none())
     }
 
     /// Returns the `WWN=DISK` values, after checking each against the disk itself.
@@ -136,7 +138,7 @@ impl Join {
         if self
             .disks
             .iter()
-            .filter(|text| with_wwid(text).is_none())
+            .filter(|text| split_wwid(text).is_none())
             .count()
             > 1
         {
@@ -146,7 +148,7 @@ impl Join {
                 next,
             ));
         }
-        let named = self.disks.iter().filter_map(|text| with_wwid(text));
+        let named = self.disks.iter().filter_map(|text| split_wwid(text));
         let checked = named.map(|(wanted, disk)| {
             let found = super::disk::wwid_of(context, disk)?;
             let digits = |wwid: &str| wwid.rsplit(['.', 'x']).next().map(str::to_ascii_lowercase);
@@ -161,7 +163,7 @@ impl Join {
 
     /// Handles a machine that is already a node. Succeeds if its cluster and settings match the
     /// request.
-    fn again(
+    fn confirm_existing(
         &self,
         context: &mut Context,
         seat: Seat,
@@ -174,21 +176,26 @@ impl Join {
         let invites =
             |(key, value): (&String, &String)| key.ends_with("/fingerprint") && *value == inviter;
         if !nodes.iter().any(invites) {
-            return Err(taken(cluster, "", TO_LEAVE));
+            return Err(already_member_error(cluster, "", LEAVE_HINT));
         }
         if let Some(differs) = self.listen.differs(&status.seen_by, &seat)? {
-            return Err(taken(cluster, &differs.but, &differs.next));
+            return Err(already_member_error(
+                cluster,
+                &differs.detail,
+                &differs.next,
+            ));
         }
-        let is_another =
-            |disk: &String| *disk != seat.disk && !place::is_disk(context, disk, &status.disk.wwid);
+        let is_another = |disk: &String| {
+            *disk != seat.disk && !local_seat::is_disk(context, disk, &status.disk.wwid)
+        };
         if self.disk().is_some_and(is_another) {
             let but = format!(", and names its quorum disk {}", seat.disk);
-            return Err(taken(cluster, &but, "qctl status"));
+            return Err(already_member_error(cluster, &but, "qctl status"));
         }
         context.output.report(&Joined {
             seat,
             changed: false,
-            decides_alone: None,
+            sole_voter: None,
         })?;
         Ok(Exit::Done)
     }
@@ -211,17 +218,17 @@ impl Join {
             Some(seat) if !self.listen.has_addresses() && lost_address(seat).is_none() => {
                 seat.listen.clone()
             }
-            Some(seat) if start::answers(&self.host) => self.listen.addresses(&seat.listen)?,
+            Some(seat) if start::is_running(&self.host) => self.listen.addresses(&seat.listen)?,
             Some(_) | None => self.listen.addresses(&[])?,
         };
         let node = local_node(context, name.clone(), addresses);
         context
             .output
             .progress("asking the cluster to let this machine in");
-        let answer = request_admission(&places, token, &node, kept.as_ref(), JOIN_MAX);
+        let answer = request_admission(&places, token, &node, kept.as_ref(), JOIN_TIMEOUT);
         context.output.progress("");
         let admission = answer.map_err(|why| {
-            let refused = not_a_node(&why);
+            let refused = founding_failure(&why);
             match apart {
                 // The machine must first leave its old cluster, so give the advice for that.
                 Some(apart) if refused.message.starts_with(OTHER_CLUSTER) => Failure {
@@ -237,11 +244,15 @@ impl Join {
         {
             // Earlier versions admit a machine even if it belongs to another cluster.
             let next = format!("on a node of {}: qctl node evict {name}", admission.name);
-            return Err(taken(&seat.name, ", and hears none of its nodes", &next));
+            return Err(already_member_error(
+                &seat.name,
+                ", and hears none of its nodes",
+                &next,
+            ));
         }
         let known = kept.as_ref().map(|seat| seat.disk.clone());
         let known = known.filter(|disk| DiskName::parse(disk).is_none());
-        let known = known.filter(|disk| look_at_disk(context, disk, &admission.wwid).is_none());
+        let known = known.filter(|disk| disk_warning(context, disk, &admission.wwid).is_none());
         let wwid = admission.wwid.clone();
         // Warn only the second node. With a third, the set is about to grow to three disks.
         let is_second = admission.nodes.len() == 1;
@@ -255,8 +266,8 @@ impl Join {
             anew: kept.is_some_and(|kept| kept.node != seat.node),
             moved: false,
         };
-        place::take(&self.host, &reseat)?;
-        if let Some(remark) = look_at_disk(context, &seat.disk, &wwid) {
+        local_seat::take(&self.host, &reseat)?;
+        if let Some(remark) = disk_warning(context, &seat.disk, &wwid) {
             context.output.message(&remark);
         }
         start::service(&self.host)?;
@@ -264,20 +275,20 @@ impl Join {
         context.output.report(&Joined {
             seat,
             changed: true,
-            decides_alone: witness::decides_alone(&self.host).filter(|_| is_second),
+            sole_voter: witness::sole_voter(&self.host).filter(|_| is_second),
         })?;
         Ok(Exit::Done)
     }
 }
 
 /// Splits `WWN=DISK`. A disk name may also contain `=`, but only after a slash or a colon.
-fn with_wwid(text: &str) -> Option<(&str, &str)> {
+fn split_wwid(text: &str) -> Option<(&str, &str)> {
     let pair = text.split_once('=');
     pair.filter(|(wwid, _)| !wwid.contains(['/', ':']))
 }
 
 /// Converts a failed admission to a failure. A refused machine may present the same token again.
-pub(super) fn not_let_in(why: &JoinError) -> Failure {
+pub(super) fn admission_failure(why: &JoinError) -> Failure {
     let message = why.to_string();
     match why {
         JoinError::Silence(_) => Failure::new(
@@ -319,7 +330,7 @@ pub(super) fn token(context: &mut Context) -> Result<Token, Failure> {
 
 /// Returns a warning if this host cannot see the quorum disk. Such a node is a normal member, but
 /// cannot become the owner.
-fn look_at_disk(context: &Context, disk: &str, wwid: &str) -> Option<String> {
+fn disk_warning(context: &Context, disk: &str, wwid: &str) -> Option<String> {
     use crate::disk::opening::{open, refuse_missing};
     // Only the service can open a hosted disk, and `qctl status` reports one that does not respond.
     if DiskName::parse(disk).is_some() {
@@ -341,7 +352,7 @@ fn look_at_disk(context: &Context, disk: &str, wwid: &str) -> Option<String> {
 }
 
 pub(super) fn wait_for_membership(context: &mut Context, host: &Host) -> Result<(), Failure> {
-    let until = Instant::now() + JOIN_MAX;
+    let until = Instant::now() + JOIN_TIMEOUT;
     loop {
         // The service is briefly unresponsive while it starts a new incarnation.
         let status = host.status();
@@ -349,7 +360,7 @@ pub(super) fn wait_for_membership(context: &mut Context, host: &Host) -> Result<
             && matches!(status.role.as_str(), "member" | "owner")
             && !status.nodes.is_empty()
         {
-            host.let_catch_up();
+            host.wait_for_catch_up();
             context.output.progress("");
             return Ok(());
         }
@@ -372,7 +383,7 @@ struct Joined {
     seat: Seat,
     changed: bool,
     /// The machine whose disk is the only one that votes.
-    decides_alone: Option<String>,
+    sole_voter: Option<String>,
 }
 
 impl Report for Joined {
@@ -398,7 +409,7 @@ impl Report for Joined {
             page,
             "{GOOD}{word:<9}{GOOD:#} {own_name} is a node of {name}"
         )?;
-        let alone = self.decides_alone.as_deref();
+        let alone = self.sole_voter.as_deref();
         alone.map_or(Ok(()), |host| witness::write_warning(page, "note", host))
     }
 }

@@ -14,10 +14,10 @@ pub(super) struct Types(Vec<Type>);
 struct Type {
     name: String,
     what: String,
-    parameters: Vec<Wanted>,
+    parameters: Vec<TypeParameter>,
 }
 
-struct Wanted {
+struct TypeParameter {
     name: String,
     what: String,
     is_needed: bool,
@@ -33,9 +33,11 @@ impl Types {
     /// Agents and programs describe themselves.
     pub(super) fn one(kind: &str) -> Result<Self, Failure> {
         let described = if kind.starts_with('/') {
-            program::describe(kind).and_then(|told| Ok(Type::new(kind, told, about("program")?)))
+            program::describe(kind)
+                .and_then(|description| Ok(Type::new(kind, description, about("program")?)))
         } else if kind.starts_with("ocf:") {
-            ocf::describe(kind).and_then(|told| Ok(Type::new(kind, told, about(kind)?)))
+            ocf::describe(kind)
+                .and_then(|description| Ok(Type::new(kind, description, about(kind)?)))
         } else {
             about(kind).map(Type::from)
         };
@@ -47,7 +49,7 @@ impl Types {
 
 /// Validates parameters against the agent or third-party program. If that is not installed on this
 /// host, any parameters are accepted.
-pub(super) fn check_by_itself(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
+pub(super) fn check_with_program(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
     if super::remote::destination().is_some() {
         // This machine's programs and files may differ from those on the nodes.
         return Ok(());
@@ -58,19 +60,23 @@ pub(super) fn check_by_itself(kind: &str, parameters: &BTreeMap<String, String>)
     match kind.split(':').next() {
         Some("ocf") => ocf::check(place),
         Some("program") => program::check(place),
-        Some("command") => super::slips::check(parameters),
+        Some("command") => super::command_check::check(parameters),
         Some(_) | None => Ok(()),
     }
 }
 
 impl Type {
     /// Combines a type's own description with the parameters common to all types like `like`.
-    fn new(name: &str, told: Description, like: &About) -> Self {
-        let mut parameters: Vec<Wanted> = told.parameters.into_iter().map(Wanted::from).collect();
+    fn new(name: &str, description: Description, like: &About) -> Self {
+        let mut parameters: Vec<TypeParameter> = description
+            .parameters
+            .into_iter()
+            .map(TypeParameter::from)
+            .collect();
         parameters.extend(Self::from(like).parameters);
         Self {
             name: name.to_owned(),
-            what: told.about,
+            what: description.about,
             parameters,
         }
     }
@@ -78,7 +84,7 @@ impl Type {
 
 impl From<&About> for Type {
     fn from(about: &About) -> Self {
-        let parameters = about.parameters.iter().map(|one| Wanted {
+        let parameters = about.parameters.iter().map(|one| TypeParameter {
             name: one.name.to_owned(),
             what: one.what.to_owned(),
             is_needed: one.is_needed,
@@ -91,19 +97,19 @@ impl From<&About> for Type {
     }
 }
 
-impl From<Parameter> for Wanted {
-    fn from(told: Parameter) -> Self {
-        let mut what = told.about;
-        if !told.choice.is_empty() {
-            what += &format!("; one of {}", told.choice.join(", "));
+impl From<Parameter> for TypeParameter {
+    fn from(description: Parameter) -> Self {
+        let mut what = description.about;
+        if !description.choice.is_empty() {
+            what += &format!("; one of {}", description.choice.join(", "));
         }
-        if let Some(default) = &told.default {
+        if let Some(default) = &description.default {
             what += &format!("; by default {default}");
         }
         Self {
-            name: told.name,
+            name: description.name,
             what,
-            is_needed: told.is_required && told.default.is_none(),
+            is_needed: description.is_required && description.default.is_none(),
         }
     }
 }
@@ -114,8 +120,7 @@ impl Report for Types {
     }
 
     fn json(&self) -> Value {
-        let parameter =
-            |one: &Wanted| json!({ "name": one.name, "what": one.what, "needed": one.is_needed });
+        let parameter = |one: &TypeParameter| json!({ "name": one.name, "what": one.what, "needed": one.is_needed });
         let kind = |one: &Type| {
             let parameters: Vec<Value> = one.parameters.iter().map(parameter).collect();
             json!({ "name": one.name, "what": one.what, "parameters": parameters })

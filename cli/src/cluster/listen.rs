@@ -69,7 +69,7 @@ impl ListenArgs {
     /// Returns the given addresses, or by default this host's outgoing address.
     pub(super) fn wanted(&self) -> Result<Vec<SocketAddr>, Failure> {
         if self.addresses.is_empty() {
-            let own = own_address().map_or_else(|| only(&addresses()), Ok)?;
+            let own = own_address().map_or_else(|| sole_address(&addresses()), Ok)?;
             return Ok(vec![SocketAddr::new(own, comms::PORT)]);
         }
         self.addresses.iter().map(|text| address(text)).collect()
@@ -80,7 +80,7 @@ impl ListenArgs {
     pub(super) fn differs(&self, name: &str, seat: &Seat) -> Result<Option<Difference>, Failure> {
         if let Some(other) = self.name.as_ref().filter(|other| *other != name) {
             return Ok(Some(Difference {
-                but: format!(", as {name}"),
+                detail: format!(", as {name}"),
                 next: format!("qctl node set {name} name={other}"),
             }));
         }
@@ -88,7 +88,7 @@ impl ListenArgs {
             return Ok(None);
         }
         Ok(Some(Difference {
-            but: format!(", at {}", texts(&seat.listen)),
+            detail: format!(", at {}", format_addresses(&seat.listen)),
             next: format!("qctl node set {name} address={}", self.addresses.join(",")),
         }))
     }
@@ -97,13 +97,13 @@ impl ListenArgs {
 /// A mismatch between a machine's current and requested settings.
 pub(super) struct Difference {
     /// The text to append to "this machine belongs to the cluster … already".
-    pub(super) but: String,
+    pub(super) detail: String,
     /// The command that changes the setting.
     pub(super) next: String,
 }
 
 /// Formats addresses as a comma-separated list.
-pub(super) fn texts(addresses: &[SocketAddr]) -> String {
+pub(super) fn format_addresses(addresses: &[SocketAddr]) -> String {
     let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
     texts.join(",")
 }
@@ -183,7 +183,7 @@ fn addresses() -> Vec<IpAddr> {
 }
 
 /// Returns the sole address of a host without a default route. Fails unless there is exactly one.
-fn only(addresses: &[IpAddr]) -> Result<IpAddr, Failure> {
+fn sole_address(addresses: &[IpAddr]) -> Result<IpAddr, Failure> {
     match addresses {
         [only] => Ok(*only),
         [] => Err(Failure::usage(

@@ -1,7 +1,7 @@
 //! `qctl network`: the networks over which nodes reach each other and clients reach groups.
 
 use super::change::Change;
-use super::host::{Host, LOOK_MAX};
+use super::host::{Host, QUERY_TIMEOUT};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, FAINT, GOOD, Report};
@@ -85,7 +85,7 @@ impl Args {
                 host.warn_if_stale(context);
                 let list = Networks {
                     all: networks(&host)?,
-                    in_full: false,
+                    all_nodes: false,
                 };
                 context.output.report(&list)?;
                 Ok(Exit::Done)
@@ -99,7 +99,7 @@ impl Args {
                 };
                 let shown = Networks {
                     all: vec![found],
-                    in_full: true,
+                    all_nodes: true,
                 };
                 context.output.report(&shown)?;
                 Ok(Exit::Done)
@@ -125,14 +125,14 @@ impl Args {
 }
 
 fn networks(host: &Host) -> Result<Vec<Network>, Failure> {
-    host.ask(&GetNetworks {}, LOOK_MAX)
+    host.ask(&GetNetworks {}, QUERY_TIMEOUT)
 }
 
 /// A list of networks, each with the nodes that have a problem on it.
 struct Networks {
     all: Vec<Network>,
     /// Whether to list healthy nodes as well.
-    in_full: bool,
+    all_nodes: bool,
 }
 
 impl Report for Networks {
@@ -162,9 +162,9 @@ impl Report for Networks {
                 "{:<names$}  {:<prefixes$}  {style}{:<11}{style:#}  for {purpose}",
                 network.name, network.prefix, network.state
             )?;
-            let told = network.nodes.iter();
-            for (node, one) in told.filter(|(_, one)| self.in_full || is_wrong(one)) {
-                let style = if is_wrong(one) { BAD } else { GOOD };
+            let interfaces = network.nodes.iter();
+            for (node, one) in interfaces.filter(|(_, one)| self.all_nodes || has_problem(one)) {
+                let style = if has_problem(one) { BAD } else { GOOD };
                 write!(page, "  {node}  {style}{}{style:#}", one.state)?;
                 if let (Some(interface), Some(address)) = (&one.interface, &one.address) {
                     write!(page, "  {FAINT}{address} on {interface}{FAINT:#}")?;
@@ -182,6 +182,6 @@ impl Report for Networks {
     }
 }
 
-fn is_wrong(one: &Interface) -> bool {
+fn has_problem(one: &Interface) -> bool {
     matches!(one.state.as_str(), "failed" | "unreachable") || !one.silent.is_empty()
 }

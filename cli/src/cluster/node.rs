@@ -4,7 +4,7 @@ use super::change::{Change, Outcome};
 use super::host::Host;
 use super::listen::{address, lost_address};
 use super::upgrade::WithVersions;
-use super::{place, shutdown, status};
+use super::{local_seat, shutdown, status};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use quorum::service::requests::{
@@ -145,27 +145,28 @@ impl Args {
                 if args
                     .settings
                     .iter()
-                    .all(|(name, _)| ROOM.contains(&name.as_str())) =>
+                    .all(|(name, _)| CAPACITY_SETTINGS.contains(&name.as_str())) =>
             {
-                set_room(context, args)
+                set_capacity(context, args)
             }
             Verb::Set(args) => {
                 let settings = node_settings(args.node, &args.settings)?;
                 set(context, &args.change, &settings)
             }
             Verb::Pause(args) => {
-                let (node, keep) = (named(args.node, &args.change.host)?, args.keep);
+                let (node, keep) = (node_or_local(args.node, &args.change.host)?, args.keep);
                 args.change.make(context, &PauseNode { node, keep })
             }
             Verb::Resume(args) => {
-                let (node, failback) = (named(args.node, &args.change.host)?, args.failback);
+                let (node, failback) =
+                    (node_or_local(args.node, &args.change.host)?, args.failback);
                 args.change.make(context, &ResumeNode { node, failback })
             }
             Verb::Leave(args) if args.shutdown && !args.change.is_dry_run() => {
                 shutdown::shut_down(&args.change, context)
             }
             Verb::Leave(args) => {
-                let node = named(args.node, &args.change.host)?;
+                let node = node_or_local(args.node, &args.change.host)?;
                 args.change.make(context, &LeaveNode { node })
             }
             Verb::Evict(Evict { node, yes, change }) => {
@@ -180,13 +181,13 @@ impl Args {
 /// command waits for the restart: otherwise the next command could lose its connection.
 fn set(context: &mut Context, change: &Change, settings: &SetNode) -> Result<Exit, Failure> {
     let is_local = super::remote::destination().is_none();
-    let waits = is_local && change.is_patient() && !change.is_dry_run();
+    let waits = is_local && change.should_wait() && !change.is_dry_run();
     // An unreadable seat means that the caller may not make the change either.
-    let seat = place::seat(&change.host).ok().flatten();
+    let seat = local_seat::seat(&change.host).ok().flatten();
     let Some(mut seat) = seat.filter(|seat| waits && seat.own_name == settings.node) else {
         return change.make(context, settings);
     };
-    let changed = change.ask(context, settings)?;
+    let changed = change.submit(context, settings)?;
     if let Some(name) = &settings.name {
         seat.own_name.clone_from(name);
     }
@@ -195,16 +196,16 @@ fn set(context: &mut Context, change: &Change, settings: &SetNode) -> Result<Exi
     }
     // The service does not restart while the machine lacks one of the addresses.
     if lost_address(&seat).is_none() {
-        place::wait_for_restart(&change.host, &seat);
+        local_seat::wait_for_restart(&change.host, &seat);
     }
     context.output.report(&Outcome(changed))?;
     Ok(Exit::Done)
 }
 
 /// The settings that define a node's capacity for groups.
-const ROOM: [&str; 2] = ["memory", "processors"];
+const CAPACITY_SETTINGS: [&str; 2] = ["memory", "processors"];
 
-fn set_room(context: &mut Context, args: Set) -> Result<Exit, Failure> {
+fn set_capacity(context: &mut Context, args: Set) -> Result<Exit, Failure> {
     let node = super::config::segment(&args.node)?;
     if !args
         .change
@@ -221,7 +222,7 @@ fn set_room(context: &mut Context, args: Set) -> Result<Exit, Failure> {
         ));
     }
     let mut settings = args.settings.into_iter().collect();
-    super::guest::plain_memory(&mut settings)?;
+    super::guest::normalize_memory(&mut settings)?;
     let keyed = settings
         .into_iter()
         .map(|(name, value)| (format!("nodes/{node}/{name}"), value));
@@ -258,7 +259,7 @@ fn node_settings(node: String, typed: &[(String, String)]) -> Result<SetNode, Fa
 }
 
 /// Returns the given node, or by default the node of the connected service.
-fn named(node: Option<String>, host: &Host) -> Result<String, Failure> {
+fn node_or_local(node: Option<String>, host: &Host) -> Result<String, Failure> {
     if let Some(node) = node {
         return Ok(node);
     }

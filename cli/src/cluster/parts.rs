@@ -2,7 +2,7 @@
 //! that depend on them.
 
 use super::config::pair;
-use super::guest::{NewGuest, wrong};
+use super::guest::{NewGuest, vm_usage_error};
 use super::host::Host;
 use super::mirrors::{self, Mirror};
 use super::resource::check;
@@ -69,7 +69,7 @@ pub(super) struct Parts {
 struct Disk {
     disk: String,
     /// The mount point. Empty for a mirror that a guest uses as a disk.
-    at: PathBuf,
+    mount_point: PathBuf,
 }
 
 fn disk(text: &str) -> Result<Disk, String> {
@@ -78,7 +78,7 @@ fn disk(text: &str) -> Result<Disk, String> {
         parts.ok_or("where it is mounted belongs behind it: /dev/disk/by-id/wwn-0x5:/srv/web")?;
     Ok(Disk {
         disk: disk.to_owned(),
-        at: Path::new("/").join(at),
+        mount_point: Path::new("/").join(at),
     })
 }
 
@@ -86,14 +86,14 @@ fn volume(text: &str) -> Result<Disk, String> {
     disk(text).or_else(|_| {
         Ok(Disk {
             disk: text.to_owned(),
-            at: PathBuf::new(),
+            mount_point: PathBuf::new(),
         })
     })
 }
 
 impl Disk {
     fn is_mounted(&self) -> bool {
-        self.at.is_absolute()
+        self.mount_point.is_absolute()
     }
 }
 
@@ -166,8 +166,10 @@ impl Parts {
         let running = self.guest.as_ref().filter(|guest| guest.runs());
         let mirrors = self.volumes.iter();
         let mut new = mirrors.filter(|one| one.is_mounted() && !one.disk.starts_with("drbd:"));
-        if let Some(volume) = running.and_then(|one| new.find(|it| one.definition.uses(&it.at))) {
-            let at = volume.at.display();
+        if let Some(volume) =
+            running.and_then(|one| new.find(|it| one.definition.uses(&it.mount_point)))
+        {
+            let at = volume.mount_point.display();
             let message = format!("the guest is writing below {at}, which the mirror would hide");
             return Err(Failure::usage(message, "shut it down first"));
         }
@@ -180,7 +182,10 @@ impl Parts {
                         format!("the guest is writing {name}, which is to become a mirror");
                     return Err(Failure::usage(message, "shut it down first"));
                 }
-                guest.definition = guest.definition.with_device(name, &device).map_err(wrong)?;
+                guest.definition = guest
+                    .definition
+                    .with_device(name, &device)
+                    .map_err(vm_usage_error)?;
             }
             if !self
                 .guest
@@ -219,7 +224,7 @@ impl Parts {
             }
             let (device, at) = (
                 format!("/dev/drbd{}", mirror.minor),
-                volume.at.to_string_lossy(),
+                volume.mount_point.to_string_lossy(),
             );
             let mut parameters = vec![("disk", device.as_str()), ("at", &at), ("fence", "none")];
             parameters.extend(self.format.as_deref().map(|format| ("format", format)));
@@ -236,7 +241,9 @@ impl Parts {
     fn mounts_above(&self, disk: &Disk) -> Vec<String> {
         let others = self.disks.iter().chain(&self.volumes).enumerate();
         let above = others.filter(|(_, other)| {
-            other.is_mounted() && disk.at != other.at && disk.at.starts_with(&other.at)
+            other.is_mounted()
+                && disk.mount_point != other.mount_point
+                && disk.mount_point.starts_with(&other.mount_point)
         });
         above.map(|(index, _)| numbered("disk", index)).collect()
     }
@@ -253,7 +260,7 @@ impl Parts {
         for part in parts {
             let mut parameters = part.parameters.clone();
             if part.kind == GUEST {
-                parameters = super::resource::parted(parameters).1;
+                parameters = super::resource::split_settings(parameters).1;
             }
             check(&part.name, &part.kind, &parameters)?;
             let mut settings: Settings = part.parameters.into_iter().collect();
@@ -296,7 +303,8 @@ impl Parts {
     fn storage(&self) -> Vec<(String, PathBuf)> {
         let all = self.disks.iter().chain(&self.volumes).enumerate();
         let mounted = all.filter(|(_, disk)| disk.is_mounted());
-        let mounted = mounted.map(|(index, disk)| (numbered("disk", index), disk.at.clone()));
+        let mounted =
+            mounted.map(|(index, disk)| (numbered("disk", index), disk.mount_point.clone()));
         let raw = self.volumes.iter().zip(&self.mirrors).enumerate();
         let raw = raw.filter(|(_, (volume, _))| !volume.is_mounted());
         let raw = raw.map(|(index, (_, mirror))| {
@@ -347,15 +355,17 @@ impl Parts {
     /// Returns the file system resources. A nested mount depends on its parent. A `--fence none`
     /// that the guest needs does not apply to the file systems.
     fn disks(&self, guest: Option<&Part>) -> Vec<Part> {
-        let is_guests =
+        let guest_has_waiver =
             guest.is_some_and(|guest| guest.parameters.contains(&("fence".into(), "none".into())));
         let named = self.fence.iter().flat_map(|fence| fence.split(','));
-        let named: Vec<&str> = named.filter(|one| !is_guests || *one != "none").collect();
+        let named: Vec<&str> = named
+            .filter(|one| !guest_has_waiver || *one != "none")
+            .collect();
         let fence = Some(named.join(",")).filter(|fence| !fence.is_empty());
         let disks = self.disks.iter().enumerate();
         disks
             .map(|(index, disk)| {
-                let at = disk.at.to_string_lossy();
+                let at = disk.mount_point.to_string_lossy();
                 let mut parameters = vec![("disk", disk.disk.as_str()), ("at", &at)];
                 parameters.extend(self.format.as_deref().map(|format| ("format", format)));
                 parameters.extend(fence.as_deref().map(|fence| ("fence", fence)));
@@ -419,36 +429,36 @@ mod tests {
     }
 
     /// Parses `line` and formats each resource as `name kind needs`.
-    fn typed(line: &str) -> Vec<String> {
+    fn parse_resources(line: &str) -> Vec<String> {
         let words = ["group"].into_iter().chain(line.split(' '));
         let line = Line::try_parse_from(words).unwrap_or_else(|why| panic!("{why}"));
         let parts = line
             .parts
             .parts()
             .unwrap_or_else(|why| panic!("{}", why.message));
-        let told = |part: super::Part| {
+        let describe = |part: super::Part| {
             let needs = part.needs.join(",");
             format!("{} {} {needs}", part.name, part.kind)
         };
-        parts.into_iter().map(told).collect()
+        parts.into_iter().map(describe).collect()
     }
 
     #[test]
     fn disks_come_before_addresses_and_services_come_last() {
         let line = "--service nginx --address 10.0.0.50/24 --disk quorum:/srv/web --format ext4";
         assert_eq!(
-            typed(line),
+            parse_resources(line),
             [
                 "disk filesystem ",
                 "address address disk",
                 "service unit disk,address"
             ]
         );
-        assert_eq!(typed("-- sleep 1"), ["service command "]);
+        assert_eq!(parse_resources("-- sleep 1"), ["service command "]);
     }
 
     #[test]
-    fn a_guest_needs_the_mirror_or_the_file_system_that_it_is_on_and_no_waiver() {
+    fn mirrored_guest_depends_on_its_storage_and_needs_no_waiver() {
         let file = std::env::temp_dir().join(format!("qctl-mirrored-{}.xml", std::process::id()));
         let guest_of = |mirror: &str, source: &str| {
             let disk = format!("<devices><disk><source {source}/></disk></devices>");
@@ -491,10 +501,10 @@ mod tests {
     }
 
     #[test]
-    fn a_mount_below_another_needs_it_and_agents_have_their_parameters() {
+    fn nested_mount_needs_its_parent_and_agents_take_parameters() {
         let line = "--disk /dev/b:/srv/web/data --disk /dev/a:/srv --ocf heartbeat:apache a=1 b=2";
         assert_eq!(
-            typed(line),
+            parse_resources(line),
             [
                 "disk filesystem disk2",
                 "disk2 filesystem ",

@@ -1,6 +1,6 @@
 //! `qctl plan`: predicts the effect of a failure, using the cluster's real planner.
 
-use super::host::{Host, LOOK_MAX};
+use super::host::{Host, QUERY_TIMEOUT};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, Report};
@@ -57,11 +57,11 @@ impl Args {
     /// Prints the prediction.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let plan = match self.what {
-            What::Node { node, host } => host.ask(&PlanNodeFails { node }, LOOK_MAX),
+            What::Node { node, host } => host.ask(&PlanNodeFails { node }, QUERY_TIMEOUT),
             What::Network { network, on, host } => {
-                host.ask(&PlanNetworkFails { network, on }, LOOK_MAX)
+                host.ask(&PlanNetworkFails { network, on }, QUERY_TIMEOUT)
             }
-            What::Disk { host } => host.ask(&PlanDiskFails {}, LOOK_MAX),
+            What::Disk { host } => host.ask(&PlanDiskFails {}, QUERY_TIMEOUT),
         }?;
         context.output.report(&Forecast(plan))?;
         Ok(Exit::Done)
@@ -84,12 +84,12 @@ impl Report for Forecast {
         if self.0.groups.is_empty() {
             return writeln!(page, "  nothing changes for any group");
         }
-        for fate in &self.0.groups {
-            let from = fate.from.as_deref().unwrap_or("nowhere");
-            match (&fate.to, &fate.why) {
+        for placement in &self.0.groups {
+            let from = placement.from.as_deref().unwrap_or("nowhere");
+            match (&placement.to, &placement.why) {
                 (Some(to), _) => {
-                    write!(page, "  {}  {from} -> {to}", fate.group)?;
-                    match fate.after_ms.map(Duration::from_millis) {
+                    write!(page, "  {}  {from} -> {to}", placement.group)?;
+                    match placement.after_ms.map(Duration::from_millis) {
                         Some(after) => writeln!(page, "   after about {after:.1?}")?,
                         None => writeln!(page)?,
                     }
@@ -98,10 +98,10 @@ impl Report for Forecast {
                     writeln!(
                         page,
                         "  {}  {from} -> {BAD}nowhere{BAD:#}: it {why}",
-                        fate.group
+                        placement.group
                     )?;
                 }
-                (None, None) => writeln!(page, "  {}  {from} -> nowhere", fate.group)?,
+                (None, None) => writeln!(page, "  {}  {from} -> nowhere", placement.group)?,
             }
         }
         match self.0.absorbed {

@@ -1,6 +1,6 @@
 //! The next steps in `qctl status` for quorum disks that do not respond, and for a lost quorum.
 
-use super::witness::short;
+use super::witness::display_name;
 use crate::words::quoted;
 use quorum::service::hosted::{DiskName, HostKind};
 use quorum::service::node::{NodeStatus, SetDisk, Status};
@@ -13,7 +13,7 @@ fn unresponsive(status: &Status) -> impl Iterator<Item = &SetDisk> {
 /// Returns the steps for a cluster that has an owner, and can therefore replace a disk.
 pub(super) fn with_owner(status: &Status) -> impl Iterator<Item = String> {
     unresponsive(status).filter_map(|one| {
-        let disk = quoted(short(&one.disk));
+        let disk = quoted(display_name(&one.disk));
         let if_gone = match DiskName::parse(&one.disk) {
             Some(hosted) if hosted.kind == HostKind::Witness => {
                 format!("qctl witness remove {}", hosted.host)
@@ -21,7 +21,8 @@ pub(super) fn with_owner(status: &Status) -> impl Iterator<Item = String> {
             Some(hosted) => {
                 // An offline node has a step of its own.
                 let mut nodes = status.nodes.iter();
-                let node = nodes.find(|node| node.name == hosted.host && !is_missed(node))?;
+                let node = nodes
+                    .find(|node| node.name == hosted.host && !is_unexpectedly_offline(node))?;
                 return Some(format!(
                     "make {} reachable on the TCP port of its quorum disk: qctl witness list",
                     node.name
@@ -79,6 +80,6 @@ pub(super) fn without_owner(status: &Status) -> Vec<String> {
 }
 
 /// Returns whether a node is offline without having left on purpose.
-pub(super) fn is_missed(node: &NodeStatus) -> bool {
+pub(super) fn is_unexpectedly_offline(node: &NodeStatus) -> bool {
     node.state == "offline" && !node.leaving
 }

@@ -1,6 +1,6 @@
 //! Read consistency for user-facing commands: warnings about stale data, and `--latest`.
 
-use super::host::{Host, LOOK_MAX};
+use super::host::{Host, QUERY_TIMEOUT};
 use crate::Context;
 use crate::exit::Failure;
 use quorum::service::admin::Reading;
@@ -25,9 +25,9 @@ impl Read {
     ) -> Result<R::Answer, Failure> {
         let client = self.host.client();
         let reading = if self.latest {
-            client.read_latest(request, LOOK_MAX)
+            client.read_latest(request, QUERY_TIMEOUT)
         } else {
-            client.read(request, LOOK_MAX)
+            client.read(request, QUERY_TIMEOUT)
         };
         let reading = reading.map_err(|why| self.host.failure(why))?;
         warn(context, &reading);
@@ -51,7 +51,7 @@ pub(super) struct Staleness {
 impl Staleness {
     pub(super) fn check(&mut self, host: &Host, context: &mut Context) {
         // Every reply has the staleness flag, and this request is the cheapest for the service.
-        let Ok(reading) = host.client().read(&GetWaiting::default(), LOOK_MAX) else {
+        let Ok(reading) = host.client().read(&GetWaiting::default(), QUERY_TIMEOUT) else {
             return;
         };
         let was_stale = std::mem::replace(&mut self.is_stale, reading.is_stale);

@@ -1,12 +1,12 @@
 //! `qctl cluster recover`: disaster recovery, which creates a new log from one database replica.
 
-use super::create::{not_a_node, wait_for_owner};
-use super::host::{Host, LOOK_MAX};
+use super::create::{founding_failure, wait_for_owner};
+use super::host::{Host, QUERY_TIMEOUT};
 use super::{start, witness};
 use crate::Context;
 use crate::disk::plan::Consent;
 use crate::exit::{Exit, Failure};
-use crate::log::cluster::{Rest, make_log};
+use crate::log::cluster::{RemainingSpace, make_log};
 use crate::output::{GOOD, Report, WARN};
 use quorum::service::founding::Recovery;
 use quorum::service::hosted::DiskName;
@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Time within which every live node becomes reachable.
-const LISTENS_MAX: Duration = Duration::from_secs(60);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `qctl cluster recover`.
 #[derive(clap::Args, Debug)]
@@ -61,17 +61,17 @@ pub(super) struct Args {
 impl Args {
     /// Makes every running node give up the disk set, and waits for this machine's service to exit.
     /// Returns the nodes that agreed, or `None` after a dry run.
-    fn agree(&self, context: &mut Context) -> Result<Option<Vec<String>>, Failure> {
+    fn give_up_disks(&self, context: &mut Context) -> Result<Option<Vec<String>>, Failure> {
         start::service(&self.host)?;
-        let mut wish = GiveUpDisks {
+        let mut request = GiveUpDisks {
             without: self.without.clone(),
             binds: false,
             ends: false,
         };
-        let copies = when_ready(context, || self.host.ask(&wish, LISTENS_MAX))?.copies;
+        let replicas = when_ready(context, || self.host.ask(&request, DISCOVERY_TIMEOUT))?.copies;
         let own = self.host.status()?.seen_by;
-        let position = |node: &String| copies.get(node)?.parse::<Position>().ok();
-        let newest = copies.keys().max_by_key(|node| position(node));
+        let position = |node: &String| replicas.get(node)?.parse::<Position>().ok();
+        let newest = replicas.keys().max_by_key(|node| position(node));
         let newer = newest.filter(|node| position(node) > position(&own));
         if let Some(node) = newer.filter(|_| self.from.is_none()) {
             let message = format!("{node} has changes that {own} lacks. Nothing was changed");
@@ -82,7 +82,7 @@ impl Args {
             ));
         }
         if !self.consent.yes {
-            let nodes: Vec<&str> = copies.keys().map(String::as_str).collect();
+            let nodes: Vec<&str> = replicas.keys().map(String::as_str).collect();
             let mut message = format!(
                 "{} would give up all present quorum disks, and go on with a single one and the copy of {own}. Running groups stand still meanwhile",
                 nodes.join(" and ")
@@ -102,13 +102,13 @@ impl Args {
                 "the same command with --yes",
             ));
         }
-        wish.binds = true;
-        let agreed = when_ready(context, || self.host.ask(&wish, LISTENS_MAX))?.copies;
-        wish.ends = true;
+        request.binds = true;
+        let agreed = when_ready(context, || self.host.ask(&request, DISCOVERY_TIMEOUT))?.copies;
+        request.ends = true;
         // If the service does not exit, the next step reports that.
-        let _may_end_first = self.host.ask(&wish, LOOK_MAX);
-        let until = Instant::now() + LOOK_MAX;
-        while start::answers(&self.host) && Instant::now() < until {
+        let _may_end_first = self.host.ask(&request, QUERY_TIMEOUT);
+        let until = Instant::now() + QUERY_TIMEOUT;
+        while start::is_running(&self.host) && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(Some(agreed.into_keys().collect()))
@@ -133,18 +133,18 @@ impl Args {
     /// Creates the log and starts this machine's service on it.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.no_disk {
-            return alone(context, &self.host, self.consent.yes);
+            return run_without_disk(context, &self.host, self.consent.yes);
         }
         let read = || {
             let recovery = Recovery::new(&self.host.places(), self.from.as_deref());
-            recovery.map_err(|why| not_a_node(&why))
+            recovery.map_err(|why| founding_failure(&why))
         };
         let has_set = match self.host.status() {
             Ok(status) => status.disks.is_some(),
             Err(_) => read()?.has_set(),
         };
         let recovery = if has_set {
-            let Some(agreed) = self.agree(context)? else {
+            let Some(agreed) = self.give_up_disks(context)? else {
                 return Ok(Exit::Done);
             };
             let recovery = read()?;
@@ -173,22 +173,24 @@ impl Args {
                 (&label.cluster, label.id),
                 &label.times,
                 &consent,
-                Rest::Stays,
+                RemainingSpace::Keep,
                 context,
             )?
         };
         let Some(log) = made else {
             return Ok(Exit::Done);
         };
-        let seat = recovery.finish(&log).map_err(|why| not_a_node(&why))?;
+        let seat = recovery
+            .finish(&log)
+            .map_err(|why| founding_failure(&why))?;
         start::service(&self.host)?;
         // The operator has stopped the service on all nodes, so do not wait for other nodes or for
         // a network.
-        let wish = ReturnToCluster {
+        let request = ReturnToCluster {
             alone: true,
             from_disk: false,
         };
-        self.host.ask(&wish, LOOK_MAX)?;
+        self.host.ask(&request, QUERY_TIMEOUT)?;
         wait_for_owner(context, &self.host)?;
         let cluster = seat.name;
         let last = last.to_string();
@@ -208,13 +210,13 @@ fn when_ready<T>(
     context: &mut Context,
     ask: impl Fn() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let until = Instant::now() + LISTENS_MAX;
+    let until = Instant::now() + DISCOVERY_TIMEOUT;
     loop {
         match ask() {
             Err(why) if why.exit == Exit::NotReady && Instant::now() < until => {}
-            answer => {
+            reply => {
                 context.output.progress("");
-                return answer;
+                return reply;
             }
         }
         context.output.progress("listening for the others");
@@ -223,9 +225,9 @@ fn when_ready<T>(
 }
 
 /// Runs the cluster on this machine alone, without the quorum disk.
-fn alone(context: &mut Context, host: &Host, yes: bool) -> Result<Exit, Failure> {
+fn run_without_disk(context: &mut Context, host: &Host, yes: bool) -> Result<Exit, Failure> {
     start::service(host)?;
-    when_ready(context, || host.ask(&GoAlone { yes }, LOOK_MAX))?;
+    when_ready(context, || host.ask(&GoAlone { yes }, QUERY_TIMEOUT))?;
     wait_for_owner(context, host)?;
     let status = host.status()?;
     let alone = Alone {

@@ -99,18 +99,18 @@ pub(super) fn destination() -> Option<String> {
 }
 
 /// Maps the service's socket path on its own machine to the path that this process must connect to.
-pub(super) fn socket(there: &Path) -> PathBuf {
+pub(super) fn socket(service_socket: &Path) -> PathBuf {
     let mut remote = remote();
     let Some(Remote {
         destination,
         tunnel,
     }) = &mut *remote
     else {
-        return there.to_owned();
+        return service_socket.to_owned();
     };
     // Reconnect, so that watching commands resume when the machine is back.
     if tunnel.is_closed()
-        && let Ok(again) = Tunnel::open_unattended(destination, there)
+        && let Ok(again) = Tunnel::open_unattended(destination, service_socket)
     {
         *tunnel = again;
     }

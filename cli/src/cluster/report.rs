@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Request timeout, longer than the service's own timeout for an unresponsive node.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `qctl cluster report`.
 #[derive(clap::Args, Debug)]
@@ -36,12 +36,12 @@ impl Args {
     /// Queries every node and writes the file.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         context.output.progress("asking every node");
-        let report = self.host.ask(&GetReport {}, ANSWERS_WITHIN);
+        let report = self.host.ask(&GetReport {}, REPORT_TIMEOUT);
         context.output.progress("");
         let report = report?;
         // A report is needed most when something is broken, so record a failed check instead of
         // aborting.
-        let check = self.host.ask(&GetCheck::default(), ANSWERS_WITHIN);
+        let check = self.host.ask(&GetCheck::default(), REPORT_TIMEOUT);
         let mut document = json!(report);
         document["check"] =
             check.map_or_else(|why| json!({ "error": why.json() }), |all| json!(all));
@@ -51,7 +51,9 @@ impl Args {
             context.output.raw(text.as_bytes())?;
             return Ok(Exit::Done);
         }
-        let file = self.file.unwrap_or_else(|| usual_name(&report.cluster));
+        let file = self
+            .file
+            .unwrap_or_else(|| default_file_name(&report.cluster));
         write_new(&file, &text).map_err(|why| {
             let message = format!("{} cannot be made: {why}", file.display());
             Failure::new(
@@ -63,7 +65,7 @@ impl Args {
         context.output.report(&Written {
             file,
             nodes: report.nodes.into_keys().collect(),
-            silent: report.silent,
+            unresponsive: report.silent,
         })?;
         Ok(Exit::Done)
     }
@@ -71,7 +73,7 @@ impl Args {
 
 /// Returns the default file name. The cluster's name comes from another machine, so it is sanitised
 /// to keep it from selecting a directory.
-fn usual_name(cluster: &str) -> PathBuf {
+fn default_file_name(cluster: &str) -> PathBuf {
     let cluster = cluster.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
     let now = clock::now().time.replace(['-', ':'], "");
     let now = now.get(..15).unwrap_or_default();
@@ -94,7 +96,7 @@ fn write_new(path: &Path, text: &str) -> io::Result<()> {
 struct Written {
     file: PathBuf,
     nodes: Vec<String>,
-    silent: Vec<String>,
+    unresponsive: Vec<String>,
 }
 
 impl Report for Written {
@@ -103,17 +105,17 @@ impl Report for Written {
     }
 
     fn json(&self) -> Value {
-        json!({ "file": self.file.to_string_lossy(), "nodes": self.nodes, "silent": self.silent })
+        json!({ "file": self.file.to_string_lossy(), "nodes": self.nodes, "silent": self.unresponsive })
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let (file, nodes) = (self.file.display(), self.nodes.join(", "));
         writeln!(page, "{GOOD}written{GOOD:#}   {file}, with {nodes}")?;
-        if !self.silent.is_empty() {
-            let silent = self.silent.join(", ");
+        if !self.unresponsive.is_empty() {
+            let unresponsive = self.unresponsive.join(", ");
             writeln!(
                 page,
-                "missing   {silent}: no answer. If a service runs there, make a report there too"
+                "missing   {unresponsive}: no answer. If a service runs there, make a report there too"
             )?;
         }
         writeln!(

@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::config::pair;
 use super::host::Host;
-use super::kinds::{Types, check_by_itself};
+use super::kinds::{Types, check_with_program};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, GOOD, Report};
@@ -139,7 +139,7 @@ impl Args {
                 host.warn_if_stale(context);
                 let list = Resources {
                     all: resources(&host)?,
-                    in_full: false,
+                    detailed: false,
                 };
                 context.output.report(&list)?;
                 Ok(Exit::Done)
@@ -149,7 +149,7 @@ impl Args {
                 let one = find(&host, &resource)?;
                 let shown = Resources {
                     all: vec![one],
-                    in_full: true,
+                    detailed: true,
                 };
                 context.output.report(&shown)?;
                 Ok(Exit::Done)
@@ -157,23 +157,23 @@ impl Args {
             Verb::Add(args) => args.run(context),
             Verb::Set(args) => args.run(context),
             Verb::Remove(Named { resource, change }) => {
-                let (group, resource) = parts_of(&change.host, &resource)?;
+                let (group, resource) = resolve_name(&change.host, &resource)?;
                 change.make(context, &RemoveResource { group, resource })
             }
             Verb::Start(Named { resource, change }) => {
-                let (group, resource) = parts_of(&change.host, &resource)?;
+                let (group, resource) = resolve_name(&change.host, &resource)?;
                 change.make(context, &StartResource { group, resource })
             }
             Verb::Stop(Named { resource, change }) => {
-                let (group, resource) = parts_of(&change.host, &resource)?;
+                let (group, resource) = resolve_name(&change.host, &resource)?;
                 change.make(context, &StopResource { group, resource })
             }
             Verb::Clear(Named { resource, change }) => {
-                let (group, resource) = parts_of(&change.host, &resource)?;
+                let (group, resource) = resolve_name(&change.host, &resource)?;
                 change.make(context, &ClearResource { group, resource })
             }
             Verb::Follow(args) => {
-                let (group, resource) = parts_of(&args.change.host, &args.resource)?;
+                let (group, resource) = resolve_name(&args.change.host, &args.resource)?;
                 let files = FollowFiles {
                     group,
                     resource,
@@ -182,7 +182,7 @@ impl Args {
                 args.change.make(context, &files)
             }
             Verb::Unfollow(args) => {
-                let (group, resource) = parts_of(&args.change.host, &args.resource)?;
+                let (group, resource) = resolve_name(&args.change.host, &args.resource)?;
                 let files = UnfollowFiles {
                     group,
                     resource,
@@ -203,19 +203,19 @@ impl Add {
     fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let status = self.change.host.status()?;
         let groups = status.groups.iter().map(|group| group.name.as_str());
-        let found = groups.filter_map(|group| Some((group, below(&self.resource, group)?)));
+        let found = groups.filter_map(|group| Some((group, strip_group(&self.resource, group)?)));
         let Some((group, name)) = found.max_by_key(|(group, _)| group.len()) else {
             let message = format!("{} names no group that there is", self.resource);
             let next = "qctl group list   (a resource is GROUP.RESOURCE)";
             return Err(Failure::new(Exit::NoSuch, message, next));
         };
-        let (_, parameters) = parted(self.settings.clone());
+        let (_, parameters) = split_settings(self.settings.clone());
         check(&self.resource, &self.kind, &parameters)?;
         let mut settings: Settings = self.settings.into_iter().collect();
         if !self.needs.is_empty() {
             let needs = self.needs.iter();
             let needs: Vec<&str> = needs
-                .map(|need| below(need, group).unwrap_or(need))
+                .map(|need| strip_group(need, group).unwrap_or(need))
                 .collect();
             settings.insert("needs".into(), needs.join(","));
         }
@@ -232,7 +232,7 @@ impl Add {
 impl Set {
     fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let one = find(&self.change.host, &self.resource)?;
-        let (_, changed) = parted(self.settings.clone());
+        let (_, changed) = split_settings(self.settings.clone());
         let mut parameters = one.parameters.clone();
         parameters.extend(changed);
         parameters.retain(|_, value| !value.is_empty());
@@ -263,7 +263,7 @@ pub(super) fn check(
     kinds::about(kind)
         .map_err(|why| Failure::new(Exit::NoSuch, why.to_string(), "qctl resource kinds"))?;
     let checked = kinds::check(kind, &parameters);
-    let checked = checked.and_then(|()| check_by_itself(kind, &parameters));
+    let checked = checked.and_then(|()| check_with_program(kind, &parameters));
     checked.map_err(|why| {
         let next = format!("qctl resource kinds {kind}");
         Failure::usage(format!("{name} cannot be: {why}"), next)
@@ -273,7 +273,7 @@ pub(super) fn check(
 type Pairs = Vec<(String, String)>;
 
 /// Splits pairs into the settings common to all resources and the type-specific parameters.
-pub(super) fn parted(settings: Pairs) -> (Pairs, Pairs) {
+pub(super) fn split_settings(settings: Pairs) -> (Pairs, Pairs) {
     let fields = fields_of("resources");
     let is_setting = |(name, _): &(String, String)| {
         let mut fields = fields.iter();
@@ -283,13 +283,13 @@ pub(super) fn parted(settings: Pairs) -> (Pairs, Pairs) {
 }
 
 /// Resolves an existing resource to its group and its name within that group.
-fn parts_of(host: &Host, resource: &str) -> Result<(String, String), Failure> {
+fn resolve_name(host: &Host, resource: &str) -> Result<(String, String), Failure> {
     let one = find(host, resource)?;
     Ok((one.group, one.name))
 }
 
 /// Strips the `GROUP.` prefix from a resource name.
-fn below<'a>(resource: &'a str, group: &str) -> Option<&'a str> {
+fn strip_group<'a>(resource: &'a str, group: &str) -> Option<&'a str> {
     resource.strip_prefix(group)?.strip_prefix('.')
 }
 
@@ -315,9 +315,9 @@ fn resources(host: &Host) -> Result<Vec<Resource>, Failure> {
     let mut resources = Vec::new();
     for group in status.groups {
         for (name, resource) in group.resources {
-            let above = format!("groups/{}/resources/{name}/", group.name);
+            let prefix = format!("groups/{}/resources/{name}/", group.name);
             let own = values.iter().filter_map(|(key, value)| {
-                let key = key.strip_prefix(&above)?;
+                let key = key.strip_prefix(&prefix)?;
                 let is_setting = !key.contains('/') && !["kind", "files"].contains(&key);
                 is_setting.then(|| (key.to_owned(), value.clone()))
             });
@@ -344,7 +344,7 @@ fn find(host: &Host, name: &str) -> Result<Resource, Failure> {
     let resources = resources(host)?;
     let is_group = resources.iter().any(|one| one.group == name);
     let mut resources = resources.into_iter();
-    let one = resources.find(|one| below(name, &one.group) == Some(&one.name));
+    let one = resources.find(|one| strip_group(name, &one.group) == Some(&one.name));
     one.ok_or_else(|| {
         let message = format!("there is no resource {name}; one is named GROUP.RESOURCE");
         let next = if is_group {
@@ -360,7 +360,7 @@ fn find(host: &Host, name: &str) -> Result<Resource, Failure> {
 struct Resources {
     all: Vec<Resource>,
     /// Whether to print the dependencies, parameters and settings too.
-    in_full: bool,
+    detailed: bool,
 }
 
 impl Report for Resources {
@@ -398,7 +398,7 @@ impl Report for Resources {
                 Some(why) => writeln!(page, ": {why}")?,
                 None => writeln!(page)?,
             }
-            if !self.in_full {
+            if !self.detailed {
                 continue;
             }
             if !one.needs.is_empty() {

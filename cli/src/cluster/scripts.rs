@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_of_several_lines_does_the_same_on_one() {
+    fn encoded_script_behaves_like_the_original() {
         let script = "# it's a comment\nprintf '%s\\n' 'a\\tb' \"$0\" \\\n\t\"$1\"\ncat <<END\n100% `echo x`\nEND\nexit 3\n";
         let typed = ["sh", "-ec", script, "zero", "one two"];
         let line = stored(&typed).unwrap();

@@ -18,27 +18,27 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// Timeout for moving the groups away. systemd powers off if a shutdown takes half an hour.
-const LEAVE_MAX: Duration = Duration::from_mins(25);
+const LEAVE_TIMEOUT: Duration = Duration::from_mins(25);
 
 /// The reason recorded in the log.
-const WHY: &str = "the machine shuts down";
+const REASON: &str = "the machine shuts down";
 
 /// Interval between checks for resources that are stopping on this machine.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long to wait while no resource is stopping. After that, the cluster is evidently not moving
 /// the groups: it may have no owner, or be unable to reach this machine. A stopping resource has
 /// its own timeout, after which it is killed.
-const STILL_MAX: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for handing over the quorum disk.
-const HAND_OVER_MAX: Duration = Duration::from_secs(5);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval between requests to systemd to extend its timeout.
-const TOLD_EVERY: Duration = Duration::from_secs(5);
+const EXTEND_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long systemd waits after each extension request.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT_EXTENSION: Duration = Duration::from_secs(60);
 
 /// Grace period for anything still running after the groups have moved, such as a held group.
 const LAST_GRACE: Duration = Duration::from_secs(60);
@@ -55,7 +55,7 @@ pub(super) fn shut_down(change: &Change, context: &mut Context) -> Result<Exit, 
             .output
             .message(&format!("the groups of this machine stop here: {why}")),
     }
-    extend(LAST_GRACE + PATIENCE);
+    extend_timeout(LAST_GRACE + TIMEOUT_EXTENSION);
     end_everything(&socket, LAST_GRACE).map_err(|why| {
         Failure::new(
             Exit::TimedOut,
@@ -70,13 +70,13 @@ pub(super) fn shut_down(change: &Change, context: &mut Context) -> Result<Exit, 
 /// fails. The node rejoins when its service is next started.
 fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
     let asked = host.clone();
-    let (answered, answer) = channel();
+    let (reply_tx, reply_rx) = channel();
     // The thread is abandoned if the cluster does not reply.
-    std::thread::spawn(move || answered.send(ask_to_leave(&asked)));
+    std::thread::spawn(move || reply_tx.send(ask_to_leave(&asked)));
     let began = Instant::now();
-    let (mut stopped_at, mut told_at) = (began, None);
+    let (mut stopped_at, mut extended_at) = (began, None);
     let warning = loop {
-        match answer.recv_timeout(LOOK) {
+        match reply_rx.recv_timeout(POLL_INTERVAL) {
             Ok(left) => break left?,
             Err(RecvTimeoutError::Disconnected) => break None,
             Err(RecvTimeoutError::Timeout) => {}
@@ -84,20 +84,20 @@ fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
         if is_stopping(monitors) {
             stopped_at = Instant::now();
         }
-        if stopped_at.elapsed() >= STILL_MAX || began.elapsed() >= LEAVE_MAX {
+        if stopped_at.elapsed() >= STALL_TIMEOUT || began.elapsed() >= LEAVE_TIMEOUT {
             return Err("the cluster does not take them away".into());
         }
-        if told_at.is_none_or(|at: Instant| at.elapsed() >= TOLD_EVERY) {
-            told_at = Some(Instant::now());
-            extend(PATIENCE);
+        if extended_at.is_none_or(|at: Instant| at.elapsed() >= EXTEND_INTERVAL) {
+            extended_at = Some(Instant::now());
+            extend_timeout(TIMEOUT_EXTENSION);
         }
     };
     // Wait for the quorum disk's hand-over, which lets the next owner take it without delay.
     let since = Instant::now();
-    while since.elapsed() < HAND_OVER_MAX
+    while since.elapsed() < HAND_OVER_TIMEOUT
         && host.status().is_ok_and(|status| status.role == "owner")
     {
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(warning)
 }
@@ -106,7 +106,7 @@ fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
 fn ask_to_leave(host: &Host) -> Result<Option<String>, String> {
     let status = host.status().map_err(|why| why.message)?;
     let node = status.seen_by.clone();
-    let left = host.change(&LeaveNode { node }, WHY, LEAVE_MAX);
+    let left = host.change(&LeaveNode { node }, REASON, LEAVE_TIMEOUT);
     // The node has left even if the others then lack a quorum, and a shutdown cannot be refused.
     let left = match left {
         Err(why) if why.exit == Exit::No => Ok(Some(why.message)),
@@ -121,7 +121,7 @@ fn ask_to_leave(host: &Host) -> Result<Option<String>, String> {
         for group in others {
             scope.spawn(|| {
                 let group = group.name.clone();
-                drop(host.change(&MoveGroup { group, to: None }, WHY, LEAVE_MAX));
+                drop(host.change(&MoveGroup { group, to: None }, REASON, LEAVE_TIMEOUT));
             });
         }
     });
@@ -147,7 +147,7 @@ fn is_stopping(monitors: &Path) -> bool {
         let groups = Client::connect(socket, |_| ())?.list()?;
         Ok(groups
             .iter()
-            .any(|group| stops(group.state) || migrates(group)))
+            .any(|group| stops(group.state) || is_migrating(group)))
     };
     siblings(monitors)
         .iter()
@@ -156,7 +156,7 @@ fn is_stopping(monitors: &Path) -> bool {
 
 /// Returns whether `resource` is an active migration endpoint. A monitor labels each resource with
 /// its assignment, group and name.
-fn migrates(resource: &quorum::monitor::Status) -> bool {
+fn is_migrating(resource: &quorum::monitor::Status) -> bool {
     let group = resource
         .assignment
         .as_deref()
@@ -166,7 +166,7 @@ fn migrates(resource: &quorum::monitor::Status) -> bool {
 }
 
 /// Extends the unit's stop timeout, after which systemd would kill it.
-fn extend(by: Duration) {
+fn extend_timeout(by: Duration) {
     let by = u32::try_from(by.as_micros()).unwrap_or(u32::MAX);
-    let _not_of_systemd = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(by)]);
+    let _best_effort = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(by)]);
 }

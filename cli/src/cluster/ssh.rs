@@ -32,7 +32,7 @@ const READY: &str = "qctl-is-connected";
 const GREETING_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Timeout for the first request to the service.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options for ssh. It reuses a shared connection but never becomes the control master, and detects
 /// a dead peer within six seconds.
@@ -88,11 +88,11 @@ impl Tunnel {
             let next = "install OpenSSH's client, and check that /tmp is writable";
             Failure::new(Exit::CannotOpen, message, next)
         };
-        let folder = Folder::new().map_err(local_failure)?;
-        let local = folder.0.join("socket");
+        let dir = SocketDir::new().map_err(local_failure)?;
+        let local = dir.0.join("socket");
         let forward = format!("-L{}:{}", local.display(), remote.display());
         let mut ssh = Ssh::start(destination, forward, options).map_err(local_failure)?;
-        if !ssh.is_ready() {
+        if !ssh.wait_until_ready() {
             let message = format!("ssh did not connect to {destination}");
             return Err(Failure::new(
                 Exit::Transport,
@@ -104,8 +104,8 @@ impl Tunnel {
         let handle = open.read(true).custom_flags(libc::O_PATH).open(&local);
         let handle = handle.map_err(local_failure)?;
         let socket = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
-        drop(folder);
-        match AdminClient::new(&socket).ask(&GetWaiting::default(), ANSWER_MAX) {
+        drop(dir);
+        match AdminClient::new(&socket).ask(&GetWaiting::default(), REPLY_TIMEOUT) {
             Ok(_) | Err(AdminError::Problem(_)) => Ok(Self {
                 socket,
                 _handle: handle,
@@ -164,7 +164,7 @@ impl Ssh {
     }
 
     /// Waits until the remote command runs. Returns false if ssh exits first.
-    fn is_ready(&mut self) -> bool {
+    fn wait_until_ready(&mut self) -> bool {
         self.process.stdout.as_mut().is_some_and(|output| {
             let lines = BufReader::new(output.take(GREETING_BYTES_MAX)).split(b'\n');
             lines
@@ -197,15 +197,15 @@ pub(crate) fn program() -> io::Result<Command> {
 
 /// A temporary directory that only this user can access. It is in /tmp because a socket's path must
 /// be short and, for ssh, contain no colon.
-struct Folder(PathBuf);
+struct SocketDir(PathBuf);
 
-impl Folder {
+impl SocketDir {
     fn new() -> io::Result<Self> {
         Ok(Self(nix::unistd::mkdtemp("/tmp/qctl-ssh-XXXXXX")?))
     }
 }
 
-impl Drop for Folder {
+impl Drop for SocketDir {
     fn drop(&mut self) {
         let _gone = fs::remove_dir_all(&self.0);
     }

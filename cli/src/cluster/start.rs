@@ -6,10 +6,10 @@
 )]
 
 use super::change::{Change, Outcome};
-use super::host::{Host, LOOK_MAX, NEXT_WITHOUT_CLUSTER, NO_CLUSTER};
+use super::host::{Host, NEXT_WITHOUT_CLUSTER, NO_CLUSTER, QUERY_TIMEOUT};
 use super::join::wait_for_membership;
 use super::listen::{address, lost_address};
-use super::{place, units};
+use super::{local_seat, units};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::interrupt::Interrupts;
@@ -27,7 +27,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Timeout for a newly started service to respond.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of groups named in a remark.
 const GROUPS_MAX: usize = 5;
@@ -52,7 +52,7 @@ impl Serve {
         let interrupts = Interrupts::catch(context.output.is_json());
         let places = self.host.places();
         if self.host.host_files.is_none()
-            && let Err(why) = units::bring()
+            && let Err(why) = units::ensure_installed()
         {
             let text =
                 format!("a shutdown of this machine may end its groups without notice: {why}");
@@ -71,7 +71,7 @@ impl Serve {
         })?;
         if let Some(address) = self.metrics {
             let host = self.host.clone();
-            let at = metrics::serve(address, move || super::figures::page(&host))?;
+            let at = metrics::serve(address, move || super::node_metrics::page(&host))?;
             context
                 .output
                 .message(&format!("metrics at http://{at}/metrics"));
@@ -79,8 +79,8 @@ impl Serve {
         let stopper = service.stopper();
         interrupts.arm();
         std::thread::spawn(move || {
-            while !interrupts.came() {
-                interrupts.wait(LOOK_MAX);
+            while !interrupts.is_interrupted() {
+                interrupts.wait(QUERY_TIMEOUT);
             }
             stopper.stop();
         });
@@ -145,52 +145,52 @@ impl Args {
             return change.make(context, &StartCluster {});
         }
         if !addresses.is_empty() {
-            self.go_there()?;
+            self.change_addresses()?;
         }
-        let returns = take_part(host)?;
+        let rejoined = rejoin(host)?;
         if *alone || *from_disk {
-            let wish = ReturnToCluster {
+            let request = ReturnToCluster {
                 alone: *alone,
                 from_disk: *from_disk,
             };
-            host.ask(&wish, LOOK_MAX)?;
+            host.ask(&request, QUERY_TIMEOUT)?;
         }
         if !addresses.is_empty() {
             // The node cannot communicate with the others until they accept its new addresses.
             wait_for_membership(context, host)?;
         }
-        let mut changed = change.ask(context, &StartCluster {})?;
-        if change.is_patient() {
+        let mut changed = change.submit(context, &StartCluster {})?;
+        if change.should_wait() {
             wait_for_membership(context, host)?;
             changed.remarks.extend(not_online(&host.status()?.groups));
         }
         context.output.report(&Outcome(changed))?;
-        if returns {
+        if rejoined {
             context.output.message("this machine takes part again");
         }
         Ok(Exit::Done)
     }
 
     /// Changes this machine's listen addresses. The service then notifies the other nodes.
-    fn go_there(&self) -> Result<(), Failure> {
+    fn change_addresses(&self) -> Result<(), Failure> {
         let host = &self.change.host;
         let listen: Result<Vec<SocketAddr>, Failure> =
             self.addresses.iter().map(|text| address(text)).collect();
         let listen = listen?;
-        let seat = place::seat(host)?;
+        let seat = local_seat::seat(host)?;
         let seat =
             seat.ok_or_else(|| Failure::new(Exit::CannotOpen, NO_CLUSTER, NEXT_WITHOUT_CLUSTER))?;
         if listen == seat.listen {
             return Ok(());
         }
-        let is_held = |one: &&SocketAddr| seat.listen.contains(one) && answers(host);
+        let is_held = |one: &&SocketAddr| seat.listen.contains(one) && is_running(host);
         super::listen::listen(listen.iter().filter(|one| !is_held(one)))?;
         let reseat = Reseat {
             seat: Seat { listen, ..seat },
             anew: false,
             moved: true,
         };
-        place::take(host, &reseat)
+        local_seat::take(host, &reseat)
     }
 }
 
@@ -201,27 +201,32 @@ fn not_online(groups: &[Group]) -> Vec<String> {
         .filter(|one| one.wanted && one.state != "online");
     let (failed, starting): (Vec<&Group>, Vec<&Group>) =
         wanted.partition(|one| one.state == "failed");
-    let told = [("failed", failed), ("not online yet", starting)];
-    let told = told.into_iter().filter(|(_, groups)| !groups.is_empty());
-    told.map(|(how, groups)| {
-        let names = groups.iter().take(GROUPS_MAX);
-        let names: Vec<&str> = names.map(|one| one.name.as_str()).collect();
-        let more = match groups.len() - names.len() {
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        format!("{how}: {}{more}   (qctl status)", names.join(", "))
-    })
-    .collect()
+    let by_state = [("failed", failed), ("not online yet", starting)];
+    let by_state = by_state
+        .into_iter()
+        .filter(|(_, groups)| !groups.is_empty());
+    by_state
+        .map(|(how, groups)| {
+            let names = groups.iter().take(GROUPS_MAX);
+            let names: Vec<&str> = names.map(|one| one.name.as_str()).collect();
+            let more = match groups.len() - names.len() {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            format!("{how}: {}{more}   (qctl status)", names.join(", "))
+        })
+        .collect()
 }
 
 /// Ensures that this host participates in its cluster. Returns whether it had left or its service
 /// was not running.
-pub(super) fn take_part(host: &Host) -> Result<bool, Failure> {
-    let until = Instant::now() + ANSWERS_WITHIN;
+pub(super) fn rejoin(host: &Host) -> Result<bool, Failure> {
+    let until = Instant::now() + STARTUP_TIMEOUT;
     let mut had_left = false;
     loop {
-        let asked = host.client().ask(&ReturnToCluster::default(), LOOK_MAX);
+        let asked = host
+            .client()
+            .ask(&ReturnToCluster::default(), QUERY_TIMEOUT);
         match asked {
             Ok(asked) if asked.had_left => had_left = true,
             // The service is restarting, and the reply may be lost when the old incarnation stops.
@@ -232,14 +237,14 @@ pub(super) fn take_part(host: &Host) -> Result<bool, Failure> {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    let runs = answers(host);
+    let runs = is_running(host);
     service(host)?;
     Ok(had_left || !runs)
 }
 
 /// Ensures that this host's service runs, now and after the next boot.
 pub(super) fn service(host: &Host) -> Result<(), Failure> {
-    if answers(host) {
+    if is_running(host) {
         return Ok(());
     }
     // Report these problems here, because the service would only write them to its log.
@@ -279,15 +284,15 @@ pub(super) fn service(host: &Host) -> Result<(), Failure> {
             "qctl serve   (to see why)",
         )
     })?;
-    let until = Instant::now() + ANSWERS_WITHIN;
-    while !answers(host) {
+    let until = Instant::now() + STARTUP_TIMEOUT;
+    while !is_running(host) {
         let ended = started.as_mut().map(Child::try_wait);
         if let Some(Ok(Some(_))) = ended {
             return Err(Failure::new(
                 Exit::CannotOpen,
                 format!(
                     "the service of this node ended at once: {}",
-                    last_words(host)
+                    last_logged_error(host)
                 ),
                 "fix that, then: qctl cluster start",
             ));
@@ -305,7 +310,7 @@ pub(super) fn service(host: &Host) -> Result<(), Failure> {
 }
 
 /// Returns whether the service responds.
-pub(super) fn answers(host: &Host) -> bool {
+pub(super) fn is_running(host: &Host) -> bool {
     host.status().is_ok()
 }
 
@@ -332,10 +337,10 @@ fn spawn(host: &Host) -> io::Result<Child> {
         .open(places.state.join(LOG))?;
     let mut command = Command::new("/proc/self/exe");
     command.arg("serve");
-    if let Some(folder) = &host.host_files {
-        command.arg("--host-files").arg(folder);
+    if let Some(dir) = &host.host_files {
+        command.arg("--host-files").arg(dir);
         // The monitor and its resources get the directory from the environment.
-        command.env("QCTL_HOST_FILES", folder);
+        command.env("QCTL_HOST_FILES", dir);
     }
     command
         .current_dir("/")
@@ -348,7 +353,7 @@ fn spawn(host: &Host) -> io::Result<Child> {
 }
 
 /// Returns the last error in the log of a directly spawned service.
-fn last_words(host: &Host) -> String {
+fn last_logged_error(host: &Host) -> String {
     let log = std::fs::read_to_string(host.places().state.join(LOG)).unwrap_or_default();
     let mut lines = log.lines().rev();
     let error = lines.find_map(|line| line.strip_prefix("error: "));

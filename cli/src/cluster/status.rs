@@ -2,10 +2,10 @@
 
 use super::advice::{headline, next_steps};
 use super::copies::GroupCopies;
+use super::failure_output::{CapturedOutput, failures};
 use super::host::Host;
-use super::printed::{Printed, failures};
 use super::upgrade::WithVersions;
-use super::witness::Noted;
+use super::witness::WithVoterWarning;
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, FAINT, GOOD, Report, STRONG};
@@ -17,7 +17,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 /// Refresh interval of `--watch`.
-const AGAIN: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `qctl status`.
 #[derive(clap::Args, Debug)]
@@ -37,21 +37,26 @@ impl Args {
     /// Prints the status.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut status = self.host.status()?;
-        let (mut failed, mut printed) = (Vec::new(), Printed::default());
+        let (mut failed, mut printed) = (Vec::new(), CapturedOutput::default());
         loop {
             if failures(&status) != failed {
-                (failed, printed) = (failures(&status), Printed::of_failed(&self.host, &status));
+                (failed, printed) = (
+                    failures(&status),
+                    CapturedOutput::of_failed(&self.host, &status),
+                );
             }
             let exit = if status.healthy { Exit::Done } else { Exit::No };
             if !self.watch {
-                context.output.report(&self.noted(status, printed))?;
+                context.output.report(&self.build_report(status, printed))?;
                 return Ok(exit);
             }
-            context.output.page(&self.noted(status, printed.clone()))?;
+            context
+                .output
+                .page(&self.build_report(status, printed.clone()))?;
             if context.output.is_closed() {
                 return Ok(exit);
             }
-            std::thread::sleep(AGAIN);
+            std::thread::sleep(REFRESH_INTERVAL);
             status = self.next(context);
         }
     }
@@ -63,19 +68,19 @@ impl Args {
                 Ok(status) => return status,
                 Err(why) => context.output.progress(&why.message),
             }
-            std::thread::sleep(AGAIN);
+            std::thread::sleep(REFRESH_INTERVAL);
         }
     }
 
-    fn noted(&self, status: Status, printed: Printed) -> impl Report {
+    fn build_report(&self, status: Status, printed: CapturedOutput) -> impl Report {
         let disk = status.disk.name.clone();
         let copies = GroupCopies::of(&self.host, &status.groups);
-        let page = Noted::new(Page(status, printed, copies), &self.host, &disk);
+        let page = WithVoterWarning::new(Page(status, printed, copies), &self.host, &disk);
         WithVersions::new(page, &self.host)
     }
 }
 
-struct Page(Status, Printed, GroupCopies);
+struct Page(Status, CapturedOutput, GroupCopies);
 
 impl Report for Page {
     fn schema(&self) -> &'static str {
@@ -109,7 +114,7 @@ impl Report for Page {
         Nodes(status.nodes.clone()).text(page)?;
         writeln!(page)?;
         Groups::new(status.groups.clone()).text(page)?;
-        super::guest::reserve(status, page)?;
+        super::guest::write_failover_capacity(status, page)?;
         self.2.text(page)?;
         let disk = &status.disk;
         match &status.disks {
@@ -175,7 +180,7 @@ impl Report for Nodes {
                 1 => write!(page, "  1 group")?,
                 groups => write!(page, "  {groups} groups")?,
             }
-            super::guest::room(node, page)?;
+            super::guest::write_capacity(node, page)?;
             if node.avoided {
                 let name = &node.name;
                 write!(
@@ -193,18 +198,18 @@ impl Report for Nodes {
 pub(super) struct Groups {
     all: Vec<Group>,
     /// Whether to list the resources of healthy groups too.
-    in_full: bool,
+    detailed: bool,
 }
 
 impl Groups {
     pub(super) const fn new(all: Vec<Group>) -> Self {
-        let in_full = false;
-        Self { all, in_full }
+        let detailed = false;
+        Self { all, detailed }
     }
 
-    pub(super) const fn in_full(all: Vec<Group>) -> Self {
-        let in_full = true;
-        Self { all, in_full }
+    pub(super) const fn detailed(all: Vec<Group>) -> Self {
+        let detailed = true;
+        Self { all, detailed }
     }
 }
 
@@ -261,10 +266,10 @@ impl Report for Groups {
                 }
                 _ => writeln!(page)?,
             }
-            let is_told = wrong || self.in_full;
-            let told = group.resources.iter();
-            let told = told.filter(|(_, one)| is_told || has_warning(one));
-            for (name, resource) in told {
+            let shows_all = wrong || self.detailed;
+            let shown = group.resources.iter();
+            let shown = shown.filter(|(_, one)| shows_all || has_warning(one));
+            for (name, resource) in shown {
                 // Do not repeat a reason that the group's line already shows.
                 let why = resource.why.iter().find(|why| !group.why.contains(*why));
                 let why = why.map(|why| format!("   {why}")).unwrap_or_default();

@@ -6,7 +6,7 @@ use quorum::service::requests::Settings;
 use quorum_core::views::{Days, fields_of};
 
 /// Returns the canonical form of a setting. A value that is not a valid time is returned unchanged.
-pub(super) fn plain(name: &str, value: &str) -> String {
+pub(super) fn normalize(name: &str, value: &str) -> String {
     let is_of_cluster = !name.contains('/') || name.starts_with("groups/");
     let field = name.rsplit('/').next().unwrap_or(name);
     let is_seconds = || {
@@ -39,7 +39,7 @@ pub(super) fn split_failback(settings: &mut Settings) -> bool {
     let Ok(days) = days.trim().parse::<Days>() else {
         return false;
     };
-    let hours = plain("failback", if hours.is_empty() { "always" } else { hours });
+    let hours = normalize("failback", if hours.is_empty() { "always" } else { hours });
     settings.insert("failback".to_owned(), hours);
     settings.insert("failback_days".to_owned(), days.to_string());
     true
@@ -64,10 +64,10 @@ fn hours(typed: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{plain, split_failback};
+    use super::{normalize, split_failback};
 
     #[test]
-    fn times_are_read_as_people_type_them() {
+    fn times_are_normalized() {
         for (name, typed, wanted) in [
             ("stop_s", "20s", "20"),
             ("stop_s", "5m", "300"),
@@ -79,7 +79,7 @@ mod tests {
             ("failback", "22-24", "22:00-00:00"),
             ("failback", "always", "always"),
         ] {
-            assert_eq!(plain(name, typed), wanted, "{name}={typed}");
+            assert_eq!(normalize(name, typed), wanted, "{name}={typed}");
         }
     }
 
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_of_the_cluster_stays_as_it_was_typed() {
+    fn other_values_are_left_unchanged() {
         for (name, typed) in [
             ("stop_s", "soon"),
             ("stop_s", "1500ms"),
@@ -108,7 +108,7 @@ mod tests {
             ("timeout_s", "5m"),
             ("failback", "now-then"),
         ] {
-            assert_eq!(plain(name, typed), typed, "{name}");
+            assert_eq!(normalize(name, typed), typed, "{name}");
         }
     }
 }

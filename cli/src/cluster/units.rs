@@ -16,13 +16,13 @@ const GROUPS: &str = "qctl-groups.service";
 const SHUTDOWN: &str = "qctl-shutdown.service";
 
 /// The name and contents of each unit.
-const TEXTS: [(&str, &str); 2] = [
+const UNIT_FILES: [(&str, &str); 2] = [
     (GROUPS, include_str!("../../dist/qctl-groups.service")),
     (SHUTDOWN, include_str!("../../dist/qctl-shutdown.service")),
 ];
 
 /// The directories that systemd searches for units.
-const FOLDERS: [&str; 4] = [
+const UNIT_DIRS: [&str; 4] = [
     "/etc/systemd/system",
     "/run/systemd/system",
     "/usr/lib/systemd/system",
@@ -35,10 +35,10 @@ const PROGRAM: &str = "/usr/bin/qctl";
 
 /// Total time that the service waits for systemd. It is short because running groups need their
 /// leases renewed.
-const ANSWERS_MAX: Duration = Duration::from_secs(1);
+const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for a busy systemd to start the units in the background.
-const START_MAX: Duration = Duration::from_mins(2);
+const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Installs and starts the units if this process is `qctl.service`. Must run before a monitor is
 /// started.
@@ -46,20 +46,20 @@ const START_MAX: Duration = Duration::from_mins(2);
 /// # Errors
 /// Fails if the units cannot be installed or started. Groups still run, but a shutdown terminates
 /// them without notice.
-pub(super) fn bring() -> io::Result<()> {
+pub(super) fn ensure_installed() -> io::Result<()> {
     let ours = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let is_unit = ours.lines().any(|group| group.ends_with("/qctl.service"));
     if !is_unit || has_home() {
         return Ok(());
     }
     let is_missing = |unit: &str| {
-        !FOLDERS
+        !UNIT_DIRS
             .iter()
-            .any(|folder| Path::new(folder).join(unit).exists())
+            .any(|dir| Path::new(dir).join(unit).exists())
     };
     let program = std::env::current_exe()?;
     let mut has_written = false;
-    for (unit, text) in TEXTS.into_iter().filter(|(unit, _)| is_missing(unit)) {
+    for (unit, text) in UNIT_FILES.into_iter().filter(|(unit, _)| is_missing(unit)) {
         let text = text.replace(PROGRAM, &program.to_string_lossy());
         std::fs::write(Path::new(RUNTIME).join(unit), text)?;
         has_written = true;
@@ -68,15 +68,15 @@ pub(super) fn bring() -> io::Result<()> {
     Builder::new()
         .name("units".into())
         .spawn(move || done.send(start(has_written)))?;
-    outcome.recv_timeout(ANSWERS_MAX).unwrap_or_else(|_| {
+    outcome.recv_timeout(FOREGROUND_TIMEOUT).unwrap_or_else(|_| {
         Err(io::Error::other(format!(
-            "systemd has not answered within {ANSWERS_MAX:?}, and the units start when it does"
+            "systemd has not answered within {FOREGROUND_TIMEOUT:?}, and the units start when it does"
         )))
     })
 }
 
 fn start(reloads: bool) -> io::Result<()> {
-    let until = Instant::now() + START_MAX;
+    let until = Instant::now() + START_TIMEOUT;
     if reloads {
         systemctl(until, &["daemon-reload"])?;
     }
@@ -86,18 +86,18 @@ fn start(reloads: bool) -> io::Result<()> {
 }
 
 fn systemctl(until: Instant, arguments: &[&str]) -> io::Result<()> {
-    let mut asked = Command::new("systemctl")
+    let mut child = Command::new("systemctl")
         .args(arguments)
         .stdin(Stdio::null())
         .spawn()?;
     let why = loop {
-        match asked.try_wait()? {
+        match child.try_wait()? {
             Some(status) if status.success() => return Ok(()),
             Some(status) => break status.to_string(),
             None if Instant::now() >= until => {
-                asked.kill()?;
-                asked.wait()?;
-                break format!("no answer within {START_MAX:?}");
+                child.kill()?;
+                child.wait()?;
+                break format!("no answer within {START_TIMEOUT:?}");
             }
             None => std::thread::sleep(Duration::from_millis(5)),
         }

@@ -1,7 +1,7 @@
 //! `qctl cluster upgrade`, and the notes about an unfinished upgrade in other commands' output.
 
 use super::change::Change;
-use super::host::{Host, LOOK_MAX};
+use super::host::{Host, QUERY_TIMEOUT};
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Report;
@@ -33,7 +33,7 @@ impl Args {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let host = &self.change.host;
         let plan = Plan(
-            host.ask(&GetVersions::default(), LOOK_MAX)
+            host.ask(&GetVersions::default(), QUERY_TIMEOUT)
                 .map_err(explain)?,
         );
         let is_done = plan.0.level >= plan.0.newest_level;
@@ -125,7 +125,7 @@ pub(super) struct WithVersions<R>(R, Option<Versions>);
 impl<R> WithVersions<R> {
     /// Wraps `page`. Adds no notes for a level 1 service, which does not know the request.
     pub(super) fn new(page: R, host: &Host) -> Self {
-        let versions = host.ask(&GetVersions::default(), LOOK_MAX).ok();
+        let versions = host.ask(&GetVersions::default(), QUERY_TIMEOUT).ok();
         Self(page, versions.filter(|versions| !versions.notes.is_empty()))
     }
 }

@@ -14,10 +14,10 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 /// Interval between attempts to reconnect to the service.
-const AGAIN: Duration = Duration::from_millis(500);
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// After this long without a change, the watch checks that its node is not cut off.
-const QUIET: Duration = Duration::from_secs(2);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// `qctl config watch`.
 #[derive(clap::Args, Debug)]
@@ -52,7 +52,7 @@ impl Args {
                 Err(why) => return Err(self.host.failure(why)),
                 Ok(()) => {}
             }
-            std::thread::sleep(AGAIN);
+            std::thread::sleep(RECONNECT_INTERVAL);
         }
         Ok(Exit::Done)
     }
@@ -79,7 +79,7 @@ impl Args {
         let mut staleness = Staleness::default();
         staleness.check(&self.host, context);
         loop {
-            let seen = match received.recv_timeout(QUIET) {
+            let seen = match received.recv_timeout(IDLE_CHECK_INTERVAL) {
                 Ok(Ok(seen)) => seen,
                 Ok(Err(why)) => return Ok(Err(why)),
                 Err(RecvTimeoutError::Disconnected) => break,

@@ -3,9 +3,9 @@
 //! Uses the local node's status and events. A group's events are shown together with the recent
 //! events of the nodes that they mention.
 
+use super::failure_output::CapturedOutput;
 use super::host::Host;
-use super::moments;
-use super::printed::Printed;
+use super::timestamps;
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{FAINT, Report, STRONG};
@@ -18,10 +18,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 /// Maximum number of events shown.
-const TOLD_MAX: usize = 12;
+const EVENTS_MAX: usize = 12;
 
 /// Number of preceding events searched for an event's causes.
-const BEFORE_MAX: u64 = 40;
+const CAUSE_WINDOW: u64 = 40;
 
 /// The kinds of node and disk events that can affect groups.
 const CAUSES: [&str; 8] = [
@@ -36,7 +36,7 @@ const CAUSES: [&str; 8] = [
 ];
 
 /// The kinds of events that show which node has the quorum disk, and why that changed.
-const OF_DISK: [&str; 8] = [
+const DISK_EVENTS: [&str; 8] = [
     "suspected",
     "disk-held",
     "disk-exposed",
@@ -79,7 +79,7 @@ impl Args {
             }
         };
         let names: Vec<&str> = reasons.iter().map(|one| one.name.as_str()).collect();
-        let printed = Printed::of_named(&self.host, &status, &names);
+        let printed = CapturedOutput::of_named(&self.host, &status, &names);
         context.output.report(&Reasons {
             printed,
             problems: status.problems,
@@ -135,7 +135,7 @@ impl From<&Event> for Because {
 
 fn reason(status: &Status, events: &[Event], name: &str) -> Result<Reason, Failure> {
     let nodes: BTreeSet<&str> = status.nodes.iter().map(|node| node.name.as_str()).collect();
-    let because = because(events, name, &nodes);
+    let because = related_events(events, name, &nodes);
     let with = |is: String, obstacles| Reason {
         name: name.to_owned(),
         is,
@@ -185,9 +185,9 @@ fn reason(status: &Status, events: &[Event], name: &str) -> Result<Reason, Failu
         );
         let own = events
             .iter()
-            .filter(|event| OF_DISK.contains(&event.kind.as_str()));
+            .filter(|event| DISK_EVENTS.contains(&event.kind.as_str()));
         let own: Vec<&Event> = own.collect();
-        let last = &own[own.len().saturating_sub(TOLD_MAX)..];
+        let last = &own[own.len().saturating_sub(EVENTS_MAX)..];
         return Ok(Reason {
             name: name.to_owned(),
             is,
@@ -200,11 +200,11 @@ fn reason(status: &Status, events: &[Event], name: &str) -> Result<Reason, Failu
 }
 
 /// Returns the latest events about `name`, together with their causes.
-fn because(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<Because> {
+fn related_events(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<Because> {
     let about = |event: &&Event| event.of.iter().any(|one| one == name);
     let own: Vec<&Event> = events.iter().filter(about).collect();
-    let own = &own[own.len().saturating_sub(TOLD_MAX)..];
-    let mut told: BTreeMap<u64, &Event> = own.iter().map(|event| (event.number, *event)).collect();
+    let own = &own[own.len().saturating_sub(EVENTS_MAX)..];
+    let mut shown: BTreeMap<u64, &Event> = own.iter().map(|event| (event.number, *event)).collect();
     for event in own {
         let words = event
             .text
@@ -212,7 +212,7 @@ fn because(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<Because>
         let named: BTreeSet<&str> = words.filter(|word| nodes.contains(word)).collect();
         let before = events.iter().filter(|cause| {
             let is_before =
-                cause.number < event.number && cause.number + BEFORE_MAX >= event.number;
+                cause.number < event.number && cause.number + CAUSE_WINDOW >= event.number;
             let is_cause = CAUSES.contains(&cause.kind.as_str());
             is_before && is_cause && cause.of.iter().any(|one| named.contains(one.as_str()))
         });
@@ -223,17 +223,17 @@ fn because(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<Because>
         let other = last.into_values();
         // Ignore events about the resources of other groups.
         let other = other.filter(|cause| !cause.kind.starts_with("resource-") || about(cause));
-        told.extend(other.map(|cause| (cause.number, cause)));
+        shown.extend(other.map(|cause| (cause.number, cause)));
     }
-    let mut because: Vec<Because> = told.into_values().map(Because::from).collect();
-    because.drain(..because.len().saturating_sub(TOLD_MAX));
+    let mut because: Vec<Because> = shown.into_values().map(Because::from).collect();
+    because.drain(..because.len().saturating_sub(EVENTS_MAX));
     because
 }
 
 struct Reasons {
     problems: Vec<String>,
     reasons: Vec<Reason>,
-    printed: Printed,
+    printed: CapturedOutput,
 }
 
 impl Report for Reasons {
@@ -265,7 +265,7 @@ impl Report for Reasons {
                 writeln!(page, "  {node} {why}")?;
             }
             for one in &reason.because {
-                let time = moments::local(&one.time);
+                let time = timestamps::local(&one.time);
                 writeln!(page, "  {FAINT}{time}{FAINT:#}  {}", one.text)?;
             }
         }
@@ -275,7 +275,7 @@ impl Report for Reasons {
 
 #[cfg(test)]
 mod tests {
-    use super::because;
+    use super::related_events;
     use quorum::service::events::Event;
     use std::collections::BTreeSet;
 
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happened_to_the_node_stands_before_what_happened_to_its_group() {
+    fn node_events_precede_the_group_event_they_caused() {
         let events = [
             event(1, "node-joined", &["b"], "b is a member"),
             event(
@@ -311,8 +311,8 @@ mod tests {
             ),
         ];
         let nodes = BTreeSet::from(["a", "b"]);
-        let told = because(&events, "web", &nodes);
-        let told: Vec<u64> = told.iter().map(|one| one.number).collect();
-        assert_eq!(told, [1, 3, 5]);
+        let shown = related_events(&events, "web", &nodes);
+        let shown: Vec<u64> = shown.iter().map(|one| one.number).collect();
+        assert_eq!(shown, [1, 3, 5]);
     }
 }

@@ -1,10 +1,10 @@
 //! `qctl witness`: a third machine that hosts a small quorum disk and runs nothing else.
 
 use super::change::Change;
-use super::create::not_a_node;
-use super::host::{Host, LOOK_MAX};
+use super::create::founding_failure;
+use super::host::{Host, QUERY_TIMEOUT};
 use super::join::token;
-use super::listen::{ListenArgs, texts};
+use super::listen::{ListenArgs, format_addresses};
 use crate::Context;
 use crate::disk::plan::Consent;
 use crate::exit::{Exit, Failure};
@@ -24,13 +24,13 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Timeout for joining. The admission is a database change, and may have to wait for a new owner.
-const JOIN_MAX: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for a witness to format its disk, even on a memory card, and be contacted by a node.
-const CONTACT_MAX: Duration = Duration::from_secs(60);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout from the first contact until the witness's disk votes.
-const VOTE_MAX: Duration = Duration::from_secs(20);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Transports whose disks are usually visible to other machines too.
 const SHARED_TRANSPORTS: [&str; 5] = ["iscsi", "fc", "sas", "tcp", "rdma"];
@@ -96,17 +96,17 @@ impl Args {
             Verb::Serve { host } => serve(context, &host),
             Verb::Status { host } => {
                 let status = status(&host)?;
-                let is_well = status.problems.is_empty();
+                let is_healthy = status.problems.is_empty();
                 context.output.report(&Page(status))?;
-                Ok(if is_well { Exit::Done } else { Exit::No })
+                Ok(if is_healthy { Exit::Done } else { Exit::No })
             }
             Verb::List { host } => {
-                let disks = host.ask(&GetHostedDisks {}, LOOK_MAX)?;
+                let disks = host.ask(&GetHostedDisks {}, QUERY_TIMEOUT)?;
                 context.output.report(&List(disks))?;
                 Ok(Exit::Done)
             }
             Verb::Remove { name, change } => {
-                let disks = change.host.ask(&GetHostedDisks {}, LOOK_MAX)?.disks;
+                let disks = change.host.ask(&GetHostedDisks {}, QUERY_TIMEOUT)?.disks;
                 if !disks.iter().any(|one| one.is_witness && one.host == name) {
                     let message = format!("there is no witness {name}");
                     return Err(Failure::new(Exit::NoSuch, message, "qctl witness list"));
@@ -119,7 +119,7 @@ impl Args {
 }
 
 /// Returns a disk's display name, which omits a hosted disk's addresses and key.
-pub(super) fn short(disk: &str) -> &str {
+pub(super) fn display_name(disk: &str) -> &str {
     let hosted = DiskName::parse(disk).and(disk.split_once('@'));
     hosted.map_or(disk, |(machine, _)| machine)
 }
@@ -135,24 +135,23 @@ pub(super) fn write_warning(page: &mut dyn Write, heading: &str, host: &str) -> 
 
 /// Returns the machine whose disk is the only voter, if any. Earlier versions of the service have
 /// no hosted disks.
-pub(super) fn decides_alone(host: &Host) -> Option<String> {
-    host.ask(&GetHostedDisks {}, LOOK_MAX).ok()?.decides_alone
+pub(super) fn sole_voter(host: &Host) -> Option<String> {
+    host.ask(&GetHostedDisks {}, QUERY_TIMEOUT)
+        .ok()?
+        .decides_alone
 }
 
 /// A report followed by the sole-voter warning, if that applies.
-pub(super) struct Noted<R>(R, Option<String>);
+pub(super) struct WithVoterWarning<R>(R, Option<String>);
 
-impl<R> Noted<R> {
+impl<R> WithVoterWarning<R> {
     /// Wraps `page`. `disk` is one of the quorum disks; if it is a shared disk, no request is sent.
     pub(super) fn new(page: R, host: &Host, disk: &str) -> Self {
-        Self(
-            page,
-            DiskName::parse(disk).and_then(|_| decides_alone(host)),
-        )
+        Self(page, DiskName::parse(disk).and_then(|_| sole_voter(host)))
     }
 }
 
-impl<R: Report> Report for Noted<R> {
+impl<R: Report> Report for WithVoterWarning<R> {
     fn schema(&self) -> &'static str {
         self.0.schema()
     }
@@ -196,7 +195,9 @@ pub(super) fn first_disk(
             shared.join(", ")
         ));
     }
-    founding.prepare_own_disk().map_err(|why| not_a_node(&why))
+    founding
+        .prepare_own_disk()
+        .map_err(|why| founding_failure(&why))
 }
 
 /// Prepares this node's own disk for a recovery. Requires `--yes`, because only the operator can
@@ -211,7 +212,9 @@ pub(super) fn recovered_disk(recovery: &Recovery, consent: &Consent) -> Result<L
             "the same command with --yes",
         ));
     }
-    recovery.prepare_own_disk().map_err(|why| not_a_node(&why))
+    recovery
+        .prepare_own_disk()
+        .map_err(|why| founding_failure(&why))
 }
 
 fn seat(host: &Host) -> Result<Option<WitnessSeat>, Failure> {
@@ -236,7 +239,7 @@ fn status(host: &Host) -> Result<WitnessStatus, Failure> {
 
 fn serve(context: &mut Context, host: &Host) -> Result<Exit, Failure> {
     let report = |text| {
-        let _nobody_reads = writeln!(io::stderr(), "{text}");
+        let _best_effort = writeln!(io::stderr(), "{text}");
     };
     let witness = Witness::open(&host.places(), report).map_err(|why| {
         if matches!(why, ServeError::NoCluster) {
@@ -262,7 +265,10 @@ fn join(context: &mut Context, listen: &ListenArgs, host: &Host) -> Result<Exit,
     };
     let runs = witness::status(&places).is_ok();
     if let Some(seat) = former.as_ref().filter(|it| runs && it.listen != addresses) {
-        let message = format!("this witness is running at {}", texts(&seat.listen));
+        let message = format!(
+            "this witness is running at {}",
+            format_addresses(&seat.listen)
+        );
         let next = format!("systemctl stop {UNIT}, then the same command again");
         return Err(Failure::new(Exit::Unsafe, message, next));
     }
@@ -278,10 +284,10 @@ fn join(context: &mut Context, listen: &ListenArgs, host: &Host) -> Result<Exit,
     }
     let token = token(context)?;
     context.output.progress("asking the cluster for admission");
-    let joined = witness::join(&places, &token, &name, &addresses, JOIN_MAX);
+    let joined = witness::join(&places, &token, &name, &addresses, JOIN_TIMEOUT);
     context.output.progress("");
     let seat = joined.map_err(|why| {
-        let mut failure = not_a_node(&why);
+        let mut failure = founding_failure(&why);
         if matches!(why, FoundingError::NotAdmitted(_)) && failure.exit == Exit::Unsafe {
             failure.next = format!("on a node: qctl witness list; {INVITE}");
         }
@@ -320,10 +326,8 @@ fn start(host: &Host) -> io::Result<Option<Child>> {
     let log = OpenOptions::new().create(true).append(true).open(log)?;
     let mut command = Command::new("/proc/self/exe");
     command.args(["witness", "serve"]);
-    if let Some(folder) = &host.host_files {
-        command
-            .arg("--host-files")
-            .arg(std::path::absolute(folder)?);
+    if let Some(dir) = &host.host_files {
+        command.arg("--host-files").arg(std::path::absolute(dir)?);
     }
     command.current_dir("/").stdin(Stdio::null());
     command.stdout(log.try_clone()?).stderr(log);
@@ -343,17 +347,17 @@ fn wait_for_nodes(
             return Err(not_started(&ended.to_string()));
         }
         let status = witness::status(&host.places()).ok();
-        match status.filter(|status| status.nodes.values().any(|is_heard| *is_heard)) {
+        match status.filter(|status| status.nodes.values().any(|is_reachable| *is_reachable)) {
             Some(status) => {
                 let since = reached.get_or_insert_with(Instant::now);
-                if status.votes || status.nodes.len() < 2 || since.elapsed() >= VOTE_MAX {
+                if status.votes || status.nodes.len() < 2 || since.elapsed() >= VOTE_TIMEOUT {
                     return Ok(status);
                 }
                 context.output.progress("waiting for its disk to vote");
             }
-            None if began.elapsed() >= CONTACT_MAX => {
+            None if began.elapsed() >= CONTACT_TIMEOUT => {
                 let message = "this machine is a witness, but no node has reached it yet";
-                let next = format!("open TCP {} for the nodes", texts(&seat.listen));
+                let next = format!("open TCP {} for the nodes", format_addresses(&seat.listen));
                 return Err(Failure::new(Exit::TimedOut, message, next));
             }
             None => context.output.progress("waiting for the nodes"),
@@ -418,7 +422,12 @@ impl Report for Page {
             page,
             "{STRONG}{name}{STRONG:#}  witness of {cluster}; {role}"
         )?;
-        for (node, _) in self.0.nodes.iter().filter(|(_, is_heard)| **is_heard) {
+        for (node, _) in self
+            .0
+            .nodes
+            .iter()
+            .filter(|(_, is_reachable)| **is_reachable)
+        {
             writeln!(page, "{GOOD}ok{GOOD:#}        {node} is in contact")?;
         }
         for problem in &self.0.problems {

@@ -1,6 +1,6 @@
 //! One contender: a `qctl arbitrate` process and its output.
 
-use super::{Heard, Sent};
+use super::{ContestMessage, Sent};
 use crate::arbitrate::record::Record;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -14,7 +14,7 @@ use std::sync::mpsc::SyncSender;
 const LINE_MAX: u64 = 1 << 20;
 
 /// The settings with which a contender is started.
-pub(crate) struct Role<'a> {
+pub(crate) struct ContenderConfig<'a> {
     /// The node's number.
     pub(crate) node: u8,
     /// The disk, as this node names it.
@@ -38,33 +38,37 @@ pub(crate) struct Role<'a> {
 /// A running contender.
 pub(crate) struct Contender {
     process: Child,
-    life: u32,
+    incarnation: u32,
 }
 
 impl Contender {
-    pub(super) fn start(role: &Role<'_>, life: u32, heard: &SyncSender<Heard>) -> io::Result<Self> {
-        let node = role.node;
+    pub(super) fn start(
+        config: &ContenderConfig<'_>,
+        incarnation: u32,
+        inbox: &SyncSender<ContestMessage>,
+    ) -> io::Result<Self> {
+        let node = config.node;
         let mut command = Command::new("/proc/self/exe");
         command.arg("--json");
-        if role.trace {
+        if config.trace {
             command.arg("--trace");
         }
         command
             .args(["arbitrate", "--wait"])
-            .arg(format!("--cluster={}", role.cluster))
+            .arg(format!("--cluster={}", config.cluster))
             .arg(format!("--node={node}"))
-            .arg(format!("--profile={}", role.profile))
-            .arg(format!("--mode={}", role.mode))
-            .args(role.options)
-            .arg(role.disk)
-            .env("QCTL_INITIATOR", role.initiator)
+            .arg(format!("--profile={}", config.profile))
+            .arg(format!("--mode={}", config.mode))
+            .args(config.options)
+            .arg(config.disk)
+            .env("QCTL_INITIATOR", config.initiator)
             .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
             .stdout(Stdio::piped());
-        if let Some(directory) = role.host_files {
+        if let Some(directory) = config.host_files {
             command.arg("--host-files").arg(directory);
         }
-        command.stderr(if role.trace {
+        command.stderr(if config.trace {
             Stdio::piped()
         } else {
             Stdio::null()
@@ -72,21 +76,24 @@ impl Contender {
         die_with_parent(&mut command);
         let mut process = command.spawn()?;
         if let Some(stderr) = process.stderr.take() {
-            let heard = heard.clone();
-            std::thread::spawn(move || hear_commands(node, stderr, &heard));
+            let inbox = inbox.clone();
+            std::thread::spawn(move || forward_commands(node, stderr, &inbox));
         }
         let stdout = process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let heard = heard.clone();
+        let inbox = inbox.clone();
         std::thread::spawn(move || {
-            hear_events(stdout, &heard);
-            let _contest_is_over = heard.send(Heard::Silent(life));
+            forward_events(stdout, &inbox);
+            let _contest_is_over = inbox.send(ContestMessage::Exited(incarnation));
         });
-        Ok(Self { process, life })
+        Ok(Self {
+            process,
+            incarnation,
+        })
     }
 
     /// Returns the number that identifies this process within the contest.
-    pub(crate) const fn life(&self) -> u32 {
-        self.life
+    pub(crate) const fn incarnation(&self) -> u32 {
+        self.incarnation
     }
 
     /// Returns the process ID.
@@ -114,25 +121,25 @@ impl Drop for Contender {
     }
 }
 
-fn hear_events(stdout: impl Read, heard: &SyncSender<Heard>) {
+fn forward_events(stdout: impl Read, inbox: &SyncSender<ContestMessage>) {
     each_line(stdout, |line| {
         // Ignore error documents. They are not events, and the exit code reports the same failure.
         match serde_json::from_str::<Record>(line) {
-            Ok(record) => heard.send(Heard::Event(Box::new(record))).is_ok(),
+            Ok(record) => inbox.send(ContestMessage::Event(Box::new(record))).is_ok(),
             Err(_) => true,
         }
     });
 }
 
 /// Forwards a message for each command in the `--trace` output.
-fn hear_commands(node: u8, stderr: impl Read, heard: &SyncSender<Heard>) {
+fn forward_commands(node: u8, stderr: impl Read, inbox: &SyncSender<ContestMessage>) {
     each_line(stderr, |line| {
         // A command is traced as "NAME: cdb 00 ...", followed by its payload on indented lines.
         let sent = match line.contains(": cdb 00 ") {
             true => Sent::TestUnitReady,
             false => Sent::Other,
         };
-        line.starts_with(' ') || heard.send(Heard::Sent(node, sent)).is_ok()
+        line.starts_with(' ') || inbox.send(ContestMessage::Sent(node, sent)).is_ok()
     });
 }
 

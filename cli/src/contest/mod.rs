@@ -19,29 +19,29 @@
 //! signal), and every queue is bounded.
 
 pub(crate) mod contender;
-pub(crate) mod folder;
 pub(crate) mod nexus;
 pub(crate) mod phases;
 pub(crate) mod served;
+pub(crate) mod temp_dir;
 
 use crate::arbitrate::record::Record;
-use contender::{Contender, Role};
+use contender::{Contender, ContenderConfig};
 use nix::sys::signal::{SigSet, Signal};
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 /// Capacity of the inbox, in messages.
-const HEARD_MAX: usize = 4096;
+const INBOX_CAPACITY: usize = 4096;
 
 /// A message in the contest's inbox.
-pub(crate) enum Heard {
+pub(crate) enum ContestMessage {
     /// A contender's event.
     Event(Box<Record>),
     /// A contender that runs with `--trace` has sent a command to the disk.
     Sent(u8, Sent),
     /// The output of this incarnation has closed, because its process has exited.
-    Silent(u32),
+    Exited(u32),
     /// The operator interrupted the contest.
     Interrupted,
 }
@@ -57,48 +57,48 @@ pub(crate) enum Sent {
 
 /// The shared inbox for messages from all contenders.
 pub(crate) struct Contest {
-    heard: Receiver<Heard>,
-    heard_in: SyncSender<Heard>,
-    lives: u32,
+    inbox: Receiver<ContestMessage>,
+    inbox_tx: SyncSender<ContestMessage>,
+    incarnations: u32,
 }
 
 impl Contest {
     /// Creates the contest. From then on, Ctrl-C arrives as a message instead of terminating the
     /// process. Must be called before any other thread starts.
     pub(crate) fn new() -> Self {
-        let (heard_in, heard) = sync_channel(HEARD_MAX);
-        catch_interrupts(heard_in.clone());
+        let (inbox_tx, incoming) = sync_channel(INBOX_CAPACITY);
+        catch_interrupts(inbox_tx.clone());
         Self {
-            heard,
-            heard_in,
-            lives: 0,
+            inbox: incoming,
+            inbox_tx,
+            incarnations: 0,
         }
     }
 
     /// Starts a contender.
-    pub(crate) fn start(&mut self, role: &Role<'_>) -> io::Result<Contender> {
-        self.lives += 1;
-        Contender::start(role, self.lives, &self.heard_in)
+    pub(crate) fn start(&mut self, config: &ContenderConfig<'_>) -> io::Result<Contender> {
+        self.incarnations += 1;
+        Contender::start(config, self.incarnations, &self.inbox_tx)
     }
 
     /// Receives the next message, or returns `None` on timeout.
-    pub(crate) fn hear(&self, patience: Duration) -> Option<Heard> {
-        match self.heard.recv_timeout(patience) {
-            Ok(heard) => Some(heard),
+    pub(crate) fn receive(&self, timeout: Duration) -> Option<ContestMessage> {
+        match self.inbox.recv_timeout(timeout) {
+            Ok(incoming) => Some(incoming),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => unreachable!("a sender is kept here"),
         }
     }
 }
 
-fn catch_interrupts(heard: SyncSender<Heard>) {
+fn catch_interrupts(incoming: SyncSender<ContestMessage>) {
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGINT);
     signals.add(Signal::SIGTERM);
     if signals.thread_block().is_ok() {
         std::thread::spawn(move || {
             while signals.wait().is_ok() {
-                let _contest_is_over = heard.send(Heard::Interrupted);
+                let _contest_is_over = incoming.send(ContestMessage::Interrupted);
             }
         });
     }

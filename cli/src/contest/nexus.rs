@@ -16,7 +16,7 @@ use std::io;
 use std::time::Duration;
 
 /// Timeout for one command.
-const BOUND: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum attempts per command. Each may get a unit attention, and no nexus has more pending.
 const ATTENTIONS_MAX: usize = 8;
@@ -35,18 +35,18 @@ pub(crate) struct Nexus {
 
 impl Nexus {
     /// Opens the nexus that this initiator's arbiter used before it exited.
-    pub(crate) fn of_the_dead(disk: &str, initiator: &str) -> io::Result<Self> {
+    pub(crate) fn of_exited_arbiter(disk: &str, initiator: &str) -> io::Result<Self> {
         Self::open(disk, initiator, Purpose::Arbitrate)
     }
 
     /// Opens a new, unregistered nexus.
-    pub(crate) fn of_a_stranger(disk: &str, initiator: &str) -> io::Result<Self> {
+    pub(crate) fn unregistered(disk: &str, initiator: &str) -> io::Result<Self> {
         Self::open(disk, initiator, Purpose::Verb)
     }
 
     fn open(disk: &str, initiator: &str, purpose: Purpose) -> io::Result<Self> {
         let options = Options {
-            bound: BOUND,
+            bound: TIMEOUT,
             purpose,
             initiator: Some(initiator),
             ..Options::default()
@@ -69,7 +69,7 @@ impl Nexus {
             access: Access::FUA,
         };
         self.execute(command, |device, cdb| {
-            device.execute(cdb, Data::Out(&block), BOUND)
+            device.execute(cdb, Data::Out(&block), TIMEOUT)
         })
     }
 
@@ -81,7 +81,7 @@ impl Nexus {
             access: Access::FUA,
         };
         let status = self.execute(command, |device, cdb| {
-            device.execute(cdb, Data::In(&mut block), BOUND)
+            device.execute(cdb, Data::In(&mut block), TIMEOUT)
         })?;
         if status != Status::GOOD {
             return Err(io::Error::other(format!("READ ended with {status}")));
@@ -92,7 +92,7 @@ impl Nexus {
 
     /// Reads the disk's registrations and reservation.
     pub(crate) fn state(&mut self) -> io::Result<PersistentState> {
-        let answer = self.verbs.perform(&Verb::ReadState, BOUND).answer;
+        let answer = self.verbs.perform(&Verb::ReadState, TIMEOUT).answer;
         if let Answer::Done(Reply::State(state)) = answer {
             return Ok(state);
         }
@@ -102,7 +102,7 @@ impl Nexus {
     /// Reads the newest superblock of the log on the disk. Consumes the nexus, which cannot send
     /// plain commands afterwards.
     pub(crate) fn log(self) -> io::Result<Root> {
-        let lun = Lun::open(self.device, BOUND)?;
+        let lun = Lun::open(self.device, TIMEOUT)?;
         qlog::peek(&lun.reader()).map_err(io::Error::other)
     }
 

@@ -23,14 +23,14 @@ const FILE: &str = "disk";
 const DISK_BYTES: u64 = 8 << 20;
 
 /// A running target process.
-pub(crate) struct Served {
+pub(crate) struct ServedTarget {
     process: Child,
     url: String,
 }
 
-impl Served {
+impl ServedTarget {
     /// Serves a new disk in `dir`.
-    pub(crate) fn start(folder: &Path) -> Result<Self, Failure> {
+    pub(crate) fn start(dir: &Path) -> Result<Self, Failure> {
         let cannot = |why: String| {
             Failure::new(
                 Exit::CannotOpen,
@@ -38,28 +38,28 @@ impl Served {
                 "qctl target serve --file FILE --size 8MiB --listen 127.0.0.1:0   (says more)",
             )
         };
-        Self::spawn(folder).map_err(|error| cannot(error.to_string()))
+        Self::spawn(dir).map_err(|error| cannot(error.to_string()))
     }
 
     /// Serves a new disk in `dir` that contains a quorum log for `cluster`.
-    pub(crate) fn with_log(folder: &Path, cluster: &str) -> Result<Self, Failure> {
-        create_log(&folder.join(FILE), cluster).map_err(|why| {
+    pub(crate) fn with_log(dir: &Path, cluster: &str) -> Result<Self, Failure> {
+        create_log(&dir.join(FILE), cluster).map_err(|why| {
             Failure::new(
                 Exit::CannotOpen,
-                format!("a log could not be made in {}: {why}", folder.display()),
+                format!("a log could not be made in {}: {why}", dir.display()),
                 "see that TMPDIR is writable and has 8 MiB to spare",
             )
         })?;
-        Self::start(folder)
+        Self::start(dir)
     }
 
-    fn spawn(folder: &Path) -> io::Result<Self> {
+    fn spawn(dir: &Path) -> io::Result<Self> {
         let mut command = Command::new("/proc/self/exe");
         command
             .args(["--json", "target", "serve", "--urgent"])
             .arg(format!("--size={}MiB", DISK_BYTES >> 20))
             .arg("--listen=127.0.0.1:0")
-            .arg(format!("--file={}", folder.join(FILE).display()))
+            .arg(format!("--file={}", dir.join(FILE).display()))
             .env_remove("QCTL_CHAP_FILE")
             .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
@@ -83,8 +83,8 @@ impl Served {
     }
 
     /// Suspends the target so that the disk stops responding, or resumes it.
-    pub(crate) fn pause(&self, silent: bool) {
-        let signal = if silent {
+    pub(crate) fn pause(&self, paused: bool) {
+        let signal = if paused {
             Signal::SIGSTOP
         } else {
             Signal::SIGCONT
@@ -110,7 +110,7 @@ fn create_log(file: &Path, cluster: &str) -> Result<(), Box<dyn std::error::Erro
 }
 
 /// Terminates the target, so that it does not outlive the contest.
-impl Drop for Served {
+impl Drop for ServedTarget {
     fn drop(&mut self) {
         let _gone = kill(
             Pid::from_raw(self.process.id().cast_signed()),

@@ -16,16 +16,16 @@
 //! | [`verdict`] | the checks on the history |
 
 mod cluster;
-mod play;
-mod played;
-mod stage;
-mod told;
+mod events;
+mod harness;
+mod history;
+mod scenario;
 mod verdict;
 
 use crate::Context;
 use crate::exit::{Exit, Failure};
+use events::DemoEvent;
 use quorum_core::times::Profile;
-use told::Told;
 
 /// `qctl demo`.
 #[derive(clap::Args, Debug)]
@@ -69,11 +69,11 @@ impl Args {
         if let Some(What::Cluster(args)) = self.what {
             return args.run(context);
         }
-        let played = play::play(self.profile, context)?;
-        let verdict = verdict::judge(&played);
+        let history = scenario::run(self.profile, context)?;
+        let verdict = verdict::evaluate(&history);
         let passed = verdict.failed() == 0;
-        let told = Told::now(told::What::Verdict(verdict));
-        context.output.event(&told.line(played.began_ns))?;
+        let event = DemoEvent::now(events::What::Verdict(verdict));
+        context.output.event(&event.line(history.began_ns))?;
         if passed { Ok(Exit::Done) } else { Ok(Exit::No) }
     }
 }

@@ -1,6 +1,6 @@
 //! The demo's safety checks, based on the nodes' events and the contents of the medium.
 
-use super::played::{LAST_WORDS, Played, Struck, Written};
+use super::history::{History, IN_FLIGHT_TEXT, SentSignal, Written};
 use crate::arbitrate::record::{Record, What, ms};
 use crate::output::{BAD, FAINT, GOOD, STRONG};
 use scsi::wire::status::Status;
@@ -50,18 +50,18 @@ struct Term {
 }
 
 /// Runs all checks on the history.
-pub(super) fn judge(played: &Played) -> Verdict {
-    let terms = terms(played);
+pub(super) fn evaluate(history: &History) -> Verdict {
+    let terms = terms(history);
     let mut checks = vec![
         one_at_a_time(&terms),
         no_key_twice(&terms),
-        stranger_refused(played),
-        dead_owner_refused(played, &terms),
-        paused_owner_notices(played),
-        an_epoch_a_term(played, &terms),
-        parked(played, &terms),
+        stranger_refused(history),
+        dead_owner_refused(history, &terms),
+        paused_owner_notices(history),
+        one_epoch_per_term(history, &terms),
+        parked(history, &terms),
     ];
-    if let Some(why) = &played.cut_short {
+    if let Some(why) = &history.abort_reason {
         checks.push(Check {
             name: "the play came to its end",
             passed: false,
@@ -73,23 +73,26 @@ pub(super) fn judge(played: &Played) -> Verdict {
         let nanoseconds = to?.checked_sub(from?)?;
         Some(ms(Duration::from_nanos(nanoseconds)))
     };
-    let killed = played.takeovers.first();
-    let asked = first(played, 0, |what| matches!(what, What::Signal { .. }));
-    let continued = played.continued.map(|(at, _)| at);
+    let killed = history.takeovers.first();
+    let asked = first(history, 0, |what| matches!(what, What::Signal { .. }));
+    let continued = history.continued.map(|(at, _)| at);
     Verdict {
         passed: checks.len() - failed,
         failed,
         takeover_held_ms: killed.map(|phases| phases.held_ms),
         takeover_owner_ms: killed.map(|phases| phases.owner_ms),
         handover_owner_ms: since(asked, terms.get(2).and_then(|term| term.owner_ns)),
-        noticed_ms: since(continued, noticed(played).map(|record| record.monotonic_ns)),
+        noticed_ms: since(
+            continued,
+            noticed(history).map(|record| record.monotonic_ns),
+        ),
         checks,
     }
 }
 
 /// Returns the time of the first matching event since `after_ns`.
-fn first(played: &Played, after_ns: u64, wanted: fn(&What) -> bool) -> Option<u64> {
-    let times = played
+fn first(history: &History, after_ns: u64, wanted: fn(&What) -> bool) -> Option<u64> {
+    let times = history
         .records
         .iter()
         .filter(|record| record.monotonic_ns >= after_ns && wanted(&record.what))
@@ -99,8 +102,8 @@ fn first(played: &Played, after_ns: u64, wanted: fn(&What) -> bool) -> Option<u6
 
 /// Returns the terms in the order in which they began. A killed or paused node's term ends when it
 /// was signalled.
-fn terms(played: &Played) -> Vec<Term> {
-    let mut records: Vec<_> = played.records.iter().collect();
+fn terms(history: &History) -> Vec<Term> {
+    let mut records: Vec<_> = history.records.iter().collect();
     records.sort_by_key(|record| record.monotonic_ns);
     let mut terms: Vec<Term> = Vec::new();
     for record in records {
@@ -119,9 +122,9 @@ fn terms(played: &Played) -> Vec<Term> {
         else {
             continue;
         };
-        let struck_ns = struck(played, own);
-        if struck_ns.is_some_and(|at_ns| at_ns <= record.monotonic_ns) {
-            own.ended_ns = struck_ns;
+        let signalled_ns = signalled_at(history, own);
+        if signalled_ns.is_some_and(|at_ns| at_ns <= record.monotonic_ns) {
+            own.ended_ns = signalled_ns;
         } else if matches!(record.what, What::Owner { .. }) {
             own.owner_ns = Some(record.monotonic_ns);
         } else if matches!(
@@ -134,18 +137,18 @@ fn terms(played: &Played) -> Vec<Term> {
         }
     }
     for term in &mut terms {
-        term.ended_ns = term.ended_ns.or_else(|| struck(played, term));
+        term.ended_ns = term.ended_ns.or_else(|| signalled_at(history, term));
     }
     terms
 }
 
 /// Returns when the term's process was killed or paused.
-fn struck(played: &Played, term: &Term) -> Option<u64> {
-    [played.killed, played.paused]
+fn signalled_at(history: &History, term: &Term) -> Option<u64> {
+    [history.killed, history.paused]
         .into_iter()
         .flatten()
-        .filter(|struck| struck.node == term.node && struck.at_ns >= term.held_ns)
-        .map(|struck| struck.at_ns)
+        .filter(|sent| sent.node == term.node && sent.at_ns >= term.held_ns)
+        .map(|sent| sent.at_ns)
         .min()
 }
 
@@ -179,79 +182,79 @@ fn no_key_twice(terms: &[Term]) -> Check {
     }
 }
 
-fn stranger_refused(played: &Played) -> Check {
-    let stranger = played.writes.stranger;
+fn stranger_refused(history: &History) -> Check {
+    let stranger = history.writes.stranger;
     Check {
         name: "a stranger's write is refused",
         passed: is_refused(stranger),
-        seen: words(stranger),
+        seen: describe_write(stranger),
     }
 }
 
 /// Checks that the killed owner's writes are refused after the takeover. Until then it still holds
 /// the disk, so its in-flight writes may succeed.
-fn dead_owner_refused(played: &Played, terms: &[Term]) -> Check {
-    let writes = &played.writes;
+fn dead_owner_refused(history: &History, terms: &[Term]) -> Check {
+    let writes = &history.writes;
     let deposed_ns = terms.get(1).map(|term| term.held_ns);
-    let before = writes.last_words.is_some_and(|written| {
+    let before = writes.in_flight.is_some_and(|written| {
         written.status == Status::GOOD || deposed_ns.is_some_and(|at| at <= written.at_ns)
     });
-    let reads = writes.reads.as_deref().unwrap_or_default();
-    let only_then = reads == LAST_WORDS || !before;
+    let reads = writes.final_contents.as_deref().unwrap_or_default();
+    let only_then = reads == IN_FLIGHT_TEXT || !before;
     Check {
         name: "the dead owner's late write is refused",
         passed: before && is_refused(writes.dead) && only_then,
         seen: format!(
             "before the takeover {}, after it {}; the block reads \"{reads}\"",
-            words(writes.last_words),
-            words(writes.dead)
+            describe_write(writes.in_flight),
+            describe_write(writes.dead)
         ),
     }
 }
 
-fn paused_owner_notices(played: &Played) -> Check {
-    let (at_ns, code) = played.continued.unwrap_or((u64::MAX, None));
-    let node = played.paused.map(|struck| struck.node);
-    let acted = played.records.iter().any(|record| {
+fn paused_owner_notices(history: &History) -> Check {
+    let (at_ns, code) = history.continued.unwrap_or((u64::MAX, None));
+    let node = history.paused.map(|sent| sent.node);
+    let acted = history.records.iter().any(|record| {
         let acts = matches!(
             record.what,
             What::Held { .. } | What::Owner { .. } | What::Defended { .. } | What::Retaken { .. }
         );
         acts && Some(record.node) == node && record.monotonic_ns >= at_ns
     });
-    let unchanged = played.writes.reads.as_deref() == Some(LAST_WORDS);
+    let unchanged = history.writes.final_contents.as_deref() == Some(IN_FLIGHT_TEXT);
     let medium = if unchanged { "unchanged" } else { "CHANGED" };
     Check {
         name: "a paused owner notices, and has written nothing",
         passed: code == LOST
             && !acted
-            && noticed(played).is_some()
+            && noticed(history).is_some()
             && unchanged
-            && is_refused(played.writes.paused),
+            && is_refused(history.writes.paused),
         seen: format!(
             "ended with {}; its nexus: {}; the block is {medium}",
             code.map_or_else(|| "nothing".to_owned(), |code| code.to_string()),
-            words(played.writes.paused)
+            describe_write(history.writes.paused)
         ),
     }
 }
 
 /// Returns the first event in which the resumed owner reports that it has lost the disk.
-fn noticed(played: &Played) -> Option<&Record> {
-    let Struck { node, .. } = played.paused?;
-    let (continued_ns, _) = played.continued?;
-    let told = played.records.iter().filter(|record| {
+fn noticed(history: &History) -> Option<&Record> {
+    let SentSignal { node, .. } = history.paused?;
+    let (continued_ns, _) = history.continued?;
+    let reports = history.records.iter().filter(|record| {
         record.node == node
             && record.monotonic_ns >= continued_ns
             && matches!(record.what, What::Fenced { .. } | What::Stopped { .. })
     });
-    told.min_by_key(|record| record.monotonic_ns)
+    reports.min_by_key(|record| record.monotonic_ns)
 }
 
 /// Checks that each term's owner claimed the log exactly once, and that the log ends with the last
 /// epoch.
-fn an_epoch_a_term(played: &Played, terms: &[Term]) -> Check {
-    let mut claims: Vec<(u64, u8, u64)> = played
+fn one_epoch_per_term(history: &History, terms: &[Term]) -> Check {
+    let mut claims: Vec<(u64, u8, u64)> = history
         .records
         .iter()
         .filter_map(|record| {
@@ -267,7 +270,7 @@ fn an_epoch_a_term(played: &Played, terms: &[Term]) -> Check {
         .zip(terms)
         .zip(1..)
         .all(|(((_, node, epoch), term), number)| *epoch == number && *node == term.node);
-    let last = played.log.as_ref().map(|root| root.epoch.0);
+    let last = history.log.as_ref().map(|root| root.epoch.0);
     let words: Vec<String> = claims
         .iter()
         .map(|(_, node, epoch)| format!("epoch {epoch} by node {node}"))
@@ -282,17 +285,17 @@ fn an_epoch_a_term(played: &Played, terms: &[Term]) -> Check {
 }
 
 /// Checks that the last owner still holds the disk and has written the parked mark to the log.
-fn parked(played: &Played, terms: &[Term]) -> Check {
+fn parked(history: &History, terms: &[Term]) -> Check {
     let key = terms.last().and_then(|term| term.key.clone());
-    let mark = played.log.as_ref().and_then(|root| root.parked);
+    let mark = history.log.as_ref().and_then(|root| root.parked);
     let named = mark.and_then(|mark| scsi::reservation::Key::new(mark.owner.key));
-    let alone = played.left.as_ref().is_some_and(|state| {
+    let alone = history.final_state.as_ref().is_some_and(|state| {
         let holder = state.reservation.and_then(|held| held.key);
         state.registrations.len() == 1 && holder.is_some() && holder == named
     });
     let same = named.map(|key| key.to_string()) == key;
-    let clean = !played.codes.is_empty() && played.codes.iter().all(|(_, code)| *code == Some(0));
-    let codes: Vec<String> = played
+    let clean = !history.codes.is_empty() && history.codes.iter().all(|(_, code)| *code == Some(0));
+    let codes: Vec<String> = history
         .codes
         .iter()
         .map(|(node, code)| match code {
@@ -316,7 +319,7 @@ fn is_refused(written: Option<Written>) -> bool {
     written.is_some_and(|written| written.status == Status::RESERVATION_CONFLICT)
 }
 
-fn words(written: Option<Written>) -> String {
+fn describe_write(written: Option<Written>) -> String {
     written.map_or_else(
         || "never tried".to_owned(),
         |written| written.status.to_string(),

@@ -28,7 +28,7 @@ pub(crate) struct Aptpl {
     /// The bit to send.
     pub(crate) bit: bool,
     /// The capabilities that the disk reported before the change.
-    pub(crate) can: Capabilities,
+    pub(crate) capabilities: Capabilities,
     requested: Option<bool>,
 }
 
@@ -55,7 +55,7 @@ impl AptplArgs {
         let requested = (self.aptpl || self.no_aptpl).then_some(self.aptpl);
         Ok(Aptpl {
             bit: requested.unwrap_or(is_active),
-            can,
+            capabilities: can,
             requested,
         })
     }
@@ -71,15 +71,15 @@ impl Aptpl {
     /// a REGISTER even if every path has the right key.
     pub(crate) fn needs_register(&self) -> bool {
         match self.requested {
-            Some(true) => self.can.aptpl_active != Support::Yes,
-            Some(false) => self.can.aptpl_active != Support::No,
+            Some(true) => self.capabilities.aptpl_active != Support::Yes,
+            Some(false) => self.capabilities.aptpl_active != Support::No,
             None => false,
         }
     }
 
     /// Returns a note for the operator about the effect on other hosts.
     pub(crate) fn remark(&self, session: &Session) -> Option<String> {
-        let text = match (self.requested, self.can.aptpl_active) {
+        let text = match (self.requested, self.capabilities.aptpl_active) {
             (Some(false), Support::Yes) => {
                 "APTPL is switched off for all hosts: a power loss of the target now removes every \
                  registration and the reservation"
@@ -98,7 +98,7 @@ impl Aptpl {
     pub(crate) fn verify_off(&self, session: &mut Session) -> Result<(), Failure> {
         if self.requested == Some(false) && Self::keep(session)?.bit {
             let what = "APTPL is still active";
-            return Err(super::change::reads_otherwise(what, session.name()));
+            return Err(super::change::read_back_mismatch(what, session.name()));
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ const ATTEMPTS: usize = 2;
 
 /// Fills in the disk's size, if it is unknown, from the first path that reports it.
 pub(crate) fn complete(session: &mut Session) {
-    let bound = session.bound();
+    let timeout = session.timeout();
     let identity = &mut session.disk.identity;
     if identity.block_count.is_some() {
         return;
@@ -23,7 +23,7 @@ pub(crate) fn complete(session: &mut Session) {
     let devices = session.disk.paths.iter_mut();
     let size = devices
         .filter_map(|path| path.device.as_mut())
-        .find_map(|device| size(device, bound));
+        .find_map(|device| size(device, timeout));
     if let Some((count, bytes)) = size {
         identity.block_count = Some(count);
         identity.block_bytes = Some(bytes);
@@ -31,8 +31,8 @@ pub(crate) fn complete(session: &mut Session) {
 }
 
 /// Returns the block count and the block size.
-fn size(device: &mut Box<dyn Device>, bound: Duration) -> Option<(u64, u32)> {
-    let short = ask(device, Command::ReadCapacity10, Capacity10::LENGTH, bound)?;
+fn size(device: &mut Box<dyn Device>, timeout: Duration) -> Option<(u64, u32)> {
+    let short = read_data(device, Command::ReadCapacity10, Capacity10::LENGTH, timeout)?;
     let short = Capacity10::parse(&short).ok()?;
     if let Some(blocks) = short.blocks {
         return Some((blocks, short.block_bytes));
@@ -40,21 +40,21 @@ fn size(device: &mut Box<dyn Device>, bound: Duration) -> Option<(u64, u32)> {
     let command = Command::ReadCapacity16 {
         allocation_length: ALLOCATION_LENGTH_16,
     };
-    let long = ask(device, command, ALLOCATION_LENGTH_16 as usize, bound)?;
+    let long = read_data(device, command, ALLOCATION_LENGTH_16 as usize, timeout)?;
     let long = Capacity16::parse(&long).ok()?;
     Some((long.blocks, long.block_bytes))
 }
 
-fn ask(
+fn read_data(
     device: &mut Box<dyn Device>,
     command: Command,
-    room: usize,
-    bound: Duration,
+    buffer_len: usize,
+    timeout: Duration,
 ) -> Option<Vec<u8>> {
     let cdb = command.cdb();
     (0..ATTEMPTS).find_map(|_| {
-        let mut data = vec![0; room];
-        let done = device.execute(&cdb, Data::In(&mut data), bound).ok()?;
+        let mut data = vec![0; buffer_len];
+        let done = device.execute(&cdb, Data::In(&mut data), timeout).ok()?;
         data.truncate(done.transferred);
         (done.status == Status::GOOD).then_some(data)
     })

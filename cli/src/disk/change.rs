@@ -10,7 +10,7 @@
 
 use super::condition::Condition;
 use super::diff;
-use super::session::{About, Met, Reading, Session};
+use super::session::{DiskInfo, PathAttention, Reading, Session};
 use super::view;
 use crate::Context;
 use crate::audit;
@@ -53,12 +53,12 @@ pub(crate) struct Change {
 /// The printable result of a change.
 #[derive(Debug)]
 pub(crate) struct ChangeReport {
-    about: About,
+    about: DiskInfo,
     name: &'static str,
     outcome: Outcome,
     commands: Vec<Command>,
     remarks: Vec<String>,
-    met: Vec<Met>,
+    attentions: Vec<PathAttention>,
     before: Condition,
     after: Condition,
     /// The audit event, or `None` if nothing was sent.
@@ -69,7 +69,7 @@ pub(crate) struct ChangeReport {
 #[derive(Debug)]
 struct Command {
     path: String,
-    words: String,
+    description: String,
     performed: bool,
 }
 
@@ -81,19 +81,19 @@ pub(crate) fn make(
     before: Condition,
     change: &Change,
 ) -> Result<(), Failure> {
-    let report = carry_out(session, interrupts, before, change)?;
+    let report = execute(session, interrupts, before, change)?;
     context.output.report(&report)
 }
 
 /// Executes the change and returns the report for the caller to print.
-pub(crate) fn carry_out(
+pub(crate) fn execute(
     session: &mut Session,
     interrupts: &Interrupts,
     before: Condition,
     change: &Change,
 ) -> Result<ChangeReport, Failure> {
     interrupts.arm();
-    carry_out_by(session, interrupts, before, change, |sender| {
+    execute_with(session, interrupts, before, change, |sender| {
         change.steps.iter().try_for_each(|step| sender.send(step))
     })
 }
@@ -105,7 +105,7 @@ pub(crate) struct Sender<'a> {
     /// The interrupt handler, for a change that waits.
     pub(crate) interrupts: &'a Interrupts,
     commands: Vec<Command>,
-    met: Vec<Met>,
+    attentions: Vec<PathAttention>,
 }
 
 impl Sender<'_> {
@@ -116,14 +116,14 @@ impl Sender<'_> {
         // be reported instead of performing the command.
         if self.commands.iter().any(|command| command.performed) {
             let drained = session.perform(step.path, &Verb::TestUnitReady);
-            session.note(step.path, &drained, &mut self.met);
+            session.collect_attentions(step.path, &drained, &mut self.attentions);
         }
         let exchange = session.perform(step.path, &step.verb);
-        session.note(step.path, &exchange, &mut self.met);
-        let failure = Failure::of_answer(&step.verb, &exchange.answer, session.name());
+        session.collect_attentions(step.path, &exchange, &mut self.attentions);
+        let failure = Failure::from_answer(&step.verb, &exchange.answer, session.name());
         self.commands.push(Command {
             path: session.disk.paths[step.path].name.clone(),
-            words: words::verb(&step.verb),
+            description: words::verb(&step.verb),
             performed: failure.is_none(),
         });
         failure.map_or(Ok(()), Err)
@@ -132,13 +132,13 @@ impl Sender<'_> {
     /// Reads the state between two commands.
     pub(crate) fn read(&mut self) -> Result<Reading, Failure> {
         let mut reading = self.session.read()?;
-        self.met.append(&mut reading.met);
+        self.attentions.append(&mut reading.attentions);
         Ok(reading)
     }
 }
 
 /// Like [`execute`], but `send` decides which commands are sent. The caller arms the interrupts.
-pub(crate) fn carry_out_by(
+pub(crate) fn execute_with(
     session: &mut Session,
     interrupts: &Interrupts,
     before: Condition,
@@ -149,16 +149,18 @@ pub(crate) fn carry_out_by(
         session,
         interrupts,
         commands: Vec::new(),
-        met: before.met.clone(),
+        attentions: before.attentions.clone(),
     };
     let failure = send(&mut sender).err();
     let Sender {
-        commands, mut met, ..
+        commands,
+        attentions: mut attentions,
+        ..
     } = sender;
     let mut after = read_back(session, change);
-    met.append(&mut after.met);
-    let failure = judge(change, &commands, failure, &after, session.name())
-        .or_else(|| forgets_aptpl(session, change, &after));
+    attentions.append(&mut after.attentions);
+    let failure = evaluate(change, &commands, failure, &after, session.name())
+        .or_else(|| aptpl_failure(session, change, &after));
     let outcome = failure
         .as_ref()
         .map_or(Outcome::Done, |failure| failure.outcome);
@@ -174,7 +176,7 @@ pub(crate) fn carry_out_by(
         outcome,
         commands,
         remarks: change.remarks.clone(),
-        met,
+        attentions,
         before,
         after,
         audit,
@@ -194,7 +196,7 @@ fn read_back(session: &mut Session, change: &Change) -> Condition {
 }
 
 /// Returns the change's failure, or `None` if it succeeded and the read-back confirms that.
-fn judge(
+fn evaluate(
     change: &Change,
     commands: &[Command],
     failure: Option<Failure>,
@@ -205,7 +207,7 @@ fn judge(
         return (change.expectation)(after).err();
     };
     if let (Exit::Conflict, Some(reading)) = (failure.exit, after.reading()) {
-        let held = view::reservation_words(reading.state.reservation.as_ref());
+        let held = view::describe_reservation(reading.state.reservation.as_ref());
         failure.message = format!("{}; in force: {held}", failure.message);
         if change.spc2 && !reading.state.registrations.is_empty() {
             failure.message += ", and keys are registered: a disk has SCSI-2 reservations or keys";
@@ -233,7 +235,7 @@ fn judge(
     clippy::wildcard_enum_match_arm,
     reason = "the other verbs carry no APTPL"
 )]
-fn forgets_aptpl(session: &mut Session, change: &Change, after: &Condition) -> Option<Failure> {
+fn aptpl_failure(session: &mut Session, change: &Change, after: &Condition) -> Option<Failure> {
     let asks = |verb: &Verb| match verb {
         Verb::Register { options, .. } | Verb::RegisterIgnoringExisting { options, .. } => {
             options.aptpl
@@ -260,7 +262,7 @@ fn forgets_aptpl(session: &mut Session, change: &Change, after: &Condition) -> O
         ),
     };
     let disk = session.name();
-    let mut failure = reads_otherwise(&why, disk);
+    let mut failure = read_back_mismatch(&why, disk);
     failure.next = format!(
         "qctl disk pr capabilities {}   (if nobody else has registered without APTPL, this target does not keep it: no \
          quorum disk)",
@@ -271,7 +273,7 @@ fn forgets_aptpl(session: &mut Session, change: &Change, after: &Condition) -> O
 
 /// Returns the failure for a command that got GOOD but whose read-back differs, with no sign that
 /// another host caused the difference.
-pub(crate) fn reads_otherwise(what: &str, disk: &str) -> Failure {
+pub(crate) fn read_back_mismatch(what: &str, disk: &str) -> Failure {
     Failure::new(
         Exit::Unknown,
         format!("the disk answered GOOD, but {what}"),
@@ -283,10 +285,9 @@ pub(crate) fn reads_otherwise(what: &str, disk: &str) -> Failure {
 /// Returns the state after a change. Fails if it is unreadable, because an unverified change does
 /// not count as done.
 pub(crate) fn read_back_of<'a>(after: &'a Condition, disk: &str) -> Result<&'a Reading, Failure> {
-    after
-        .persistent
-        .as_ref()
-        .map_err(|why| reads_otherwise(&format!("the state could not be read back: {why}"), disk))
+    after.persistent.as_ref().map_err(|why| {
+        read_back_mismatch(&format!("the state could not be read back: {why}"), disk)
+    })
 }
 
 impl Report for ChangeReport {
@@ -301,18 +302,18 @@ impl Report for ChangeReport {
             .map(|command| {
                 json!({
                     "path": command.path,
-                    "command": command.words,
+                    "command": command.description,
                     "performed": command.performed,
                 })
             })
             .collect();
         json!({
-            "disk": view::about_json(&self.about),
+            "disk": view::disk_json(&self.about),
             "verb": self.name,
             "outcome": self.outcome.name(),
             "commands": commands,
             "remarks": self.remarks,
-            "attentions": view::met_json(&self.met),
+            "attentions": view::attentions_json(&self.attentions),
             "before": self.before.json(),
             "after": self.after.json(),
             "audit": self.audit.as_ref().map(audit::Event::summary),
@@ -320,16 +321,16 @@ impl Report for ChangeReport {
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        view::about_text(page, &self.about)?;
+        view::disk_text(page, &self.about)?;
         for command in &self.commands {
             let verdict = if command.performed {
                 format!("{GOOD}done{GOOD:#}")
             } else {
                 format!("{WARN}not done{WARN:#}")
             };
-            writeln!(page, "{}  {}: {verdict}", command.path, command.words)?;
+            writeln!(page, "{}  {}: {verdict}", command.path, command.description)?;
         }
-        view::met_text(page, &self.met)?;
+        view::attentions_text(page, &self.attentions)?;
         for remark in &self.remarks {
             writeln!(page, "note        {remark}")?;
         }
@@ -344,7 +345,7 @@ impl Report for ChangeReport {
                 writeln!(page, "{STRONG}changed{STRONG:#}")?;
             }
             for difference in differences {
-                writeln!(page, "  {}", difference.words())?;
+                writeln!(page, "  {}", difference.describe())?;
             }
         }
         self.after.text(page)

@@ -1,7 +1,7 @@
 //! A disk's condition before or after a change: its persistent state, and whether an SPC-2
 //! reservation locks this path out. Anything unreadable is reported as such, never guessed.
 
-use super::session::{Met, Reading, Session};
+use super::session::{PathAttention, Reading, Session};
 use super::view;
 use crate::exit::Failure;
 use scsi::reservation::{Answer, Verb};
@@ -28,14 +28,14 @@ pub(crate) struct Condition {
     /// Whether this path is admitted, or `None` if that was not checked.
     pub(crate) admission: Option<Admission>,
     /// The attentions that the queries drained.
-    pub(crate) met: Vec<Met>,
+    pub(crate) attentions: Vec<PathAttention>,
 }
 
 impl Condition {
     /// Wraps a persistent state that has already been read.
     pub(crate) fn of_reading(mut reading: Reading) -> Self {
         Self {
-            met: std::mem::take(&mut reading.met),
+            attentions: std::mem::take(&mut reading.attentions),
             persistent: Ok(reading),
             admission: None,
         }
@@ -48,19 +48,19 @@ impl Condition {
             Err(failure) => Self {
                 persistent: Err(failure.message),
                 admission: None,
-                met: Vec::new(),
+                attentions: Vec::new(),
             },
         }
     }
 
     /// Checks whether `path` is admitted, then reads the persistent state.
     pub(crate) fn with_admission(session: &mut Session, path: usize) -> Self {
-        let (admission, mut met) = admission(session, path);
+        let (admission, mut attentions) = admission(session, path);
         let mut condition = Self::read(session);
-        met.append(&mut condition.met);
+        attentions.append(&mut condition.attentions);
         Self {
             admission: Some(admission),
-            met,
+            attentions,
             ..condition
         }
     }
@@ -84,7 +84,7 @@ impl Condition {
     /// Writes the condition as text.
     pub(crate) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         if let Some(admission) = &self.admission {
-            writeln!(page, "SPC-2       {}", admission.words())?;
+            writeln!(page, "SPC-2       {}", admission.describe())?;
         }
         match &self.persistent {
             Ok(reading) => view::state_text(page, reading),
@@ -104,7 +104,7 @@ impl Admission {
     }
 
     /// Describes the admission state for the user.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::Admitted => {
                 "this path is served: no SPC-2 reservation, or its own (the disk does not tell which)"
@@ -120,11 +120,11 @@ impl Admission {
 }
 
 /// Checks whether the disk admits `path`.
-pub(crate) fn admission(session: &mut Session, path: usize) -> (Admission, Vec<Met>) {
+pub(crate) fn admission(session: &mut Session, path: usize) -> (Admission, Vec<PathAttention>) {
     let verb = Verb::TestUnitReady;
     let exchange = session.perform(path, &verb);
-    let mut met = Vec::new();
-    session.note(path, &exchange, &mut met);
+    let mut attentions = Vec::new();
+    session.collect_attentions(path, &exchange, &mut attentions);
     let admission = match &exchange.answer {
         Answer::Done(_) => Admission::Admitted,
         Answer::Conflict { .. } => Admission::ShutOut,
@@ -133,9 +133,9 @@ pub(crate) fn admission(session: &mut Session, path: usize) -> (Admission, Vec<M
         | Answer::Unsupported
         | Answer::OutcomeUnknown(_)
         | Answer::NotSent(_)) => Admission::Unclear(
-            Failure::of_answer(&verb, answer, session.name())
+            Failure::from_answer(&verb, answer, session.name())
                 .map_or_else(String::new, |failure| failure.message),
         ),
     };
-    (admission, met)
+    (admission, attentions)
 }

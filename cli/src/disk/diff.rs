@@ -53,13 +53,13 @@ pub(crate) fn between(before: &PersistentState, after: &PersistentState) -> Vec<
 /// Returns the registrations in `one` that are not in `other`. If the disk does not report nexuses,
 /// a key may appear several times, so duplicates are matched one to one.
 fn missing_in(one: &PersistentState, other: &PersistentState) -> Vec<Registration> {
-    let mut twins: BTreeMap<_, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for entry in &other.registrations {
-        *twins.entry(who(entry)).or_default() += 1;
+        *counts.entry(identity(entry)).or_default() += 1;
     }
     one.registrations
         .iter()
-        .filter(|entry| match twins.get_mut(&who(entry)) {
+        .filter(|entry| match counts.get_mut(&identity(entry)) {
             Some(left) if *left > 0 => {
                 *left -= 1;
                 false
@@ -71,7 +71,7 @@ fn missing_in(one: &PersistentState, other: &PersistentState) -> Vec<Registratio
 }
 
 /// Returns the fields that identify a registration. [`Difference::Holder`] covers the holder.
-fn who(entry: &Registration) -> (Key, Option<&NexusId>) {
+fn identity(entry: &Registration) -> (Key, Option<&NexusId>) {
     (entry.key, entry.nexus.as_ref())
 }
 
@@ -101,14 +101,14 @@ impl Difference {
     }
 
     /// Describes the difference in one line.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
-            Self::Added(entry) => format!("+ {}  {}", entry.key, view::nexus_words(entry)),
-            Self::Removed(entry) => format!("- {}  {}", entry.key, view::nexus_words(entry)),
+            Self::Added(entry) => format!("+ {}  {}", entry.key, view::describe_nexus(entry)),
+            Self::Removed(entry) => format!("- {}  {}", entry.key, view::describe_nexus(entry)),
             Self::Holder { from, to } => format!(
                 "reservation {} -> {}",
-                view::reservation_words(from.as_ref()),
-                view::reservation_words(to.as_ref())
+                view::describe_reservation(from.as_ref()),
+                view::describe_reservation(to.as_ref())
             ),
             Self::Generation { from, to } => format!("generation {from} -> {to}"),
         }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_key_is_one_gone_and_one_new() {
+    fn replaced_key_is_a_removal_and_an_addition() {
         let before = state(1, &[entry(1, Some(1)), entry(2, Some(2))]);
         let after = state(2, &[entry(3, Some(1)), entry(2, Some(2))]);
         assert_eq!(
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_is_told_apart_from_who_is_registered() {
+    fn holder_change_is_not_a_registration_change() {
         let before = state(2, &[entry(1, Some(1))]);
         let mut after = before.clone();
         after.registrations[0].holder = Some(true);

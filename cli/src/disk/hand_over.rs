@@ -1,7 +1,7 @@
 //! `qctl disk hand-over`: cleanly stops the local arbiter that owns a disk, so that the next node
 //! takes it.
 
-use super::held::{Host, nodes};
+use super::held::{Host, format_nodes};
 use super::session::{DiskArg, Session};
 use crate::Context;
 use crate::arbitrate::presence::{self, Presence};
@@ -19,10 +19,10 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Interval between polls.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout for one read of the disk's state.
-const LOOK_MAX: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `qctl disk hand-over`.
 #[derive(clap::Args, Debug)]
@@ -55,15 +55,12 @@ pub(crate) struct Args {
 impl Args {
     /// Hands the disk over and reports the new owner.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let folder = self.host.runtime_dir();
-        let owner = self.owner(&folder)?;
-        self.refuse_stranger(&owner)?;
+        let dir = self.host.runtime_dir();
+        let owner = self.owner(&dir)?;
+        self.ensure_target_is_waiting(&owner)?;
         let end = clock::since_boot() + self.within;
         stop(&owner)?;
-        while presence::all(&folder)
-            .iter()
-            .any(|left| left.pid == owner.pid)
-        {
+        while presence::all(&dir).iter().any(|left| left.pid == owner.pid) {
             if clock::since_boot() >= end {
                 return Err(Failure::new(
                     Exit::TimedOut,
@@ -72,7 +69,7 @@ impl Args {
                 )
                 .outcome(Outcome::Unknown));
             }
-            std::thread::sleep(LOOK_INTERVAL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let node = next_owner(&owner, end, context)?;
         let report = HandedOver {
@@ -96,13 +93,13 @@ impl Args {
     }
 
     /// Finds the arbiter on this host that owns the disk.
-    fn owner(&self, folder: &Path) -> Result<Presence, Failure> {
+    fn owner(&self, dir: &Path) -> Result<Presence, Failure> {
         let link = |name: &str| Path::new(name).canonicalize().ok();
-        let is_it = |presence: &Presence| {
+        let is_match = |presence: &Presence| {
             let same_node = link(&self.disk).is_some_and(|node| link(&presence.disk) == Some(node));
             presence.disk == self.disk || presence.wwid == self.disk || same_node
         };
-        let found = presence::all(folder).into_iter().filter(is_it);
+        let found = presence::all(dir).into_iter().filter(is_match);
         let mut found: Vec<Presence> = found.collect();
         let at = found.iter().position(|presence| presence.state == "owner");
         match (at, found.first()) {
@@ -121,7 +118,7 @@ impl Args {
     }
 
     /// Fails unless the node of `--to` is waiting, because it would otherwise not take the disk.
-    fn refuse_stranger(&self, owner: &Presence) -> Result<(), Failure> {
+    fn ensure_target_is_waiting(&self, owner: &Presence) -> Result<(), Failure> {
         let Some(wanted) = self.to else {
             return Ok(());
         };
@@ -130,7 +127,7 @@ impl Args {
         }
         let waiting = match owner.waiting.as_slice() {
             [] => "nobody has asked for it within a minute".to_owned(),
-            waiting => format!("those who wait: {}", nodes(waiting)),
+            waiting => format!("those who wait: {}", format_nodes(waiting)),
         };
         Err(Failure::new(
             Exit::NoSuch,
@@ -141,9 +138,9 @@ impl Args {
 }
 
 fn stop(owner: &Presence) -> Result<(), Failure> {
-    let told = kill(Pid::from_raw(owner.pid), Signal::SIGTERM);
+    let sent = kill(Pid::from_raw(owner.pid), Signal::SIGTERM);
     // An arbiter that has already exited has released the disk.
-    told.or_else(|errno| {
+    sent.or_else(|errno| {
         if errno == Errno::ESRCH {
             Ok(())
         } else {
@@ -163,12 +160,12 @@ fn stop(owner: &Presence) -> Result<(), Failure> {
 fn next_owner(owner: &Presence, end: Duration, context: &Context) -> Result<u8, Failure> {
     let disk = DiskArg {
         disk: owner.disk.clone(),
-        timeout: LOOK_MAX,
+        timeout: READ_TIMEOUT,
         via: None,
     };
     let mut why = "nobody has taken it".to_owned();
     while clock::since_boot() < end {
-        match Session::open_to_look(&disk, context).and_then(|mut session| session.read()) {
+        match Session::open_to_inspect(&disk, context).and_then(|mut session| session.read()) {
             Ok(reading) => {
                 let holder = reading.state.reservation.and_then(|held| held.key);
                 let node = holder.and_then(KeyParts::decode).map(|parts| parts.node.0);
@@ -178,7 +175,7 @@ fn next_owner(owner: &Presence, end: Duration, context: &Context) -> Result<u8, 
             }
             Err(failure) => why = failure.message,
         }
-        std::thread::sleep(LOOK_INTERVAL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Err(Failure::new(
         Exit::TimedOut,

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Timeout for the service, which replies from memory.
-const SERVICE_WITHIN: Duration = Duration::from_secs(2);
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The host whose files are read.
 #[derive(clap::Args, Clone, Debug)]
@@ -29,15 +29,13 @@ pub(super) struct Host {
 impl Host {
     /// Returns the lock directory of this host's arbiters.
     pub(super) fn runtime_dir(&self) -> PathBuf {
-        let played = self.host_files.as_ref().map(|folder| folder.join("run"));
-        played.unwrap_or_else(quorum::host::confined_runtime_dir)
+        let simulated = self.host_files.as_ref().map(|dir| dir.join("run"));
+        simulated.unwrap_or_else(quorum::host::confined_runtime_dir)
     }
 
     fn service(&self) -> Places {
-        let folder = self.host_files.clone().or_else(quorum::host::host_files);
-        folder
-            .as_deref()
-            .map_or_else(Places::of_host, Places::under)
+        let dir = self.host_files.clone().or_else(quorum::host::host_files);
+        dir.as_deref().map_or_else(Places::of_host, Places::under)
     }
 }
 
@@ -66,7 +64,7 @@ impl Args {
                 by: "arbitrate",
             })
             .collect();
-        disks.extend(of_service(&self.host.service().socket()));
+        disks.extend(held_by_service(&self.host.service().socket()));
         let holds = disks.iter().any(|held| held.presence.holds());
         context.output.report(&List { disks })?;
         Ok(if holds { Exit::Done } else { Exit::No })
@@ -74,8 +72,8 @@ impl Args {
 }
 
 /// Returns the cluster's quorum disk, if the local service is running and owns it.
-fn of_service(socket: &Path) -> Option<Held> {
-    let status = AdminClient::new(socket).ask(&GetStatus {}, SERVICE_WITHIN);
+fn held_by_service(socket: &Path) -> Option<Held> {
+    let status = AdminClient::new(socket).ask(&GetStatus {}, SERVICE_TIMEOUT);
     let status = status.ok()?;
     if status.role != "owner" {
         return None;
@@ -122,12 +120,12 @@ impl Report for List {
                 waiting,
                 ..
             } = &held.presence;
-            let told = |text: &String| (!text.is_empty()).then(|| text.clone());
+            let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
             json!({
                 "disk": disk,
                 "wwid": wwid,
                 "state": state,
-                "since": told(since),
+                "since": non_empty(since),
                 "cluster": cluster,
                 "node": node,
                 "key": key,
@@ -162,7 +160,7 @@ impl Report for List {
             let (node, cluster) = (presence.node, &presence.cluster);
             writeln!(page, "node        {node} of cluster {cluster}, {by}")?;
             if !presence.waiting.is_empty() {
-                writeln!(page, "waiting     {}", nodes(&presence.waiting))?;
+                writeln!(page, "waiting     {}", format_nodes(&presence.waiting))?;
             }
         }
         Ok(())
@@ -170,7 +168,7 @@ impl Report for List {
 }
 
 /// Formats a list of node numbers.
-pub(super) fn nodes(numbers: &[u8]) -> String {
+pub(super) fn format_nodes(numbers: &[u8]) -> String {
     let names: Vec<String> = numbers.iter().map(|node| format!("node {node}")).collect();
     names.join(", ")
 }

@@ -22,6 +22,7 @@ pub(crate) mod guard;
 mod hand_over;
 mod held;
 pub(crate) mod list;
+mod nexus_lock;
 pub(crate) mod opening;
 pub(crate) mod own;
 mod parallel;
@@ -33,7 +34,6 @@ mod scsi2;
 pub(crate) mod session;
 mod show;
 mod temporary_key;
-mod turn;
 pub(crate) mod view;
 mod watch;
 

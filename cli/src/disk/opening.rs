@@ -83,7 +83,7 @@ fn open_by(
         chap_file: global.chap_file.as_deref(),
         ..*options
     };
-    open(name, &options).map_err(|error| Failure::of_open(&error))
+    open(name, &options).map_err(|error| Failure::from_open_error(&error))
 }
 
 /// Rejects an emulated disk that does not exist. Opening would create it, which a read-only command
@@ -151,7 +151,7 @@ fn schedule(global: &Global) -> Result<Option<Schedule>, Failure> {
     };
     let wrong = |why: String| Failure::usage(format!("--fault: {why}"), "correct the schedule");
     let schedule: Schedule = text.parse().map_err(|error| wrong(format!("{error}")))?;
-    match Fault::new(Nothing, schedule.clone(), Box::new(std::thread::sleep)) {
+    match Fault::new(NullDevice, schedule.clone(), Box::new(std::thread::sleep)) {
         Ok(_) => Ok(Some(schedule)),
         Err(unfit) => Err(wrong(unfit.to_string())),
     }
@@ -160,7 +160,7 @@ fn schedule(global: &Global) -> Result<Option<Schedule>, Failure> {
 /// Wraps all handles of a transport so that they share one fault schedule.
 fn faulty(handles: Vec<Box<dyn Device>>, schedule: &Schedule) -> Vec<Box<dyn Device>> {
     let pause = || Box::new(std::thread::sleep);
-    match Fault::new(Nothing, schedule.clone(), pause()) {
+    match Fault::new(NullDevice, schedule.clone(), pause()) {
         Ok(faults) => handles
             .into_iter()
             .map(|device| Box::new(faults.further(device, pause())) as Box<dyn Device>)
@@ -189,9 +189,9 @@ impl Reservations for TracedVerbs {
         self.verbs.capabilities()
     }
 
-    fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange {
+    fn perform(&mut self, verb: &Verb, timeout: Duration) -> Exchange {
         let began = clock::since_boot();
-        let exchange = self.verbs.perform(verb, bound);
+        let exchange = self.verbs.perform(verb, timeout);
         let micros = clock::since_boot().saturating_sub(began).as_micros();
         let (path, words) = (&self.path, crate::words::verb(verb));
         output::trace(&format!(
@@ -207,9 +207,9 @@ impl Reservations for TracedVerbs {
 }
 
 /// A placeholder device for validating schedules. It never receives a command.
-struct Nothing;
+struct NullDevice;
 
-impl Device for Nothing {
+impl Device for NullDevice {
     fn execute(
         &mut self,
         _: &scsi::wire::cdb::Cdb,

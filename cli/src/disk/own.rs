@@ -21,11 +21,11 @@ pub(crate) fn of(state: &PersistentState, paths: &[Path]) -> Vec<Own> {
     state
         .registrations
         .iter()
-        .map(|entry| whose(entry, paths))
+        .map(|entry| attribute(entry, paths))
         .collect()
 }
 
-fn whose(entry: &Registration, paths: &[Path]) -> Own {
+fn attribute(entry: &Registration, paths: &[Path]) -> Own {
     let Some(theirs) = &entry.nexus else {
         return Own::Unknown;
     };
@@ -137,7 +137,7 @@ pub(crate) fn key_of_path(
     state: &PersistentState,
     own: &[Own],
     path: usize,
-) -> Result<Option<Key>, CannotTell> {
+) -> Result<Option<Key>, UnknownRegistrant> {
     let mine = state
         .registrations
         .iter()
@@ -145,14 +145,14 @@ pub(crate) fn key_of_path(
         .find(|(_, own)| **own == Own::Path(path));
     match mine {
         Some((entry, _)) => Ok(Some(entry.key)),
-        None if own.contains(&Own::Unknown) => Err(CannotTell),
+        None if own.contains(&Own::Unknown) => Err(UnknownRegistrant),
         None => Ok(None),
     }
 }
 
 /// The error for a disk that does not report which nexus registered which key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct CannotTell;
+pub(crate) struct UnknownRegistrant;
 
 #[cfg(test)]
 mod tests {
@@ -162,9 +162,9 @@ mod tests {
     use scsi::reservations::Reservations;
     use std::time::Duration;
 
-    struct Silent;
+    struct StubReservations;
 
-    impl Reservations for Silent {
+    impl Reservations for StubReservations {
         fn capabilities(&self) -> Capabilities {
             Capabilities::default()
         }
@@ -183,7 +183,7 @@ mod tests {
                 relative_target_port: port,
             }),
             lock_names: vec!["p".to_owned()],
-            reservations: Box::new(Silent),
+            reservations: Box::new(StubReservations),
             device: None,
         }
     }
@@ -207,7 +207,7 @@ mod tests {
     const B: TransportId = TransportId::Sas([2; 8]);
 
     #[test]
-    fn one_s_own_registration_is_recognised_by_its_nexus() {
+    fn own_registration_is_recognised_by_its_nexus() {
         let paths = [path(Some(A), Some(1)), path(Some(A), Some(2))];
         assert_eq!(of(&state(7, A, Some(2)), &paths), [Own::Path(1)]);
         assert_eq!(of(&state(7, B, Some(2)), &paths), [Own::Other]);
@@ -217,12 +217,12 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_does_not_know_itself_cannot_tell() {
+    fn registrant_is_unknown_if_the_path_has_no_nexus_id() {
         let paths = [path(None, None)];
         let state = state(7, A, Some(1));
         let own = of(&state, &paths);
         assert_eq!(own, [Own::Unknown]);
-        assert_eq!(key_of_path(&state, &own, 0), Err(CannotTell));
+        assert_eq!(key_of_path(&state, &own, 0), Err(UnknownRegistrant));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 
 use super::change::Change;
 use super::condition::Condition;
-use super::session::{About, Met, Session};
+use super::session::{DiskInfo, PathAttention, Session};
 use super::{list, view};
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -40,12 +40,12 @@ pub(crate) struct Consent {
 
 /// The help for `--yes` in commands that write a log, where an empty destination needs no
 /// confirmation.
-pub(crate) const OVER_CONTENT: &str = "Write over what is there; without this it is listed, and nothing is changed. An empty place needs no --yes";
+pub(crate) const OVERWRITE_HELP: &str = "Write over what is there; without this it is listed, and nothing is changed. An empty place needs no --yes";
 
 /// A description of what a dangerous command would do.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    about: About,
+    about: DiskInfo,
     name: &'static str,
     condition: Condition,
     commands: Vec<(String, String)>,
@@ -119,8 +119,8 @@ impl Plan {
     }
 
     /// Returns the attentions that were drained while the disk was read.
-    pub(crate) fn attentions(&self) -> &[Met] {
-        &self.condition.met
+    pub(crate) fn attentions(&self) -> &[PathAttention] {
+        &self.condition.attentions
     }
 
     /// Fails if a guard refuses the change.
@@ -154,7 +154,7 @@ impl Plan {
 impl Consent {
     /// Returns `true` if the change may proceed, or `false` after printing the plan of a dry run.
     /// Fails if the change is refused.
-    pub(crate) fn given(
+    pub(crate) fn confirm(
         &self,
         session: &Session,
         context: &mut Context,
@@ -280,9 +280,11 @@ fn token(session: &Session, condition: &Condition) -> String {
     let head = match &condition.persistent {
         Ok(reading) => {
             for entry in &reading.state.registrations {
-                text.push_str(&format!("|{} {}", entry.key, view::nexus_words(entry)));
+                text.push_str(&format!("|{} {}", entry.key, view::describe_nexus(entry)));
             }
-            text.push_str(&view::reservation_words(reading.state.reservation.as_ref()));
+            text.push_str(&view::describe_reservation(
+                reading.state.reservation.as_ref(),
+            ));
             format!("g{}", reading.state.generation)
         }
         Err(_) => "unread".to_owned(),
@@ -314,7 +316,7 @@ impl Report for Plan {
             .map(|(path, command)| json!({ "path": path, "command": command }))
             .collect();
         json!({
-            "disk": view::about_json(&self.about),
+            "disk": view::disk_json(&self.about),
             "verb": self.name,
             "dry_run": self.dry_run,
             "token": self.token,
@@ -322,14 +324,14 @@ impl Report for Plan {
             "losses": self.losses,
             "refusals": self.refusals,
             "remarks": self.remarks,
-            "attentions": view::met_json(&self.condition.met),
+            "attentions": view::attentions_json(&self.condition.attentions),
             "state": self.condition.json(),
         })
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        view::about_text(page, &self.about)?;
-        view::met_text(page, &self.condition.met)?;
+        view::disk_text(page, &self.about)?;
+        view::attentions_text(page, &self.condition.attentions)?;
         self.condition.text(page)?;
         writeln!(page, "{STRONG}would send{STRONG:#}")?;
         for (path, command) in &self.commands {
@@ -407,7 +409,7 @@ mod tests {
                 fault: None,
             },
         };
-        let given = consent.given(&session, &mut context, plan);
+        let given = consent.confirm(&session, &mut context, plan);
         std::fs::remove_dir_all(directory).unwrap();
         given.map_err(|failure| {
             assert_eq!(failure.exit, Exit::Unsafe);
@@ -416,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_in_use_on_this_host_is_refused_whatever_is_said() {
+    fn disk_in_use_is_refused_even_with_yes() {
         let mounted = Usage {
             node: "/dev/sdb1".to_owned(),
             kind: UsageKind::Mounted {
@@ -432,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_may_move_wants_the_wwid_beside_yes() {
+    fn unstable_name_requires_wwid_as_well_as_yes() {
         let why = clear("/dev/sg3", &[], None, true).unwrap_err();
         assert!(why.contains("wants --wwid"), "{why}");
         assert_eq!(clear("/dev/sg3", &[], Some("naa.5"), true), Ok(true));

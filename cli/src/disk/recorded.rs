@@ -15,22 +15,22 @@ use std::path::Path;
 
 /// The result of probing for a log on the raw disk.
 #[derive(Debug)]
-pub(super) enum Recorded {
+pub(super) enum LogProbe {
     /// The disk has no log.
-    Nothing,
+    NoLog,
     /// The disk has a log with this root.
     Log(Box<Root>),
     /// The probe failed or the log could not be opened, for the given reason.
     Unknown(String),
 }
 
-impl Recorded {
+impl LogProbe {
     /// Probes over the first path. The session cannot read blocks afterwards.
-    pub(super) fn look(session: &mut Session) -> Self {
-        let bound = session.bound();
+    pub(super) fn read(session: &mut Session) -> Self {
+        let timeout = session.timeout();
         let first = session.disk.paths.first_mut();
         match first.and_then(|path| path.device.take()) {
-            Some(device) => match Lun::open(device, bound) {
+            Some(device) => match Lun::open(device, timeout) {
                 Ok(lun) => Self::of(&lun.reader()),
                 Err(error) => Self::Unknown(error.to_string()),
             },
@@ -52,7 +52,7 @@ impl Recorded {
         }
         match qlog::peek(storage) {
             Ok(root) => Self::Log(Box::new(root)),
-            Err(OpenError::NotALog) => Self::Nothing,
+            Err(OpenError::NotALog) => Self::NoLog,
             Err(error) => Self::Unknown(error.to_string()),
         }
     }
@@ -76,28 +76,32 @@ impl Recorded {
     pub(super) fn unknown(&self) -> Option<&str> {
         match self {
             Self::Unknown(why) => Some(why),
-            Self::Nothing | Self::Log(_) => None,
+            Self::NoLog | Self::Log(_) => None,
         }
     }
 
     /// Writes the log's details as text, or nothing if there is no log.
     pub(super) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let root = match self {
-            Self::Nothing => return Ok(()),
+            Self::NoLog => return Ok(()),
             Self::Unknown(why) => {
                 return writeln!(page, "{FAINT}log         not known: {why}{FAINT:#}");
             }
             Self::Log(root) => root,
         };
-        let cluster = view::of_cluster(&root.cluster.name);
+        let cluster = view::cluster_suffix(&root.cluster.name);
         let owner = if root.epoch.0 == 0 {
             "nobody has claimed it yet".to_owned()
         } else {
-            format!("epoch {} of {}", root.epoch, view::owner_words(root.owner))
+            format!(
+                "epoch {} of {}",
+                root.epoch,
+                view::describe_owner(root.owner)
+            )
         };
         let parked = root.parked.map_or("", |_| "; parked");
         writeln!(page, "log         {}{cluster}; {owner}{parked}", root.id)?;
-        match times::words(&root.cluster) {
+        match times::describe(&root.cluster) {
             Some(words) => writeln!(page, "times       {words}"),
             None => Ok(()),
         }

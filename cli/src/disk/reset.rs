@@ -85,7 +85,7 @@ impl Args {
         };
         let (losses, refusals) = self.consequences(&session, scope);
         let plan = Plan::new(&session, &before, &change, losses, refusals);
-        if self.consent.given(&session, context, plan)? {
+        if self.consent.confirm(&session, context, plan)? {
             change::make(&mut session, context, &interrupts, before, &change)?;
         }
         Ok(Exit::Done)

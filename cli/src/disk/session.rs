@@ -5,9 +5,9 @@
 //! * The state is read over the first path that responds.
 //! * Attentions that a read drained are never dropped. They are returned with their path.
 
+use super::nexus_lock::{self, NexusLock};
 use super::opening;
 use super::own::{self, Own};
-use super::turn::{self, Turn};
 use crate::exit::Failure;
 use crate::{Context, Global, output, words};
 use scsi::disk::{Disk, Identity, Options, Purpose, Way};
@@ -67,7 +67,7 @@ impl Via {
 
 /// A unit attention and the path that received it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Met {
+pub(crate) struct PathAttention {
     /// The name of the path.
     pub(crate) path: String,
     /// The attention.
@@ -78,13 +78,13 @@ pub(crate) struct Met {
 pub(crate) struct Session {
     /// The underlying disk.
     pub(crate) disk: Disk,
-    bound: Duration,
+    timeout: Duration,
     /// Number of working paths, which come first in the list.
     working: usize,
     /// Attentions drained while probing the paths, kept until a read reports them.
-    earlier: Vec<Met>,
+    pending_attentions: Vec<PathAttention>,
     /// The nexus lock, released only after the disk is closed.
-    _turn: Option<Turn>,
+    _nexus_lock: Option<NexusLock>,
     /// Whether `--trace` is set. Commands are logged before they are sent, because they may never
     /// return.
     trace: bool,
@@ -102,7 +102,7 @@ pub(crate) struct Reading {
     /// The nexus of each of those paths, if it is known.
     nexuses: Vec<Option<NexusId>>,
     /// The attentions that the read drained.
-    pub(crate) met: Vec<Met>,
+    pub(crate) attentions: Vec<PathAttention>,
 }
 
 impl Reading {
@@ -126,7 +126,7 @@ impl Reading {
 
 /// The name and identity of a disk, for reports.
 #[derive(Clone, Debug)]
-pub(crate) struct About {
+pub(crate) struct DiskInfo {
     /// The name that the user gave.
     pub(crate) name: String,
     /// The disk's identity.
@@ -153,7 +153,7 @@ impl Session {
     }
 
     /// Builds a disk argument with default options, for callers that have no command line.
-    pub(crate) const fn options_of(disk: String, timeout: Duration) -> DiskArg {
+    pub(crate) const fn disk_arg(disk: String, timeout: Duration) -> DiskArg {
         DiskArg {
             disk,
             timeout,
@@ -169,7 +169,7 @@ impl Session {
 
     /// Opens the disk to inspect its registrations. The nexus that [`Self::open_to_change`] uses is
     /// treated as this host's.
-    pub(crate) fn open_to_look(arg: &DiskArg, context: &Context) -> Result<Self, Failure> {
+    pub(crate) fn open_to_inspect(arg: &DiskArg, context: &Context) -> Result<Self, Failure> {
         opening::refuse_missing(&arg.disk)?;
         Self::open_for(Purpose::Look, None, arg, &context.global)
     }
@@ -178,8 +178,8 @@ impl Session {
     /// later commands find their own registration. Over iSCSI, a second session of this nexus would
     /// terminate the first, so a lock serialises such commands.
     pub(crate) fn open_to_change(arg: &DiskArg, context: &Context) -> Result<Self, Failure> {
-        let turn = turn::take_if_needed(&arg.disk, arg.timeout)?;
-        Self::open_for(Purpose::Change, turn, arg, &context.global)
+        let lock = nexus_lock::take_if_needed(&arg.disk, arg.timeout)?;
+        Self::open_for(Purpose::Change, lock, arg, &context.global)
     }
 
     /// Like [`Self::open_to_inspect`], but does not detect the disk's uses, for listing many disks.
@@ -192,18 +192,18 @@ impl Session {
     /// Opens the disk for `purpose`. A caller that already holds the nexus lock passes `None`.
     pub(super) fn open_for(
         purpose: Purpose,
-        turn: Option<Turn>,
+        lock: Option<NexusLock>,
         arg: &DiskArg,
         global: &Global,
     ) -> Result<Self, Failure> {
         let disk = opening::open(&arg.disk, global, &arg.options(purpose))?;
-        Ok(Self::of(disk, purpose, turn, arg, global))
+        Ok(Self::of(disk, purpose, lock, arg, global))
     }
 
     fn of(
         disk: Disk,
         purpose: Purpose,
-        turn: Option<Turn>,
+        lock: Option<NexusLock>,
         arg: &DiskArg,
         global: &Global,
     ) -> Self {
@@ -212,31 +212,31 @@ impl Session {
         let may_try = purpose == Purpose::Change || disk.paths[0].way == Way::Iscsi;
         let mut session = Self {
             working: disk.paths.len(),
-            earlier: Vec::new(),
+            pending_attentions: Vec::new(),
             disk,
-            _turn: turn,
-            bound: arg.timeout,
+            _nexus_lock: lock,
+            timeout: arg.timeout,
             trace: global.trace,
         };
         if may_try && session.disk.paths.len() > 1 {
-            session.try_paths();
+            session.probe_paths();
         }
         session
     }
 
     /// Probes each path, which drains attentions that would make a change fail, and moves failed
     /// paths to the end.
-    fn try_paths(&mut self) {
+    fn probe_paths(&mut self) {
         let mut failures = Vec::new();
         for path in 0..self.disk.paths.len() {
             let exchange = self.perform(path, &Verb::TestUnitReady);
-            let mut met = std::mem::take(&mut self.earlier);
-            self.note(path, &exchange, &mut met);
-            self.earlier = met;
-            let failed = is_of_the_path(&exchange.answer);
+            let mut attentions = std::mem::take(&mut self.pending_attentions);
+            self.collect_attentions(path, &exchange, &mut attentions);
+            self.pending_attentions = attentions;
+            let failed = is_path_failure(&exchange.answer);
             failures.push(failed.then(|| {
                 let failure =
-                    Failure::of_answer(&Verb::TestUnitReady, &exchange.answer, self.name());
+                    Failure::from_answer(&Verb::TestUnitReady, &exchange.answer, self.name());
                 failure.map_or_else(String::new, |failure| failure.message)
             }));
         }
@@ -283,8 +283,8 @@ impl Session {
     }
 
     /// Adds attentions that an earlier session of this command drained. The next read reports them.
-    pub(super) fn carry_over(&mut self, met: Vec<Met>) {
-        self.earlier.splice(0..0, met);
+    pub(super) fn carry_over(&mut self, attentions: Vec<PathAttention>) {
+        self.pending_attentions.splice(0..0, attentions);
     }
 
     /// Returns the disk's name as the user gave it.
@@ -293,13 +293,13 @@ impl Session {
     }
 
     /// Returns the timeout for one command.
-    pub(crate) fn bound(&self) -> Duration {
-        self.bound
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     /// Returns the disk's name and identity.
-    pub(crate) fn about(&self) -> About {
-        About {
+    pub(crate) fn about(&self) -> DiskInfo {
+        DiskInfo {
             name: self.disk.name.clone(),
             identity: self.disk.identity.clone(),
         }
@@ -311,28 +311,28 @@ impl Session {
         if self.trace {
             output::trace(&format!("{}: -> {}", path.name, words::verb(verb)));
         }
-        path.reservations.perform(verb, self.bound)
+        path.reservations.perform(verb, self.timeout)
     }
 
     /// Performs a read operation over the first path that responds.
-    pub(crate) fn ask(&mut self, verb: &Verb) -> Result<(Reply, Vec<Met>), Failure> {
-        let mut met = std::mem::take(&mut self.earlier);
+    pub(crate) fn ask(&mut self, verb: &Verb) -> Result<(Reply, Vec<PathAttention>), Failure> {
+        let mut attentions = std::mem::take(&mut self.pending_attentions);
         let mut failure = None;
         for index in 0..self.disk.paths.len() {
             let exchange = self.perform(index, verb);
-            self.note(index, &exchange, &mut met);
+            self.collect_attentions(index, &exchange, &mut attentions);
             match exchange.answer {
-                Answer::Done(reply) => return Ok((reply, met)),
+                Answer::Done(reply) => return Ok((reply, attentions)),
                 answer @ (Answer::Conflict { .. }
                 | Answer::Attention(_)
                 | Answer::Refused(_)
                 | Answer::Unsupported
                 | Answer::OutcomeUnknown(_)
                 | Answer::NotSent(_)) => {
-                    failure = Failure::of_answer(verb, &answer, self.name());
+                    failure = Failure::from_answer(verb, &answer, self.name());
                     // Try the next path only after a path failure. A refusal by the disk would be
                     // the same there.
-                    if !is_of_the_path(&answer) {
+                    if !is_path_failure(&answer) {
                         break;
                     }
                 }
@@ -344,7 +344,7 @@ impl Session {
     /// Reads the registrations and the reservation.
     pub(crate) fn read(&mut self) -> Result<Reading, Failure> {
         match self.ask(&Verb::ReadState)? {
-            (Reply::State(state), met) => {
+            (Reply::State(state), attentions) => {
                 let own = own::of(&state, &self.disk.paths);
                 let paths = self
                     .disk
@@ -358,7 +358,7 @@ impl Session {
                     own,
                     paths,
                     nexuses: nexuses.collect(),
-                    met,
+                    attentions,
                 })
             }
             (Reply::Good | Reply::Capabilities(_), _) => {
@@ -368,9 +368,9 @@ impl Session {
     }
 
     /// Queries the disk's capabilities.
-    pub(crate) fn capabilities(&mut self) -> Result<(Capabilities, Vec<Met>), Failure> {
+    pub(crate) fn capabilities(&mut self) -> Result<(Capabilities, Vec<PathAttention>), Failure> {
         match self.ask(&Verb::ReadCapabilities)? {
-            (Reply::Capabilities(capabilities), met) => Ok((capabilities, met)),
+            (Reply::Capabilities(capabilities), attentions) => Ok((capabilities, attentions)),
             (Reply::Good | Reply::State(_), _) => {
                 unreachable!("ReadCapabilities is answered with capabilities")
             }
@@ -378,8 +378,13 @@ impl Session {
     }
 
     /// Appends the attentions from `exchange` to `attentions`.
-    pub(crate) fn note(&self, path: usize, exchange: &Exchange, met: &mut Vec<Met>) {
-        met.extend(exchange.attentions.iter().map(|&attention| Met {
+    pub(crate) fn collect_attentions(
+        &self,
+        path: usize,
+        exchange: &Exchange,
+        attentions: &mut Vec<PathAttention>,
+    ) {
+        attentions.extend(exchange.attentions.iter().map(|&attention| PathAttention {
             path: self.disk.paths[path].name.clone(),
             attention,
         }));
@@ -388,7 +393,7 @@ impl Session {
 
 /// Returns whether the response indicates a failure of this path only. A standby port reports "not
 /// ready, not accessible" (SPC-4 5.15.2.4.4).
-fn is_of_the_path(answer: &Answer) -> bool {
+fn is_path_failure(answer: &Answer) -> bool {
     match answer {
         Answer::NotSent(_) | Answer::OutcomeUnknown(_) => true,
         Answer::Refused(Refusal::Sense(sense)) => {
@@ -434,10 +439,10 @@ pub(super) mod sessions {
         disk.paths.extend(disks.flat_map(|disk| disk.paths));
         Session {
             working: disk.paths.len(),
-            earlier: Vec::new(),
+            pending_attentions: Vec::new(),
             disk,
-            _turn: None,
-            bound: Duration::from_secs(60),
+            _nexus_lock: None,
+            timeout: Duration::from_secs(60),
             trace: false,
         }
     }

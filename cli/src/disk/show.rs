@@ -3,8 +3,8 @@
 
 use super::condition::Condition;
 use super::own::Own;
-use super::recorded::Recorded;
-use super::session::{About, DiskArg, Session};
+use super::recorded::LogProbe;
+use super::session::{DiskArg, DiskInfo, Session};
 use super::{capabilities, pr, view};
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -28,10 +28,10 @@ pub(crate) struct Args {
 impl Args {
     /// Prints the disk's description.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut session = Session::open_to_look(&self.disk, context)?;
+        let mut session = Session::open_to_inspect(&self.disk, context)?;
         let mut failure = None;
-        let (capabilities, mut met) = match session.capabilities() {
-            Ok((capabilities, met)) => (Some(capabilities), met),
+        let (capabilities, mut attentions) = match session.capabilities() {
+            Ok((capabilities, attentions)) => (Some(capabilities), attentions),
             Err(why) => {
                 keep_first(&mut failure, why);
                 (None, Vec::new())
@@ -39,7 +39,7 @@ impl Args {
         };
         let (admission, drained) = super::condition::admission(&mut session, 0);
         super::capacity::complete(&mut session);
-        met.extend(drained);
+        attentions.extend(drained);
         let persistent = session.read();
         let persistent = persistent.map_err(|why| {
             let text = why.message.clone();
@@ -47,17 +47,17 @@ impl Args {
             text
         });
         if let Ok(reading) = &persistent {
-            met.extend(reading.met.iter().cloned());
+            attentions.extend(reading.attentions.iter().cloned());
         }
         let condition = Condition {
             persistent,
             admission: Some(admission),
-            met,
+            attentions,
         };
         let recorded = match &failure {
-            None => Recorded::look(&mut session),
+            None => LogProbe::read(&mut session),
             // Skip the log, because each read of an unresponsive disk would wait for its timeout.
-            Some(why) => Recorded::Unknown(why.message.clone()),
+            Some(why) => LogProbe::Unknown(why.message.clone()),
         };
         let report = Show::new(&session, capabilities, condition, recorded);
         match failure {
@@ -89,13 +89,13 @@ struct PathLine {
 }
 
 struct Show {
-    about: About,
+    about: DiskInfo,
     paths: Vec<PathLine>,
     usages: Vec<Usage>,
     remarks: Vec<String>,
     capabilities: Option<Capabilities>,
     condition: Condition,
-    recorded: Recorded,
+    recorded: LogProbe,
     /// The effect of preempting each key that does not belong to this host.
     preempts: Vec<(Key, Vec<String>)>,
     /// Whether `preempts` describes PREEMPT AND ABORT rather than PREEMPT.
@@ -107,7 +107,7 @@ impl Show {
         session: &Session,
         capabilities: Option<Capabilities>,
         condition: Condition,
-        recorded: Recorded,
+        recorded: LogProbe,
     ) -> Self {
         let paths = session.disk.paths.iter().map(|path| PathLine {
             name: path.name.clone(),
@@ -145,7 +145,7 @@ fn preempts(condition: &Condition, abort: bool) -> Vec<(Key, Vec<String>)> {
         }
     }
     keys.into_iter()
-        .map(|key| (key, pr::effect_of_preempt(reading, key, abort).words))
+        .map(|key| (key, pr::effect_of_preempt(reading, key, abort).losses))
         .collect()
 }
 
@@ -172,7 +172,7 @@ impl Report for Show {
             .map(|(key, effects)| json!({ "victim": key.to_string(), "effects": effects }))
             .collect();
         json!({
-            "disk": view::about_json(&self.about),
+            "disk": view::disk_json(&self.about),
             "paths": paths,
             "uses": view::usages_json(&self.usages),
             "remarks": self.remarks,
@@ -181,16 +181,16 @@ impl Report for Show {
             "log": self.recorded.json(),
             "log_unknown": self.recorded.unknown(),
             "preempts": preempts,
-            "attentions": view::met_json(&self.condition.met),
+            "attentions": view::attentions_json(&self.condition.attentions),
         })
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        view::about_text(page, &self.about)?;
+        view::disk_text(page, &self.about)?;
         writeln!(
             page,
             "size        {}",
-            view::size_words(&self.about.identity)
+            view::describe_size(&self.about.identity)
         )?;
         for path in &self.paths {
             let nexus = path.nexus.as_deref().unwrap_or("nexus not known");
@@ -208,7 +208,7 @@ impl Report for Show {
         for remark in &self.remarks {
             writeln!(page, "note        {remark}")?;
         }
-        view::met_text(page, &self.condition.met)?;
+        view::attentions_text(page, &self.condition.attentions)?;
         self.condition.text(page)?;
         self.recorded.text(page)?;
         let verb = if self.abort {

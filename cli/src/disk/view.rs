@@ -1,7 +1,7 @@
 //! Formats a disk and its reservation state as JSON and as text, consistently for all subcommands.
 
 use super::own::Own;
-use super::session::{About, Met, Reading};
+use super::session::{DiskInfo, PathAttention, Reading};
 use crate::output::{FAINT, STRONG, WARN};
 use crate::words;
 use scsi::disk::{Identity, Usage, UsageKind};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 
 /// Returns the disk's name and identity as JSON.
-pub(crate) fn about_json(about: &About) -> Value {
+pub(crate) fn disk_json(about: &DiskInfo) -> Value {
     let identity = &about.identity;
     json!({
         "name": about.name,
@@ -28,7 +28,7 @@ pub(crate) fn about_json(about: &About) -> Value {
 }
 
 /// Writes the disk's name and identity as a heading.
-pub(crate) fn about_text(page: &mut dyn Write, about: &About) -> io::Result<()> {
+pub(crate) fn disk_text(page: &mut dyn Write, about: &DiskInfo) -> io::Result<()> {
     writeln!(
         page,
         "{STRONG}{}{STRONG:#}  {}",
@@ -50,7 +50,7 @@ pub(crate) fn identity_line(identity: &Identity) -> String {
 }
 
 /// Formats the disk's size, both with a unit and in blocks.
-pub(crate) fn size_words(identity: &Identity) -> String {
+pub(crate) fn describe_size(identity: &Identity) -> String {
     let (Some(bytes), Some(count), Some(block)) = (
         identity.size_bytes(),
         identity.block_count,
@@ -58,11 +58,11 @@ pub(crate) fn size_words(identity: &Identity) -> String {
     ) else {
         return "unknown".to_owned();
     };
-    format!("{} ({count} blocks of {block} bytes)", bytes_words(bytes))
+    format!("{} ({count} blocks of {block} bytes)", format_bytes(bytes))
 }
 
 /// Formats a byte count with a binary unit and one decimal.
-pub(crate) fn bytes_words(bytes: u64) -> String {
+pub(crate) fn format_bytes(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {
         return format!("{bytes} bytes");
@@ -126,14 +126,15 @@ pub(crate) fn entry_json(entry: &Registration) -> Value {
     })
 }
 
-pub(crate) fn met_json(met: &[Met]) -> Value {
-    met.iter()
-        .map(|met| {
+pub(crate) fn attentions_json(observed: &[PathAttention]) -> Value {
+    observed
+        .iter()
+        .map(|observed| {
             json!({
-                "path": met.path,
-                "asc": format!("{:#04x}", met.attention.asc),
-                "ascq": format!("{:#04x}", met.attention.ascq),
-                "kind": words::attention_name(met.attention),
+                "path": observed.path,
+                "asc": format!("{:#04x}", observed.attention.asc),
+                "ascq": format!("{:#04x}", observed.attention.ascq),
+                "kind": words::attention_name(observed.attention),
             })
         })
         .collect()
@@ -162,7 +163,7 @@ pub(crate) fn state_text(page: &mut dyn Write, reading: &Reading) -> io::Result<
     writeln!(
         page,
         "reservation {}",
-        reservation_words(state.reservation.as_ref())
+        describe_reservation(state.reservation.as_ref())
     )?;
     if state.registrations.is_empty() {
         return writeln!(page, "registered  nobody");
@@ -173,14 +174,14 @@ pub(crate) fn state_text(page: &mut dyn Write, reading: &Reading) -> io::Result<
         count(state.registrations.len(), "nexus", "nexuses")
     )?;
     for (entry, own) in state.registrations.iter().zip(&reading.own) {
-        writeln!(page, "  {}", entry_words(entry, *own, reading))?;
+        writeln!(page, "  {}", describe_registration(entry, *own, reading))?;
     }
     Ok(())
 }
 
 /// Describes a registration in one line.
-fn entry_words(entry: &Registration, own: Own, reading: &Reading) -> String {
-    let nexus = nexus_words(entry);
+fn describe_registration(entry: &Registration, own: Own, reading: &Reading) -> String {
+    let nexus = describe_nexus(entry);
     let whose = match own {
         Own::Path(index) => format!("  {STRONG}this host, {}{STRONG:#}", reading.paths[index]),
         Own::Other => String::new(),
@@ -203,14 +204,14 @@ fn entry_words(entry: &Registration, own: Own, reading: &Reading) -> String {
 }
 
 /// Describes the nexus of a registration.
-pub(crate) fn nexus_words(entry: &Registration) -> String {
+pub(crate) fn describe_nexus(entry: &Registration) -> String {
     entry
         .nexus
         .as_ref()
         .map_or_else(|| "nexus not told".to_owned(), NexusId::to_string)
 }
 
-pub(crate) fn reservation_words(reservation: Option<&Reservation>) -> String {
+pub(crate) fn describe_reservation(reservation: Option<&Reservation>) -> String {
     match reservation {
         None => "none".to_owned(),
         Some(Reservation { key: None, kind }) => {
@@ -224,8 +225,8 @@ pub(crate) fn reservation_words(reservation: Option<&Reservation>) -> String {
 }
 
 /// Writes one line for each attention.
-pub(crate) fn met_text(page: &mut dyn Write, met: &[Met]) -> io::Result<()> {
-    for Met { path, attention } in met {
+pub(crate) fn attentions_text(page: &mut dyn Write, observed: &[PathAttention]) -> io::Result<()> {
+    for PathAttention { path, attention } in observed {
         writeln!(
             page,
             "attention   {:02X}/{:02X} on {path}: {}",
@@ -248,9 +249,9 @@ mod tests {
 
     #[test]
     fn sizes_have_a_unit_and_one_decimal() {
-        assert_eq!(bytes_words(512), "512 bytes");
-        assert_eq!(bytes_words(1024), "1.0 KiB");
-        assert_eq!(bytes_words(1536 * 1024), "1.5 MiB");
-        assert_eq!(bytes_words(u64::MAX), "15.9 EiB");
+        assert_eq!(format_bytes(512), "512 bytes");
+        assert_eq!(format_bytes(1024), "1.0 KiB");
+        assert_eq!(format_bytes(1536 * 1024), "1.5 MiB");
+        assert_eq!(format_bytes(u64::MAX), "15.9 EiB");
     }
 }

@@ -5,7 +5,7 @@
 //! and does not stop the watch.
 
 use super::diff::{self, Difference};
-use super::session::{DiskArg, Met, Reading, Session};
+use super::session::{DiskArg, PathAttention, Reading, Session};
 use super::{condition, view};
 use crate::Context;
 use crate::clock::{self, Moment};
@@ -46,13 +46,13 @@ pub(crate) struct Args {
 
 /// The kind of an event, with its details.
 #[derive(Clone, Debug)]
-enum Happening {
+enum EventKind {
     /// The state at the start.
     Found(Reading),
     /// The state changed.
     Changed(Difference),
     /// A unit attention, caused by a reset or anything else.
-    Met(Met),
+    Attention(PathAttention),
     /// A path, or all of them, became unusable or usable.
     Path {
         name: String,
@@ -64,7 +64,7 @@ enum Happening {
 struct Event {
     at: Moment,
     disk: String,
-    what: Happening,
+    what: EventKind,
 }
 
 impl Args {
@@ -75,26 +75,29 @@ impl Args {
         let mut watch = Watch::start(&mut session)?;
         interrupts.arm();
         let end = self.span.map(|span| clock::since_boot() + span);
-        let mut told = 0;
+        let mut printed = 0;
         loop {
-            for what in std::mem::take(&mut watch.news) {
+            for what in std::mem::take(&mut watch.pending) {
                 let event = Event {
                     at: clock::now(),
                     disk: session.name().to_owned(),
                     what,
                 };
                 context.output.event(&event)?;
-                told += 1;
-                if self.count == Some(told) {
+                printed += 1;
+                if self.count == Some(printed) {
                     return Ok(Exit::Done);
                 }
             }
             let left = end.map(|end| end.saturating_sub(clock::since_boot()));
-            if context.output.is_closed() || interrupts.came() || left == Some(Duration::ZERO) {
+            if context.output.is_closed()
+                || interrupts.is_interrupted()
+                || left == Some(Duration::ZERO)
+            {
                 return Ok(Exit::Done);
             }
             interrupts.wait(left.map_or(self.interval, |left| left.min(self.interval)));
-            watch.look(&mut session);
+            watch.poll(&mut session);
         }
     }
 }
@@ -103,33 +106,34 @@ impl Args {
 struct Watch {
     last: Reading,
     usable: Vec<bool>,
-    news: Vec<Happening>,
+    pending: Vec<EventKind>,
 }
 
 impl Watch {
     /// Reads the initial state. Fails if the disk cannot be read.
     fn start(session: &mut Session) -> Result<Self, Failure> {
         let reading = session.read()?;
-        let mut news = vec![Happening::Found(reading.clone())];
-        news.extend(reading.met.iter().cloned().map(Happening::Met));
+        let mut pending = vec![EventKind::Found(reading.clone())];
+        pending.extend(reading.attentions.iter().cloned().map(EventKind::Attention));
         Ok(Self {
             usable: vec![true; session.disk.paths.len()],
             last: reading,
-            news,
+            pending,
         })
     }
 
-    fn look(&mut self, session: &mut Session) {
+    fn poll(&mut self, session: &mut Session) {
         for path in 0..session.disk.paths.len() {
-            let (admission, met) = condition::admission(session, path);
-            self.news.extend(met.into_iter().map(Happening::Met));
+            let (admission, observed) = condition::admission(session, path);
+            self.pending
+                .extend(observed.into_iter().map(EventKind::Attention));
             let why = match admission {
                 condition::Admission::Admitted | condition::Admission::ShutOut => None,
                 condition::Admission::Unclear(why) => Some(why),
             };
             if self.usable[path] != why.is_none() {
                 self.usable[path] = why.is_none();
-                self.news.push(Happening::Path {
+                self.pending.push(EventKind::Path {
                     name: session.disk.paths[path].name.clone(),
                     usable: why.is_none(),
                     why,
@@ -138,21 +142,21 @@ impl Watch {
         }
         // A failed read shows up as a path event. The state is compared once it is readable again.
         let Ok(reading) = session.read() else { return };
-        self.news
-            .extend(reading.met.iter().cloned().map(Happening::Met));
+        self.pending
+            .extend(reading.attentions.iter().cloned().map(EventKind::Attention));
         let differences = diff::between(&self.last.state, &reading.state);
-        self.news
-            .extend(differences.into_iter().map(Happening::Changed));
+        self.pending
+            .extend(differences.into_iter().map(EventKind::Changed));
         self.last = reading;
     }
 }
 
-impl Happening {
+impl EventKind {
     fn name(&self) -> &'static str {
         match self {
             Self::Found(_) => "found",
             Self::Changed(difference) => difference.name(),
-            Self::Met(met) => match met.attention.kind() {
+            Self::Attention(observed) => match observed.attention.kind() {
                 AttentionKind::PowerOn | AttentionKind::Reset => "reset",
                 AttentionKind::NexusLoss
                 | AttentionKind::ReservationsPreempted
@@ -169,14 +173,16 @@ impl Happening {
         match self {
             Self::Found(reading) => json!({ "state": view::state_json(reading) }),
             Self::Changed(difference) => difference.json(),
-            Self::Met(met) => json!({ "attention": view::met_json(std::slice::from_ref(met))[0] }),
+            Self::Attention(observed) => {
+                json!({ "attention": view::attentions_json(std::slice::from_ref(observed))[0] })
+            }
             Self::Path { name, usable, why } => {
                 json!({ "path": name, "usable": usable, "why": why })
             }
         }
     }
 
-    fn words(&self) -> String {
+    fn describe(&self) -> String {
         match self {
             Self::Found(reading) => format!(
                 "generation {}, {}, reservation {}",
@@ -186,10 +192,10 @@ impl Happening {
                     "registration",
                     "registrations"
                 ),
-                view::reservation_words(reading.state.reservation.as_ref())
+                view::describe_reservation(reading.state.reservation.as_ref())
             ),
-            Self::Changed(difference) => difference.words(),
-            Self::Met(Met { path, attention }) => format!(
+            Self::Changed(difference) => difference.describe(),
+            Self::Attention(PathAttention { path, attention }) => format!(
                 "{:02X}/{:02X} on {path}: {}",
                 attention.asc,
                 attention.ascq,
@@ -231,7 +237,7 @@ impl Report for Event {
             "{FAINT}{}{FAINT:#}  {:20}  {}",
             self.at.time,
             self.what.name(),
-            self.what.words()
+            self.what.describe()
         )
     }
 }

@@ -1,6 +1,6 @@
 //! `qctl log checkpoint`: lists a log's checkpoints and objects, or extracts one.
 
-use super::place::{self, Place};
+use super::location::{self, Location};
 use super::{failure, view};
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -52,7 +52,7 @@ pub(crate) struct Args {
 impl Args {
     /// Lists the checkpoints and objects, or extracts one.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let (place, storage) = place::open(&self.path, context)?;
+        let (place, storage) = location::open(&self.path, context)?;
         if let Some(out) = &self.out {
             let (which, name) = match (&self.object, self.previous) {
                 (Some(name), _) => (Which::Object(name), format!("object {name:?}")),
@@ -60,7 +60,7 @@ impl Args {
                 (None, false) => (Which::Checkpoint, "checkpoint".to_owned()),
             };
             let found =
-                extract(&storage, which).map_err(|error| failure::of_open(&self.path, &error))?;
+                extract(&storage, which).map_err(|error| failure::from_open(&self.path, &error))?;
             let Some((lsn, bytes)) = found else {
                 return Err(Failure::new(
                     Exit::NoSuch,
@@ -77,7 +77,7 @@ impl Args {
         let refused = inspection.refused.as_ref();
         let Some(log) = inspection.log else {
             let error = refused.expect("a log without a superblock does not open");
-            return Err(failure::of_open(&self.path, error));
+            return Err(failure::from_open(&self.path, error));
         };
         let damaged = log
             .contents
@@ -110,7 +110,7 @@ impl Args {
 
 fn write(
     context: &mut Context,
-    place: Place,
+    place: Location,
     name: &str,
     lsn: Lsn,
     bytes: &[u8],
@@ -138,9 +138,9 @@ fn write(
                 "name a file that is not there yet",
             ));
         }
-        Err(error) => return Err(failure::of_io(out, "write it", &error)),
+        Err(error) => return Err(failure::from_io(out, "write it", &error)),
     }
-    context.output.report(&Taken {
+    context.output.report(&Extracted {
         place,
         name: name.to_owned(),
         lsn,
@@ -151,7 +151,7 @@ fn write(
 }
 
 struct Listed {
-    place: Place,
+    place: Location,
     contents: Vec<Content>,
     free: u32,
     all: u32,
@@ -172,7 +172,7 @@ impl Report for Listed {
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let name = self.place.path.display();
-        writeln!(page, "{STRONG}{name}{STRONG:#}  {}", self.place.words())?;
+        writeln!(page, "{STRONG}{name}{STRONG:#}  {}", self.place.describe())?;
         if self.contents.is_empty() {
             writeln!(page, "no checkpoint and no object was stored yet")?;
         }
@@ -187,15 +187,15 @@ impl Report for Listed {
     }
 }
 
-struct Taken {
-    place: Place,
+struct Extracted {
+    place: Location,
     name: String,
     lsn: Lsn,
     bytes: usize,
     out: PathBuf,
 }
 
-impl Report for Taken {
+impl Report for Extracted {
     fn schema(&self) -> &'static str {
         "log-checkpoint"
     }

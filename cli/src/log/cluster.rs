@@ -14,11 +14,11 @@ use std::path::Path;
 
 /// What to do with the disk space after the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Rest {
+pub(crate) enum RemainingSpace {
     /// Erase the previous content.
-    IsEmptied,
+    Erase,
     /// Keep the content, which may include files of groups.
-    Stays,
+    Keep,
 }
 
 /// Creates the log at the start of the disk, and a partition for the remaining space. Returns
@@ -29,17 +29,17 @@ pub(crate) fn make_log(
     (name, id): (&str, ClusterId),
     times: &Times,
     consent: &Consent,
-    rest: Rest,
+    rest: RemainingSpace,
     context: &mut Context,
 ) -> Result<Option<LogOnDisk>, Failure> {
     crate::disk::opening::refuse_file(disk)?;
     let path = Path::new(disk);
-    let wish = Wish {
+    let sizing = Wish {
         size: None,
         segments: None,
         segment_size: None,
     };
-    let prepared = Destination::prepare(verb, path, &wish, consent, context)?;
+    let prepared = Destination::prepare(verb, path, &sizing, consent, context)?;
     if prepared.is_none() {
         return Ok(None);
     }
@@ -52,16 +52,16 @@ pub(crate) fn make_log(
         times: *times,
     };
     let overwrite = match rest {
-        Rest::IsEmptied => Overwrite::Everything,
-        Rest::Stays => Overwrite::Log,
+        RemainingSpace::Erase => Overwrite::Everything,
+        RemainingSpace::Keep => Overwrite::Log,
     };
     let bar = Bar::new(context, "writing", 0);
     let made = prepare_disk(opened, &label, overwrite, &mut |done, all| {
-        bar.at(done, all);
+        bar.set_progress(done, all);
     });
     made.map(Some).map_err(|why| {
         if let DiskError::Log(error) = &why {
-            return failure::of_create(path, error);
+            return failure::from_create(path, error);
         }
         let next = format!("qctl disk show {}", quoted(disk));
         Failure::new(Exit::Transport, format!("{disk}: {why}"), next)

@@ -7,10 +7,10 @@ use super::progress::Bar;
 use super::view;
 use crate::Context;
 use crate::audit;
-use crate::disk::plan::{Consent, OVER_CONTENT};
-use crate::disk::session::About;
+use crate::disk::plan::{Consent, OVERWRITE_HELP};
+use crate::disk::session::DiskInfo;
 use crate::exit::{Exit, Failure};
-use crate::interrupt::Undoing;
+use crate::interrupt::UndoOnSignal;
 use crate::named::ProfileArg;
 use crate::output::{GOOD, Report};
 use qlog::{Cluster, LogId};
@@ -27,7 +27,7 @@ const NAME_MAX: usize = 64;
 
 /// `qctl log create`.
 #[derive(clap::Args, Debug)]
-#[command(mut_arg("yes", |yes| yes.help(OVER_CONTENT)))]
+#[command(mut_arg("yes", |yes| yes.help(OVERWRITE_HELP)))]
 #[command(after_help = "\
 Every block is written with zeros and flushed before the log is there. The size
 never changes afterwards. Without --segments and --segment-size half of the room
@@ -77,7 +77,7 @@ fn name(text: &str) -> Result<String, String> {
 impl Args {
     /// Creates the log.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let signals = Undoing::catch(context.output.is_json());
+        let signals = UndoOnSignal::catch(context.output.is_json());
         // Reject impossible timings before anything is created.
         let times = self.times()?.map_or_else(Vec::new, Times::to_bytes);
         let prepared =
@@ -88,7 +88,7 @@ impl Args {
         for remark in &destination.plan.remarks {
             context.output.message(&format!("warning: {remark}"));
         }
-        signals.begin(destination.undoing());
+        signals.begin(destination.undo_action());
         let storage = destination.open()?;
         let format = destination.plan.format;
         let bar = Bar::new(context, "writing", format.region_bytes);
@@ -97,12 +97,12 @@ impl Args {
             times,
         };
         let made = qlog::create(&storage, format, cluster, &mut |done| {
-            bar.at(done, format.region_bytes);
+            bar.set_progress(done, format.region_bytes);
         });
         drop(bar);
         let id = made.map_err(|error| {
             destination.abandon();
-            failure::of_create(&self.path, &error)
+            failure::from_create(&self.path, &error)
         })?;
         signals.finished();
         let plan = destination.plan.clone();
@@ -130,7 +130,7 @@ impl Args {
 
 /// Logs and returns the audit event for a newly created log.
 pub(super) fn event(plan: &Plan, verb: &str, after: Value) -> audit::Event {
-    let about = About {
+    let about = DiskInfo {
         name: plan.place.path.display().to_string(),
         identity: Identity {
             wwid: plan.wwid(),
@@ -172,8 +172,8 @@ impl Report for Created {
             page,
             "{GOOD}made{GOOD:#}        {}, {}: a log{}",
             place.path.display(),
-            place.words(),
-            view::of_cluster(&self.cluster)
+            place.describe(),
+            view::cluster_suffix(&self.cluster)
         )?;
         writeln!(page, "id          {}", self.id)?;
         view::format_text(page, &self.plan.format)

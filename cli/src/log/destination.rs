@@ -8,7 +8,7 @@
 //!   between.
 
 use super::failure;
-use super::place::{self, Place};
+use super::location::{self, Location};
 use super::unit;
 use crate::Context;
 use crate::disk::opening;
@@ -41,7 +41,7 @@ const TMPFS: i64 = 0x0102_1994;
 
 /// Number of attempts to lock a device. They take 5 s in total, longer than any probe of it.
 const LOCK_TRIES: u32 = 50;
-const BETWEEN_TRIES: Duration = Duration::from_millis(100);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The requested size and layout of a log.
 #[derive(clap::Args, Clone, Debug)]
@@ -62,7 +62,7 @@ pub(super) struct Wish {
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     verb: &'static str,
-    pub(super) place: Place,
+    pub(super) place: Location,
     exists: bool,
     device: Option<BlockDevice>,
     pub(super) format: Format,
@@ -89,18 +89,18 @@ impl Destination {
     pub(super) fn prepare(
         verb: &'static str,
         path: &Path,
-        wish: &Wish,
+        sizing: &Wish,
         consent: &Consent,
         context: &mut Context,
     ) -> Result<Option<Self>, Failure> {
-        let (plan, claim, unit) = if unit::is_one(path) {
-            let (plan, lun) = look_at_unit(verb, path, wish, context)?;
+        let (plan, claim, unit) = if unit::is_unit_name(path) {
+            let (plan, lun) = inspect_unit(verb, path, sizing, context)?;
             (plan, None, Some(lun))
         } else {
-            let (plan, claim) = look(verb, path, wish)?;
+            let (plan, claim) = inspect_path(verb, path, sizing)?;
             (plan, claim, None)
         };
-        Ok(given(plan, consent, context)?.map(|plan| Self { plan, claim, unit }))
+        Ok(confirm(plan, consent, context)?.map(|plan| Self { plan, claim, unit }))
     }
 
     /// Opens the destination for writing, creating it if necessary.
@@ -118,7 +118,7 @@ impl Destination {
         match opened {
             Ok(storage) => Ok(Arc::new(storage)),
             Err(error) => {
-                let failure = failure::of_io(path, "open it for writing", &error);
+                let failure = failure::from_io(path, "open it for writing", &error);
                 self.abandon();
                 Err(failure)
             }
@@ -135,7 +135,7 @@ impl Destination {
 
     /// Returns the cleanup for a signal during creation. It removes a new file and describes what
     /// remains.
-    pub(super) fn undoing(&self) -> impl FnOnce() -> String + Send + 'static {
+    pub(super) fn undo_action(&self) -> impl FnOnce() -> String + Send + 'static {
         let (path, exists) = (self.plan.place.path.clone(), self.plan.exists);
         move || {
             if exists {
@@ -174,14 +174,18 @@ impl Drop for Destination {
     }
 }
 
-fn look(verb: &'static str, path: &Path, wish: &Wish) -> Result<(Plan, Option<File>), Failure> {
+fn inspect_path(
+    verb: &'static str,
+    path: &Path,
+    sizing: &Wish,
+) -> Result<(Plan, Option<File>), Failure> {
     let metadata = match std::fs::metadata(path) {
         Ok(metadata) => Some(metadata),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             opening::refuse_new_device(path)?;
             None
         }
-        Err(error) => return Err(failure::of_io(path, "look at it", &error)),
+        Err(error) => return Err(failure::from_io(path, "look at it", &error)),
     };
     let is_device = metadata
         .as_ref()
@@ -201,7 +205,7 @@ fn look(verb: &'static str, path: &Path, wish: &Wish) -> Result<(Plan, Option<Fi
     let mut refusals = uses(path, is_device, device.as_ref());
     let mut claim = None;
     if is_device {
-        match claimed(path) {
+        match open_exclusive(path) {
             Ok(file) => claim = Some(file),
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
                 if refusals.is_empty() {
@@ -211,27 +215,27 @@ fn look(verb: &'static str, path: &Path, wish: &Wish) -> Result<(Plan, Option<Fi
                     );
                 }
             }
-            Err(error) => return Err(failure::of_io(path, "open it for writing", &error)),
+            Err(error) => return Err(failure::from_io(path, "open it for writing", &error)),
         }
     }
-    let (there, found, probe) = if metadata.is_some() {
-        contents(path, is_device).map_err(|error| failure::of_io(path, "read it", &error))?
+    let (existing_bytes, found, probe) = if metadata.is_some() {
+        contents(path, is_device).map_err(|error| failure::from_io(path, "read it", &error))?
     } else {
         (0, Vec::new(), 0)
     };
-    let bytes = size(path, is_device, there, wish)?;
+    let bytes = size(path, is_device, existing_bytes, sizing)?;
     if !is_device {
-        refuse_full(path, bytes.saturating_sub(there))?;
+        refuse_full(path, bytes.saturating_sub(existing_bytes))?;
     }
-    let place = Place {
+    let place = Location {
         path: path.to_owned(),
         is_device,
         is_unit: false,
         bytes,
-        before: 0,
+        offset: 0,
     };
-    let format = format(path, bytes, device_block(path, is_device), wish)?;
-    let token = token(there, probe, path, &found);
+    let format = format(path, bytes, device_block(path, is_device), sizing)?;
+    let token = token(existing_bytes, probe, path, &found);
     let plan = Plan {
         verb,
         place,
@@ -248,40 +252,45 @@ fn look(verb: &'static str, path: &Path, wish: &Wish) -> Result<(Plan, Option<Fi
 }
 
 /// Inspects a disk that is opened in user space. Any registrant may be its owner.
-fn look_at_unit(
+fn inspect_unit(
     verb: &'static str,
     path: &Path,
-    wish: &Wish,
+    sizing: &Wish,
     context: &Context,
 ) -> Result<(Plan, Lun), Failure> {
     let unit::OpenLun { lun, registered } = unit::open(path, context)?;
     let reader = lun.reader();
-    let there = reader.region_bytes();
-    let bytes = size(path, true, there, wish)?;
+    let existing_bytes = reader.region_bytes();
+    let bytes = size(path, true, existing_bytes, sizing)?;
     let window = (content::WINDOW_BYTES as u64).next_multiple_of(u64::from(reader.block_bytes()));
     let read = |from: u64| -> Result<Vec<u8>, Failure> {
-        let count = usize::try_from(window.min(there)).unwrap_or_default();
+        let count = usize::try_from(window.min(existing_bytes)).unwrap_or_default();
         let mut bytes = vec![0; count];
         let read = reader.read_at(from, &mut bytes);
-        read.map_err(|error| failure::of_io(path, "read it", &error))?;
+        read.map_err(|error| failure::from_io(path, "read it", &error))?;
         Ok(bytes)
     };
-    let (head, tail) = (read(0)?, read(there.saturating_sub(window))?);
-    let found = recognised(&head, &tail, there, log_in(Arc::new(reader.clone())));
+    let (head, tail) = (read(0)?, read(existing_bytes.saturating_sub(window))?);
+    let found = recognised(
+        &head,
+        &tail,
+        existing_bytes,
+        describe_log(Arc::new(reader.clone())),
+    );
     let probe = plan::fnv1a(&head) ^ plan::fnv1a(&tail);
     let plan = Plan {
         verb,
-        place: Place {
+        place: Location {
             path: path.to_owned(),
             is_device: false,
             is_unit: true,
             bytes,
-            before: 0,
+            offset: 0,
         },
         exists: true,
         device: None,
-        format: format(path, bytes, reader.block_bytes(), wish)?,
-        token: token(there, probe, path, &found),
+        format: format(path, bytes, reader.block_bytes(), sizing)?,
+        token: token(existing_bytes, probe, path, &found),
         found,
         refusals: registered,
         remarks: Vec::new(),
@@ -290,9 +299,9 @@ fn look_at_unit(
     Ok((plan, lun))
 }
 
-fn token(there: u64, probe: u32, path: &Path, found: &[String]) -> String {
+fn token(existing_bytes: u64, probe: u32, path: &Path, found: &[String]) -> String {
     let sum = plan::fnv1a(format!("{probe:08x}|{}|{found:?}", path.display()).as_bytes());
-    format!("l{there}-{sum:08x}")
+    format!("l{existing_bytes}-{sum:08x}")
 }
 
 /// Describes each use of the destination on this host.
@@ -314,7 +323,7 @@ fn uses(path: &Path, is_device: bool, device: Option<&BlockDevice>) -> Vec<Strin
 /// Opens a device exclusively, so that nothing else, such as a file system, can claim it. Also
 /// locks the device to keep udev from probing it during the overwrite. udev holds the same lock
 /// while it probes.
-fn claimed(path: &Path) -> io::Result<File> {
+fn open_exclusive(path: &Path) -> io::Result<File> {
     let device = OpenOptions::new()
         .read(true)
         .write(true)
@@ -322,7 +331,7 @@ fn claimed(path: &Path) -> io::Result<File> {
         .open(path)?;
     for _ in 0..LOCK_TRIES {
         match device.try_lock() {
-            Err(TryLockError::WouldBlock) => std::thread::sleep(BETWEEN_TRIES),
+            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_RETRY_DELAY),
             Err(TryLockError::Error(error)) => return Err(error),
             Ok(()) => return Ok(device),
         }
@@ -333,7 +342,7 @@ fn claimed(path: &Path) -> io::Result<File> {
 /// Returns the size, the recognised content, and a checksum of the inspected bytes.
 fn contents(path: &Path, is_device: bool) -> io::Result<(u64, Vec<String>, u32)> {
     let mut file = File::open(path)?;
-    let there = file.seek(SeekFrom::End(0))?;
+    let existing_bytes = file.seek(SeekFrom::End(0))?;
     let window = content::WINDOW_BYTES as u64;
     let mut read = |from: u64, count: u64| -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
@@ -342,20 +351,24 @@ fn contents(path: &Path, is_device: bool) -> io::Result<(u64, Vec<String>, u32)>
         Ok(bytes)
     };
     let head = read(0, window)?;
-    let tail = read(there.saturating_sub(window), window)?;
+    let tail = read(existing_bytes.saturating_sub(window), window)?;
     let log = FileStorage::open(path)
         .ok()
-        .and_then(|storage| log_in(Arc::new(storage)));
-    let mut found = recognised(&head, &tail, there, log);
-    if found.is_empty() && !is_device && there > 0 {
+        .and_then(|storage| describe_log(Arc::new(storage)));
+    let mut found = recognised(&head, &tail, existing_bytes, log);
+    if found.is_empty() && !is_device && existing_bytes > 0 {
         found.push("a file, which begins and ends with zeros".to_owned());
     }
-    Ok((there, found, plan::fnv1a(&head) ^ plan::fnv1a(&tail)))
+    Ok((
+        existing_bytes,
+        found,
+        plan::fnv1a(&head) ^ plan::fnv1a(&tail),
+    ))
 }
 
 /// Identifies the content from the first and last bytes of a destination of `existing_bytes` bytes.
-fn recognised(head: &[u8], tail: &[u8], there: u64, log: Option<String>) -> Vec<String> {
-    let mut found: Vec<String> = content::found(head, tail, there)
+fn recognised(head: &[u8], tail: &[u8], existing_bytes: u64, log: Option<String>) -> Vec<String> {
+    let mut found: Vec<String> = content::found(head, tail, existing_bytes)
         .into_iter()
         .map(str::to_owned)
         .collect();
@@ -367,12 +380,12 @@ fn recognised(head: &[u8], tail: &[u8], there: u64, log: Option<String>) -> Vec<
 }
 
 /// Describes an existing log for the operator who is about to overwrite it.
-fn log_in(disk: Arc<dyn Storage>) -> Option<String> {
-    let (storage, _) = place::log_on(disk);
+fn describe_log(disk: Arc<dyn Storage>) -> Option<String> {
+    let (storage, _) = location::log_region(disk);
     let log = qlog::inspect::inspect(&storage, &mut |_, _| {}).log?;
     Some(format!(
         "a quorum log{} of epoch {}, up to LSN {}",
-        super::view::of_cluster(&log.cluster.name),
+        super::view::cluster_suffix(&log.cluster.name),
         log.epoch,
         log.next.map_or_else(
             || "unknown (it is damaged)".to_owned(),
@@ -381,18 +394,18 @@ fn log_in(disk: Arc<dyn Storage>) -> Option<String> {
     ))
 }
 
-fn size(path: &Path, is_device: bool, there: u64, wish: &Wish) -> Result<u64, Failure> {
-    match wish.size {
-        None if there > 0 => Ok(there),
+fn size(path: &Path, is_device: bool, existing_bytes: u64, sizing: &Wish) -> Result<u64, Failure> {
+    match sizing.size {
+        None if existing_bytes > 0 => Ok(existing_bytes),
         None => Err(Failure::usage(
             format!("{}: how large is the log to be?", path.display()),
             "say --size 64MiB, for example",
         )),
-        Some(size) if is_device && size != there => Err(Failure::usage(
+        Some(size) if is_device && size != existing_bytes => Err(Failure::usage(
             format!(
                 "{} has {}: a log takes all of a device",
                 path.display(),
-                place::bytes(there)
+                location::bytes(existing_bytes)
             ),
             "leave --size out, or make a partition of that size",
         )),
@@ -409,7 +422,7 @@ fn device_block(path: &Path, is_device: bool) -> u32 {
         .map_or(4096, |storage| storage.block_bytes())
 }
 
-fn format(path: &Path, bytes: u64, block: u32, wish: &Wish) -> Result<Format, Failure> {
+fn format(path: &Path, bytes: u64, block: u32, sizing: &Wish) -> Result<Format, Failure> {
     let refused = |error: qlog::FormatError| {
         Failure::usage(
             format!("{}: {error}", path.display()),
@@ -417,21 +430,21 @@ fn format(path: &Path, bytes: u64, block: u32, wish: &Wish) -> Result<Format, Fa
         )
     };
     let format = Format::for_region(bytes, block).map_err(refused)?;
-    if wish.segments.is_none() && wish.segment_size.is_none() {
+    if sizing.segments.is_none() && sizing.segment_size.is_none() {
         return Ok(format);
     }
-    let segments = wish.segments.unwrap_or(format.segments);
-    let segment_bytes = wish.segment_size.unwrap_or(format.segment_bytes);
+    let segments = sizing.segments.unwrap_or(format.segments);
+    let segment_bytes = sizing.segment_size.unwrap_or(format.segment_bytes);
     format.with_ring(segments, segment_bytes).map_err(refused)
 }
 
 /// Returns the file system that contains, or will contain, `path`.
 fn file_system(path: &Path) -> Option<Statfs> {
-    let folder: PathBuf = match path.parent() {
+    let dir: PathBuf = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         Some(_) | None => PathBuf::from("."),
     };
-    let at = if path.exists() { path } else { &folder };
+    let at = if path.exists() { path } else { &dir };
     statfs::statfs(at).ok()
 }
 
@@ -449,7 +462,7 @@ fn refuse_full(path: &Path, more: u64) -> Result<(), Failure> {
             format!(
                 "{}: the log takes {}, and its file system has {free} bytes left",
                 path.display(),
-                place::bytes(more)
+                location::bytes(more)
             ),
             "make room, or give a smaller --size",
         )),
@@ -479,7 +492,7 @@ fn remarks(path: &Path) -> Vec<String> {
 }
 
 /// Returns the plan if it may proceed, or `None` after printing a dry run. Fails if it is refused.
-fn given(plan: Plan, consent: &Consent, context: &mut Context) -> Result<Option<Plan>, Failure> {
+fn confirm(plan: Plan, consent: &Consent, context: &mut Context) -> Result<Option<Plan>, Failure> {
     if let Some(prefix) = &consent.wwid {
         check_wwid(&plan, prefix)?;
     }
@@ -610,9 +623,9 @@ impl Report for Plan {
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let kind = if self.exists {
-            self.place.words()
+            self.place.describe()
         } else {
-            format!("a new file of {}", place::bytes(self.place.bytes))
+            format!("a new file of {}", location::bytes(self.place.bytes))
         };
         writeln!(
             page,

@@ -1,6 +1,6 @@
 //! `qctl log dump`: prints a log's contents, record by record.
 
-use super::place;
+use super::location;
 use super::{failure, view};
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -13,9 +13,9 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 /// Number of bytes shown per record without `--data`.
-const SHOWN: usize = 48;
+const PREVIEW_BYTES: usize = 48;
 /// Number of bytes per line of a hexadecimal dump.
-const LINE: usize = 16;
+const BYTES_PER_LINE: usize = 16;
 
 /// `qctl log dump`.
 #[derive(clap::Args, Debug)]
@@ -58,10 +58,10 @@ impl Args {
                 "give the smaller number to --from",
             ));
         }
-        let (_, storage) = place::open(&self.path, context)?;
+        let (_, storage) = location::open(&self.path, context)?;
         let wanted = Lsn(self.from)..Lsn(self.to.saturating_add(1));
         let storage = qlog::storage::CheckedReads::new(&storage);
-        let failed = |error| failure::of_open(&self.path, &error);
+        let failed = |error| failure::from_open(&self.path, &error);
         let items = dump(&storage, wanted);
         let items = storage.check().and(items).map_err(failed)?;
         let (mut damaged, mut is_empty) = (0_u64, true);
@@ -185,8 +185,12 @@ impl Report for Dumped {
             Item::Record {
                 lsn, epoch, bytes, ..
             } => {
-                let shown = if self.all { 0 } else { bytes.len().min(SHOWN) };
-                let more = if !self.all && bytes.len() > SHOWN {
+                let shown = if self.all {
+                    0
+                } else {
+                    bytes.len().min(PREVIEW_BYTES)
+                };
+                let more = if !self.all && bytes.len() > PREVIEW_BYTES {
                     "…"
                 } else {
                     ""
@@ -198,11 +202,11 @@ impl Report for Dumped {
                     readable(&bytes[..shown])
                 )?;
                 if self.all {
-                    for (index, line) in bytes.chunks(LINE).enumerate() {
+                    for (index, line) in bytes.chunks(BYTES_PER_LINE).enumerate() {
                         writeln!(
                             page,
                             "            {:06x}  {:<32}  {}",
-                            index * LINE,
+                            index * BYTES_PER_LINE,
                             hex(line),
                             readable(line)
                         )?;
@@ -214,7 +218,7 @@ impl Report for Dumped {
                 page,
                 "{lsn:>10}  {STRONG}epoch {} begins{STRONG:#}: {}; older epochs end before LSN {}",
                 started.epoch,
-                view::owner_words(started.owner),
+                view::describe_owner(started.owner),
                 started.cut
             ),
             Item::Seal { lsn, epoch, .. } => {

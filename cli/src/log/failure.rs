@@ -11,9 +11,9 @@ pub(crate) const READ_AGAIN: &str =
     "nothing was changed; check the disk's load, path and reservation, then repeat the command";
 
 /// Converts an error from opening, reading or writing a file or device.
-pub(super) fn of_io(path: &Path, what: &str, error: &io::Error) -> Failure {
+pub(super) fn from_io(path: &Path, what: &str, error: &io::Error) -> Failure {
     let message = format!("{}: cannot {what}: {error}", path.display());
-    let (exit, next) = of_kind(error);
+    let (exit, next) = classify_io_error(error);
     Failure::new(exit, message, next)
 }
 
@@ -21,7 +21,7 @@ pub(super) fn of_io(path: &Path, what: &str, error: &io::Error) -> Failure {
     clippy::wildcard_enum_match_arm,
     reason = "the kinds of other errors are the system's"
 )]
-fn of_kind(error: &io::Error) -> (Exit, &'static str) {
+fn classify_io_error(error: &io::Error) -> (Exit, &'static str) {
     match error.kind() {
         io::ErrorKind::NotFound => (
             Exit::NoSuch,
@@ -57,7 +57,7 @@ fn of_kind(error: &io::Error) -> (Exit, &'static str) {
 }
 
 /// Converts an error from opening a log.
-pub(super) fn of_open(path: &Path, error: &OpenError) -> Failure {
+pub(super) fn from_open(path: &Path, error: &OpenError) -> Failure {
     let name = path.display();
     let (exit, next) = match error {
         _ if error.is_inconclusive() => (Exit::Unknown, READ_AGAIN.to_owned()),
@@ -97,7 +97,7 @@ pub(super) fn leaves_nothing_to_show(error: &OpenError) -> bool {
 }
 
 /// Converts an error from creating a log.
-pub(super) fn of_create(path: &Path, error: &CreateError) -> Failure {
+pub(super) fn from_create(path: &Path, error: &CreateError) -> Failure {
     let name = path.display();
     match error {
         CreateError::Format(_) | CreateError::Region(_) => Failure::usage(
@@ -105,17 +105,17 @@ pub(super) fn of_create(path: &Path, error: &CreateError) -> Failure {
             "correct --size, --segments or --segment-size",
         ),
         CreateError::Write { source, .. } => {
-            let (exit, next) = of_kind(source);
+            let (exit, next) = classify_io_error(source);
             Failure::new(exit, format!("{name}: {error}"), next).outcome(Outcome::Unknown)
         }
     }
 }
 
 /// Converts an error after which a salvage copied none, or only some, of the intact data.
-pub(super) fn of_salvage(from: &Path, to: &Path, error: &SalvageError) -> Failure {
+pub(super) fn from_salvage(from: &Path, to: &Path, error: &SalvageError) -> Failure {
     match error {
-        SalvageError::Source(error) => of_open(from, error),
-        SalvageError::Create(error) => of_create(to, error),
+        SalvageError::Source(error) => from_open(from, error),
+        SalvageError::Create(error) => from_create(to, error),
         SalvageError::Open(_) | SalvageError::Claim(_) | SalvageError::Write(_) => Failure::new(
             Exit::CannotOpen,
             format!("{}: {error}", to.display()),

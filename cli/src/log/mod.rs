@@ -21,7 +21,7 @@ mod create;
 mod destination;
 mod dump;
 mod failure;
-mod place;
+mod location;
 mod progress;
 mod salvage;
 mod show;

@@ -26,7 +26,7 @@ impl Bar {
     }
 
     /// Sets the progress to `done` of `total` bytes.
-    pub(super) fn at(&self, done: u64, total: u64) {
+    pub(super) fn set_progress(&self, done: u64, total: u64) {
         self.0.set_length(total);
         self.0.set_position(done);
     }

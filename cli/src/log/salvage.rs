@@ -3,12 +3,12 @@
 
 use super::destination::{Destination, Plan, Wish};
 use super::progress::Bar;
-use super::{create, failure, place, view};
+use super::{create, failure, location, view};
 use crate::Context;
 use crate::audit;
-use crate::disk::plan::{Consent, OVER_CONTENT};
+use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::exit::{Exit, Failure};
-use crate::interrupt::Undoing;
+use crate::interrupt::UndoOnSignal;
 use crate::output::{GOOD, Report, WARN};
 use qlog::{Format, OpenError, Salvaged};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 /// `qctl log salvage`.
 #[derive(clap::Args, Debug)]
-#[command(mut_arg("yes", |yes| yes.help(OVER_CONTENT)))]
+#[command(mut_arg("yes", |yes| yes.help(OVERWRITE_HELP)))]
 #[command(after_help = "\
 Copies the checkpoint, the records up to the first damage, and the objects that
 are whole, under the same numbers. What is behind the first damage is not
@@ -56,8 +56,8 @@ pub(crate) struct Args {
 impl Args {
     /// Salvages the log.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let signals = Undoing::catch(context.output.is_json());
-        let (source, storage) = place::open(&self.from, context)?;
+        let signals = UndoOnSignal::catch(context.output.is_json());
+        let (source, storage) = location::open(&self.from, context)?;
         if is_same(&self.from, &self.to) {
             return Err(Failure::usage(
                 "the new log cannot be where the damaged one is",
@@ -68,34 +68,34 @@ impl Args {
         if let Some(error) = &found.refused
             && !matches!(error, OpenError::Corrupt(_))
         {
-            return Err(failure::of_open(&self.from, error));
+            return Err(failure::from_open(&self.from, error));
         }
-        let mut wish = self.wish.clone();
-        if !self.to.exists() && wish.size.is_none() {
-            wish.size = Some(source.bytes);
+        let mut sizing = self.wish.clone();
+        if !self.to.exists() && sizing.size.is_none() {
+            sizing.size = Some(source.bytes);
         }
         if let Some(log) = &found.log {
             // The largest record that the old log accepted must fit in a segment of the new one.
-            wish.segments.get_or_insert(log.format.segments);
-            if wish.size.is_none_or(|size| size >= source.bytes) {
-                wish.segment_size.get_or_insert(log.format.segment_bytes);
+            sizing.segments.get_or_insert(log.format.segments);
+            if sizing.size.is_none_or(|size| size >= source.bytes) {
+                sizing.segment_size.get_or_insert(log.format.segment_bytes);
             }
         }
-        let prepared = Destination::prepare("salvage", &self.to, &wish, &self.consent, context)?;
+        let prepared = Destination::prepare("salvage", &self.to, &sizing, &self.consent, context)?;
         let Some(destination) = prepared else {
             return Ok(Exit::Done);
         };
-        signals.begin(destination.undoing());
+        signals.begin(destination.undo_action());
         let target = destination.open()?;
         let format = destination.plan.format;
         let bar = Bar::new(context, "writing", format.region_bytes);
         let copied = qlog::salvage(&storage, target, format, &mut |done| {
-            bar.at(done, format.region_bytes);
+            bar.set_progress(done, format.region_bytes);
         });
         drop(bar);
         let salvaged = copied.map_err(|error| {
             destination.abandon();
-            failure::of_salvage(&self.from, &self.to, &error)
+            failure::from_salvage(&self.from, &self.to, &error)
         })?;
         signals.finished();
         let asked = destination.plan.format;
@@ -157,16 +157,16 @@ impl Report for Rescued {
             page,
             "{GOOD}made{GOOD:#}        {}, {}",
             self.plan.place.path.display(),
-            self.plan.place.words()
+            self.plan.place.describe()
         )?;
         if salvaged.format != self.asked {
             writeln!(
                 page,
                 "ring        {} segments of {}: the records do not fit in {} of {}",
                 salvaged.format.segments,
-                place::bytes(salvaged.format.segment_bytes),
+                location::bytes(salvaged.format.segment_bytes),
                 self.asked.segments,
-                place::bytes(self.asked.segment_bytes)
+                location::bytes(self.asked.segment_bytes)
             )?;
         }
         if let Some(lsn) = salvaged.checkpoint {

@@ -1,7 +1,7 @@
 //! `qctl log show`: prints a log's layout and owner, and the health of each copy of its structures.
 
 use super::failure;
-use super::place::{self, Place};
+use super::location::{self, Location};
 use super::view::{self, Verdict};
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -29,12 +29,12 @@ pub(crate) struct Args {
 impl Args {
     /// Prints the log's description.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let (place, storage) = place::open(&self.path, context)?;
+        let (place, storage) = location::open(&self.path, context)?;
         let inspection = inspect(&storage, &mut |_, _| {});
         let refusal = inspection
             .refused
             .as_ref()
-            .map(|error| failure::of_open(&self.path, error));
+            .map(|error| failure::from_open(&self.path, error));
         let nothing_to_show =
             (inspection.refused.as_ref()).is_some_and(failure::leaves_nothing_to_show);
         let shown = Shown { place, inspection };
@@ -50,7 +50,7 @@ impl Args {
 }
 
 struct Shown {
-    place: Place,
+    place: Location,
     inspection: Inspection,
 }
 
@@ -74,7 +74,7 @@ impl Report for Shown {
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let inspection = &self.inspection;
         let name = self.place.path.display();
-        writeln!(page, "{STRONG}{name}{STRONG:#}  {}", self.place.words())?;
+        writeln!(page, "{STRONG}{name}{STRONG:#}  {}", self.place.describe())?;
         if let Some(log) = &inspection.log {
             view::log_text(page, log)?;
         }
@@ -85,6 +85,6 @@ impl Report for Shown {
         if inspection.refused.is_some() {
             writeln!(page, "opens       {BAD}no{BAD:#}")?;
         }
-        writeln!(page, "verdict     {}", Verdict::of(inspection).painted())
+        writeln!(page, "verdict     {}", Verdict::of(inspection).styled())
     }
 }

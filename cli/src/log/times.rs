@@ -33,7 +33,7 @@ pub(crate) fn json(cluster: &Cluster) -> Value {
 }
 
 /// Describes the timings, or returns `None` if the log has none.
-pub(crate) fn words(cluster: &Cluster) -> Option<String> {
+pub(crate) fn describe(cluster: &Cluster) -> Option<String> {
     if cluster.times.is_empty() {
         return None;
     }

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Timeout for opening the unit, and for each command.
-const BOUND: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An open unit and its registrations.
 pub(super) struct OpenLun {
@@ -20,7 +20,7 @@ pub(super) struct OpenLun {
 }
 
 /// Returns whether `path` names a logical unit rather than a file.
-pub(super) fn is_one(path: &Path) -> bool {
+pub(super) fn is_unit_name(path: &Path) -> bool {
     let name = path.to_str().unwrap_or_default();
     name.starts_with("emu:") || name.starts_with("iscsi:")
 }
@@ -29,7 +29,7 @@ pub(super) fn is_one(path: &Path) -> bool {
 pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
     let name = path.to_str().unwrap_or_default();
     let options = Options {
-        bound: BOUND,
+        bound: TIMEOUT,
         ..Options::default()
     };
     let disk = crate::disk::opening::open(name, &context.global, &options)?;
@@ -44,7 +44,7 @@ pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
         return Err(unreachable("no path to it".to_owned()));
     };
     let mut verbs = path.reservations;
-    let registered = match verbs.perform(&Verb::ReadState, BOUND).answer {
+    let registered = match verbs.perform(&Verb::ReadState, TIMEOUT).answer {
         Answer::Done(Reply::State(state)) => state
             .registrations
             .iter()
@@ -66,6 +66,6 @@ pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
             "it has no way to read and write blocks".to_owned(),
         ));
     };
-    let lun = Lun::open(device, BOUND).map_err(|error| unreachable(error.to_string()))?;
+    let lun = Lun::open(device, TIMEOUT).map_err(|error| unreachable(error.to_string()))?;
     Ok(OpenLun { lun, registered })
 }

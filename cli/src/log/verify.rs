@@ -1,7 +1,7 @@
 //! `qctl log verify`: reads the whole log and gives a verdict for each part.
 
 use super::failure;
-use super::place::{self, Place};
+use super::location::{self, Location};
 use super::progress::Bar;
 use super::view::{self, Verdict};
 use crate::Context;
@@ -38,13 +38,15 @@ pub(crate) struct Args {
 impl Args {
     /// Verifies the log.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let (place, storage) = place::open(&self.path, context)?;
+        let (place, storage) = location::open(&self.path, context)?;
         let bar = Bar::new(context, "reading", place.bytes);
-        let walked = place::walk(&self.path, &storage, &mut |done| bar.at(done, place.bytes));
+        let walked = location::scan(&self.path, &storage, &mut |done| {
+            bar.set_progress(done, place.bytes)
+        });
         drop(bar);
-        let walked = walked.map_err(|error| failure::of_open(&self.path, &error))?;
+        let walked = walked.map_err(|error| failure::from_open(&self.path, &error))?;
         let bar = Bar::new(context, "verifying", place.bytes);
-        let mut progress = |done, total| bar.at(done, total);
+        let mut progress = |done, total| bar.set_progress(done, total);
         let inspection = match &walked.mapped {
             // Use the mapping only if its size matches, because the file may have grown in the
             // meantime.
@@ -57,7 +59,7 @@ impl Args {
             .as_ref()
             .filter(|error| failure::leaves_nothing_to_show(error))
         {
-            return Err(failure::of_open(&self.path, error));
+            return Err(failure::from_open(&self.path, error));
         }
         let verified = Verified {
             place,
@@ -75,7 +77,7 @@ impl Args {
 }
 
 struct Verified {
-    place: Place,
+    place: Location,
     /// Whether every block of the region could be read.
     all_readable: bool,
     verdict: Verdict,
@@ -113,7 +115,7 @@ impl Report for Verified {
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let name = self.place.path.display();
-        writeln!(page, "{STRONG}{name}{STRONG:#}  {}", self.place.words())?;
+        writeln!(page, "{STRONG}{name}{STRONG:#}  {}", self.place.describe())?;
         let is_copy = |part: &&Part| part.name.starts_with("superblock");
         let copies = self.parts.iter().filter(is_copy);
         let good = copies.filter(|part| part.health.is_good()).count();
@@ -124,7 +126,7 @@ impl Report for Verified {
                     writeln!(page, "{GOOD}good{GOOD:#}        {}", part.name)?;
                 }
             } else {
-                let words = view::health_words(&part.health);
+                let words = view::describe_health(&part.health);
                 writeln!(page, "{}: {words}", part.name)?;
             }
         }
@@ -137,6 +139,6 @@ impl Report for Verified {
         if let Some(error) = &self.inspection.refused {
             writeln!(page, "opens       no: {error}")?;
         }
-        writeln!(page, "verdict     {}", self.verdict.painted())
+        writeln!(page, "verdict     {}", self.verdict.styled())
     }
 }

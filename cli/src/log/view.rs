@@ -1,6 +1,6 @@
 //! Formats an inspection as JSON and as text, for both `show` and `verify`.
 
-use super::{place, times};
+use super::{location, times};
 use crate::output::{BAD, FAINT, GOOD, STRONG, WARN};
 use qlog::inspect::{
     Content, CopyState, Description, Health, Inspection, Role, Segment, Shadow, SuperblockCopy,
@@ -40,7 +40,7 @@ impl Verdict {
         }
     }
 
-    pub(super) fn painted(self) -> String {
+    pub(super) fn styled(self) -> String {
         match self {
             Self::Good => format!("{GOOD}good{GOOD:#}"),
             Self::Degraded => format!("{WARN}degraded{WARN:#}"),
@@ -67,11 +67,11 @@ pub(super) fn format_text(page: &mut dyn Write, format: &Format) -> io::Result<(
         page,
         "layout      {} segments of {}; {} chunks of {} ({}) for checkpoints and objects; blocks of {}",
         format.segments,
-        place::bytes(format.segment_bytes),
+        location::bytes(format.segment_bytes),
         format.chunks,
-        place::bytes(u64::from(format.chunk_bytes)),
-        place::bytes(chunks),
-        place::bytes(u64::from(format.block_bytes)),
+        location::bytes(u64::from(format.chunk_bytes)),
+        location::bytes(chunks),
+        location::bytes(u64::from(format.block_bytes)),
     )
 }
 
@@ -90,7 +90,7 @@ pub(super) fn health_json(health: &Health) -> Value {
 }
 
 /// Describes a part's damage, or returns an empty string if it is healthy.
-pub(super) fn health_words(health: &Health) -> String {
+pub(super) fn describe_health(health: &Health) -> String {
     match health {
         Health::Good => String::new(),
         Health::Degraded { why } => format!("{WARN}degraded{WARN:#}: {why}"),
@@ -105,7 +105,7 @@ pub(crate) fn owner_json(owner: Owner) -> Value {
     json!({ "node": owner.node, "key": format!("{:#x}", owner.key) })
 }
 
-pub(crate) fn owner_words(owner: Owner) -> String {
+pub(crate) fn describe_owner(owner: Owner) -> String {
     format!("node {} (key {:#x})", owner.node, owner.key)
 }
 
@@ -269,7 +269,7 @@ fn segment_json(segment: &Segment) -> Value {
 }
 
 /// Returns the " of cluster NAME" suffix for a log, or an empty string if it has no cluster.
-pub(crate) fn of_cluster(name: &str) -> String {
+pub(crate) fn cluster_suffix(name: &str) -> String {
     if name.is_empty() {
         String::new()
     } else {
@@ -282,11 +282,11 @@ pub(super) fn log_text(page: &mut dyn Write, log: &Description) -> io::Result<()
         page,
         "log         {}{}",
         log.id,
-        of_cluster(&log.cluster.name)
+        cluster_suffix(&log.cluster.name)
     )?;
     format_text(page, &log.format)?;
     writeln!(page, "owner       {}", owner_line(log))?;
-    if let Some(times) = times::words(&log.cluster) {
+    if let Some(times) = times::describe(&log.cluster) {
         writeln!(page, "times       {times}")?;
     }
     let end = log.next.map_or_else(
@@ -348,7 +348,11 @@ fn owner_line(log: &Description) -> String {
         (None, true) => "closed",
         (None, false) => "not closed: open, or its owner died",
     };
-    format!("epoch {} of {}; {state}", log.epoch, owner_words(log.owner))
+    format!(
+        "epoch {} of {}; {state}",
+        log.epoch,
+        describe_owner(log.owner)
+    )
 }
 
 fn segment_text(page: &mut dyn Write, segment: &Segment) -> io::Result<()> {
@@ -379,7 +383,7 @@ pub(super) fn health_line(page: &mut dyn Write, health: &Health) -> io::Result<(
     if health.is_good() {
         return Ok(());
     }
-    writeln!(page, "            {}", health_words(health))
+    writeln!(page, "            {}", describe_health(health))
 }
 
 /// Writes a one-line summary of the superblock copies, and a line for each unhealthy one.
@@ -424,7 +428,7 @@ pub(super) fn copies_text(page: &mut dyn Write, copies: &[SuperblockCopy]) -> io
             copy.bank,
             copy.copy,
             copy.offset,
-            health_words(&copy.health)
+            describe_health(&copy.health)
         )?;
     }
     Ok(())

@@ -64,7 +64,7 @@ mod tests {
     use clap_complete::Shell;
 
     #[test]
-    fn a_shell_is_offered_values_and_nothing_hidden() {
+    fn completions_include_values_and_omit_hidden_items() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let text = String::from_utf8(script(shell)).unwrap();
             for offered in ["we-ro", "classic", "one-registration", "preempt", "events"] {

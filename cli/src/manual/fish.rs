@@ -27,7 +27,7 @@ end
 /// Generates the script. `root` must already be built.
 pub(super) fn script(root: &Command) -> String {
     let (mut known, mut lines) = (Vec::new(), String::new());
-    below(root, "", &mut known, &mut lines);
+    add_completions(root, "", &mut known, &mut lines);
     let known: Vec<String> = known.iter().map(|verbs| quoted(verbs)).collect();
     format!(
         "set -g __qctl_known {}\n{FUNCTIONS}{lines}",
@@ -36,7 +36,7 @@ pub(super) fn script(root: &Command) -> String {
 }
 
 /// Adds the completions for the subcommand path `verbs`, recursively.
-fn below(command: &Command, verbs: &str, known: &mut Vec<String>, lines: &mut String) {
+fn add_completions(command: &Command, verbs: &str, known: &mut Vec<String>, lines: &mut String) {
     let here = format!(" -n '__qctl_at {verbs}'");
     let mut line = |place: &str, what: &str, about: Option<String>| {
         let about = about.map_or_else(String::new, |about| format!(" -d {}", quoted(&about)));
@@ -78,7 +78,7 @@ fn below(command: &Command, verbs: &str, known: &mut Vec<String>, lines: &mut St
             .trim_start()
             .to_owned();
         known.push(longer.clone());
-        below(sub, &longer, known, lines);
+        add_completions(sub, &longer, known, lines);
     }
 }
 
@@ -122,7 +122,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn fish_offers_what_can_follow() {
+    fn fish_completes_subcommands_options_and_values() {
         if Command::new("fish").arg("--version").output().is_err() {
             return test_support::skip("it needs fish");
         }

@@ -3,7 +3,7 @@
 //!
 //! Both the noun and the verb must match, so that `group remove` never gets a hint about nodes.
 
-use super::tables::{OTHERS, OURS};
+use super::tables::{OTHER_TOOLS, SYNONYMS};
 
 /// Program names that users omit after `qctl`. A PowerShell cmdlet has no such prefix.
 const TOOLS: [&str; 4] = ["pcs", "crm", "ha-manager", "qctl"];
@@ -13,9 +13,9 @@ pub(crate) fn hint(typed: &[String]) -> Option<String> {
     let is_option = |word: &&String| word.starts_with('-');
     let words = typed.iter().filter(|word| !is_option(word));
     let words: Vec<&str> = words.map(String::as_str).collect();
-    let lines = OURS.iter().chain(OTHERS);
+    let lines = SYNONYMS.iter().chain(OTHER_TOOLS);
     let lines = lines.flat_map(|(there, here)| there.split(", ").map(move |one| (one, *here)));
-    let fitting = lines.filter_map(|(there, here)| fit(there, here, &words));
+    let fitting = lines.filter_map(|(there, here)| match_pattern(there, here, &words));
     // Prefer the pattern that matches the most words. The first one wins a tie.
     let mut best: Option<(usize, String)> = None;
     for (count, here) in fitting {
@@ -23,12 +23,13 @@ pub(crate) fn hint(typed: &[String]) -> Option<String> {
             best = Some((count, here));
         }
     }
-    best.map(|(_, here)| here).or_else(|| by_its_words(&words))
+    best.map(|(_, here)| here)
+        .or_else(|| search_by_noun_and_verb(&words))
 }
 
 /// Matches the typed words against a pattern. Returns the number of matching words and our command
 /// with the typed names filled in, or `None` on a mismatch.
-fn fit(there: &str, here: &str, typed: &[&str]) -> Option<(usize, String)> {
+fn match_pattern(there: &str, here: &str, typed: &[&str]) -> Option<(usize, String)> {
     let mut line = there.split(' ').filter(|word| !word.starts_with('-'));
     let first = line.next()?;
     let line: Vec<&str> = if TOOLS.contains(&first) {
@@ -39,7 +40,7 @@ fn fit(there: &str, here: &str, typed: &[&str]) -> Option<(usize, String)> {
     let (mut names, mut count) = (Vec::new(), 0);
     for (place, wanted) in line.iter().enumerate() {
         let typed = typed.get(place);
-        if !is_a_name(wanted) {
+        if !is_placeholder(wanted) {
             if !typed?.eq_ignore_ascii_case(wanted) {
                 return None;
             }
@@ -64,18 +65,18 @@ fn fit(there: &str, here: &str, typed: &[&str]) -> Option<(usize, String)> {
 }
 
 /// Returns whether `word` is in capitals, and so stands for a name that the user supplies.
-fn is_a_name(word: &str) -> bool {
+fn is_placeholder(word: &str) -> bool {
     word.starts_with(|letter: char| letter.is_ascii_uppercase())
         && !word.contains(|letter: char| letter.is_ascii_lowercase())
 }
 
 /// Looks for other tools' commands that contain the typed noun and verb in any position.
-fn by_its_words(typed: &[&str]) -> Option<String> {
+fn search_by_noun_and_verb(typed: &[&str]) -> Option<String> {
     let [noun, verb, ..] = typed else {
         return None;
     };
     let is_in = |line: &str, word: &str| line.split([' ', ',']).any(|one| one == word);
-    let lines = OTHERS
+    let lines = OTHER_TOOLS
         .iter()
         .filter(|(there, here)| is_in(there, verb) && (is_in(there, noun) || is_in(here, noun)));
     let lines: Vec<String> = lines
@@ -188,7 +189,7 @@ mod tests {
     ];
 
     #[test]
-    fn habits_of_other_clusters_lead_to_the_command_that_does_it_here() {
+    fn commands_of_other_tools_get_the_equivalent_as_a_hint() {
         for (typed, here) in HABITS {
             let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();
             assert_eq!(hint(&words).as_deref(), Some(here), "qctl {typed}");
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_alone_is_no_reason_to_advise_anything_about_another_noun() {
+    fn matching_verb_with_another_noun_gets_no_hint() {
         for typed in ["network move lan", "disk standby /dev/sdb", "teapot"] {
             let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();
             assert_eq!(hint(&words), None, "qctl {typed}");

@@ -89,7 +89,7 @@ fn write_all(directory: &Path) -> io::Result<()> {
     let mut commands = vec![&root];
     while let Some(command) = commands.pop() {
         let name = page::name(command);
-        std::fs::write(directory.join(format!("{name}.1")), page::of(command))?;
+        std::fs::write(directory.join(format!("{name}.1")), page::render(command))?;
         commands.extend(command.get_subcommands().filter(|sub| !sub.is_hide_set()));
     }
     std::fs::write(directory.join("qctl.1"), page::main())
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_under_the_help_fits_a_terminal_of_80_columns() {
+    fn after_help_text_fits_80_columns() {
         for (name, command) in commands() {
             let after = command.get_after_help().map(ToString::to_string);
             for line in after.unwrap_or_default().lines() {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     /// Extracts the `qctl` commands from a shell line, each split into words.
-    fn ours(line: &str) -> Vec<Vec<String>> {
+    fn qctl_commands(line: &str) -> Vec<Vec<String>> {
         let ends = ["|", "||", "&&", "&", ";", ">", ">>", "<", "2>&1"];
         let words = shlex::split(line).unwrap_or_default();
         let commands = words.split(|word| ends.contains(&word.as_str()));
@@ -147,7 +147,7 @@ mod tests {
 
     /// Returns the error if `command` does not parse. Words in capitals are placeholders, and `…`
     /// marks an omission.
-    fn refusal(command: &[String]) -> Option<String> {
+    fn parse_error(command: &[String]) -> Option<String> {
         use clap::error::ErrorKind;
         let words = command.iter().map(|word| match word.as_str() {
             "DISK" | "OLD" => "/dev/sdb",
@@ -176,7 +176,7 @@ mod tests {
     }
 
     /// Extracts the shell lines from a documentation page: `sh` blocks and inline code.
-    fn lines_of(page: &str) -> Vec<String> {
+    fn shell_lines(page: &str) -> Vec<String> {
         let mut lines = Vec::new();
         for (place, part) in page.split("```").enumerate() {
             if place % 2 == 0 {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_that_people_are_told_of_is_one() {
+    fn every_documented_command_parses() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let docs = std::fs::read_dir(root.join("docs")).unwrap();
         let mut pages: Vec<_> = docs.map(|page| page.unwrap().path()).collect();
@@ -199,7 +199,7 @@ mod tests {
         pages.push(root.join("README.md"));
         let mut lines: Vec<String> = Vec::new();
         for page in pages {
-            lines.extend(lines_of(&std::fs::read_to_string(page).unwrap()));
+            lines.extend(shell_lines(&std::fs::read_to_string(page).unwrap()));
         }
         assert!(lines.len() > 500, "{}", lines.len());
         for (_, command) in commands() {
@@ -210,18 +210,19 @@ mod tests {
             let examples = examples.filter(|line| line.starts_with("qctl "));
             lines.extend(examples.map(|line| line.split("   ").next().unwrap().to_owned()));
         }
-        let hints = tables::OTHERS.iter().chain(tables::OURS);
+        let hints = tables::OTHER_TOOLS.iter().chain(tables::SYNONYMS);
         lines.extend(hints.map(|(_, here)| (*here).to_owned()));
-        let commands: Vec<Vec<String>> = lines.iter().flat_map(|line| ours(line)).collect();
-        let refused: Vec<String> = commands.iter().filter_map(|one| refusal(one)).collect();
+        let commands: Vec<Vec<String>> =
+            lines.iter().flat_map(|line| qctl_commands(line)).collect();
+        let refused: Vec<String> = commands.iter().filter_map(|one| parse_error(one)).collect();
         assert!(refused.is_empty(), "{}", refused.join("\n"));
     }
 
     #[test]
-    fn the_lines_of_other_tools_stand_in_the_documentation() {
+    fn equivalents_of_other_tools_are_documented() {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/commands.md");
         let page = std::fs::read_to_string(page).unwrap();
-        for (there, here) in tables::OTHERS {
+        for (there, here) in tables::OTHER_TOOLS {
             let there = there.replace(", ", "`, `");
             let row = format!("| `{there}` | `{}` |", here.replace('|', "\\|"));
             assert!(page.contains(&row), "{row}");
@@ -229,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn the_options_of_every_command_stand_apart_from_a_verb_s_own() {
+    fn help_lists_global_options_separately() {
         for (name, command) in commands() {
             let help = command.clone().render_help().to_string();
             let Some((own, global)) = help.split_once("\nGlobal options:\n") else {

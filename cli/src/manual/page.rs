@@ -1,7 +1,7 @@
 //! Renders a command's help as a manual page, keeping its examples verbatim.
 
 use super::tables::{
-    EXIT_WORDS, FILES, OTHERS, OTHERS_WORDS, PRIVILEGES, PRIVILEGES_WORDS, WITH_COMMAND,
+    EXIT_INTRO, FILES, OTHER_TOOLS, OTHER_TOOLS_INTRO, PRIVILEGES, PRIVILEGES_INTRO, WITH_COMMAND,
 };
 use crate::Cli;
 use crate::exit::Exit;
@@ -12,14 +12,18 @@ use clap_mangen::Man;
 pub(super) fn main() -> Vec<u8> {
     let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
-    let mut text = of(&root);
-    let codes = Exit::ALL.map(|exit| (exit.code().to_string(), exit.words().to_owned()));
+    let mut text = render(&root);
+    let codes = Exit::ALL.map(|exit| (exit.code().to_string(), exit.description().to_owned()));
     let (other, words) = WITH_COMMAND;
     let with_command = (other.to_owned(), words.to_owned());
     let codes: Vec<(String, String)> = codes.into_iter().chain([with_command]).collect();
-    text.extend(section("EXIT STATUS", EXIT_WORDS, &codes));
-    text.extend(section("PRIVILEGES", PRIVILEGES_WORDS, &PRIVILEGES));
-    text.extend(section("COMING FROM OTHER TOOLS", OTHERS_WORDS, OTHERS));
+    text.extend(section("EXIT STATUS", EXIT_INTRO, &codes));
+    text.extend(section("PRIVILEGES", PRIVILEGES_INTRO, &PRIVILEGES));
+    text.extend(section(
+        "COMING FROM OTHER TOOLS",
+        OTHER_TOOLS_INTRO,
+        OTHER_TOOLS,
+    ));
     text.extend(section("FILES", "", &FILES));
     text
 }
@@ -30,7 +34,7 @@ pub(super) fn name(command: &Command) -> &str {
 }
 
 /// Renders the page of `command`, which must already be built.
-pub(super) fn of(command: &Command) -> Vec<u8> {
+pub(super) fn render(command: &Command) -> Vec<u8> {
     let man = Man::new(command.clone());
     let mut text = Vec::new();
     // Writing to memory cannot fail.
@@ -44,14 +48,14 @@ pub(super) fn of(command: &Command) -> Vec<u8> {
         let _written = man.render_subcommands_section(&mut text);
     }
     if let Some(after) = command.get_after_help() {
-        text.extend(below(&after.to_string()));
+        text.extend(render_after_help(&after.to_string()));
     }
     text
 }
 
 /// Renders the text below the help. Prose is reflowed, while indented lines are examples and stay
 /// verbatim.
-fn below(after: &str) -> Vec<u8> {
+fn render_after_help(after: &str) -> Vec<u8> {
     let (notes, examples) = match after.split_once("Examples:\n") {
         Some((notes, examples)) => (notes, Some(examples)),
         None => (after, None),
@@ -69,12 +73,12 @@ fn below(after: &str) -> Vec<u8> {
 }
 
 fn lines(words: &str) -> String {
-    let (mut text, mut as_it_is) = (String::new(), false);
+    let (mut text, mut verbatim) = (String::new(), false);
     for line in words.lines() {
         let indented = line.starts_with(' ');
-        if indented != as_it_is {
+        if indented != verbatim {
             text.push_str(if indented { ".PP\n.nf\n" } else { ".fi\n.PP\n" });
-            as_it_is = indented;
+            verbatim = indented;
         }
         if line.trim().is_empty() {
             text.push_str(".PP\n");
@@ -83,7 +87,7 @@ fn lines(words: &str) -> String {
             text.push('\n');
         }
     }
-    if as_it_is {
+    if verbatim {
         text.push_str(".fi\n");
     }
     text
@@ -129,8 +133,9 @@ mod tests {
     }
 
     #[test]
-    fn an_example_keeps_its_line() {
-        let text = below("Words\nthat flow.\n\nExamples:\n  qctl a    one\n  qctl b    two");
+    fn examples_are_not_reflowed() {
+        let text =
+            render_after_help("Words\nthat flow.\n\nExamples:\n  qctl a    one\n  qctl b    two");
         assert_eq!(
             String::from_utf8(text).unwrap(),
             ".SH NOTES\nWords\nthat flow.\n.SH EXAMPLES\n.PP\n.nf\nqctl a    one\nqctl b    two\n.fi\n"

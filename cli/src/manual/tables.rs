@@ -1,9 +1,9 @@
 //! Tables for the main manual page: privileges, equivalents of other tools' commands, and files.
 
-pub(super) const EXIT_WORDS: &str = "33 and 112 mean that a change may or may not have happened: qctl disk show \
+pub(super) const EXIT_INTRO: &str = "33 and 112 mean that a change may or may not have happened: qctl disk show \
                           tells what is true now.";
 
-pub(super) const PRIVILEGES_WORDS: &str =
+pub(super) const PRIVILEGES_INTRO: &str =
     "No verb needs to be root; qctl disk list shows what this process lacks.";
 
 pub(super) const PRIVILEGES: [(&str, &str); 7] = [
@@ -25,10 +25,10 @@ pub(super) const PRIVILEGES: [(&str, &str); 7] = [
     ("emu:FILE", "read and write access to FILE"),
 ];
 
-pub(super) const OTHERS_WORDS: &str = "The lines of other tools, and ours. Keys are 0x and hexadecimal digits, types \
+pub(super) const OTHER_TOOLS_INTRO: &str = "The lines of other tools, and ours. Keys are 0x and hexadecimal digits, types \
                             are names.";
 
-pub(super) const OTHERS: &[(&str, &str)] = &[
+pub(super) const OTHER_TOOLS: &[(&str, &str)] = &[
     ("sg_persist -i -k DISK", "qctl disk pr keys DISK"),
     ("sg_persist -i -r DISK", "qctl disk pr holder DISK"),
     ("sg_persist -i -s DISK", "qctl disk pr status DISK"),
@@ -234,7 +234,7 @@ pub(super) const OTHERS: &[(&str, &str)] = &[
 ];
 
 /// Synonyms of our verbs, each with the real command. They appear only in hints, not in any page.
-pub(super) const OURS: &[(&str, &str)] = &[
+pub(super) const SYNONYMS: &[(&str, &str)] = &[
     (
         "qctl group remove GROUP, qctl group rm GROUP, qctl group del GROUP, qctl group destroy GROUP",
         "qctl group delete GROUP",

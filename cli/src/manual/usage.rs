@@ -50,7 +50,7 @@ mod tests {
     use clap::Parser;
 
     #[test]
-    fn options_of_every_command_are_left_out() {
+    fn usage_line_omits_global_options() {
         let typed =
             "qctl group move --json --color never --initiator iqn.x --host-files /x --reason why";
         let error = Cli::try_parse_from(typed.split(' ')).err().unwrap();

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum number of clients served at once. Others wait in the listen backlog.
-const ANSWERS_MAX: usize = 4;
+const CLIENTS_MAX: usize = 4;
 
 /// Read and write timeout, long enough for a scraper on the local network.
-const PATIENCE: Duration = Duration::from_secs(2);
+const IO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum request size. No scraper sends more.
 const REQUEST_BYTES_MAX: u64 = 8 * 1024;
@@ -61,7 +61,7 @@ fn listen(
     let listener = TcpListener::bind(address)?;
     let at = listener.local_addr()?;
     let shared = Arc::new((listener, page));
-    for _ in 0..ANSWERS_MAX {
+    for _ in 0..CLIENTS_MAX {
         let shared = Arc::clone(&shared);
         std::thread::Builder::new()
             .name("metrics".to_owned())
@@ -70,9 +70,9 @@ fn listen(
                 loop {
                     match listener.accept() {
                         // Ignore errors: a scraper that disconnects will retry.
-                        Ok((stream, _)) => drop(answer(&stream, page)),
+                        Ok((stream, _)) => drop(respond(&stream, page)),
                         // Back off, because the process may be out of descriptors, for example.
-                        Err(_) => std::thread::sleep(PATIENCE),
+                        Err(_) => std::thread::sleep(IO_TIMEOUT),
                     }
                 }
             })?;
@@ -80,9 +80,9 @@ fn listen(
     Ok(at)
 }
 
-fn answer(mut stream: &TcpStream, page: &dyn Fn() -> String) -> io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn respond(mut stream: &TcpStream, page: &dyn Fn() -> String) -> io::Result<()> {
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
+    stream.set_write_timeout(Some(IO_TIMEOUT))?;
     let mut request = BufReader::new(stream.take(REQUEST_BYTES_MAX));
     let mut first = String::new();
     request.read_line(&mut first)?;
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_for_metrics_gets_them_and_nobody_gets_anything_else() {
+    fn server_serves_metrics_and_rejects_other_requests() {
         let at = listen("127.0.0.1:0".parse().unwrap(), || "up 1\n".to_owned()).unwrap();
         assert!(at.ip().is_loopback());
         let answer = ask(at, "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n");

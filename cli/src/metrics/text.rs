@@ -41,9 +41,9 @@ impl Page {
             within += count;
             self.sample(&bucket, &[("le", &bound.to_string())], as_f64(within));
         }
-        self.sample(&bucket, &[("le", "+Inf")], as_f64(spans.all));
+        self.sample(&bucket, &[("le", "+Inf")], as_f64(spans.total));
         self.sample(&format!("{name}_sum"), &[], spans.sum.as_secs_f64());
-        self.sample(&format!("{name}_count"), &[], as_f64(spans.all));
+        self.sample(&format!("{name}_count"), &[], as_f64(spans.total));
     }
 
     fn head(&mut self, name: &str, help: &str, kind: &str) {
@@ -90,7 +90,7 @@ const BOUNDS: [f64; 12] = [
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Histogram {
     counts: [u64; BOUNDS.len()],
-    all: u64,
+    total: u64,
     sum: Duration,
 }
 
@@ -101,7 +101,7 @@ impl Histogram {
         if let Some(bucket) = BOUNDS.iter().position(|bound| seconds <= *bound) {
             self.counts[bucket] += 1;
         }
-        self.all += 1;
+        self.total += 1;
         self.sum += span;
     }
 }
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_as_the_format_wants_it() {
+    fn page_follows_the_prometheus_text_format() {
         let mut page = Page::default();
         page.gauge(
             "a_seconds",

@@ -14,7 +14,7 @@
 //! * Disks are processed in order, and the action stops at the first disk that is lost. If two
 //!   nodes fence each other, one therefore wins on all disks.
 
-use super::note::{self, Note};
+use super::note::{self, UnfenceRecord};
 use super::parameters::Args;
 use super::{metadata, runtime_dir};
 use crate::Context;
@@ -26,7 +26,7 @@ use scsi::reservation::{Answer, Key, RegisterOptions, ReservationType, Support, 
 use std::time::Duration;
 
 /// Timeout for disk commands. By default, Pacemaker allows a minute for a whole action.
-const BOUND: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reservation type, under which only registrants may write.
 const KIND: ReservationType = ReservationType::WriteExclusiveRegistrantsOnly;
@@ -50,14 +50,14 @@ pub(super) fn run(args: Args, context: &mut Context) -> Result<Exit, Failure> {
         "on" => {
             let key = args.node_key()?;
             for disk in args.disks()? {
-                on(&disk, key, args.aptpl, context).map_err(plain)?;
+                on(&disk, key, args.aptpl, context).map_err(with_generic_exit_code)?;
             }
             Ok(Exit::Done)
         }
         "off" => {
             let victim = args.node_key()?;
             for disk in args.disks()? {
-                off(&disk, victim, context).map_err(plain)?;
+                off(&disk, victim, context).map_err(with_generic_exit_code)?;
             }
             let node = args.plug.as_deref().unwrap_or("the node");
             context.output.message(&format!(
@@ -69,13 +69,17 @@ pub(super) fn run(args: Args, context: &mut Context) -> Result<Exit, Failure> {
             let key = args.node_key()?;
             let mut on = false;
             for disk in args.disks()? {
-                on |= read(&disk, context).map_err(plain)?.1.state.has_key(key);
+                on |= read(&disk, context)
+                    .map_err(with_generic_exit_code)?
+                    .1
+                    .state
+                    .has_key(key);
             }
             Ok(if on { Exit::Done } else { OFF })
         }
         "monitor" => {
             for disk in args.disks()? {
-                monitor(&disk, context).map_err(plain)?;
+                monitor(&disk, context).map_err(with_generic_exit_code)?;
             }
             Ok(Exit::Done)
         }
@@ -91,21 +95,21 @@ const OFF: Exit = Exit::NotReady;
 
 /// Sets the exit code to 1. Pacemaker distinguishes only success from failure, and operators read
 /// the message.
-fn plain(mut failure: Failure) -> Failure {
+fn with_generic_exit_code(mut failure: Failure) -> Failure {
     failure.exit = Exit::Usage;
     failure
 }
 
 fn open(disk: &str, context: &Context) -> Result<(Session, Reading), Failure> {
-    let disk = Session::options_of(disk.to_owned(), BOUND);
+    let disk = Session::disk_arg(disk.to_owned(), COMMAND_TIMEOUT);
     let mut session = Session::open_to_change(&disk, context)?;
     let reading = session.read()?;
     Ok((session, reading))
 }
 
 fn read(disk: &str, context: &Context) -> Result<(Session, Reading), Failure> {
-    let disk = Session::options_of(disk.to_owned(), BOUND);
-    let mut session = Session::open_to_look(&disk, context)?;
+    let disk = Session::disk_arg(disk.to_owned(), COMMAND_TIMEOUT);
+    let mut session = Session::open_to_inspect(&disk, context)?;
     let reading = session.read()?;
     Ok((session, reading))
 }
@@ -116,7 +120,7 @@ fn on(disk: &str, key: Key, aptpl: bool, context: &Context) -> Result<(), Failur
     refuse_other_kind(&reading, disk)?;
     // APTPL applies to all nodes, so keep the disk's setting unless this node asks to enable it.
     let kept = Aptpl::keep(&mut session)?;
-    let switches_on = aptpl && !kept.bit && kept.can.aptpl_capable == Support::Yes;
+    let switches_on = aptpl && !kept.bit && kept.capabilities.aptpl_capable == Support::Yes;
     for path in session.working() {
         let existing = note::key_on(&reading, path);
         if existing != Some(key) || switches_on || session.may_be_unregistered(&reading, path) {
@@ -129,17 +133,17 @@ fn on(disk: &str, key: Key, aptpl: bool, context: &Context) -> Result<(), Failur
     }
     let after = session.read()?;
     refuse_other_kind(&after, disk)?;
-    let here = session.working().all(|path| {
+    let is_registered = session.working().all(|path| {
         let mine = note::key_on(&after, path);
         mine == Some(key) || (mine.is_none() && after.state.has_key(key))
     });
-    if !here || after.state.reservation.is_none() {
-        return Err(unlike(
+    if !is_registered || after.state.reservation.is_none() {
+        return Err(unexpected_state(
             disk,
             "this node is not registered now, or nobody holds a reservation",
         ));
     }
-    Note::of(&session, key).write(&runtime_dir())
+    UnfenceRecord::of(&session, key).write(&runtime_dir())
 }
 
 /// Registers `key`, replacing any existing key atomically so that the path always has one.
@@ -174,7 +178,7 @@ fn register(
 /// Fences the node whose key is `victim`.
 fn off(disk: &str, victim: Key, context: &Context) -> Result<(), Failure> {
     let (mut session, reading) = open(disk, context)?;
-    let note = Note::read(&runtime_dir(), &session);
+    let note = UnfenceRecord::read(&runtime_dir(), &session);
     let known = session.working().find_map(|path| {
         let key = note::key_on(&reading, path)?;
         Some((path, key))
@@ -219,13 +223,16 @@ fn off(disk: &str, victim: Key, context: &Context) -> Result<(), Failure> {
     }
     refuse_other_kind(&after, disk)?;
     if after.state.has_key(victim) || after.state.reservation.is_none() {
-        return Err(unlike(
+        return Err(unexpected_state(
             disk,
             "the node's key is still registered, or nobody holds a reservation",
         ));
     }
     if !after.state.has_key(key) {
-        return Err(unlike(disk, "this node was cut off itself meanwhile"));
+        return Err(unexpected_state(
+            disk,
+            "this node was cut off itself meanwhile",
+        ));
     }
     Ok(())
 }
@@ -234,10 +241,10 @@ fn off(disk: &str, victim: Key, context: &Context) -> Result<(), Failure> {
 fn monitor(disk: &str, context: &Context) -> Result<(), Failure> {
     let (session, reading) = read(disk, context)?;
     refuse_other_kind(&reading, disk)?;
-    match Note::read(&runtime_dir(), &session) {
+    match UnfenceRecord::read(&runtime_dir(), &session) {
         // This node has not been unfenced since it booted, so unfencing is still to come.
         None => Ok(()),
-        Some(note) if note.is_cut_off(&session, &reading) => Err(Failure::new(
+        Some(note) if note.is_fenced(&session, &reading) => Err(Failure::new(
             Exit::Lost,
             format!("this node is cut off from {disk}, and alive: another node has fenced it"),
             "reboot it: what it had in memory of the disk is old; then it is let in again",
@@ -277,7 +284,7 @@ fn send(session: &mut Session, path: usize, verb: &Verb) -> Result<(), Failure> 
     let mut last = None;
     for _ in 0..TRIES {
         let answer = session.perform(path, verb).answer;
-        let failure = Failure::of_answer(verb, &answer, session.name());
+        let failure = Failure::from_answer(verb, &answer, session.name());
         let again = matches!(answer, Answer::Attention(_));
         match failure {
             None => return Ok(()),
@@ -285,10 +292,11 @@ fn send(session: &mut Session, path: usize, verb: &Verb) -> Result<(), Failure> 
             failure => last = failure,
         }
     }
-    Err(last.unwrap_or_else(|| unlike(session.name(), "attentions do not come to an end")))
+    Err(last
+        .unwrap_or_else(|| unexpected_state(session.name(), "attentions do not come to an end")))
 }
 
-fn unlike(disk: &str, what: &str) -> Failure {
+fn unexpected_state(disk: &str, what: &str) -> Failure {
     Failure::new(
         Exit::Unknown,
         format!("{disk}: {what}"),

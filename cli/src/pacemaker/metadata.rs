@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_agents_say_is_xml_and_promises_what_they_do() {
+    fn metadata_is_well_formed_and_lists_supported_actions() {
         for text in [FENCE, QUORUM_DISK] {
             assert!(is_well_formed(text), "{text}");
         }

@@ -71,7 +71,7 @@ impl Args {
 }
 
 /// Inserts the matching subcommand if the program was started through an agent's link.
-pub(crate) fn of_link(mut arguments: Vec<OsString>) -> Vec<OsString> {
+pub(crate) fn expand_agent_link(mut arguments: Vec<OsString>) -> Vec<OsString> {
     let name = arguments.first().map(Path::new).and_then(Path::file_name);
     let verb = match name.and_then(|name| name.to_str()) {
         Some("fence_qctl") => "fence",
@@ -91,11 +91,11 @@ fn host_name() -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::of_link;
+    use super::expand_agent_link;
     use std::ffi::OsString;
 
     #[test]
-    fn a_link_stands_for_its_verb_and_qctl_for_itself() {
+    fn only_agent_links_expand_to_subcommands() {
         let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
         for (link, verb) in [
             (
@@ -108,7 +108,7 @@ mod tests {
             ),
             ("qctl disk list", "qctl disk list"),
         ] {
-            assert_eq!(of_link(words(link)), words(verb));
+            assert_eq!(expand_agent_link(words(link)), words(verb));
         }
     }
 }

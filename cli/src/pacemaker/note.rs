@@ -12,18 +12,18 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const START: &str = "unfenced-";
+const FILE_PREFIX: &str = "unfenced-";
 
 /// Timeout for disk commands. watchdog(8) allows a minute for a test.
-const BOUND: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The exit code that requests a reset. ECONNRESET would be retried, while any test-specific code
 /// counts as a failure.
-const CUT_OFF: Exit = Exit::Lost;
+const FENCED: Exit = Exit::Lost;
 
 /// A disk, and the key that this node has on it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Note {
+pub(super) struct UnfenceRecord {
     disk: String,
     wwid: String,
     pub(super) key: Key,
@@ -44,7 +44,7 @@ pub(super) fn key_on(reading: &Reading, path: usize) -> Option<Key> {
     mine.map(|(entry, _)| entry.key)
 }
 
-impl Note {
+impl UnfenceRecord {
     /// Creates a record of this node's key on the session's disk.
     pub(super) fn of(session: &Session, key: Key) -> Self {
         let name = session.name().to_owned();
@@ -55,19 +55,22 @@ impl Note {
         }
     }
 
-    fn path(folder: &Path, wwid: &str) -> PathBuf {
-        folder.join(format!("{START}{:016x}.json", fnv1a64(wwid.as_bytes())))
+    fn path(directory: &Path, wwid: &str) -> PathBuf {
+        directory.join(format!(
+            "{FILE_PREFIX}{:016x}.json",
+            fnv1a64(wwid.as_bytes())
+        ))
     }
 
     /// Stores the record until the next boot.
-    pub(super) fn write(&self, folder: &Path) -> Result<(), Failure> {
-        let path = Self::path(folder, &self.wwid);
+    pub(super) fn write(&self, directory: &Path) -> Result<(), Failure> {
+        let path = Self::path(directory, &self.wwid);
         let kept = Kept {
             disk: self.disk.clone(),
             wwid: self.wwid.clone(),
             key: self.key.get(),
         };
-        let written = std::fs::create_dir_all(folder)
+        let written = std::fs::create_dir_all(directory)
             .and_then(|()| std::fs::write(&path, serde_json::to_vec(&kept)?));
         written.map_err(|error| {
             Failure::new(
@@ -79,13 +82,13 @@ impl Note {
     }
 
     /// Loads the record for the session's disk.
-    pub(super) fn read(folder: &Path, session: &Session) -> Option<Self> {
+    pub(super) fn read(directory: &Path, session: &Session) -> Option<Self> {
         let name = session.name().to_owned();
         let wwid = session.disk.identity.wwid.clone().unwrap_or(name);
-        Self::at(&Self::path(folder, &wwid))
+        Self::load(&Self::path(directory, &wwid))
     }
 
-    fn at(path: &Path) -> Option<Self> {
+    fn load(path: &Path) -> Option<Self> {
         let kept: Kept = serde_json::from_slice(&std::fs::read(path).ok()?).ok()?;
         Some(Self {
             disk: kept.disk,
@@ -96,7 +99,7 @@ impl Note {
 
     /// Returns whether this node has been fenced. It can still write if any of its paths is
     /// registered, under any key.
-    pub(super) fn is_cut_off(&self, session: &Session, reading: &Reading) -> bool {
+    pub(super) fn is_fenced(&self, session: &Session, reading: &Reading) -> bool {
         let registered = session
             .working()
             .any(|path| key_on(reading, path).is_some());
@@ -128,24 +131,25 @@ impl Args {
     /// Runs the watchdog test.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.what == "repair" {
-            return Ok(self.code.map_or(CUT_OFF, Exit::Command));
+            return Ok(self.code.map_or(FENCED, Exit::Command));
         }
         let entries = std::fs::read_dir(runtime_dir())
             .into_iter()
             .flatten()
             .flatten();
-        let notes = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(START));
-        for note in notes.filter_map(|entry| Note::at(&entry.path())) {
-            let disk = Session::options_of(note.disk.clone(), BOUND);
-            let Ok(mut session) = Session::open_to_look(&disk, context) else {
+        let notes =
+            entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(FILE_PREFIX));
+        for note in notes.filter_map(|entry| UnfenceRecord::load(&entry.path())) {
+            let disk = Session::disk_arg(note.disk.clone(), COMMAND_TIMEOUT);
+            let Ok(mut session) = Session::open_to_inspect(&disk, context) else {
                 continue;
             };
             let Ok(reading) = session.read() else {
                 continue;
             };
-            if note.is_cut_off(&session, &reading) {
+            if note.is_fenced(&session, &reading) {
                 return Err(Failure::new(
-                    CUT_OFF,
+                    FENCED,
                     format!("this node is cut off from {}, and alive", note.disk),
                     "the watchdog resets it",
                 ));

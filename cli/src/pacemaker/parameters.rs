@@ -51,10 +51,10 @@ impl Args {
                 "they are lines of NAME=VALUE, such as action=status",
             )
         })?;
-        Ok(Self::of_lines(&text))
+        Ok(Self::parse_lines(&text))
     }
 
-    fn of_lines(text: &str) -> Self {
+    fn parse_lines(text: &str) -> Self {
         let mut args = Self::default();
         let lines = text.lines().map(str::trim);
         let lines = lines.filter(|line| !line.starts_with('#'));
@@ -80,7 +80,7 @@ impl Args {
         let text = self.devices.as_deref().unwrap_or_default();
         let names = text.split([',', ' ']).filter(|name| !name.is_empty());
         let host = host_name();
-        let disks: Vec<String> = names.map(|name| of_this_host(name, &host)).collect();
+        let disks: Vec<String> = names.map(|name| with_default_nexus(name, &host)).collect();
         if disks.is_empty() {
             return Err(Failure::usage(
                 "which disks? there is no `devices`",
@@ -103,8 +103,8 @@ impl Args {
     /// Returns the key of the target node.
     pub(super) fn node_key(&self) -> Result<Key, Failure> {
         match &self.key {
-            Some(key) => key_of_text(key),
-            None => Ok(key_of(
+            Some(key) => parse_key(key),
+            None => Ok(derive_key(
                 self.cluster.as_deref().unwrap_or_default(),
                 self.node()?,
             )),
@@ -117,7 +117,7 @@ fn is_true(value: &str) -> bool {
 }
 
 /// Parses a hexadecimal key with an optional `0x`, as other SCSI fence agents do.
-fn key_of_text(text: &str) -> Result<Key, Failure> {
+fn parse_key(text: &str) -> Result<Key, Failure> {
     let digits = text.trim_start_matches("0x");
     let key = u64::from_str_radix(digits, 16).ok().and_then(Key::new);
     key.ok_or_else(|| {
@@ -130,7 +130,7 @@ fn key_of_text(text: &str) -> Result<Key, Failure> {
 
 /// Derives a node's key. The formula must never change, because disks store the keys. The first
 /// byte distinguishes them from arbiter keys.
-fn key_of(cluster: &str, node: &str) -> Key {
+fn derive_key(cluster: &str, node: &str) -> Key {
     let hash = fnv1a64(format!("{cluster}\0{node}").as_bytes());
     let bits = 0xfe << 56 | hash >> 8;
     Key::new(bits).unwrap_or_else(|| unreachable!("its first byte is not zero"))
@@ -138,7 +138,7 @@ fn key_of(cluster: &str, node: &str) -> Key {
 
 /// Adds the host name as the nexus of an emulated disk that has none, so that all nodes can share
 /// one configuration.
-pub(super) fn of_this_host(disk: &str, host: &str) -> String {
+pub(super) fn with_default_nexus(disk: &str, host: &str) -> String {
     if !disk.starts_with("emu:") || disk.contains("nexus=") {
         return disk.to_owned();
     }
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn lines_are_read_as_pacemaker_sends_them() {
-        let args = Args::of_lines(
+        let args = Args::parse_lines(
             "# made by fenced\naction=off\nnodename=b\nport=b2\ndevices=/dev/sda, /dev/sdb\ncrm_feature_set=3.16\nkey=\n\
              aptpl=1\naction=on\nkey==\nkey=\n",
         );
@@ -160,24 +160,24 @@ mod tests {
         assert_eq!(args.plug.as_deref(), Some("b2"));
         assert_eq!(args.disks().ok().unwrap(), ["/dev/sda", "/dev/sdb"]);
         assert_eq!((args.key.as_deref(), args.aptpl), (None, true));
-        let alone = Args::of_lines("nodename=b\n");
+        let alone = Args::parse_lines("nodename=b\n");
         assert_eq!(alone.node().ok(), Some("b"));
         assert!(alone.disks().is_err());
     }
 
     #[test]
-    fn the_key_of_a_node_is_the_same_for_ever_and_no_other_s() {
+    fn node_keys_are_stable_and_distinct() {
         assert_eq!(
-            key_of("", "node1").to_string(),
-            key_of("", "node1").to_string()
+            derive_key("", "node1").to_string(),
+            derive_key("", "node1").to_string()
         );
-        assert_ne!(key_of("", "node1"), key_of("", "node2"));
-        assert_ne!(key_of("a", "node1"), key_of("b", "node1"));
-        assert!(key_of("a", "b").to_string().starts_with("0xfe"));
-        assert_eq!(key_of_text("0x1f").ok(), Key::new(0x1f));
-        assert_eq!(key_of_text("1f").ok(), Key::new(0x1f));
+        assert_ne!(derive_key("", "node1"), derive_key("", "node2"));
+        assert_ne!(derive_key("a", "node1"), derive_key("b", "node1"));
+        assert!(derive_key("a", "b").to_string().starts_with("0xfe"));
+        assert_eq!(parse_key("0x1f").ok(), Key::new(0x1f));
+        assert_eq!(parse_key("1f").ok(), Key::new(0x1f));
         for wrong in ["", "0", "xyz", "10000000000000000"] {
-            assert!(key_of_text(wrong).is_err(), "{wrong}");
+            assert!(parse_key(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -26,10 +26,10 @@ const UNIMPLEMENTED: Exit = Exit::Command(3);
 const NOT_CONFIGURED: Exit = Exit::Command(6);
 const NOT_RUNNING: Exit = Exit::Command(7);
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout for reading the disk's state.
-const BOUND: Duration = Duration::from_secs(5);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `qctl pacemaker quorum-disk`.
 #[derive(clap::Args, Debug)]
@@ -46,10 +46,10 @@ impl Args {
                 context.output.raw(metadata::QUORUM_DISK.as_bytes())?;
                 Ok(Exit::Done)
             }
-            "start" => Resource::of_environment()?.start(),
-            "stop" => Resource::of_environment()?.stop(),
-            "monitor" | "status" => Resource::of_environment()?.monitor(context),
-            "validate-all" => Resource::of_environment().map(|_| Exit::Done),
+            "start" => Resource::from_environment()?.start(),
+            "stop" => Resource::from_environment()?.stop(),
+            "monitor" | "status" => Resource::from_environment()?.monitor(context),
+            "validate-all" => Resource::from_environment().map(|_| Exit::Done),
             other => Err(Failure::new(
                 UNIMPLEMENTED,
                 format!("there is no action {other}"),
@@ -77,7 +77,7 @@ fn parameter(name: &str) -> Option<String> {
 }
 
 impl Resource {
-    fn of_environment() -> Result<Self, Failure> {
+    fn from_environment() -> Result<Self, Failure> {
         let disk = parameter("disk").ok_or_else(|| {
             Failure::new(
                 NOT_CONFIGURED,
@@ -147,15 +147,15 @@ impl Resource {
                 None => self.process().is_none(),
             };
             if ended {
-                let said = std::fs::read_to_string(self.log_file()).unwrap_or_default();
+                let stderr = std::fs::read_to_string(self.log_file()).unwrap_or_default();
                 return Err(Failure::new(
                     GENERIC,
-                    format!("the disk was not taken: {}", said.trim()),
+                    format!("the disk was not taken: {}", stderr.trim()),
                     "qctl disk show DISK   (who holds it)",
                 ));
             }
             // No deadline is needed: the cluster manager enforces the timeout.
-            std::thread::sleep(LOOK_INTERVAL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -203,7 +203,7 @@ impl Resource {
             }
         }
         while self.process().is_some() {
-            std::thread::sleep(LOOK_INTERVAL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         drop(std::fs::remove_file(&self.pid_file));
         Ok(Exit::Done)
@@ -222,8 +222,9 @@ impl Resource {
         let Some(key) = presence.key else {
             return Ok(Exit::Done);
         };
-        let disk = Session::options_of(self.disk.clone(), BOUND);
-        let reading = Session::open_to_look(&disk, context).and_then(|mut session| session.read());
+        let disk = Session::disk_arg(self.disk.clone(), COMMAND_TIMEOUT);
+        let reading =
+            Session::open_to_inspect(&disk, context).and_then(|mut session| session.read());
         let reading = reading.map_err(|failure| wrong(failure.message))?;
         let holder = reading.state.reservation.and_then(|held| held.key);
         if holder.is_some_and(|holder| holder.to_string() != key) {
@@ -238,5 +239,5 @@ impl Resource {
 
 /// Adds this host's name as the nexus of an emulated disk that has none.
 fn with_nexus(disk: String) -> String {
-    super::parameters::of_this_host(&disk, &host_name())
+    super::parameters::with_default_nexus(&disk, &host_name())
 }

@@ -80,14 +80,14 @@ impl Args {
             guards: Guards::ALL_ON,
         };
         let began = clock::since_boot();
-        let mut told = began;
+        let mut last_progress = began;
         let mut campaign = Campaign::new(seed, asked, true);
         let mut failed = None;
         while failed.is_none() && !self.is_done(&campaign) {
             failed = campaign.next_run().err().map(Failed::of);
             let now = clock::since_boot();
-            if now.saturating_sub(told) >= PROGRESS_EVERY {
-                told = now;
+            if now.saturating_sub(last_progress) >= PROGRESS_EVERY {
+                last_progress = now;
                 context.output.progress(&progress(&campaign));
             }
         }

@@ -94,23 +94,23 @@ impl Args {
         let one_fault = self.one_fault;
         let (seed, runs) = if one_fault {
             let first = self.seed.unwrap_or(0);
-            let lives = cluster::lives() + cluster::lives_with_guests();
-            let left = lives.saturating_sub(first);
+            let cases = cluster::lives() + cluster::lives_with_guests();
+            let left = cases.saturating_sub(first);
             (first, self.runs.map_or(left, |runs| runs.min(left)))
         } else {
             (self.seed.unwrap_or_else(fresh), self.runs.unwrap_or(20))
         };
-        let live = |seed, tells| {
+        let simulate = |seed, with_timeline| {
             if one_fault {
-                cluster::one_fault(seed, Guards::default(), tells)
+                cluster::one_fault(seed, Guards::default(), with_timeline)
             } else if self.honest_disk {
-                cluster::run_on_an_honest_disk(seed, Guards::default(), tells)
+                cluster::run_on_an_honest_disk(seed, Guards::default(), with_timeline)
             } else {
-                cluster::run(seed, Guards::default(), tells)
+                cluster::run(seed, Guards::default(), with_timeline)
             }
         };
         let began = clock::since_boot();
-        let mut told = began;
+        let mut last_progress = began;
         let mut simulated = Simulated {
             seed,
             one_fault,
@@ -122,13 +122,13 @@ impl Args {
         std::thread::scope(|scope| {
             let (reports, reported) = channel();
             for _ in 0..std::thread::available_parallelism().map_or(1, NonZero::get) {
-                let (reports, next, over, live) = (reports.clone(), &next, &over, &live);
+                let (reports, next, over, simulate) = (reports.clone(), &next, &over, &simulate);
                 scope.spawn(move || {
                     while !over.load(Ordering::Relaxed) {
                         let run = next.fetch_add(1, Ordering::Relaxed);
                         let seed = seed.wrapping_add(run);
                         let is_asked = self.long || run < runs;
-                        if !is_asked || reports.send((seed, live(seed, false))).is_err() {
+                        if !is_asked || reports.send((seed, simulate(seed, false))).is_err() {
                             return;
                         }
                     }
@@ -137,12 +137,12 @@ impl Args {
             drop(reports);
             for (seed, report) in reported {
                 simulated.add(seed, report);
-                if simulated.failed.is_some() || self.long && simulated.is_long() {
+                if simulated.failed.is_some() || self.long && simulated.has_reached_long_totals() {
                     over.store(true, Ordering::Relaxed);
                 }
                 let now = clock::since_boot();
-                if now.saturating_sub(told) >= PROGRESS_EVERY {
-                    told = now;
+                if now.saturating_sub(last_progress) >= PROGRESS_EVERY {
+                    last_progress = now;
                     context.output.progress(&simulated.summary());
                 }
             }
@@ -150,7 +150,7 @@ impl Args {
         context.output.progress("");
         simulated.took = clock::since_boot().saturating_sub(began);
         if let Some(failed) = &mut simulated.failed {
-            failed.timeline = live(failed.seed, true).timeline;
+            failed.timeline = simulate(failed.seed, true).timeline;
         } else if self.long {
             simulated.rare = simulated.rare();
         }
@@ -177,7 +177,7 @@ impl Simulated {
         }
     }
 
-    fn is_long(&self) -> bool {
+    fn has_reached_long_totals(&self) -> bool {
         self.simulated.as_secs() >= LONG_SECONDS
             && self.count("held") >= LONG_CHANGES
             && self.count("failover") >= LONG_FAILOVERS

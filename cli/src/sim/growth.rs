@@ -25,12 +25,12 @@ pub(crate) struct Args {
     nodes: Vec<u8>,
 }
 
-struct Grown(Vec<Growth>);
+struct GrowthReport(Vec<Growth>);
 
 impl Args {
     /// Measures each cluster size.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut grown = Grown(Vec::new());
+        let mut grown = GrowthReport(Vec::new());
         for nodes in self.nodes {
             let growth = Growth::of(nodes).ok_or_else(|| {
                 let text =
@@ -44,7 +44,7 @@ impl Args {
     }
 }
 
-impl Report for Grown {
+impl Report for GrowthReport {
     fn schema(&self) -> &'static str {
         "sim-growth"
     }

@@ -58,8 +58,8 @@ pub(crate) struct Args {
     /// The disk's behaviour: standard, lio, tgt or hostile; optionally followed by comma-separated
     /// quirks of real arrays: redirects, one-algorithm, ends-silent, standby, one-registration,
     /// preempt-spares
-    #[arg(long, value_name = "NAME", default_value = "standard", value_parser = crate::named::manners(manners), hide_possible_values = true)]
-    behaviour: Manners,
+    #[arg(long, value_name = "NAME", default_value = "standard", value_parser = crate::named::behaviour_or_quirks(manners), hide_possible_values = true)]
+    behaviour: BehaviourSpec,
     /// The seed for the random choices of `hostile`
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     seed: u64,
@@ -86,13 +86,13 @@ fn iqn(text: &str) -> Result<String, String> {
 
 /// The logical unit's behaviour and the target's quirks.
 #[derive(Clone, Debug)]
-struct Manners {
+struct BehaviourSpec {
     unit: Behaviour,
     quirks: Vec<Quirk>,
 }
 
 /// Parses a behaviour, quirks, or both. The default behaviour is `standard`.
-fn manners(text: &str) -> Result<Manners, String> {
+fn manners(text: &str) -> Result<BehaviourSpec, String> {
     let (unit, quirks) = match text.split_once(',') {
         _ if Quirk::from_name(text.split(',').next().unwrap_or(text)).is_some() => {
             (Some(Behaviour::Standard), text)
@@ -114,7 +114,7 @@ fn manners(text: &str) -> Result<Manners, String> {
             })
         })
         .collect::<Result<_, _>>()?;
-    Ok(Manners { unit, quirks })
+    Ok(BehaviourSpec { unit, quirks })
 }
 
 fn serial(text: &str) -> Result<String, String> {
@@ -159,8 +159,8 @@ impl Args {
             args: &self,
             chap: !open_to_all,
         };
-        let beyond = self.listen.iter().find(|portal| !portal.ip().is_loopback());
-        if let Some(portal) = beyond.filter(|_| open_to_all) {
+        let non_loopback = self.listen.iter().find(|portal| !portal.ip().is_loopback());
+        if let Some(portal) = non_loopback.filter(|_| open_to_all) {
             context.output.message(&format!(
                 "warning: whoever can reach {portal} can take the disk: there is no --chap-file",
             ));
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn quirks_stand_behind_a_behaviour_or_alone() {
+    fn quirks_parse_with_or_without_a_behaviour() {
         let lio = manners("lio,redirects,standby").unwrap();
         assert_eq!(lio.unit, Behaviour::Lio);
         assert_eq!(lio.quirks, [Quirk::Redirects, Quirk::Standby]);

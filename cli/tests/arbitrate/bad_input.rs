@@ -33,7 +33,7 @@ impl World {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        Running::of(command)
+        Running::spawn(command)
     }
 }
 
@@ -43,20 +43,23 @@ fn count(qctl: &Running, event: &str) -> usize {
 }
 
 #[test]
-fn a_takeover_for_which_there_are_no_times_is_refused_before_the_disk_is_touched() {
+fn infeasible_takeover_is_refused_before_touching_the_disk() {
     let world = World::new();
     for takeover in ["1ms", "10ms"] {
         let mut qctl = world.start(1, &["--mode=pr", &format!("--takeover={takeover}")], &[]);
-        let (code, said) = qctl.end();
-        assert_eq!(code, Some(36), "{said}");
-        assert!(said.contains("no times for a takeover within"), "{said}");
-        assert!(said.contains("give it more time"), "{said}");
+        let (code, printed) = qctl.end();
+        assert_eq!(code, Some(36), "{printed}");
+        assert!(
+            printed.contains("no times for a takeover within"),
+            "{printed}"
+        );
+        assert!(printed.contains("give it more time"), "{printed}");
     }
     assert_eq!(world.registrations(), 0);
 }
 
 #[test]
-fn a_second_node_with_the_owners_number_is_refused_and_the_owner_goes_on() {
+fn duplicate_node_number_is_refused_and_the_owner_continues() {
     in_time(|| {
         let world = World::new();
         let mut owner = world.start(1, &[], &[]);
@@ -64,8 +67,8 @@ fn a_second_node_with_the_owners_number_is_refused_and_the_owner_goes_on() {
         let mut twin = world.twin();
         let stopped = twin.until("stopped");
         assert_eq!(stopped["reason"], "refused", "{stopped}");
-        let (code, said) = twin.end();
-        assert_eq!(code, Some(113), "{said}");
+        let (code, printed) = twin.end();
+        assert_eq!(code, Some(113), "{printed}");
         assert_safe!(count(&twin, "held") == 0, "{:#?}", twin.seen);
         assert_eq!(world.registrations(), 1);
         owner.signal(Signal::SIGTERM);
@@ -74,7 +77,7 @@ fn a_second_node_with_the_owners_number_is_refused_and_the_owner_goes_on() {
 }
 
 #[test]
-fn a_serial_file_that_is_restored_from_a_backup_or_lost_never_makes_an_old_key_anew() {
+fn restored_or_lost_serial_file_never_reuses_a_key() {
     in_time(|| {
         let world = World::new();
         let mut before = world.start(1, &[], &["true"]);
@@ -93,16 +96,16 @@ fn a_serial_file_that_is_restored_from_a_backup_or_lost_never_makes_an_old_key_a
 
         std::fs::write(file, backup).unwrap();
         let mut restored = world.start(1, &[], &[]);
-        let told = restored.until("serials")["text"].to_string();
-        assert!(told.contains("restored from a backup"), "{told}");
+        let warning = restored.until("serials")["text"].to_string();
+        assert!(warning.contains("restored from a backup"), "{warning}");
         let third = restored.until("held")["key"].clone();
         restored.signal(Signal::SIGKILL);
         assert_eq!(restored.end().0, None);
 
         std::fs::remove_file(file).unwrap();
         let mut lost = world.start(1, &[], &["true"]);
-        let told = lost.until("serials")["text"].to_string();
-        assert!(told.contains("begun at random"), "{told}");
+        let warning = lost.until("serials")["text"].to_string();
+        assert!(warning.contains("begun at random"), "{warning}");
         let fourth = lost.until("held")["key"].clone();
         let keys: std::collections::BTreeSet<String> = [first, second, third, fourth]
             .iter()
@@ -113,14 +116,14 @@ fn a_serial_file_that_is_restored_from_a_backup_or_lost_never_makes_an_old_key_a
 }
 
 #[test]
-fn a_target_that_says_good_and_does_nothing_gives_no_win() {
+fn good_status_without_effect_is_not_a_win() {
     in_time(|| {
         let world = World::new();
         let mut believed = world.start(1, &["--fault=PR-RESERVE: lie"], &[]);
-        let (code, said) = believed.end();
-        assert_safe!(!said.contains("\"held\""), "{said}");
-        assert_eq!(code, Some(24), "{said}");
-        assert!(said.contains("\"taken\""), "{said}");
+        let (code, printed) = believed.end();
+        assert_safe!(!printed.contains("\"held\""), "{printed}");
+        assert_eq!(code, Some(24), "{printed}");
+        assert!(printed.contains("\"taken\""), "{printed}");
         assert_eq!(world.registrations(), 0);
         // The target lies only once, so a waiting node wins the next challenge.
         for schedule in ["at 1 on PR-RESERVE: lie", "at 1 on REGISTER: lie"] {
@@ -133,17 +136,17 @@ fn a_target_that_says_good_and_does_nothing_gives_no_win() {
 }
 
 #[test]
-fn a_target_that_says_good_to_aptpl_and_does_not_keep_it_gives_no_win() {
+fn silently_ignored_aptpl_prevents_a_win() {
     in_time(|| {
         let world = World::new();
         // PTPL_A in REPORT CAPABILITIES reads 0, regardless of the response to REGISTER.
         let lies = "--fault=opcode 5e/02: clear 3/01";
         let mut refused = world.start(1, &["--mode=pr", lies], &["true"]);
-        let (code, said) = refused.end();
-        assert_safe!(!said.contains("\"held\""), "{said}");
-        assert_eq!(code, Some(9), "{said}");
-        assert!(said.contains("power loss"), "{said}");
-        assert!(said.contains("--accept-no-aptpl"), "{said}");
+        let (code, printed) = refused.end();
+        assert_safe!(!printed.contains("\"held\""), "{printed}");
+        assert_eq!(code, Some(9), "{printed}");
+        assert!(printed.contains("power loss"), "{printed}");
+        assert!(printed.contains("--accept-no-aptpl"), "{printed}");
         assert_eq!(world.registrations(), 0);
         // The operator can explicitly accept the weaker guarantee.
         let mut accepted = world.start(1, &["--mode=pr", "--accept-no-aptpl", lies], &["true"]);
@@ -153,7 +156,7 @@ fn a_target_that_says_good_to_aptpl_and_does_not_keep_it_gives_no_win() {
 }
 
 #[test]
-fn a_disk_slower_than_the_times_allow_for_is_told() {
+fn slow_disk_is_reported() {
     let world = World::new();
     let mut qctl = world.start(1, &["--mode=pr", "--fault=any: delay 65ms"], &[]);
     let slow = qctl.until("slow");

@@ -23,20 +23,20 @@ fn tree(world: &World) -> String {
 }
 
 #[test]
-fn the_command_gets_disk_and_key_and_its_status_is_ours() {
+fn command_gets_disk_and_key_and_its_status_is_propagated() {
     in_time(|| {
         let world = World::new();
-        let said = world.file("said");
-        let line = format!("echo $QCTL_DISK $QCTL_KEY > {}; exit 7", said.display());
+        let printed = world.file("said");
+        let line = format!("echo $QCTL_DISK $QCTL_KEY > {}; exit 7", printed.display());
         let mut qctl = world.start(1, &[], &["sh", "-c", &line]);
         let key = qctl.until("owner")["key"].clone();
         assert_eq!(qctl.until("command-ended")["status"], 7);
         assert_eq!(qctl.until("stopped")["reason"], "released");
         assert_eq!(qctl.until("ended")["code"], 7);
         assert_eq!(qctl.end().0, Some(7));
-        let said = std::fs::read_to_string(said).unwrap();
+        let printed = std::fs::read_to_string(printed).unwrap();
         assert_eq!(
-            said.trim(),
+            printed.trim(),
             format!("{} {}", world.disk(1), key.as_str().unwrap())
         );
         assert_eq!(world.registrations(), 0);
@@ -44,7 +44,7 @@ fn the_command_gets_disk_and_key_and_its_status_is_ours() {
 }
 
 #[test]
-fn asked_to_stop_the_command_gets_term_and_may_end_as_it_likes() {
+fn stop_sends_sigterm_and_keeps_the_command_status() {
     in_time(|| {
         let world = World::new();
         for (line, expected) in [
@@ -71,7 +71,7 @@ fn asked_to_stop_the_command_gets_term_and_may_end_as_it_likes() {
 }
 
 #[test]
-fn asked_to_stop_between_held_and_owner_the_command_never_ran_and_the_disk_is_given_back() {
+fn stop_while_settling_skips_the_command_and_releases_the_disk() {
     in_time(|| {
         let world = World::new();
         // The signal has to arrive within the settle time, which is long in this profile.
@@ -84,15 +84,15 @@ fn asked_to_stop_between_held_and_owner_the_command_never_ran_and_the_disk_is_gi
         second.until("held");
         second.signal(Signal::SIGTERM);
         assert_eq!(second.until("stopped")["reason"], "released");
-        let (code, said) = second.end();
-        assert_eq!(code, Some(24), "{said}");
-        assert!(said.contains("it never ran"), "{said}");
+        let (code, printed) = second.end();
+        assert_eq!(code, Some(24), "{printed}");
+        assert!(printed.contains("it never ran"), "{printed}");
         assert_eq!(world.registrations(), 0);
     });
 }
 
 #[test]
-fn asked_to_stop_before_its_keeper_was_ready_the_command_never_ran() {
+fn stop_before_the_keeper_is_ready_skips_the_command() {
     in_time(|| {
         let world = World::new();
         let mut early = 0;
@@ -100,9 +100,9 @@ fn asked_to_stop_before_its_keeper_was_ready_the_command_never_ran() {
             let mut qctl = world.start(1, &[], &["sh", "-c", "sleep 1000"]);
             qctl.until("owner");
             qctl.signal(Signal::SIGTERM);
-            let (code, said) = qctl.end();
-            let started = said.contains("command-started");
-            assert_eq!(code, Some(if started { 143 } else { 24 }), "{said}");
+            let (code, printed) = qctl.end();
+            let started = printed.contains("command-started");
+            assert_eq!(code, Some(if started { 143 } else { 24 }), "{printed}");
             early += u32::from(!started);
             if early > 2 {
                 return;
@@ -112,7 +112,7 @@ fn asked_to_stop_before_its_keeper_was_ready_the_command_never_ran() {
 }
 
 #[test]
-fn a_parent_that_ignores_its_children_does_not_hide_the_status() {
+fn ignored_sigchld_does_not_hide_the_status() {
     in_time(|| {
         let world = World::new();
         let mut qctl = world.qctl(1, &[]);
@@ -126,12 +126,12 @@ fn a_parent_that_ignores_its_children_does_not_hide_the_status() {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        assert_eq!(Running::of(ignoring).end().0, Some(3));
+        assert_eq!(Running::spawn(ignoring).end().0, Some(3));
     });
 }
 
 #[test]
-fn term_is_passed_on_and_a_command_that_ignores_it_is_killed_after_the_grace() {
+fn command_that_ignores_sigterm_is_killed_after_the_grace_period() {
     in_time(|| {
         let world = World::new();
         let line = format!("trap '' TERM; {}", tree(&world));
@@ -188,7 +188,7 @@ fn parent(pid: i32) -> i32 {
 }
 
 #[test]
-fn while_anything_of_a_command_lives_the_nexus_stays_locked_though_qctl_and_keeper_were_killed() {
+fn orphaned_descendant_keeps_the_nexus_locked() {
     in_time(|| {
         let world = World::new();
         let mut qctl = world.start(1, &[], &["sh", "-c", &tree(&world)]);
@@ -202,9 +202,9 @@ fn while_anything_of_a_command_lives_the_nexus_stays_locked_though_qctl_and_keep
         qctl.signal(Signal::SIGKILL);
         qctl.process.wait().unwrap();
         assert!(is_alive(deep));
-        let (code, said) = world.start(1, &[], &[]).end();
-        test_support::assert_safe!(code == Some(24), "the nexus was not locked: {said}");
-        assert!(said.contains("fuser"), "{said}");
+        let (code, printed) = world.start(1, &[], &[]).end();
+        test_support::assert_safe!(code == Some(24), "the nexus was not locked: {printed}");
+        assert!(printed.contains("fuser"), "{printed}");
         kill(Pid::from_raw(deep), Signal::SIGKILL).unwrap();
         until_dead(deep);
         let mut next = world.start(1, &["--wait"], &[]);
@@ -213,7 +213,7 @@ fn while_anything_of_a_command_lives_the_nexus_stays_locked_though_qctl_and_keep
 }
 
 #[test]
-fn a_keeper_that_is_stopped_is_killed_with_its_command_when_the_disk_is_lost() {
+fn suspended_keeper_and_command_are_killed_on_disk_loss() {
     in_time(|| {
         let world = World::new();
         let mut first = world.start(1, &[], &["sh", "-c", &tree(&world)]);
@@ -228,12 +228,12 @@ fn a_keeper_that_is_stopped_is_killed_with_its_command_when_the_disk_is_lost() {
         first.until("command-ended");
         until_dead(child);
         until_dead(deep);
-        first.ends_as_lost();
+        first.assert_exits_as_lost();
     });
 }
 
 #[test]
-fn a_keeper_that_is_stopped_does_not_outlast_an_ordinary_stop() {
+fn suspended_keeper_does_not_survive_a_normal_stop() {
     in_time(|| {
         let world = World::new();
         let mut qctl = world.start(1, &["--grace=100ms"], &["sh", "-c", &tree(&world)]);
@@ -250,7 +250,7 @@ fn a_keeper_that_is_stopped_does_not_outlast_an_ordinary_stop() {
 }
 
 #[test]
-fn a_command_that_is_started_from_a_terminal_can_be_typed_into_and_is_not_suspended() {
+fn command_on_a_terminal_reads_input_and_is_not_suspended() {
     let world = World::new();
     let qctl = format!(
         "{} arbitrate --node=1 --takeover=8s --host-files={} '{}' -- sh -c 'read word; kill -TSTP $$; echo got $word'",
@@ -267,11 +267,11 @@ fn a_command_that_is_started_from_a_terminal_can_be_typed_into_and_is_not_suspen
         .unwrap();
     let mut typed = script.stdin.take().unwrap();
     typed.write_all(b"hello\n").unwrap();
-    let mut said = String::new();
+    let mut printed = String::new();
     let mut stdout = script.stdout.take().unwrap();
-    stdout.read_to_string(&mut said).unwrap();
-    assert!(said.contains("got hello"), "{said}");
-    assert_eq!(script.wait().unwrap().code(), Some(0), "{said}");
+    stdout.read_to_string(&mut printed).unwrap();
+    assert!(printed.contains("got hello"), "{printed}");
+    assert_eq!(script.wait().unwrap().code(), Some(0), "{printed}");
     assert_eq!(world.registrations(), 0);
 }
 
@@ -287,14 +287,14 @@ fn keeper(until_ns: u64, orders: &str, line: &str) -> String {
         .stdin(Stdio::from(std::os::fd::OwnedFd::from(theirs)))
         .spawn()
         .unwrap();
-    let mut said = String::new();
-    (&ours).read_to_string(&mut said).unwrap();
+    let mut printed = String::new();
+    (&ours).read_to_string(&mut printed).unwrap();
     process.wait().unwrap();
-    said
+    printed
 }
 
 #[test]
-fn a_keeper_starts_nothing_without_a_proof_and_hears_a_further_one_before_it_judges() {
+fn keeper_needs_a_valid_proof_and_reads_queued_renewals_first() {
     let world = World::new();
     let ran = world.file("ran");
     let line = format!("echo > {}", ran.display());
@@ -305,17 +305,17 @@ fn a_keeper_starts_nothing_without_a_proof_and_hears_a_further_one_before_it_jud
     assert!(!ran.exists());
     assert!(keeper(FAR_NS, "fence\n", &line).starts_with("not-started"));
     assert!(!ran.exists());
-    let said = keeper(1, &format!("until {FAR_NS}\n"), &line);
+    let printed = keeper(1, &format!("until {FAR_NS}\n"), &line);
     assert!(
-        said.starts_with("started ") && said.ends_with("ended 0\n"),
-        "{said}"
+        printed.starts_with("started ") && printed.ends_with("ended 0\n"),
+        "{printed}"
     );
-    assert!(!said.contains("terminating"), "{said}");
+    assert!(!printed.contains("terminating"), "{printed}");
     assert!(ran.exists());
 }
 
 #[test]
-fn an_owner_that_was_stopped_has_lost_its_command_before_another_starts_and_ends_with_106() {
+fn suspended_owner_loses_its_command_before_takeover_and_exits_106() {
     in_time(|| {
         let world = World::new();
         let mut first = world.start(1, &[], &["sh", "-c", &tree(&world)]);
@@ -329,14 +329,14 @@ fn an_owner_that_was_stopped_has_lost_its_command_before_another_starts_and_ends
         until_dead(deep);
         let new = second.until("owner")["key"].clone();
         first.signal(Signal::SIGCONT);
-        first.ends_as_lost();
+        first.assert_exits_as_lost();
         second.until("defended");
         assert!(new.is_string());
     });
 }
 
 #[test]
-fn then_runs_at_ownership_and_is_tied_to_nothing() {
+fn then_command_starts_on_ownership_and_is_detached() {
     in_time(|| {
         let world = World::new();
         let file = world.file("then");
@@ -362,9 +362,9 @@ fn a_command_that_cannot_be_started_gives_the_disk_back() {
         test_support::write_script(&script, "#!/no/such/interpreter\n");
         let mut qctl = world.start(1, &[], &[script.to_str().unwrap()]);
         assert_eq!(qctl.until("stopped")["reason"], "released");
-        let (code, said) = qctl.end();
+        let (code, printed) = qctl.end();
         assert_eq!(code, Some(127));
-        assert!(said.contains("could not be started"), "{said}");
+        assert!(printed.contains("could not be started"), "{printed}");
         assert_eq!(world.registrations(), 0);
     });
 }

@@ -21,12 +21,12 @@ impl World {
 
 fn document(output: &Output) -> Value {
     let document = serde_json::from_slice(&output.stdout).unwrap();
-    crate::schema::hold_to_schema(&document);
+    crate::schema::assert_schema_valid(&document);
     document
 }
 
 #[test]
-fn with_events_elsewhere_standard_output_is_the_commands() {
+fn redirected_events_leave_stdout_to_the_command() {
     in_time(|| {
         let world = World::new();
         let log = world.file("events");
@@ -40,7 +40,7 @@ fn with_events_elsewhere_standard_output_is_the_commands() {
             let output = qctl.args(["--", "echo", "it"]).output().unwrap();
             let stderr = String::from_utf8(output.stderr).unwrap();
             for line in stderr.lines() {
-                super::witness(&serde_json::from_str(line).unwrap_or_default());
+                super::record_lateness(&serde_json::from_str(line).unwrap_or_default());
             }
             assert_eq!(output.status.code(), Some(0), "{stderr}");
             assert_eq!(String::from_utf8(output.stdout).unwrap(), "it\n");
@@ -78,7 +78,7 @@ fn scrape(address: &str) -> String {
 }
 
 #[test]
-fn an_owner_answers_with_the_age_of_its_proof_and_what_is_left_of_it() {
+fn owner_metrics_include_proof_age_and_headroom() {
     in_time(|| {
         let world = World::new();
         let mut qctl = world.start(1, &["--metrics=0"], &[]);
@@ -110,7 +110,7 @@ fn an_owner_answers_with_the_age_of_its_proof_and_what_is_left_of_it() {
 }
 
 #[test]
-fn a_host_says_which_disks_it_holds_and_hands_one_over_to_the_node_that_is_named() {
+fn host_lists_held_disks_and_hands_one_over_to_a_named_node() {
     in_time(|| {
         let world = World::new();
         let none = world.disk_verb(&["held"]);
@@ -144,9 +144,9 @@ fn a_host_says_which_disks_it_holds_and_hands_one_over_to_the_node_that_is_named
         let stranger = world.disk_verb(&["hand-over", &disk, "--to=3"]);
         assert_eq!(stranger.status.code(), Some(105));
         let handed = world.disk_verb(&["hand-over", &disk, "--to=2"]);
-        let told = document(&handed);
-        assert_eq!(handed.status.code(), Some(0), "{told}");
-        assert_eq!((&told["from"], &told["to"]), (&1.into(), &2.into()));
+        let report = document(&handed);
+        assert_eq!(handed.status.code(), Some(0), "{report}");
+        assert_eq!((&report["from"], &report["to"]), (&1.into(), &2.into()));
         next.until("owner");
         let (ended, rest) = owner.end();
         assert_eq!(ended, Some(128 + 15), "{rest}");
@@ -167,7 +167,7 @@ fn the_host_files_variable_confines_an_arbiter() {
         };
         let mut arbitrate = qctl(&["arbitrate", "--node=1", &world.disk(1)]);
         arbitrate.args(times(&[]));
-        let mut owner = Running::of(arbitrate);
+        let mut owner = Running::spawn(arbitrate);
         owner.until("owner");
         assert!(world.file("host/state").is_dir() && world.file("host/run").is_dir());
         let held = until("the owner's note", || {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// Returns a shell line that takes the disk as another host would, then exits. It retries, because
 /// a round of the owner may undo a step.
-fn take_and_end(world: &World, steps: &[&str]) -> String {
+fn take_disk_and_exit(world: &World, steps: &[&str]) -> String {
     let disk = format!("'emu:{}?nexus=thief'", world.file("disk").display());
     let qctl = Path::new(env!("CARGO_BIN_EXE_qctl")).display().to_string();
     let steps: Vec<String> = steps
@@ -22,7 +22,7 @@ fn take_and_end(world: &World, steps: &[&str]) -> String {
     format!("until {}; do :; done; exit 5", steps.join(" && "))
 }
 
-fn ends_as_deposed(mut qctl: Running) {
+fn assert_deposed(mut qctl: Running) {
     let code = qctl.until("ended")["code"].clone();
     test_support::assert_safe!(code != 5, "the loss went unnoticed: {:#?}", qctl.seen);
     assert_eq!(code, 106);
@@ -34,57 +34,57 @@ fn ends_as_deposed(mut qctl: Running) {
 }
 
 #[test]
-fn a_disk_that_was_reset_and_reserved_by_another_is_not_given_back_but_lost() {
+fn reset_and_foreign_reserve_are_reported_as_a_loss() {
     in_time(|| {
         let world = World::new();
-        let line = take_and_end(&world, &["reset --lun DISK --yes", "scsi2 reserve DISK"]);
-        ends_as_deposed(world.start(1, &["--mode=scsi2"], &["sh", "-c", &line]));
+        let line = take_disk_and_exit(&world, &["reset --lun DISK --yes", "scsi2 reserve DISK"]);
+        assert_deposed(world.start(1, &["--mode=scsi2"], &["sh", "-c", &line]));
     });
 }
 
 #[test]
-fn a_disk_whose_owner_was_preempted_is_not_given_back_but_lost() {
+fn preemption_is_reported_as_a_loss() {
     in_time(|| {
         let world = World::new();
-        let line = take_and_end(
+        let line = take_disk_and_exit(
             &world,
             &[
                 "pr register DISK --key 0xbb --replace",
                 "pr preempt DISK --key 0xbb --victim $QCTL_KEY --no-abort --yes",
             ],
         );
-        ends_as_deposed(world.start(1, &[], &["sh", "-c", &line]));
+        assert_deposed(world.start(1, &[], &["sh", "-c", &line]));
     });
 }
 
 #[test]
-fn a_disk_that_was_lost_is_not_handed_over_by_a_mark_elsewhere() {
+fn lost_disk_is_not_parked_with_an_external_log() {
     in_time(|| {
         let world = World::new();
         let log = format!("--log={}", world.create_log_file("qctl"));
-        let line = take_and_end(
+        let line = take_disk_and_exit(
             &world,
             &[
                 "pr register DISK --key 0xbb --replace",
                 "pr preempt DISK --key 0xbb --victim $QCTL_KEY --no-abort --yes",
             ],
         );
-        ends_as_deposed(world.start(1, &[&log], &["sh", "-c", &line]));
+        assert_deposed(world.start(1, &[&log], &["sh", "-c", &line]));
     });
 }
 
 #[test]
-fn a_disk_that_was_lost_is_not_handed_over_by_a_mark_on_itself() {
+fn lost_disk_is_not_parked_with_an_on_disk_log() {
     in_time(|| {
         let world = World::new();
         world.create_log("qctl");
-        let line = take_and_end(
+        let line = take_disk_and_exit(
             &world,
             &[
                 "pr register DISK --key 0xbb --replace",
                 "pr preempt DISK --key 0xbb --victim $QCTL_KEY --no-abort --yes",
             ],
         );
-        ends_as_deposed(world.start(1, &["--log=disk"], &["sh", "-c", &line]));
+        assert_deposed(world.start(1, &["--log=disk"], &["sh", "-c", &line]));
     });
 }

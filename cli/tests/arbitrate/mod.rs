@@ -11,18 +11,18 @@ mod losing;
 mod mount;
 mod quorum_disk;
 mod quorum_log;
-mod slips;
+mod typos;
 mod units;
 mod world;
 
-use crate::lateness::{in_time, witness};
+use crate::lateness::{in_time, record_lateness};
 use crate::running::until_safe;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::io::Read as _;
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Output, Stdio};
-use world::{PATIENCE, Running, World, until};
+use world::{Running, WAIT_TIMEOUT, World, until};
 
 #[test]
 fn a_clean_stop_ends_with_0_and_leaves_nothing_on_the_disk() {
@@ -39,16 +39,16 @@ fn a_clean_stop_ends_with_0_and_leaves_nothing_on_the_disk() {
 }
 
 #[test]
-fn a_disk_that_another_holds_ends_with_24_and_with_wait_only_when_that_is_over() {
+fn contender_for_a_held_disk_exits_24_once_any_wait_expires() {
     in_time(|| {
         let world = World::new();
         let mut owner = world.start(1, &[], &[]);
         owner.until("owner");
         let mut second = world.start(2, &[], &["sh", "-c", "exit 7"]);
         assert_eq!(second.until("stopped")["reason"], "not-taken");
-        let (code, said) = second.end();
+        let (code, printed) = second.end();
         assert_eq!(code, Some(24));
-        assert!(said.contains("another holds the disk"), "{said}");
+        assert!(printed.contains("another holds the disk"), "{printed}");
 
         let mut third = world.start(3, &["--wait=100ms"], &[]);
         assert_eq!(third.end().0, Some(24));
@@ -69,8 +69,8 @@ fn of_three_contenders_one_wins_and_the_others_end_with_24() {
         let mut owners = 0;
         for contender in &mut contenders {
             let end = until("a verdict", || {
-                let line = contender.lines.recv_timeout(PATIENCE).unwrap();
-                let value = contender.saw(&line)?;
+                let line = contender.lines.recv_timeout(WAIT_TIMEOUT).unwrap();
+                let value = contender.record_line(&line)?;
                 let event = value["event"].as_str()?.to_owned();
                 matches!(event.as_str(), "owner" | "ended").then_some((event, value))
             });
@@ -117,15 +117,15 @@ fn a_second_arbiter_on_the_nexus_is_refused_with_the_pid_of_the_first() {
         let world = World::new();
         let mut first = world.start(1, &["--wait"], &[]);
         first.until("started");
-        let (code, said) = world.start(1, &[], &[]).end();
+        let (code, printed) = world.start(1, &[], &[]).end();
         assert_eq!(code, Some(24));
         let pid = format!("process {} ", first.process.id());
-        assert!(said.contains(&pid), "{said}");
+        assert!(printed.contains(&pid), "{printed}");
     });
 }
 
 #[test]
-fn no_environment_gives_a_second_arbiter_a_lock_of_its_own() {
+fn environment_variables_cannot_bypass_the_host_lock() {
     in_time(|| {
         let world = World::new();
         let mut first = world.start(1, &[], &[]);
@@ -134,39 +134,42 @@ fn no_environment_gives_a_second_arbiter_a_lock_of_its_own() {
         second.env("RUNTIME_DIRECTORY", world.file("elsewhere"));
         second.env("STATE_DIRECTORY", world.file("elsewhere"));
         second.env("XDG_RUNTIME_DIR", world.file("elsewhere"));
-        let (code, said) = Running::of(second).end();
-        assert_eq!(code, Some(24), "{said}");
+        let (code, printed) = Running::spawn(second).end();
+        assert_eq!(code, Some(24), "{printed}");
         assert!(!world.file("elsewhere").exists());
     });
 }
 
 #[test]
-fn the_service_manager_hears_of_readiness_at_ownership_only() {
+fn readiness_is_notified_only_on_ownership() {
     in_time(|| {
         let world = World::new();
         let socket = world.file("notify");
         let manager = UnixDatagram::bind(&socket).unwrap();
-        manager.set_read_timeout(Some(PATIENCE)).unwrap();
+        manager.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let mut command = world.qctl(1, &[]);
         command.env("NOTIFY_SOCKET", &socket);
-        let said = world.file("said");
-        let line = format!("echo socket=$NOTIFY_SOCKET > {}", said.display());
+        let printed = world.file("said");
+        let line = format!("echo socket=$NOTIFY_SOCKET > {}", printed.display());
         command.args(["--", "sh", "-c", &line]);
-        let mut qctl = Running::of(command);
-        let mut heard = Vec::new();
+        let mut qctl = Running::spawn(command);
+        let mut notifications = Vec::new();
         loop {
             let mut bytes = [0; 4096];
             let count = manager.recv(&mut bytes).unwrap();
             let text = String::from_utf8_lossy(&bytes[..count]).into_owned();
-            heard.push(text.clone());
+            notifications.push(text.clone());
             if text.contains("READY=1") {
                 break;
             }
         }
-        assert!(heard[0].contains("STATUS=contending"), "{heard:?}");
+        assert!(
+            notifications[0].contains("STATUS=contending"),
+            "{notifications:?}"
+        );
         assert_eq!(qctl.end().0, Some(0));
         // The command must not be able to notify the service manager on behalf of qctl.
-        assert_eq!(std::fs::read_to_string(said).unwrap().trim(), "socket=");
+        assert_eq!(std::fs::read_to_string(printed).unwrap().trim(), "socket=");
     });
 }
 
@@ -188,7 +191,7 @@ fn wrong_arguments_end_with_1_and_change_nothing() {
 }
 
 #[test]
-fn every_line_is_as_its_schema_says() {
+fn every_line_matches_its_schema() {
     in_time(|| {
         let world = World::new();
         let mut qctl = world.start(1, &["--watchdog=/nonexistent", "--profile=fast"], &[]);
@@ -217,14 +220,14 @@ fn the_demo_passes_its_own_checks_and_leaves_nothing_behind() {
             .unwrap()
             .read_to_string(&mut lines)
             .unwrap();
-        let mut struck = Vec::new();
+        let mut signalled = Vec::new();
         for line in lines.lines() {
-            let told: Value = serde_json::from_str(line).unwrap();
+            let document: Value = serde_json::from_str(line).unwrap();
             // The demo suspends and kills owners on purpose, so ignore their later events.
-            if told["signal"].is_string() {
-                struck.push(told["node"].clone());
-            } else if !struck.contains(&told["node"]) {
-                witness(&told);
+            if document["signal"].is_string() {
+                signalled.push(document["node"].clone());
+            } else if !signalled.contains(&document["node"]) {
+                record_lateness(&document);
             }
         }
         let code = demo.wait().unwrap().code();

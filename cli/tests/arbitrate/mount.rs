@@ -1,7 +1,7 @@
 //! `qctl arbitrate --mount`: a file system that only the owner mounts. The tests need root, a loop
 //! device and mke2fs, and report a skip otherwise.
 
-use super::world::{Running, World, take_away, until};
+use super::world::{Running, World, depose_owner, until};
 use crate::lateness::in_time;
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
@@ -16,17 +16,17 @@ struct Volume {
     device: String,
     target: PathBuf,
     /// Keeps other tests from creating a mount namespace, which would inherit this mount.
-    _alone: File,
+    _mount_lock: File,
 }
 
 impl Volume {
     fn new(world: &World) -> Option<Self> {
         let run = |program: &str, arguments: &[&str]| {
             let output = Command::new(program).args(arguments).output().ok()?;
-            let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-            output.status.success().then_some(said)
+            let printed = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+            output.status.success().then_some(printed)
         };
-        let alone = test_support::lock_for_mounting();
+        let mount_lock = test_support::lock_for_mounting();
         let (file, target) = (world.file("image"), world.file("mnt"));
         std::fs::create_dir(&target).unwrap();
         File::create(&file).ok()?.set_len(16 << 20).ok()?;
@@ -34,7 +34,7 @@ impl Volume {
         Some(Self {
             device: run("losetup", &["--find", "--show", file.to_str()?])?,
             target,
-            _alone: alone,
+            _mount_lock: mount_lock,
         })
     }
 
@@ -121,13 +121,13 @@ impl Drop for Container {
 }
 
 #[test]
-fn the_owner_mounts_after_the_win_and_unmounts_before_it_gives_the_disk_back_or_when_it_is_lost() {
+fn owner_mounts_after_winning_and_unmounts_on_release_or_loss() {
     with_volume(|world, volume| {
         start_and_stop(world, volume);
 
         let mut qctl = start(world, volume);
         assert!(is_mounted(&volume.target));
-        take_away(world);
+        depose_owner(world);
         qctl.until("command-ended");
         assert!(qctl.until("unmounted")["error"].is_null());
         assert_eq!(qctl.end().0, Some(106));
@@ -143,8 +143,7 @@ fn the_owner_mounts_after_the_win_and_unmounts_before_it_gives_the_disk_back_or_
 }
 
 #[test]
-fn a_disk_whose_file_system_another_namespace_still_has_is_not_given_back_and_that_process_is_named()
- {
+fn mount_in_another_namespace_blocks_release_and_names_the_process() {
     with_volume(|world, volume| {
         let mut qctl = start(world, volume);
         let Some(container) = Container::start() else {
@@ -153,11 +152,11 @@ fn a_disk_whose_file_system_another_namespace_still_has_is_not_given_back_and_th
         let named = format!("process {} (sleep)", container.0.id());
         qctl.signal(Signal::SIGTERM);
         let error = qctl.until("unmounted")["error"].to_string();
-        let (code, said) = qctl.end();
+        let (code, printed) = qctl.end();
         assert!(error.contains(&named), "{error}");
-        assert_eq!(code, Some(112), "{said}");
-        assert!(said.contains(&named), "{said}");
-        assert!(!said.contains("released"), "{said}");
+        assert_eq!(code, Some(112), "{printed}");
+        assert!(printed.contains(&named), "{printed}");
+        assert!(!printed.contains("released"), "{printed}");
         assert_eq!(world.registrations(), 1);
         drop(container);
         start_and_stop(world, volume);
@@ -166,11 +165,11 @@ fn a_disk_whose_file_system_another_namespace_still_has_is_not_given_back_and_th
 }
 
 #[test]
-fn a_file_system_that_outlives_a_loss_writes_nothing_more_and_keeps_this_host_from_contending() {
+fn busy_file_system_is_shut_down_on_loss_and_blocks_contending() {
     with_volume(|world, volume| {
         let mut qctl = start(world, volume);
         let mut file = File::create(volume.target.join("open")).unwrap();
-        take_away(world);
+        depose_owner(world);
         let error = qctl.until("unmounted")["error"].to_string();
         let me = format!("process {} ", std::process::id());
         assert!(error.contains(&me), "{error}");
@@ -185,9 +184,9 @@ fn a_file_system_that_outlives_a_loss_writes_nothing_more_and_keeps_this_host_fr
         );
 
         let mount = volume.option();
-        let (code, said) = world.start(1, &[&mount], &["true"]).end();
-        assert_eq!(code, Some(107), "{said}");
-        assert!(said.contains(&me), "{said}");
+        let (code, printed) = world.start(1, &[&mount], &["true"]).end();
+        assert_eq!(code, Some(107), "{printed}");
+        assert!(printed.contains(&me), "{printed}");
         assert_eq!(world.registrations(), 0);
         drop(file);
         start_and_stop(world, volume);
@@ -195,7 +194,7 @@ fn a_file_system_that_outlives_a_loss_writes_nothing_more_and_keeps_this_host_fr
 }
 
 #[test]
-fn what_an_operator_has_unmounted_is_unmounted() {
+fn manual_unmount_is_not_an_error() {
     with_volume(|world, volume| {
         let mount = volume.option();
         let mut qctl = world.start(1, &[&mount], &["sleep", "600"]);
@@ -212,16 +211,16 @@ fn what_an_operator_has_unmounted_is_unmounted() {
 
 /// The arbiter releases the disk automatically while the file system is being mounted.
 #[test]
-fn an_owner_without_the_watchdog_that_it_was_told_to_have_leaves_nothing_mounted() {
+fn watchdog_failure_leaves_nothing_mounted() {
     with_volume(|world, volume| {
         let mount = volume.option();
         let options = ["--takeover=8s", "--watchdog=/dev/null", &mount];
         let mut qctl = world.start(1, &options, &["true"]);
         qctl.until("watchdog-failed");
-        let (code, said) = qctl.end();
-        assert_eq!(code, Some(15), "{said}");
-        assert_safe!(!is_mounted(&volume.target), "{said}");
-        assert!(!said.contains("command-started"));
+        let (code, printed) = qctl.end();
+        assert_eq!(code, Some(15), "{printed}");
+        assert_safe!(!is_mounted(&volume.target), "{printed}");
+        assert!(!printed.contains("command-started"));
         assert_eq!(world.registrations(), 0);
     });
 }

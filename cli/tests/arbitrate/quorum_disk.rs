@@ -1,6 +1,6 @@
 //! Tests the resource agent against the OCF contract, with an emulated disk.
 
-use super::world::{World, take_away, until};
+use super::world::{World, depose_owner, until};
 use crate::lateness::in_time;
 use std::process::{Command, Output};
 
@@ -23,7 +23,7 @@ impl World {
         agent.output().unwrap()
     }
 
-    fn asks(&self, node: u8, action: &str) -> i32 {
+    fn agent_exit_code(&self, node: u8, action: &str) -> i32 {
         let output = self.agent(node, action, Some(&self.disk(node)));
         output.status.code().unwrap()
     }
@@ -33,42 +33,46 @@ impl World {
 fn the_agent_starts_stops_and_knows_whether_it_runs() {
     in_time(|| {
         let world = World::new();
-        assert_eq!(world.asks(1, "monitor"), 7);
+        assert_eq!(world.agent_exit_code(1, "monitor"), 7);
         assert_eq!(
-            world.asks(1, "stop"),
+            world.agent_exit_code(1, "stop"),
             0,
             "a stop of what does not run is a success"
         );
-        assert_eq!(world.asks(1, "start"), 0);
-        assert_eq!(world.asks(1, "start"), 0, "and so is a start of what runs");
-        assert_eq!(world.asks(1, "monitor"), 0);
-        assert_eq!(world.asks(2, "monitor"), 7);
+        assert_eq!(world.agent_exit_code(1, "start"), 0);
+        assert_eq!(
+            world.agent_exit_code(1, "start"),
+            0,
+            "and so is a start of what runs"
+        );
+        assert_eq!(world.agent_exit_code(1, "monitor"), 0);
+        assert_eq!(world.agent_exit_code(2, "monitor"), 7);
         assert_eq!(world.registrations(), 1);
-        assert_eq!(world.asks(1, "stop"), 0);
-        assert_eq!(world.asks(1, "monitor"), 7);
+        assert_eq!(world.agent_exit_code(1, "stop"), 0);
+        assert_eq!(world.agent_exit_code(1, "monitor"), 7);
         assert_eq!(world.registrations(), 0);
     });
 }
 
 #[test]
-fn a_disk_that_was_lost_is_a_resource_that_does_not_run() {
+fn monitor_reports_not_running_after_disk_loss() {
     in_time(|| {
         let world = World::new();
-        assert_eq!(world.asks(1, "start"), 0);
-        take_away(&world);
+        assert_eq!(world.agent_exit_code(1, "start"), 0);
+        depose_owner(&world);
         until("the loss to be seen", || {
-            (world.asks(1, "monitor") == 7).then_some(())
+            (world.agent_exit_code(1, "monitor") == 7).then_some(())
         });
-        assert_eq!(world.asks(1, "stop"), 0);
+        assert_eq!(world.agent_exit_code(1, "stop"), 0);
     });
 }
 
 #[test]
-fn what_is_wrong_with_the_configuration_has_the_codes_of_the_contract() {
+fn configuration_errors_use_ocf_exit_codes() {
     let world = World::new();
     assert_eq!(world.agent(1, "start", None).status.code(), Some(6));
     assert_eq!(world.agent(1, "promote", None).status.code(), Some(3));
-    let told = world.agent(1, "meta-data", None);
-    assert_eq!(told.status.code(), Some(0));
-    assert!(told.stdout.starts_with(b"<?xml"));
+    let metadata = world.agent(1, "meta-data", None);
+    assert_eq!(metadata.status.code(), Some(0));
+    assert!(metadata.stdout.starts_with(b"<?xml"));
 }

@@ -15,7 +15,7 @@ impl World {
     }
 
     /// Creates a log on the disk with the default cluster name.
-    pub(super) fn create_log_of_nobody_named(&self) {
+    pub(super) fn create_default_log(&self) {
         create(&[&format!(
             "emu:{}?nexus=operator",
             self.file("disk").display()
@@ -49,20 +49,20 @@ fn epoch(qctl: &mut Running) -> Value {
 }
 
 #[test]
-fn the_command_starts_in_an_epoch_of_its_own_and_hears_of_it() {
+fn each_command_gets_a_new_epoch_in_its_environment() {
     in_time(|| {
         let world = World::new();
         world.create_log("qctl");
-        let said = world.file("said");
-        let line = format!("echo $QCTL_EPOCH > {}", said.display());
+        let printed = world.file("said");
+        let line = format!("echo $QCTL_EPOCH > {}", printed.display());
         for turn in 1..=3 {
             let mut qctl = world.start(1, &["--log=disk"], &["sh", "-c", &line]);
             assert_eq!(epoch(&mut qctl), turn);
             assert_eq!(qctl.until("log-parked")["error"], Value::Null);
             assert_eq!(qctl.until("stopped")["reason"], "parked");
             assert_eq!(qctl.end().0, Some(0));
-            let said = std::fs::read_to_string(&said).unwrap();
-            assert_eq!(said.trim(), turn.to_string());
+            let printed = std::fs::read_to_string(&printed).unwrap();
+            assert_eq!(printed.trim(), turn.to_string());
             assert_eq!(world.registrations(), 1, "parked: it is still held");
         }
     });

@@ -15,7 +15,7 @@ fn settings(unit: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 #[test]
-fn a_disk_that_comes_late_is_contended_for_all_the_same() {
+fn unit_starts_even_if_the_disk_appears_late() {
     for name in ["qctl-arbitrate@.service", "qctl-run@.service"] {
         let unit = unit(name);
         let wanted_by = settings(&unit).find(|(setting, _)| *setting == "WantedBy");
@@ -25,7 +25,7 @@ fn a_disk_that_comes_late_is_contended_for_all_the_same() {
 }
 
 #[test]
-fn nothing_that_restricts_a_unit_reaches_the_service_that_runs_under_qctl() {
+fn run_unit_does_not_sandbox_the_service() {
     let unit = unit("qctl-run@.service");
     let restricts = |setting: &str| {
         ["Protect", "Private", "Restrict", "System", "Capability"]
@@ -38,7 +38,7 @@ fn nothing_that_restricts_a_unit_reaches_the_service_that_runs_under_qctl() {
 }
 
 #[test]
-fn a_shutdown_takes_no_disk_away_from_a_node_that_has_yet_to_give_it_back() {
+fn units_stop_before_iscsi_and_multipath() {
     let names = [
         "qctl-arbitrate@.service",
         "qctl-run@.service",

@@ -3,7 +3,7 @@
 
 use crate::folder::Folder;
 use crate::lateness::times;
-pub(crate) use crate::running::{PATIENCE, Running, until};
+pub(crate) use crate::running::{Running, WAIT_TIMEOUT, until};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -49,13 +49,13 @@ impl World {
         if !command.is_empty() {
             qctl.arg("--").args(command);
         }
-        Running::of(qctl)
+        Running::spawn(qctl)
     }
 
     /// Returns the number of registrations, as seen from an unrelated nexus.
     pub(crate) fn registrations(&self) -> usize {
         let name = format!("emu:{}?nexus=stranger", self.file("disk").display());
-        let unit = scsi::emulated::look(&name, PATIENCE).unwrap();
+        let unit = scsi::emulated::look(&name, WAIT_TIMEOUT).unwrap();
         unit.persistent_state().registrations.len()
     }
 
@@ -83,7 +83,7 @@ pub(crate) fn is_alive(pid: i32) -> bool {
 
 /// Clears the owner's registration from another nexus. Retries if the defender removes that nexus's
 /// key first.
-pub(crate) fn take_away(world: &World) {
+pub(crate) fn depose_owner(world: &World) {
     const ATTENTION: i32 = 6;
     const CONFLICT: i32 = 24;
     let stranger = format!("emu:{}?nexus=stranger", world.file("disk").display());

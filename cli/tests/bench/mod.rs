@@ -19,9 +19,9 @@ impl Folder {
     /// Runs qctl, asserts success and returns the printed documents.
     fn lines(&self, args: &[&str]) -> Vec<Value> {
         let output = self.qctl(args);
-        let said = String::from_utf8_lossy(&output.stderr);
+        let printed = String::from_utf8_lossy(&output.stderr);
         let lines = documents(&output);
-        assert_eq!(output.status.code(), Some(0), "{said} {lines:#?}");
+        assert_eq!(output.status.code(), Some(0), "{printed} {lines:#?}");
         lines
     }
 }
@@ -50,7 +50,7 @@ fn series<'a>(outcome: &'a Value, name: &str) -> &'a Value {
 }
 
 #[test]
-fn a_failover_is_measured_in_every_way_and_makes_a_page() {
+fn failover_bench_measures_every_cause_and_writes_html() {
     let folder = Folder::for_quorum_disks();
     let page = folder.0.join("page.html");
     let args = [
@@ -96,7 +96,7 @@ fn a_failover_is_measured_in_every_way_and_makes_a_page() {
 }
 
 #[test]
-fn an_arbitration_counts_its_commands_and_what_its_defender_costs() {
+fn arbitration_bench_reports_commands_and_defender_cost() {
     let folder = Folder::for_quorum_disks();
     let lines = folder.lines(&[
         "bench",
@@ -135,7 +135,7 @@ fn an_arbitration_counts_its_commands_and_what_its_defender_costs() {
 }
 
 #[test]
-fn the_page_can_be_made_of_the_json_afterwards() {
+fn html_report_can_be_built_from_saved_json() {
     let folder = Folder::for_quorum_disks();
     let output = folder.qctl(&["bench", "disk", "--runs=20"]);
     assert_eq!(documents(&output).len(), 2);
@@ -153,13 +153,13 @@ fn the_page_can_be_made_of_the_json_afterwards() {
         std::fs::write(json, text).unwrap();
         let output = folder.qctl(&["bench", "report", json, "--html", html]);
         assert_eq!(output.status.code(), Some(15));
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert!(said.contains(word), "{said}");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(printed.contains(word), "{printed}");
     }
 }
 
 #[test]
-fn a_disk_that_is_not_emulated_wants_a_yes_and_nobody_on_it() {
+fn real_disk_requires_yes_and_no_registrations() {
     let folder = Folder::for_quorum_disks();
     // The benchmark treats any URL as a real disk, even if qctl serves it.
     let file = format!("--file={}", folder.0.join("disk").display());

@@ -1,6 +1,6 @@
 //! The interface over HTTPS, on the loopback addresses of the test's own nodes.
 
-use crate::curl::{Answered, curl, send};
+use crate::curl::{HttpResponse, curl, send};
 use crate::world::{World, until};
 use quorum::service::requests::{May, Method, ROUTES};
 use serde_json::json;
@@ -49,15 +49,15 @@ fn with_token(world: &World, token: &str, path: &str) -> Command {
     command
 }
 
-fn post(mut command: Command, body: &str) -> Answered {
+fn post(mut command: Command, body: &str) -> HttpResponse {
     send(command.args(["--data", body]))
 }
 
 #[test]
-fn a_token_does_what_its_right_covers_and_nothing_else() {
+fn token_allows_only_requests_within_its_rights() {
     let world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
-    world.create_witness("a", "db").done();
+    world.create_workload("a", "web").done();
+    world.create_workload("a", "db").done();
     world
         .run(
             "a",
@@ -78,25 +78,25 @@ fn a_token_does_what_its_right_covers_and_nothing_else() {
     let to = |token: &str, path: &str| with_token(&world, token, path);
 
     let on_b = send(request(&world, "b", "/v1/status").args(["--oauth2-bearer", &wall]));
-    assert_eq!(on_b.with(200)["seen_by"], "b");
+    assert_eq!(on_b.expect_status(200)["seen_by"], "b");
     let me = json!({ "name": "anna", "may": "operate", "groups": ["web"] });
-    assert_eq!(send(&mut to(&anna, "/v1/whoami")).with(200), me);
+    assert_eq!(send(&mut to(&anna, "/v1/whoami")).expect_status(200), me);
     assert!(!send(&mut to(&anna, "/v1/config")).text.contains("hunter"));
     assert!(send(&mut to(&boss, "/v1/config")).text.contains("hunter"));
 
-    post(to(&anna, "/v1/groups/web/stop"), "{}").with(200);
-    world.hears("b", "token:anna");
-    post(to(&anna, "/v1/groups/db/stop"), r#"{"group":"web"}"#).with(403);
-    post(to(&anna, "/v1/groups/web/stop"), r#"{"group":"db"}"#).with(200);
-    post(to(&anna, "/v1/nodes/a/pause"), "{}").with(403);
-    post(to(&anna, "/groups/db/stop"), "{}").with(404);
+    post(to(&anna, "/v1/groups/web/stop"), "{}").expect_status(200);
+    world.wait_for_event("b", "token:anna");
+    post(to(&anna, "/v1/groups/db/stop"), r#"{"group":"web"}"#).expect_status(403);
+    post(to(&anna, "/v1/groups/web/stop"), r#"{"group":"db"}"#).expect_status(200);
+    post(to(&anna, "/v1/nodes/a/pause"), "{}").expect_status(403);
+    post(to(&anna, "/groups/db/stop"), "{}").expect_status(404);
     assert_eq!(
         world
             .run("a", &["config", "get", "groups/db/wanted"])
             .done()["values"]["groups/db/wanted"],
         "yes"
     );
-    post(to(&boss, "/v1/config"), r#"{"entries":{"apps/x":"1"}}"#).with(200);
+    post(to(&boss, "/v1/config"), r#"{"entries":{"apps/x":"1"}}"#).expect_status(200);
 
     // For each caller, send all forbidden requests in one batch with curl.
     for (token, may) in [
@@ -168,12 +168,12 @@ fn a_token_does_what_its_right_covers_and_nothing_else() {
     let mut lines = BufReader::new(events.stdout.take().unwrap()).lines();
     assert!(lines.next().unwrap().unwrap().contains("number"));
     world.run("b", &["access", "revoke", "wall"]).done();
-    send(&mut to(&wall, "/v1/status")).with(401);
+    send(&mut to(&wall, "/v1/status")).expect_status(401);
     until("the stream to end with its token", || {
         events.try_wait().unwrap()
     });
     let brief = grant(&world, &["brief", "--may=look", "--for=1ms"]);
-    send(&mut to(&brief, "/v1/status")).with(401);
+    send(&mut to(&brief, "/v1/status")).expect_status(401);
 
     world.run("a", &["access", "close"]).done();
     for host in ["a", "b"] {
@@ -184,9 +184,9 @@ fn a_token_does_what_its_right_covers_and_nothing_else() {
 }
 
 #[test]
-fn a_browser_has_a_session_and_other_sites_and_long_requests_are_refused() {
+fn sessions_work_and_cross_site_or_oversized_requests_are_refused() {
     let mut world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let anna = grant(&world, &["anna", "--may=operate"]);
     let boss = grant(&world, &["boss", "--may=administer"]);
     open(&world, &["a"]);
@@ -209,14 +209,14 @@ fn a_browser_has_a_session_and_other_sites_and_long_requests_are_refused() {
         page.status == 200 && page.text.contains("content-security-policy"),
         "{page:?}"
     );
-    log_in("qctl_wrong").with(401);
-    log_in(&anna).with(200);
+    log_in("qctl_wrong").expect_status(401);
+    log_in(&anna).expect_status(200);
     let cookies = std::fs::read_to_string(&jar).unwrap();
     assert!(
         cookies.contains("#HttpOnly_") && !cookies.contains(&anna),
         "{cookies}"
     );
-    post(browser("/v1/groups/web/hold", &origin), "{}").with(200);
+    post(browser("/v1/groups/web/hold", &origin), "{}").expect_status(200);
 
     for foreign in [
         "Origin: https://other.example",
@@ -224,16 +224,16 @@ fn a_browser_has_a_session_and_other_sites_and_long_requests_are_refused() {
         "Origin:",
         "Host: other.example:3345",
     ] {
-        post(browser("/v1/groups/web/unhold", foreign), "{}").with(403);
+        post(browser("/v1/groups/web/unhold", foreign), "{}").expect_status(403);
     }
-    send(&mut browser("/v1/status", "Sec-Fetch-Site: same-site")).with(403);
-    send(&mut browser("/", "Host: other.example")).with(403);
+    send(&mut browser("/v1/status", "Sec-Fetch-Site: same-site")).expect_status(403);
+    send(&mut browser("/", "Host: other.example")).expect_status(403);
     send(&mut request(
         &world,
         "a",
         &format!("/v1/status?token={anna}"),
     ))
-    .with(401);
+    .expect_status(401);
     assert_eq!(
         send(request(&world, "a", "/").args(["--tls-max", "1.2"])).status,
         0
@@ -256,25 +256,25 @@ fn a_browser_has_a_session_and_other_sites_and_long_requests_are_refused() {
             "60",
             "--upload-file",
         ]);
-        send(upload.arg(&long)).with(status);
+        send(upload.arg(&long)).expect_status(status);
     }
 
-    post(browser("/v1/logout", &origin), "{}").with(200);
-    send(&mut browser("/v1/status", &origin)).with(401);
-    log_in(&anna).with(200);
+    post(browser("/v1/logout", &origin), "{}").expect_status(200);
+    send(&mut browser("/v1/status", &origin)).expect_status(401);
+    log_in(&anna).expect_status(200);
     world.run("a", &["access", "revoke", "anna"]).done();
-    send(&mut browser("/v1/status", &origin)).with(401);
+    send(&mut browser("/v1/status", &origin)).expect_status(401);
 
     // A node that starts without its disk may have missed a revocation, so it serves reads but
     // rejects changes.
     world.kill_host("a");
-    world.silence_disk();
+    world.stop_disk();
     let _service = world.serve("a");
     until("the node to listen", || {
         TcpStream::connect(address(&world, "a")).ok()
     });
-    send(&mut with_token(&world, &boss, "/v1/status")).with(200);
-    post(with_token(&world, &boss, "/v1/groups/web/stop"), "{}").with(503);
+    send(&mut with_token(&world, &boss, "/v1/status")).expect_status(200);
+    post(with_token(&world, &boss, "/v1/groups/web/stop"), "{}").expect_status(503);
 }
 
 #[test]

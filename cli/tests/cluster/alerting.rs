@@ -36,7 +36,7 @@ fn chat() -> (String, Receiver<Value>) {
 }
 
 #[test]
-fn events_are_sentences_in_local_time_and_can_be_selected() {
+fn events_print_in_local_time_and_can_be_filtered() {
     let world = World::cluster(&["a"]);
     let user = nix::unistd::User::from_uid(nix::unistd::getuid());
     let user = user.unwrap().unwrap().name;
@@ -45,12 +45,12 @@ fn events_are_sentences_in_local_time_and_can_be_selected() {
         "group stop web --reason 'new \"disk\"'",
         "node pause a",
     ] {
-        world.typed("a", line).done();
+        world.run_line("a", line).done();
     }
     let days = "config get groups/web/failback_days";
     assert_eq!(world.text("a", days), "Sat\n");
-    world.typed("a", "group set web failback=1-2").done();
-    assert_eq!(world.typed("a", days).code, 105);
+    world.run_line("a", "group set web failback=1-2").done();
+    assert_eq!(world.run_line("a", days).code, 105);
 
     let all = world.text("a", "events web");
     let line = |sentence: &str| {
@@ -81,7 +81,7 @@ fn events_are_sentences_in_local_time_and_can_be_selected() {
             .contains("failback=01:00-02:00")
     );
     assert!(event["time"].as_str().unwrap().ends_with('Z'));
-    world.typed("a", "group delete web --yes").done();
+    world.run_line("a", "group delete web --yes").done();
     assert_eq!(
         followed.next()["text"],
         format!("{user} deleted web (from a)")
@@ -94,23 +94,25 @@ fn a_failed_group_is_posted_once_to_the_url_in_a_file() {
     let (url, posted) = chat();
     let next = || posted.recv_timeout(Duration::from_secs(60)).unwrap();
     let file = world.file("chat.url");
-    world.typed("a", "alert test").refused(105, "has no alert");
-    let in_database = world.typed("a", &format!("alert set chat url_file={url}"));
+    world
+        .run_line("a", "alert test")
+        .refused(105, "has no alert");
+    let in_database = world.run_line("a", &format!("alert set chat url_file={url}"));
     in_database.refused(1, "stays out of the database");
     let set = format!(
         "alert set chat url_file={} events=group-failed",
         file.display()
     );
-    world.typed("a", &set).done();
+    world.run_line("a", &set).done();
     assert_eq!(
-        world.typed("b", "alert list").done()["alerts"]["chat"]["events"],
+        world.run_line("b", "alert list").done()["alerts"]["chat"]["events"],
         "group-failed"
     );
 
     let error = || {
-        let said = world.typed("b", "alert test chat");
-        assert_eq!(said.code, 36);
-        said.document["tests"][0]["error"]
+        let outcome = world.run_line("b", "alert test chat");
+        assert_eq!(outcome.code, 36);
+        outcome.document["tests"][0]["error"]
             .as_str()
             .unwrap()
             .to_owned()
@@ -124,12 +126,12 @@ fn a_failed_group_is_posted_once_to_the_url_in_a_file() {
         "{refused}"
     );
     std::fs::write(&file, format!("{url}/s3cret\r\n")).unwrap();
-    let tests = world.typed("b", "alert test --all-nodes").done();
+    let tests = world.run_line("b", "alert test --all-nodes").done();
     assert_eq!(tests["tests"].as_array().unwrap().len(), 2);
     assert_eq!([&next()["kind"], &next()["kind"]], ["test", "test"]);
 
     // The owner gives up on this group, and every node records that in its journal.
-    let created = world.typed("b", "group create web -- sh -c 'exit 69'");
+    let created = world.run_line("b", "group create web -- sh -c 'exit 69'");
     created.created_a_failing_group();
     let failed = next();
     assert_eq!(
@@ -149,24 +151,27 @@ fn a_failed_group_is_posted_once_to_the_url_in_a_file() {
 
     // This group cannot move, so only its node sees the failure. A duplicate post about web would
     // arrive first.
-    let ends = world.file("ends").display().to_string();
-    let script = format!("until [ -e {ends} ]; do sleep 0.02; done; exit 1");
+    let exit_file = world.file("ends").display().to_string();
+    let script = format!("until [ -e {exit_file} ]; do sleep 0.02; done; exit 1");
     world
-        .typed(
+        .run_line(
             "b",
             &format!("group create db --only b -- sh -c '{script}'"),
         )
         .done();
     world
-        .typed("b", "resource set db.service restart=never")
+        .run_line("b", "resource set db.service restart=never")
         .done();
-    std::fs::write(ends, "").unwrap();
+    std::fs::write(exit_file, "").unwrap();
     let failed = next();
     assert_eq!(
         (&failed["node"], &failed["of"]),
         (&json!("b"), &json!(["db"]))
     );
 
-    world.typed("a", "alert remove chat").done();
-    assert_eq!(world.typed("a", "alert list").done()["alerts"], json!({}));
+    world.run_line("a", "alert remove chat").done();
+    assert_eq!(
+        world.run_line("a", "alert list").done()["alerts"],
+        json!({})
+    );
 }

@@ -1,7 +1,7 @@
 //! Moving a running cluster to another quorum disk, and running without one on the operator's
 //! confirmation.
 
-use crate::namespace::{inside, shell};
+use crate::namespace::{run_in_namespace, shell};
 use crate::world::{Target, World, until};
 
 /// Kills `host` and waits until it is reported offline.
@@ -17,9 +17,9 @@ fn kill(world: &World, host: &str) {
 }
 
 #[test]
-fn a_cluster_goes_to_another_disk_while_its_groups_run() {
+fn cluster_moves_to_another_disk_while_groups_run() {
     let mut world = World::cluster(&["a", "b", "c"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
     let before = world.runs_on("web");
     // Node c misses the move.
@@ -46,7 +46,7 @@ fn a_cluster_goes_to_another_disk_while_its_groups_run() {
         (status["disk"]["name"] == new.disk.as_str()).then_some(())
     });
     // The cluster depends only on the new disk.
-    world.silence_disk();
+    world.stop_disk();
     world.kill_host("a");
     until("another node to own the new disk", || {
         let status = world.run("b", &["status"]).document;
@@ -59,7 +59,7 @@ fn a_cluster_goes_to_another_disk_while_its_groups_run() {
 }
 
 #[test]
-fn a_node_that_was_off_reads_on_the_old_disk_where_the_cluster_is() {
+fn old_disk_redirects_a_returning_node_to_the_new_one() {
     let world = World::cluster(&["a", "b"]);
     world.run("a", &["config", "set", "apps/shop=open"]).done();
     kill(&world, "b");
@@ -79,7 +79,7 @@ fn a_node_that_was_off_reads_on_the_old_disk_where_the_cluster_is() {
 
 #[test]
 fn a_disk_that_a_member_does_not_see_is_refused_with_its_name() {
-    inside(
+    run_in_namespace(
         "another_disk::a_disk_that_a_member_does_not_see_is_refused_with_its_name",
         || {
             let world = World::with_networks(&["a", "b"]);
@@ -100,7 +100,7 @@ fn a_disk_that_a_member_does_not_see_is_refused_with_its_name() {
 /// At whichever step the owner dies, the cluster continues on one disk with all acknowledged
 /// changes.
 #[test]
-fn an_owner_that_dies_on_its_way_leaves_one_disk_that_counts() {
+fn owner_crash_during_a_move_leaves_one_authoritative_disk() {
     for (number, step) in [
         "another quorum disk",
         "goes to another",
@@ -118,8 +118,8 @@ fn an_owner_that_dies_on_its_way_leaves_one_disk_that_counts() {
             // owner.
             scope.spawn(|| {
                 until("the cluster to go there", || {
-                    let said = world.run("b", &["cluster", "disk", &new.disk]);
-                    (said.code == 0).then_some(())
+                    let outcome = world.run("b", &["cluster", "disk", &new.disk]);
+                    (outcome.code == 0).then_some(())
                 });
             });
             while !events.next()["text"].as_str().unwrap().contains(step) {}
@@ -135,16 +135,16 @@ fn an_owner_that_dies_on_its_way_leaves_one_disk_that_counts() {
 }
 
 #[test]
-fn one_machine_does_without_the_disk_until_that_is_back() {
+fn one_node_runs_diskless_until_the_disk_returns() {
     let mut world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world
         .run("a", &["cluster", "recover", "--no-disk", "--yes"])
         .refused(107, "has its owner");
     world.until_stored("a");
     world.kill_host("a");
     world.kill_host("b");
-    let address = world.silence_disk();
+    let address = world.stop_disk();
 
     world
         .run("a", &["cluster", "recover", "--no-disk"])
@@ -159,8 +159,8 @@ fn one_machine_does_without_the_disk_until_that_is_back() {
     assert!(problems.contains("runs without it"), "{problems}");
     world.run("a", &["config", "set", "apps/shop=open"]).done();
 
-    world.bring_disk_back(&address);
-    world.hears("a", "answers again");
+    world.restart_disk(&address);
+    world.wait_for_event("a", "answers again");
     until("the disk to have its owner", || {
         let status = world.run("a", &["status"]).document;
         let alone = status["problems"].to_string().contains("runs without it");

@@ -7,7 +7,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 #[test]
-fn a_program_learns_of_its_move_and_its_successor_has_a_higher_number() {
+fn app_gets_move_notices_and_increasing_fencing_tokens() {
     let world = World::cluster(&["a", "b"]);
     let (qctl, file) = (env!("CARGO_BIN_EXE_qctl"), world.file("shop"));
     let script = format!(
@@ -67,9 +67,9 @@ fn a_program_learns_of_its_move_and_its_successor_has_a_higher_number() {
 }
 
 #[test]
-fn the_right_ends_without_the_service_and_settings_are_watched_across_its_restart() {
+fn right_expires_without_the_service_and_watches_survive_a_restart() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "shop").done();
+    world.create_workload("a", "shop").done();
     world
         .run(
             "a",

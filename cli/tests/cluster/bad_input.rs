@@ -1,6 +1,6 @@
 //! Invalid requests are refused with a reason and change nothing.
 
-use crate::namespace::{inside, shell};
+use crate::namespace::{run_in_namespace, shell};
 use crate::world::World;
 
 /// Returns the names of the cluster's nodes.
@@ -13,7 +13,7 @@ fn nodes(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn nobody_joins_with_a_bad_token_a_taken_name_or_an_address_in_use() {
+fn join_rejects_a_bad_token_a_taken_name_or_an_address_in_use() {
     let world = World::cluster(&["a"]);
     let token = world.invite("a", &[]);
     let cut = &token[..token.len() / 2];
@@ -43,7 +43,7 @@ fn nobody_joins_with_a_bad_token_a_taken_name_or_an_address_in_use() {
 }
 
 #[test]
-fn a_machine_that_has_left_keeps_its_place_until_it_has_another_one() {
+fn departed_node_keeps_its_seat_after_a_failed_join_or_create() {
     let world = World::cluster(&["a", "b"]);
     world.run("b", &["node", "leave"]).done();
     world.join("b", "b", "").refused(1, "no token");
@@ -58,7 +58,7 @@ fn a_machine_that_has_left_keeps_its_place_until_it_has_another_one() {
 }
 
 #[test]
-fn who_has_no_cluster_or_names_no_disk_is_told_so() {
+fn missing_cluster_or_invalid_disk_is_reported() {
     let world = World::new();
     for args in [&["status"][..], &["group", "list"], &["events"]] {
         world.run("a", args).refused(2, "belongs to no cluster");
@@ -74,7 +74,7 @@ fn who_has_no_cluster_or_names_no_disk_is_told_so() {
 }
 
 #[test]
-fn a_new_machine_takes_the_place_of_a_dead_one_only_when_it_was_invited_to() {
+fn replacing_a_dead_node_requires_a_matching_invitation() {
     let world = World::cluster(&["a", "b"]);
     world.kill_host("b");
     let token = world.invite("a", &[]);
@@ -88,7 +88,7 @@ fn a_new_machine_takes_the_place_of_a_dead_one_only_when_it_was_invited_to() {
 }
 
 #[test]
-fn what_a_command_changes_is_not_set_by_hand() {
+fn config_set_rejects_keys_managed_by_commands() {
     let world = World::cluster(&["a"]);
     for (entry, next) in [
         ("cluster/profile=fast", "fixed when the cluster is created"),
@@ -96,15 +96,15 @@ fn what_a_command_changes_is_not_set_by_hand() {
     ] {
         let set = world.run("a", &["config", "set", entry]);
         set.refused(107, "is not set by hand");
-        let told = set.document["error"]["next"].as_str().unwrap();
-        assert!(told.contains(next), "{told}");
+        let advice = set.document["error"]["next"].as_str().unwrap();
+        assert!(advice.contains(next), "{advice}");
     }
 }
 
 #[test]
 fn a_machine_without_a_route_listens_at_its_only_address() {
     let test = "bad_input::a_machine_without_a_route_listens_at_its_only_address";
-    inside(test, || {
+    run_in_namespace(test, || {
         shell("ip link set lo up; ip link add lan type veth peer name other");
         let world = World::new();
         let disk = world.disk.as_str();
@@ -151,7 +151,7 @@ fn a_disk_that_arbitrate_has_is_left_alone() {
 }
 
 #[test]
-fn a_copy_of_a_machine_is_told_whose_key_it_has() {
+fn refusal_of_a_cloned_machine_names_the_original_node() {
     let world = World::cluster(&["a", "b"]);
     let (from, to) = (world.file("b").join("etc"), world.file("c").join("etc"));
     std::fs::create_dir_all(&to).unwrap();
@@ -166,7 +166,7 @@ fn a_copy_of_a_machine_is_told_whose_key_it_has() {
 }
 
 #[test]
-fn a_damaged_copy_is_kept_under_another_name_and_comes_anew() {
+fn damaged_replica_is_set_aside_and_fetched_again() {
     let world = World::cluster(&["a", "b"]);
     world.kill_host("b");
     world.run("a", &["config", "set", "apps/x=1"]).done();

@@ -1,6 +1,6 @@
 //! Creating, growing and changing a cluster.
 
-use crate::namespace::{inside, shell};
+use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 #[test]
 fn machines_join_and_a_group_moves_between_them() {
     let world = World::cluster(&["a", "b"]);
-    world.create_witness("b", "web").done();
-    assert_eq!(world.create_witness("a", "web").done()["changed"], false);
+    world.create_workload("b", "web").done();
+    assert_eq!(world.create_workload("a", "web").done()["changed"], false);
 
     let moved = world.run("a", &["group", "move", "web", "b"]).done();
     assert_eq!(moved["result"], "web is online on b");
@@ -19,8 +19,8 @@ fn machines_join_and_a_group_moves_between_them() {
     assert_eq!(again["changed"], false);
 
     let status = until("a healthy cluster", || {
-        let said = world.run("a", &["status"]);
-        (said.code == 0).then_some(said.document)
+        let run_result = world.run("a", &["status"]);
+        (run_result.code == 0).then_some(run_result.document)
     });
     assert_eq!(status["nodes"][1]["groups"], json!(["web"]));
     let nodes = world.run("b", &["node", "list"]).done();
@@ -38,7 +38,7 @@ fn machines_join_and_a_group_moves_between_them() {
 }
 
 #[test]
-fn a_group_that_is_held_is_left_alone_and_says_so() {
+fn held_group_is_not_restarted_and_shows_the_hold() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("a", args);
     let create = ["group", "create", "web", "--only", "a", "--", "sh", "-c"];
@@ -66,13 +66,13 @@ fn a_group_that_is_held_is_left_alone_and_says_so() {
 }
 
 #[test]
-fn a_group_that_cannot_run_ends_its_change_with_36_and_so_does_the_status() {
+fn failed_group_makes_the_change_and_status_exit_36() {
     let world = World::cluster(&["a"]);
     let create = ["group", "create", "web", "--", "/no/such/program"];
     for (outcome, _first_or_again) in [("done", 1), ("none", 2)] {
-        let said = world.run("a", &create);
-        let error = &said.document["error"];
-        assert_eq!((said.code, &error["outcome"]), (36, &json!(outcome)));
+        let run_result = world.run("a", &create);
+        let error = &run_result.document["error"];
+        assert_eq!((run_result.code, &error["outcome"]), (36, &json!(outcome)));
         let message = error["message"].as_str().unwrap();
         assert!(message.starts_with("web has failed: "), "{message}");
     }
@@ -85,19 +85,19 @@ fn a_group_that_cannot_run_ends_its_change_with_36_and_so_does_the_status() {
 }
 
 #[test]
-fn a_group_that_was_mended_goes_elsewhere_when_it_fails_again() {
+fn repaired_group_fails_over_when_it_fails_again() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("a", args);
     let failed = run(&["group", "create", "web", "--", "/no/such/program"]);
     assert_eq!(failed.code, 36);
-    let ends = world.file("ends-on-").display().to_string();
-    let script = format!("while ! test -e {ends}$QCTL_NODE; do sleep 0.02; done; exit 69");
+    let exit_file = world.file("ends-on-").display().to_string();
+    let script = format!("while ! test -e {exit_file}$QCTL_NODE; do sleep 0.02; done; exit 69");
     let command = format!("command=sh -c '{script}'");
     run(&["resource", "set", "web.service", &command]).done();
     let node = || run(&["group", "show", "web"]).done()["groups"][0]["node"].clone();
     let first = node().as_str().unwrap().to_owned();
 
-    std::fs::write(format!("{ends}{first}"), "").unwrap();
+    std::fs::write(format!("{exit_file}{first}"), "").unwrap();
     until("it to run on the other node", || {
         let web = run(&["group", "show", "web"]).done()["groups"][0].clone();
         (web["state"] == "online" && web["node"] != first.as_str()).then_some(())
@@ -105,9 +105,9 @@ fn a_group_that_was_mended_goes_elsewhere_when_it_fails_again() {
 }
 
 #[test]
-fn what_had_failed_and_is_removed_leaves_the_rest_as_it_is() {
+fn removing_a_failed_resource_keeps_the_others_running() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let add = ["resource", "add", "web.bad", "command"];
     // With `notify` the resource never comes online, however slowly the shell starts.
     let add = [&add[..], &["command=sh -c 'exit 69'", "notify=yes"]].concat();
@@ -121,7 +121,7 @@ fn what_had_failed_and_is_removed_leaves_the_rest_as_it_is() {
 #[test]
 fn a_mistyped_parameter_of_a_command_is_refused_and_restarts_nothing() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let set = |setting| world.run("a", &["resource", "set", "web.service", setting]);
     set("stops_s=20").refused(1, "did you mean stop_s?");
@@ -135,16 +135,16 @@ fn a_mistyped_parameter_of_a_command_is_refused_and_restarts_nothing() {
 }
 
 #[test]
-fn a_paused_machine_keeps_what_has_nowhere_else_to_go() {
+fn paused_node_keeps_groups_that_cannot_move() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     assert_eq!(world.run("a", &["node", "pause"]).code, 36);
     assert!(world.runs_on("web").starts_with("a "));
     world.run("a", &["node", "resume"]).done();
 }
 
 #[test]
-fn a_pause_ends_no_group_that_begins_elsewhere_and_cannot_stay_there() {
+fn group_returns_to_a_paused_node_if_it_fails_elsewhere() {
     let world = World::cluster(&["a", "b"]);
     let starts = world.file("starts");
     let script = format!(
@@ -168,7 +168,7 @@ fn a_pause_ends_no_group_that_begins_elsewhere_and_cannot_stay_there() {
 #[test]
 fn a_group_with_an_address_is_planned_for_no_node_without_its_cable() {
     let test = "changing::a_group_with_an_address_is_planned_for_no_node_without_its_cable";
-    inside(test, || {
+    run_in_namespace(test, || {
         let world = World::with_networks(&["a", "b"]);
         let run = |args: &[&str]| world.run("a", args);
         let lan_on_b = |state: &str| {
@@ -195,7 +195,7 @@ fn a_group_with_an_address_is_planned_for_no_node_without_its_cable() {
 }
 
 #[test]
-fn keys_are_set_once_and_only_at_the_position_that_was_looked_at() {
+fn config_set_is_idempotent_and_honours_the_expected_position() {
     let world = World::cluster(&["a"]);
     let config = |args: &[&str]| world.run("a", &[&["config"], args].concat());
     assert_eq!(

@@ -74,10 +74,10 @@ fn seen() -> Seen {
 fn plan(database: &Database, text: &str) -> Result<ConfigPlan, String> {
     let outlook = Outlook::new(database, seen(), Clock::default());
     let plan = Configuration::read(text).and_then(|file| outlook.plan_file(&file));
-    plan.map_err(|mistakes| mistakes.to_string())
+    plan.map_err(|errors| errors.to_string())
 }
 
-fn carry_out(database: &Database, plan: ConfigPlan) -> Result<Database, String> {
+fn execute_plan(database: &Database, plan: ConfigPlan) -> Result<Database, String> {
     let mut database = database.clone();
     for step in plan.steps {
         let change = Change::from_bytes(&Change::from(verb_of(step)).to_bytes()).unwrap();
@@ -88,7 +88,7 @@ fn carry_out(database: &Database, plan: ConfigPlan) -> Result<Database, String> 
 }
 
 pub(crate) fn applied(database: &Database, text: &str) -> Database {
-    carry_out(database, plan(database, text).unwrap()).unwrap()
+    execute_plan(database, plan(database, text).unwrap()).unwrap()
 }
 
 fn export(database: &Database) -> String {
@@ -107,14 +107,14 @@ fn running(database: &Database) -> Database {
 }
 
 #[test]
-fn an_export_is_the_file_that_was_applied_without_the_state() {
+fn export_reproduces_the_applied_file_without_state() {
     let database = running(&applied(&empty(), FILE));
     assert_eq!(export(&database), FILE);
     assert_eq!(plan(&database, FILE).unwrap().steps, []);
 }
 
 #[test]
-fn the_file_is_read_as_people_save_and_type_it() {
+fn parser_accepts_common_format_variations() {
     let database = applied(&empty(), FILE);
     let (top, tables) = FILE.split_once("\n\n").unwrap();
     let reversed: Vec<&str> = tables.rsplit("\n\n").collect();
@@ -141,7 +141,7 @@ fn the_file_is_read_as_people_save_and_type_it() {
 }
 
 #[test]
-fn a_mistake_has_its_line_and_the_nearest_known_name() {
+fn error_gives_the_line_and_the_nearest_known_name() {
     for (right, wrong, expected) in [
         (
             "prefer =",
@@ -238,7 +238,7 @@ fn a_mistake_has_its_line_and_the_nearest_known_name() {
 }
 
 #[test]
-fn only_a_file_of_this_cluster_that_says_so_removes_what_it_does_not_list() {
+fn pruning_requires_the_flag_and_a_matching_cluster_name() {
     let database = applied(&empty(), FILE);
     for text in ["", "[groups.db]", "cluster = \"beta\"\nprune = true"] {
         assert_eq!(plan(&database, text).unwrap().steps, [], "{text}");
@@ -277,16 +277,16 @@ fn the_owner_refuses_a_step_whose_object_has_changed_since_the_plan() {
     let database = applied(&empty(), FILE);
     let made = || plan(&database, &FILE.replace("300", "20")).unwrap();
     let changed = with(&database, &[("groups/web/moves_max", 1.into())]);
-    let refusal = carry_out(&changed, made()).unwrap_err();
+    let refusal = execute_plan(&changed, made()).unwrap_err();
     assert!(refusal.contains("groups/web has changed"), "{refusal}");
-    let done = carry_out(&running(&database), made()).unwrap();
-    assert_eq!(carry_out(&done, made()), Ok(done.clone()));
+    let done = execute_plan(&running(&database), made()).unwrap();
+    assert_eq!(execute_plan(&done, made()), Ok(done.clone()));
     let held = with(&database, &[("groups/web/hold", true.into())]);
-    assert!(carry_out(&held, made()).unwrap_err().contains("is held"));
+    assert!(execute_plan(&held, made()).unwrap_err().contains("is held"));
 }
 
 #[test]
-fn what_needs_a_changed_resource_restarts_with_it() {
+fn dependents_restart_with_a_changed_resource() {
     let database = running(&applied(&empty(), FILE));
     let actions = |text: &str| -> Vec<String> {
         let actions = plan(&database, text).unwrap().plan.actions.into_iter();
@@ -334,8 +334,8 @@ fn a_thousand_groups_are_applied_in_steps_that_are_each_valid() {
     // An interrupted apply is completed by the next one.
     let mut part = whole.clone();
     part.steps.truncate(2);
-    let resumed = applied(&carry_out(&empty(), part).unwrap(), &text);
-    let database = carry_out(&empty(), whole).unwrap();
+    let resumed = applied(&execute_plan(&empty(), part).unwrap(), &text);
+    let database = execute_plan(&empty(), whole).unwrap();
     assert_eq!(export(&resumed), export(&database));
     assert_eq!(plan(&database, &text).unwrap().steps, []);
 }

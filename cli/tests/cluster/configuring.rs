@@ -1,6 +1,6 @@
 //! `config export`, `config apply` and `--dry-run` on running clusters.
 
-use crate::world::{Said, World, until};
+use crate::world::{CommandOutput, World, until};
 use serde_json::{Value, json};
 
 fn export(world: &World, host: &str) -> String {
@@ -8,7 +8,12 @@ fn export(world: &World, host: &str) -> String {
     exported["file"].as_str().unwrap().to_owned()
 }
 
-pub(crate) fn apply(world: &World, host: &str, text: impl AsRef<[u8]>, more: &[&str]) -> Said {
+pub(crate) fn apply(
+    world: &World,
+    host: &str,
+    text: impl AsRef<[u8]>,
+    more: &[&str],
+) -> CommandOutput {
     let file = world.file("alpha.toml");
     std::fs::write(&file, text).unwrap();
     let args = [&["config", "apply", file.to_str().unwrap()], more].concat();
@@ -22,7 +27,7 @@ fn actions(plan: &Value) -> Vec<&str> {
 
 /// Returns the TOML for a group that logs its node and PID to a file, like
 /// `World::create_workload`.
-fn witness(world: &World, group: &str, settings: &str) -> String {
+fn workload_toml(world: &World, group: &str, settings: &str) -> String {
     format!(
         "\n[groups.{group}]\n{settings}\n[groups.{group}.resources.main]\nkind = \"command\"\n\
          parameters.command = '''sh -c 'while :; do echo \"$QCTL_NODE $$\" >> {}; sleep 0.01; done' {group}'''\n",
@@ -33,7 +38,7 @@ fn witness(world: &World, group: &str, settings: &str) -> String {
 #[test]
 fn apply_shows_its_plan_and_stops_only_what_differs() {
     let world = World::cluster(&["a"]);
-    let groups = ["kept", "changed", "old"].map(|group| witness(&world, group, ""));
+    let groups = ["kept", "changed", "old"].map(|group| workload_toml(&world, group, ""));
     apply(&world, "a", groups.concat(), &["--yes"]).done();
     let file = export(&world, "a");
     let same = apply(&world, "a", &file, &[]).done();
@@ -52,7 +57,7 @@ fn apply_shows_its_plan_and_stops_only_what_differs() {
     let edited = file[..old]
         .replace("' changed", "' again")
         .replace("[groups.kept]\n", "[groups.kept]\nmoves_max = 3\n")
-        + &witness(&world, "new", "after = [\"kept\"]");
+        + &workload_toml(&world, "new", "after = [\"kept\"]");
     let plan = apply(&world, "a", &edited, &[]);
     plan.refused(107, "--yes");
     let expected = [
@@ -92,9 +97,9 @@ fn apply_shows_its_plan_and_stops_only_what_differs() {
 #[test]
 fn a_plan_outlasts_a_failover_and_is_applied_by_the_next_owner() {
     let world = World::cluster(&["a", "b"]);
-    let web = witness(&world, "web", "prefer = [\"a\"]");
+    let web = workload_toml(&world, "web", "prefer = [\"a\"]");
     apply(&world, "b", web, &["--yes"]).done();
-    let edited = export(&world, "b") + &witness(&world, "db", "");
+    let edited = export(&world, "b") + &workload_toml(&world, "db", "");
     let plan = apply(&world, "b", &edited, &["--dry-run"]).done();
     world.kill_host("a");
     let token = plan["token"].as_str().unwrap();
@@ -150,7 +155,7 @@ fn a_new_cluster_is_rebuilt_from_an_export() {
 #[test]
 fn a_dry_run_prints_the_plan_and_changes_nothing() {
     let world = World::cluster(&["a", "b"]);
-    let web = witness(&world, "web", "prefer = [\"a\"]");
+    let web = workload_toml(&world, "web", "prefer = [\"a\"]");
     apply(&world, "a", web, &["--yes"]).done();
     let state = || world.run("b", &["config", "list", "groups"]).done();
     let before = (state(), export(&world, "b"));
@@ -235,8 +240,8 @@ fn figures_with_a_thousand_groups() {
         let (before, began) = (used(), std::time::Instant::now());
         let output = qctl.output().unwrap();
         let (elapsed, used) = (began.elapsed().as_millis(), used() - before);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{what}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{what}: {stderr}");
         println!("{what}: {elapsed} ms, {used} ms of processor time in qctl and the service");
         String::from_utf8(output.stdout).unwrap()
     };

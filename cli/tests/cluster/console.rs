@@ -29,8 +29,8 @@ impl Console {
     }
 
     fn enter(&mut self) -> u16 {
-        let (status, answer) = self.post("/console/enter", &json!({ "link": self.once }));
-        if let Some(session) = answer["session"].as_str() {
+        let (status, response) = self.post("/console/enter", &json!({ "link": self.once }));
+        if let Some(session) = response["session"].as_str() {
             session.clone_into(&mut self.session);
         }
         status
@@ -44,31 +44,31 @@ impl Console {
             "{line} HTTP/1.1\r\nHost: {host}\r\nAuthorization: Bearer {session}\r\nConnection: close\r\n{headers}\r\n{body}"
         );
         stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        (answer[9..12].parse().unwrap(), answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        (response[9..12].parse().unwrap(), response)
     }
 
-    fn ask(&self, line: &str, headers: &str, body: &str) -> (u16, Value) {
+    fn request_json(&self, line: &str, headers: &str, body: &str) -> (u16, Value) {
         let headers = format!("{headers}Content-Length: {}\r\n", body.len());
-        let (status, answer) = self.send(line, &self.address, &headers, body);
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
+        let (status, response) = self.send(line, &self.address, &headers, body);
+        let (_, body) = response.split_once("\r\n\r\n").unwrap();
         (status, serde_json::from_str(body).unwrap())
     }
 
     fn get(&self, path: &str) -> (u16, Value) {
-        self.ask(&format!("GET {path}"), "", "")
+        self.request_json(&format!("GET {path}"), "", "")
     }
 
     fn post(&self, path: &str, body: &Value) -> (u16, Value) {
-        self.ask(&format!("POST {path}"), JSON, &body.to_string())
+        self.request_json(&format!("POST {path}"), JSON, &body.to_string())
     }
 }
 
 #[test]
 fn a_link_admits_one_browser_and_other_sites_are_refused() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let mut console = Console::start(&world, &[]);
     let own = console.address.clone();
     let (status, page) = console.send("GET /", &own, "", "");
@@ -95,10 +95,14 @@ fn a_link_admits_one_browser_and_other_sites_are_refused() {
         "Sec-Fetch-Site: same-site",
     ] {
         let headers = format!("{JSON}{header}\r\n");
-        assert_eq!(console.ask(stop, &headers, "{}").0, 403, "{header}");
+        assert_eq!(
+            console.request_json(stop, &headers, "{}").0,
+            403,
+            "{header}"
+        );
     }
     let form = "Content-Type: text/plain\r\n";
-    assert_eq!(console.ask(stop, form, "{}").0, 415);
+    assert_eq!(console.request_json(stop, form, "{}").0, 415);
     // The body is never sent, so the refusal must not wait for it.
     let huge = format!("{JSON}Content-Length: 100000000\r\n");
     assert_eq!(console.send(stop, &own, &huge, "").0, 413);
@@ -120,7 +124,10 @@ fn a_link_admits_one_browser_and_other_sites_are_refused() {
     assert_eq!(viewer.get("/v1/status").1["groups"][0]["state"], "online");
 
     let from_page = format!("{JSON}Origin: http://{own}\r\n");
-    assert_eq!(console.ask(stop, &from_page, "{}").1["changed"], true);
+    assert_eq!(
+        console.request_json(stop, &from_page, "{}").1["changed"],
+        true
+    );
     assert_eq!(viewer.get("/v1/status").1["groups"][0]["state"], "stopped");
     assert_eq!(console.post("/v1/logout", &json!({})).0, 200);
     assert_eq!(console.get("/v1/status").0, 401);
@@ -140,7 +147,7 @@ fn the_pulse_changes_with_the_cluster_and_describes_its_machines() {
     let quiet = until("the stamp stands still", || {
         Some(pulse()).filter(|first| first["stamp"] == pulse()["stamp"])
     });
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let later = pulse();
     assert_ne!(later["stamp"], quiet["stamp"]);
     assert!(later["last_event"].as_u64() > quiet["last_event"].as_u64());
@@ -152,7 +159,7 @@ fn the_pulse_changes_with_the_cluster_and_describes_its_machines() {
     assert!(b["silent_ms"].is_u64() && b["memory"].is_null(), "{b}");
     world.kill_host("a");
     until("the console reports that no service answers", || {
-        let (status, answer) = console.get("/v1/pulse");
-        (status == 502 && answer["error"]["outcome"] == "none").then_some(())
+        let (status, response) = console.get("/v1/pulse");
+        (status == 502 && response["error"]["outcome"] == "none").then_some(())
     });
 }

@@ -5,16 +5,16 @@ use serde_json::Value;
 use std::process::Command;
 
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct HttpResponse {
     /// The HTTP status, or 0 if there was no response.
     pub(crate) status: u16,
     pub(crate) text: String,
 }
 
-impl Answered {
+impl HttpResponse {
     /// Asserts the status and returns the first JSON document.
     #[track_caller]
-    pub(crate) fn with(&self, status: u16) -> Value {
+    pub(crate) fn expect_status(&self, status: u16) -> Value {
         assert_eq!(self.status, status, "{}", self.text);
         serde_json::from_str(self.text.lines().next().unwrap()).unwrap()
     }
@@ -27,14 +27,14 @@ pub(crate) fn curl() -> Command {
     command
 }
 
-pub(crate) fn send(command: &mut Command) -> Answered {
+pub(crate) fn send(command: &mut Command) -> HttpResponse {
     let output = command
         .args(["--write-out", "%{http_code}"])
         .output()
         .unwrap();
     let mut text = String::from_utf8(output.stdout).unwrap();
     let status = text.split_off(text.len() - 3).parse().unwrap();
-    Answered { status, text }
+    HttpResponse { status, text }
 }
 
 /// Builds a request to the host's Unix socket.

@@ -3,10 +3,10 @@
 use crate::world::{World, until};
 use serde_json::json;
 
-fn assert_has_ended(world: &World, hosts: &[&str]) {
+fn assert_destroyed(world: &World, hosts: &[&str]) {
     for host in hosts {
         world
-            .typed(host, "status")
+            .run_line(host, "status")
             .refused(2, "belongs to no cluster");
     }
     let keys = world.run("a", &["disk", "pr", "keys", &world.disk]).done();
@@ -16,33 +16,33 @@ fn assert_has_ended(world: &World, hosts: &[&str]) {
 #[test]
 fn a_cluster_is_destroyed_from_any_node_and_its_disk_serves_a_new_one() {
     let world = World::cluster(&["a", "b", "c"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
 
-    let plan = world.typed("b", "cluster destroy");
+    let plan = world.run_line("b", "cluster destroy");
     plan.refused(107, "takes --yes");
     assert_eq!(plan.document["nodes"], json!(["a", "b", "c"]));
     assert_eq!(
-        world.typed("b", "cluster destroy --dry-run").done()["groups"],
+        world.run_line("b", "cluster destroy --dry-run").done()["groups"],
         json!(["web"])
     );
     world
-        .typed("b", "cluster destroy beta --yes")
+        .run_line("b", "cluster destroy beta --yes")
         .refused(107, "not beta");
-    world.typed("b", "group hold web").done();
+    world.run_line("b", "group hold web").done();
     world
-        .typed("b", "cluster destroy --yes")
+        .run_line("b", "cluster destroy --yes")
         .refused(107, "web is held");
-    world.typed("b", "group unhold web").done();
+    world.run_line("b", "group unhold web").done();
     assert_eq!(world.runs_on("web"), instance);
 
     assert_eq!(
-        world.typed("b", "cluster destroy alpha --yes").done()["done"],
+        world.run_line("b", "cluster destroy alpha --yes").done()["done"],
         true
     );
     let process = format!("/proc/{}", instance.split(' ').nth(1).unwrap());
     assert!(!std::path::Path::new(&process).exists());
-    assert_has_ended(&world, &["a", "b", "c"]);
+    assert_destroyed(&world, &["a", "b", "c"]);
 
     world.create("c", "beta").done();
     world.join("a", "a", &world.invite("c", &[])).done();
@@ -52,20 +52,20 @@ fn a_cluster_is_destroyed_from_any_node_and_its_disk_serves_a_new_one() {
 fn a_node_that_is_off_must_be_evicted_first() {
     let world = World::cluster(&["a", "b"]);
     world
-        .typed("a", "group create web --only a -- sleep 1000")
+        .run_line("a", "group create web --only a -- sleep 1000")
         .done();
     world.kill_host("b");
     until("the node to be missed", || {
-        (world.typed("a", "status").document["nodes"][1]["state"] == "offline").then_some(())
+        (world.run_line("a", "status").document["nodes"][1]["state"] == "offline").then_some(())
     });
     world
-        .typed("a", "cluster destroy --yes")
+        .run_line("a", "cluster destroy --yes")
         .refused(107, "b is not online");
     assert_eq!(
-        world.typed("a", "group show web").done()["groups"][0]["state"],
+        world.run_line("a", "group show web").done()["groups"][0]["state"],
         "online"
     );
-    world.typed("a", "node evict b --yes").done();
-    world.typed("a", "cluster destroy --yes").done();
-    assert_has_ended(&world, &["a"]);
+    world.run_line("a", "node evict b --yes").done();
+    world.run_line("a", "cluster destroy --yes").done();
+    assert_destroyed(&world, &["a"]);
 }

@@ -42,7 +42,7 @@ fn add(world: &World) -> [Target; 2] {
 #[test]
 fn a_running_cluster_gets_three_disks_and_fails_over_without_its_first_one() {
     let mut world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
     let before = world.runs_on("web");
     let even = world.another_disk("even");
@@ -55,7 +55,7 @@ fn a_running_cluster_gets_three_disks_and_fails_over_without_its_first_one() {
     let alone = ["cluster", "disk", &even.disk];
     world.run("a", &alone).refused(107, "has 3 quorum disks");
 
-    let (first, address) = (world.disk.clone(), world.silence_disk());
+    let (first, address) = (world.disk.clone(), world.stop_disk());
     set(&world, "b", "open");
     until_state(&world, "b", &first, "not-responding");
     let status = world.run("b", &["status"]);
@@ -66,7 +66,7 @@ fn a_running_cluster_gets_three_disks_and_fails_over_without_its_first_one() {
     world.kill_host("a");
     until_owner(&world, "b");
     assert_eq!(shop(&world, "b"), "open");
-    world.bring_disk_back(&address);
+    world.restart_disk(&address);
     until_state(&world, "b", &first, "current");
     assert_eq!(world.runs_on("web"), before, "it has run on");
 }
@@ -139,7 +139,7 @@ fn a_cluster_begins_on_three_disks_and_starts_again_on_any_two() {
 }
 
 #[test]
-fn a_node_that_has_lost_its_copy_and_its_first_disk_starts_on_the_other_two() {
+fn node_without_its_replica_and_first_disk_starts_on_the_other_two() {
     let mut world = World::cluster(&["a"]);
     let _new = add(&world);
     set(&world, "a", "open");
@@ -151,7 +151,7 @@ fn a_node_that_has_lost_its_copy_and_its_first_disk_starts_on_the_other_two() {
         (disks == 3 && seat.contains("wwid")).then_some(())
     });
     world.kill_host("a");
-    world.silence_disk();
+    world.stop_disk();
     std::fs::remove_file(state.join("database")).unwrap();
     world.run("a", &["cluster", "start"]).done();
     until_owner(&world, "a");
@@ -159,7 +159,7 @@ fn a_node_that_has_lost_its_copy_and_its_first_disk_starts_on_the_other_two() {
 }
 
 #[test]
-fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_cluster() {
+fn recovery_of_a_lost_majority_needs_every_node_and_never_splits() {
     let world = World::cluster(&["a", "b", "c"]);
     let [second, third] = add(&world);
     set(&world, "a", "open");
@@ -181,8 +181,8 @@ fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_clu
     recover(&["--yes"]).refused(107, "c does not answer");
     recover(&["--without=b", "--without=c", "--yes"]).refused(107, "b is on");
     recover(&["--without=c"]).refused(107, "would give up");
-    let copy_of_b = world.file("b").join("state/database");
-    let before = std::fs::read(&copy_of_b).unwrap();
+    let replica_of_b = world.file("b").join("state/database");
+    let before = std::fs::read(&replica_of_b).unwrap();
     recover(&["--without=c", "--yes"]).done();
     until("b to follow", || {
         let status = world.run("b", &["status"]).document;
@@ -201,7 +201,7 @@ fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_clu
     // A power loss drops the recovery from b's replica. b must not use the old disks while it waits
     // to reach the owner.
     world.kill_host("b");
-    std::fs::write(&copy_of_b, before).unwrap();
+    std::fs::write(&replica_of_b, before).unwrap();
     let _service = world.serve("b");
     until("b to wait for the recovery", || {
         let status = world.run("b", &["status"]).document.to_string();
@@ -220,12 +220,12 @@ fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_clu
 }
 
 #[test]
-fn a_recovery_from_another_copy_does_not_pass_over_a_node_that_only_that_copy_knows() {
+fn recovery_from_another_replica_accounts_for_all_its_nodes() {
     let world = World::cluster(&["a", "b"]);
     let majority = add(&world);
-    let copy_of = |host: &str| world.file(host).join("state/database");
+    let replica_of = |host: &str| world.file(host).join("state/database");
     let has = |host: &str, text: &str| {
-        let copy = std::fs::read(copy_of(host)).ok()?;
+        let copy = std::fs::read(replica_of(host)).ok()?;
         String::from_utf8_lossy(&copy).contains(text).then_some(())
     };
     set(&world, "a", "with three disks");
@@ -242,7 +242,7 @@ fn a_recovery_from_another_copy_does_not_pass_over_a_node_that_only_that_copy_kn
     drop(majority);
 
     let new = world.another_disk("new");
-    let from = format!("--from={}", copy_of("b").display());
+    let from = format!("--from={}", replica_of("b").display());
     let recover = ["cluster", "recover", "--disk", &new.disk, &from];
     let refused = world.run("a", &[&recover[..], &["--without=b", "--yes"]].concat());
     refused.refused(107, "c is a node in that copy and was not asked");

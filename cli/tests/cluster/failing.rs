@@ -1,6 +1,6 @@
 //! Groups keep running, on the same node or another, whichever component fails.
 
-use crate::namespace::{inside, shell};
+use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -8,9 +8,9 @@ use std::thread::sleep;
 use std::time::Duration;
 
 #[test]
-fn a_service_that_was_killed_finds_its_groups_running_as_the_same_processes() {
+fn restarted_service_adopts_its_running_groups() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let before = world.runs_on("web");
     world.kill_service("a");
     until("nobody to answer", || {
@@ -26,13 +26,13 @@ fn a_service_that_was_killed_finds_its_groups_running_as_the_same_processes() {
 }
 
 #[test]
-fn what_starts_after_an_upgrade_is_kept_by_the_new_program() {
+fn groups_started_after_an_upgrade_use_the_new_keeper() {
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let (instance, before) = (world.runs_on("web"), world.keeper_of("web"));
     let _service = world.upgrade("a");
-    world.create_witness("a", "mail").done();
+    world.create_workload("a", "mail").done();
     assert_eq!(world.runs_on("web"), instance);
     assert_eq!(world.keeper_of("web"), before);
     let new = world.keeper_of("mail");
@@ -46,7 +46,7 @@ fn what_starts_after_an_upgrade_is_kept_by_the_new_program() {
 #[test]
 fn a_group_of_a_dead_node_runs_elsewhere_and_never_twice() {
     let world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
     let before = world.runs_on("web");
     assert!(before.starts_with("b "), "{before}");
@@ -71,17 +71,17 @@ fn a_group_of_a_dead_node_runs_elsewhere_and_never_twice() {
 }
 
 #[test]
-fn whoever_takes_the_disk_from_a_dead_node_says_so() {
+fn new_owner_reports_fencing_the_dead_node() {
     let world = World::cluster(&["a", "b"]);
     world.kill_host("a");
-    world.hears("b", "refuses a from now on");
+    world.wait_for_event("b", "refuses a from now on");
 }
 
 #[test]
-fn when_the_disk_is_silent_no_machine_is_called_offline() {
+fn unresponsive_disk_does_not_mark_nodes_offline() {
     let mut world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
-    let address = world.silence_disk();
+    world.create_workload("a", "web").done();
+    let address = world.stop_disk();
     let status = until("somebody to say that nobody owns the disk", || {
         let status = world.run("a", &["status"]).document;
         status["owner"].is_null().then_some(status)
@@ -92,22 +92,22 @@ fn when_the_disk_is_silent_no_machine_is_called_offline() {
         "{status:#}"
     );
     assert_eq!(status["groups"][0]["state"], "online", "{status:#}");
-    world.bring_disk_back(&address);
+    world.restart_disk(&address);
     until("all to be well", || {
         (world.run("a", &["status"]).code == 0).then_some(())
     });
 }
 
 #[test]
-fn nobody_touches_a_group_while_the_whole_cluster_is_held() {
+fn cluster_hold_prevents_group_restarts() {
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     run(&["cluster", "hold", "--for", "8d"]).refused(1, "at most 7 days");
     run(&["cluster", "hold", "--for", "1h"]).done();
     let left = run(&["status"]).document["hold"]["left_ms"].clone();
     assert!(left.as_u64().unwrap() <= 3_600_000, "{left}");
-    world.hears("a", "the cluster is held until");
+    world.wait_for_event("a", "the cluster is held until");
 
     let before = world.runs_on("web");
     let process: i32 = before.split(' ').nth(1).unwrap().parse().unwrap();
@@ -136,14 +136,14 @@ fn nobody_touches_a_group_while_the_whole_cluster_is_held() {
 }
 
 #[test]
-fn a_machine_that_is_off_makes_no_living_one_offline_when_the_disk_is_silent() {
+fn live_nodes_stay_online_when_a_node_and_the_disk_are_down() {
     let mut world = World::cluster(&["a", "b", "c"]);
     world.kill_host("c");
     let seen = |world: &World| world.run("a", &["status"]).document;
     until("c to be missed", || {
         (seen(&world)["nodes"][2]["state"] == "offline").then_some(())
     });
-    let _address = world.silence_disk();
+    let _address = world.stop_disk();
     // Without c the leases cannot be extended, so they soon expire.
     until("the leases to be over", || {
         let seeks = |node| world.run(node, &["status"]).document["role"] == "seeking";
@@ -158,18 +158,18 @@ fn a_machine_that_is_off_makes_no_living_one_offline_when_the_disk_is_silent() {
 }
 
 #[test]
-fn a_change_that_had_no_answer_in_time_is_made_when_the_disk_is_back() {
+fn timed_out_change_is_applied_when_the_disk_returns() {
     let mut world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
-    let address = world.silence_disk();
+    world.create_workload("a", "web").done();
+    let address = world.stop_disk();
     let stop = world.run("a", &["group", "stop", "web", "--wait", "1s"]);
     assert_eq!(stop.code, 33, "{:#}", stop.document);
-    world.bring_disk_back(&address);
+    world.restart_disk(&address);
     until("the group to stop", || {
         let status = world.run("a", &["status"]).document;
         (status["groups"][0]["state"] == "stopped").then_some(())
     });
-    let reported = world.hears("a", "had no answer in time");
+    let reported = world.wait_for_event("a", "had no answer in time");
     assert!(
         reported.starts_with("`qctl group stop web` of "),
         "{reported}"
@@ -180,17 +180,17 @@ fn a_change_that_had_no_answer_in_time_is_made_when_the_disk_is_back() {
 #[test]
 fn the_service_freezes_a_group_whose_monitor_and_keeper_hang() {
     let test = "failing::the_service_freezes_a_group_whose_monitor_and_keeper_hang";
-    inside(test, || {
+    run_in_namespace(test, || {
         let world = World::with_networks(&["a", "b"]);
-        world.create_witness("a", "web").done();
+        world.create_workload("a", "web").done();
         let add = "resource add web.ip address address=10.9.0.50/24";
-        world.typed("a", add).done();
-        world.typed("a", "group move web b").done();
+        world.run_line("a", add).done();
+        world.run_line("a", "group move web b").done();
         let on_b = world.runs_on("web");
 
         world.signal_monitors_and_keepers("b", Signal::SIGSTOP);
         shell("for network in lan heart san; do ip link set b-$network nomaster; done");
-        let frozen = world.hears("b", "the service froze");
+        let frozen = world.wait_for_event("b", "the service froze");
         assert!(
             frozen.contains("web.ip") && frozen.contains("web.service"),
             "{frozen}"
@@ -207,15 +207,15 @@ fn the_service_freezes_a_group_whose_monitor_and_keeper_hang() {
 }
 
 #[test]
-fn a_restarted_service_freezes_what_a_monitor_runs_that_never_answers() {
+fn restarted_service_freezes_the_resources_of_a_hung_monitor() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let before = world.runs_on("web");
     world.signal_monitors_and_keepers("a", Signal::SIGSTOP);
     world.kill_service("a");
     let _service = world.serve("a");
     until("the service to answer", || world.service("a"));
-    world.hears("a", "the service froze web.service");
+    world.wait_for_event("a", "the service froze web.service");
     // The node replaces the instance if it has given up waiting for the monitor by now.
     world.signal_monitors_and_keepers("a", Signal::SIGCONT);
     let mut expected = vec![before, world.runs_on("web")];

@@ -1,19 +1,19 @@
 //! Tests the `/v1` API against its OpenAPI description.
 
-use crate::curl::{Answered, local, send};
+use crate::curl::{HttpResponse, local, send};
 use crate::world::{World, until};
 use nix::sys::signal::{Signal, kill};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-fn get(world: &World, path: &str) -> Answered {
+fn get(world: &World, path: &str) -> HttpResponse {
     send(&mut local(world, "a", path))
 }
 
 /// Asserts that `document` matches `schema`, resolving references in `description`.
 #[track_caller]
-fn hold(description: &Value, schema: &Value, document: &Value, what: &str) {
+fn assert_matches_schema(description: &Value, schema: &Value, document: &Value, what: &str) {
     let whole = json!({ "allOf": [schema], "components": description["components"] });
     let validator = jsonschema::draft202012::new(&whole).unwrap();
     let errors: Vec<String> = validator
@@ -74,11 +74,11 @@ fn first_line(world: &World, path: &str) -> Value {
 #[test]
 fn every_documented_request_is_understood_and_answered_as_described() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world
         .run("a", &["network", "add", "lan", "192.0.2.0/24"])
         .done();
-    let description = get(&world, "/v1/openapi.json").with(200);
+    let description = get(&world, "/v1/openapi.json").expect_status(200);
     let mut operations = Vec::new();
     for (path, methods) in description["paths"].as_object().unwrap() {
         let methods = methods.as_object().unwrap().iter();
@@ -105,7 +105,7 @@ fn every_documented_request_is_understood_and_answered_as_described() {
         }
         let content = &operation["responses"]["200"]["content"];
         if let Some(stream) = content.get("application/jsonl") {
-            hold(
+            assert_matches_schema(
                 &description,
                 &stream["schema"],
                 &first_line(&world, &path),
@@ -132,7 +132,7 @@ fn every_documented_request_is_understood_and_answered_as_described() {
                 }
                 _ => {}
             }
-            hold(&description, schema, &body, &what);
+            assert_matches_schema(&description, schema, &body, &what);
             request.args(["--data", &body.to_string()]);
         }
         let answer = send(&mut request);
@@ -146,7 +146,12 @@ fn every_documented_request_is_understood_and_answered_as_described() {
             "{what}: status {} is not described",
             answer.status
         );
-        hold(&description, schema, &answer.with(answer.status), &what);
+        assert_matches_schema(
+            &description,
+            schema,
+            &answer.expect_status(answer.status),
+            &what,
+        );
         let is_misread = [
             "is not understood",
             "there is nothing to see",
@@ -166,29 +171,38 @@ fn every_documented_request_is_understood_and_answered_as_described() {
 #[test]
 fn events_are_resumed_by_number_and_released_paths_answer_as_they_did() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let all = get(&world, "/v1/events?follow=false").text;
     let last: Value = serde_json::from_str(all.lines().last().unwrap()).unwrap();
     let last = last["number"].as_u64().unwrap();
     let mut stop = local(&world, "a", "/v1/groups/web/stop");
-    let stopped = send(stop.args(["--data", r#"{"reason":"a test"}"#])).with(200);
+    let stopped = send(stop.args(["--data", r#"{"reason":"a test"}"#])).expect_status(200);
     assert_eq!(stopped["changed"], true);
     let next = first_line(&world, &format!("/v1/events?follow=true&after={last}"));
     assert_eq!(next["number"], last + 1);
 
-    get(&world, "/v1/events?after=x").with(400);
-    assert_eq!(get(&world, "/events?after=x").with(200)["number"], 1);
-    get(&world, "/v1/nothing").with(404);
-    get(&world, "/nothing").with(400);
-    send(local(&world, "a", "/v1/status").args(["--request", "PUT"])).with(405);
-    assert_eq!(get(&world, "/status").with(200)["cluster"], "alpha");
-    assert_eq!(get(&world, "/v1/whoami").with(200)["may"], "administer");
+    get(&world, "/v1/events?after=x").expect_status(400);
+    assert_eq!(
+        get(&world, "/events?after=x").expect_status(200)["number"],
+        1
+    );
+    get(&world, "/v1/nothing").expect_status(404);
+    get(&world, "/nothing").expect_status(400);
+    send(local(&world, "a", "/v1/status").args(["--request", "PUT"])).expect_status(405);
+    assert_eq!(
+        get(&world, "/status").expect_status(200)["cluster"],
+        "alpha"
+    );
+    assert_eq!(
+        get(&world, "/v1/whoami").expect_status(200)["may"],
+        "administer"
+    );
 }
 
 #[test]
 fn the_service_refuses_invalid_resources_and_the_group_keeps_running() {
     let world = World::cluster(&["a"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let before = world.runs_on("web");
     let key = "groups/web/resources/service/parameters/command";
     let set = "/resources/web/service/set";
@@ -221,7 +235,7 @@ fn the_service_refuses_invalid_resources_and_the_group_keeps_running() {
     ] {
         for prefix in ["", "/v1", "/v1/dry-run"] {
             let mut request = local(&world, "a", &format!("{prefix}{path}"));
-            let refused = send(request.args(["--data", &body.to_string()])).with(status);
+            let refused = send(request.args(["--data", &body.to_string()])).expect_status(status);
             let message = refused["error"]["message"].as_str().unwrap();
             assert!(message.contains(words), "{prefix}{path}: {message}");
             assert_eq!(refused["error"]["outcome"], "none");
@@ -237,7 +251,7 @@ fn a_cut_off_node_marks_its_reads_and_refuses_the_latest() {
         let mut request = local(world, "b", &format!("/v1/config?below=apps{query}"));
         send(request.args(["--include", "--header", "qctl-within-ms: 3000"]))
     };
-    world.typed("a", "config set apps/n=1").done();
+    world.run_line("a", "config set apps/n=1").done();
     let fresh = until("b to hold a lease", || {
         Some(read(&world, "")).filter(|fresh| !fresh.text.contains("qctl-stale"))
     });
@@ -246,36 +260,39 @@ fn a_cut_off_node_marks_its_reads_and_refuses_the_latest() {
 
     // b misses a change, and then loses every source from which it could learn of it.
     world.kill_host("b");
-    world.typed("a", "config set apps/n=2").done();
+    world.run_line("a", "config set apps/n=2").done();
     world.kill_host("a");
-    let address = world.silence_disk();
+    let address = world.stop_disk();
     let _service = world.serve("b");
     until("b to answer", || world.service("b"));
     let stale = read(&world, "");
     assert_eq!(stale.status, 200);
     assert!(stale.text.contains("qctl-stale: true"), "{stale:?}");
-    let listed = world.for_people("b", "config list apps").output().unwrap();
+    let listed = world
+        .text_command("b", "config list apps")
+        .output()
+        .unwrap();
     assert!(listed.status.success());
     assert!(!String::from_utf8_lossy(&listed.stdout).contains("apps/n=2"));
     assert!(String::from_utf8_lossy(&listed.stderr).contains("may be out of date"));
     let refused = read(&world, "&latest=true");
     assert_eq!(refused.status, 503, "{refused:?}");
 
-    world.bring_disk_back(&address);
+    world.restart_disk(&address);
     let latest = until("b to take over", || {
-        let latest = world.typed("b", "config get apps/n --latest");
+        let latest = world.run_line("b", "config get apps/n --latest");
         (latest.code != 2).then(|| latest.done())
     });
     assert_eq!(latest["values"]["apps/n"], "2");
 }
 
 #[test]
-fn the_latest_read_on_a_member_has_a_change_that_nobody_waited_for() {
+fn latest_read_on_a_member_sees_an_unawaited_change() {
     let world = World::cluster(&["a", "b"]);
     for number in 0..10 {
         let set = format!("config set apps/n={number} --wait 0");
-        world.typed("a", &set).done();
-        let latest = world.typed("b", "config get apps/n --latest").done();
+        world.run_line("a", &set).done();
+        let latest = world.run_line("b", "config get apps/n --latest").done();
         assert_eq!(latest["values"]["apps/n"], number.to_string());
     }
 }

@@ -1,7 +1,7 @@
 //! `qctl pacemaker import`, on small CIBs. Every result is also applied to a database.
 
 use crate::config_file::{applied, empty};
-use crate::schema::hold_to_schema;
+use crate::schema::assert_schema_valid;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -20,7 +20,7 @@ fn run(cib: &str) -> Value {
         .write_all(cib.as_bytes())
         .unwrap();
     let document = serde_json::from_slice(&import.wait_with_output().unwrap().stdout).unwrap();
-    hold_to_schema(&document);
+    assert_schema_valid(&document);
     document
 }
 
@@ -156,7 +156,7 @@ fn sets_rules_and_properties_become_settings_of_groups() {
 }
 
 #[test]
-fn no_fence_is_guessed_and_what_lacks_something_stays_stopped() {
+fn fencing_is_never_guessed_and_incomplete_groups_stay_stopped() {
     let fence = set("instance_attributes", "passwd=hunter2");
     let resources = [
         format!(r#"<primitive id="ipmi" class="stonith" type="fence_ipmilan">{fence}</primitive>"#),
@@ -212,7 +212,7 @@ fn no_fence_is_guessed_and_what_lacks_something_stays_stopped() {
 }
 
 #[test]
-fn what_is_no_cib_is_refused() {
+fn invalid_cib_is_refused() {
     for (text, words) in [
         (String::new(), "is not a CIB"),
         ("node a\nprimitive ip IPaddr2".to_owned(), "is not a CIB"),

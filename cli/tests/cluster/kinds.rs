@@ -20,10 +20,10 @@ fn until_state(world: &World, resource: &str, state: &str) {
 }
 
 #[test]
-fn types_of_others_run_in_a_group() {
+fn third_party_types_run_in_a_group() {
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let thing = world.file("thing");
     std::fs::write(&thing, THING).unwrap();
@@ -32,8 +32,8 @@ fn types_of_others_run_in_a_group() {
     let thing = thing.display().to_string();
     let is_on = world.file("thing.is-on");
 
-    let told = run(&["resource", "kinds", &thing]).done();
-    assert_eq!(told["kinds"][0]["parameters"][0]["name"], "size");
+    let described = run(&["resource", "kinds", &thing]).done();
+    assert_eq!(described["kinds"][0]["parameters"][0]["name"], "size");
     let command = format!("command={thing}");
     let add = ["resource", "add", "web.thing", "program", &command];
     run(&add).refused(1, "a parameter is missing: size (in inches)");
@@ -50,10 +50,10 @@ fn types_of_others_run_in_a_group() {
 }
 
 #[test]
-fn the_nodes_are_asked_before_a_group_gets_what_nobody_could_stop_or_run() {
+fn preflight_rejects_resources_that_no_node_could_stop_or_run() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let thing = world.file("thing");
     std::fs::write(
@@ -88,9 +88,9 @@ fn an_agent_runs_in_a_group() {
     }
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
-    let told = run(&["resource", "kinds", "ocf:heartbeat:Dummy"]).done();
-    assert_eq!(told["kinds"][0]["parameters"][0]["name"], "state");
+    world.create_workload("a", "web").done();
+    let described = run(&["resource", "kinds", "ocf:heartbeat:Dummy"]).done();
+    assert_eq!(described["kinds"][0]["parameters"][0]["name"], "state");
     let missing = run(&["resource", "kinds", "ocf:heartbeat:Missing"]);
     missing.refused(105, "resource-agents");
     let file = world.file("dummy");

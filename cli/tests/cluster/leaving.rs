@@ -1,6 +1,6 @@
 //! Groups and machines leave, and may come back.
 
-use crate::world::{Said, World, until};
+use crate::world::{CommandOutput, World, until};
 use nix::pty::openpty;
 use std::fs::File;
 use std::io::Read;
@@ -9,11 +9,11 @@ use std::process::{Command, Stdio};
 
 /// Asserts that the change was committed but did not reach its goal.
 #[track_caller]
-fn came_to_nothing(said: &Said, message: &str) {
-    let error = &said.document["error"];
-    let told = error["message"].as_str().unwrap_or_default();
-    assert!(told.contains(message), "{:#}", said.document);
-    assert_eq!((said.code, &error["outcome"]), (36, &"done".into()));
+fn assert_goal_not_reached(outcome: &CommandOutput, message: &str) {
+    let error = &outcome.document["error"];
+    let printed = error["message"].as_str().unwrap_or_default();
+    assert!(printed.contains(message), "{:#}", outcome.document);
+    assert_eq!((outcome.code, &error["outcome"]), (36, &"done".into()));
 }
 
 /// Creates a group that can run only on b.
@@ -44,7 +44,7 @@ fn a_move_that_ends_elsewhere_says_where_the_group_is_and_why() {
     for to in [&["a"][..], &[]] {
         let moved = world.run("a", &[&["group", "move", "web"], to].concat());
         let why = "web is online on b, and not on a: service: it ended with status 1, on a";
-        came_to_nothing(&moved, why);
+        assert_goal_not_reached(&moved, why);
     }
 
     let file = create_busy(&world, "db");
@@ -59,12 +59,12 @@ fn a_move_that_ends_elsewhere_says_where_the_group_is_and_why() {
         std::fs::write(&file, "").unwrap();
         moved.join().unwrap()
     });
-    came_to_nothing(&moved, "db is online on b, and not on a: ");
-    came_to_nothing(&moved, "@b has sent it to b since");
+    assert_goal_not_reached(&moved, "db is online on b, and not on a: ");
+    assert_goal_not_reached(&moved, "@b has sent it to b since");
 }
 
 #[test]
-fn who_watches_is_told_what_a_change_waits_for() {
+fn terminal_shows_what_a_change_waits_for() {
     let world = World::cluster(&["b"]);
     let file = create_busy(&world, "web");
     let terminal = openpty(None, None).unwrap();
@@ -77,18 +77,18 @@ fn who_watches_is_told_what_a_change_waits_for() {
         .stderr(terminal.slave)
         .spawn()
         .unwrap();
-    let (mut screen, mut told) = (File::from(terminal.master), String::new());
-    while !told.contains("waiting for web, which is stopping on b") {
+    let (mut screen, mut printed) = (File::from(terminal.master), String::new());
+    while !printed.contains("waiting for web, which is stopping on b") {
         let mut bytes = [0; 256];
         let length = screen.read(&mut bytes).unwrap();
-        told.push_str(&String::from_utf8_lossy(&bytes[..length]));
+        printed.push_str(&String::from_utf8_lossy(&bytes[..length]));
     }
     std::fs::write(&file, "").unwrap();
     assert!(stop.wait().unwrap().success());
 }
 
 #[test]
-fn a_pause_names_what_has_failed_elsewhere_and_stays() {
+fn pause_names_the_groups_that_cannot_move() {
     let world = World::cluster(&["a", "b"]);
     create_for_b(&world, "local");
     assert_eq!(world.run("a", &["group", "move", "local", "a"]).code, 36);
@@ -100,7 +100,7 @@ fn a_pause_names_what_has_failed_elsewhere_and_stays() {
 }
 
 #[test]
-fn a_machine_that_was_started_takes_part_and_names_what_is_not_online() {
+fn cluster_start_rejoins_and_lists_groups_that_are_not_online() {
     let world = World::cluster(&["a", "b"]);
     let create = ["group", "create", "web", "--", "/no/such/program"];
     assert_eq!(world.run("a", &create).code, 36);
@@ -123,8 +123,8 @@ fn joins_at_once(world: &World, host: &str) {
 fn joins_again(world: &World, host: &str) {
     let token = world.invite("a", &[]);
     let joined = until("the machine to be let in again", || {
-        let said = world.join(host, host, &token);
-        (said.code == 0).then_some(said.document)
+        let outcome = world.join(host, host, &token);
+        (outcome.code == 0).then_some(outcome.document)
     });
     assert_eq!(joined["node"], host);
     world.run("a", &["group", "move", "web", host]).done();
@@ -132,9 +132,9 @@ fn joins_again(world: &World, host: &str) {
 }
 
 #[test]
-fn a_node_that_left_says_so_and_takes_part_again_when_it_is_started() {
+fn departed_node_reports_leaving_and_rejoins_on_start() {
     let world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     // The owner leaves, which must not count as a failure.
     world.run("a", &["node", "leave"]).done();
     assert!(world.runs_on("web").starts_with("b "));
@@ -163,7 +163,7 @@ fn a_node_that_left_says_so_and_takes_part_again_when_it_is_started() {
 #[test]
 fn a_node_that_left_or_was_evicted_joins_again_with_a_new_invitation() {
     let world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
 
     world.run("b", &["node", "leave"]).done();
@@ -181,7 +181,7 @@ fn a_node_that_left_or_was_evicted_joins_again_with_a_new_invitation() {
 }
 
 #[test]
-fn a_machine_that_another_one_has_replaced_joins_as_a_node_of_its_own() {
+fn replaced_machine_joins_as_a_new_node() {
     let world = World::cluster(&["a", "b"]);
     world.kill_host("b");
     let token = world.invite("a", &["--replaces", "b"]);

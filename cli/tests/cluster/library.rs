@@ -33,7 +33,7 @@ fn the_example_founds_a_cluster_joins_it_and_takes_over() {
     until("a to own the disk", || {
         (world.run("a", &["status"]).document["owner"] == "a").then_some(())
     });
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let join = ["join", "b", &b, &disk(&world, "b")];
     let _second = Daemon::start(&world, "b", &join, &world.invite("a", &[]));
     until("b to be a member", || {
@@ -102,11 +102,11 @@ struct Daemon(Child);
 
 impl Daemon {
     fn start(world: &World, host: &str, arguments: &[&str], input: &str) -> Self {
-        let folder = world.file(host);
+        let directory = world.file(host);
         let qctl = Path::new(env!("CARGO_BIN_EXE_qctl"));
         let mut path = vec![qctl.parent().unwrap().to_owned()];
         path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
-        let arguments = [&[folder.to_str().unwrap()], arguments].concat();
+        let arguments = [&[directory.to_str().unwrap()], arguments].concat();
         let mut process = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
             .arg("library::the_example_founds_a_cluster_joins_it_and_takes_over")

@@ -9,13 +9,13 @@ use std::process::{Child, Command, Stdio};
 
 fn run(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
-    let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    output.status.success().then_some(said)
+    let stdout = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    output.status.success().then_some(stdout)
 }
 
 /// Moves this test into a private mount namespace. Namespaces created by concurrent tests would
 /// otherwise keep its mounts alive.
-fn apart() {
+fn unshare_mounts() {
     let nothing = None::<&str>;
     if unshare(CloneFlags::CLONE_NEWNS).is_ok() {
         let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
@@ -71,11 +71,11 @@ fn use_files(world: &World) -> Child {
 }
 
 #[test]
-fn a_mount_that_stays_busy_is_cleared_after_its_time_and_another_group_never_notices() {
-    apart();
+fn busy_mount_is_cleared_on_timeout_without_affecting_other_groups() {
+    unshare_mounts();
     let world = World::cluster(&["a"]);
     let run_on_a = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
 
     let at = world.file("srv");
@@ -104,8 +104,8 @@ fn a_mount_that_stays_busy_is_cleared_after_its_time_and_another_group_never_not
 }
 
 #[test]
-fn a_file_system_that_no_disk_guards_is_gone_from_one_node_before_the_next_one_mounts_it() {
-    apart();
+fn unfenced_file_system_is_unmounted_before_the_next_node_mounts_it() {
+    unshare_mounts();
     let world = World::cluster(&["a", "b"]);
     let Some(_device) = create_files(&world, 1) else {
         return;

@@ -1,7 +1,7 @@
 //! Commands on a machine that already has a seat. Repeating a command changes nothing, and the node
 //! keeps its seat under a new name or address.
 
-use crate::namespace::{inside, shell};
+use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until};
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ fn node(world: &World, name: &str) -> Option<Value> {
 }
 
 #[test]
-fn what_is_typed_a_second_time_is_unchanged_and_anything_else_refused() {
+fn create_and_join_are_idempotent_and_reject_conflicts() {
     let world = World::new();
     assert_eq!(world.create("a", "alpha").done()["changed"], true);
     let again = world.create("a", "alpha").done();
@@ -48,7 +48,7 @@ fn what_is_typed_a_second_time_is_unchanged_and_anything_else_refused() {
 #[test]
 fn a_machine_that_has_got_another_address_takes_part_from_there() {
     let test = "moving::a_machine_that_has_got_another_address_takes_part_from_there";
-    inside(test, || {
+    run_in_namespace(test, || {
         let world = World::with_networks(&["a", "b"]);
         let addresses = |last: u8| [format!("10.9.0.{last}"), format!("10.7.0.{last}")];
         let readdress = |from: u8, to: u8| {
@@ -95,7 +95,7 @@ fn a_machine_that_has_got_another_address_takes_part_from_there() {
 #[test]
 fn a_node_gets_another_name_and_address_while_its_group_runs() {
     let world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
     let before = world.runs_on("web");
     let set = |settings: &[&str]| world.run("a", &[&["node", "set"], settings].concat());
@@ -122,8 +122,8 @@ fn node_set_returns_only_after_the_own_service_has_restarted() {
     let world = World::cluster(&["a"]);
     let address = world.address("b");
     let set = format!("node set a address={address} name=first");
-    world.typed("a", &set).done();
+    world.run_line("a", &set).done();
     let seat = std::fs::read_to_string(world.file("a").join("state/seat.json")).unwrap();
     assert!(seat.contains(&address) && seat.contains("first"), "{seat}");
-    world.typed("a", "config set apps/n=1").done();
+    world.run_line("a", "config set apps/n=1").done();
 }

@@ -8,7 +8,7 @@ const INSIDE: &str = "QCTL_TEST_INSIDE";
 const NAMESPACE: [&str; 4] = ["--user", "--map-root-user", "--net", "--mount"];
 
 /// Runs `body` in a namespace without any network. `test` must be the calling test's full name.
-pub(crate) fn inside(test: &str, body: impl FnOnce()) {
+pub(crate) fn run_in_namespace(test: &str, body: impl FnOnce()) {
     if std::env::var_os(INSIDE).is_some() {
         return body();
     }

@@ -2,7 +2,7 @@
 //!
 //! Each test re-executes itself in a network namespace, and each node gets a nested one.
 
-use crate::namespace::{inside, shell};
+use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until};
 use serde_json::{Value, json};
 use std::io::ErrorKind;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// All of a node's networks except the storage network.
 const NETWORKS: [&str; 2] = ["lan", "heart"];
 
-fn plug(host: &str, networks: &[&str], state: &str) {
+fn set_links(host: &str, networks: &[&str], state: &str) {
     for network in networks {
         shell(&format!("ip link set {host}-{network} {state}"));
     }
@@ -36,7 +36,7 @@ fn until_up(world: &World, name: &str) {
 
 /// Returns whether a live machine has this address. Nothing listens on the port, so a live machine
 /// refuses the connection.
-fn answers(address: &str) -> bool {
+fn is_reachable(address: &str) -> bool {
     let address: SocketAddr = format!("{address}:9").parse().unwrap();
     let refused = TcpStream::connect_timeout(&address, Duration::from_secs(1));
     refused.is_err_and(|why| why.kind() == ErrorKind::ConnectionRefused)
@@ -44,7 +44,7 @@ fn answers(address: &str) -> bool {
 
 #[test]
 fn an_address_leaves_a_node_without_its_cable_and_the_rest_stays_there() {
-    inside(
+    run_in_namespace(
         "networks::an_address_leaves_a_node_without_its_cable_and_the_rest_stays_there",
         || {
             let world = World::with_networks(&["a", "b"]);
@@ -74,25 +74,25 @@ fn an_address_leaves_a_node_without_its_cable_and_the_rest_stays_there() {
             ];
             run(&create).done();
             run(&["resource", "set", "web.address", "looks_alive_s=1"]).done();
-            world.create_witness("a", "other").done();
+            world.create_workload("a", "other").done();
             run(&["group", "set", "other", "only=a"]).done();
             until("the other group to be on a", || {
                 world.runs_on("other").starts_with("a ").then_some(())
             });
             let instance = world.runs_on("other");
-            assert!(answers("10.9.0.50"));
+            assert!(is_reachable("10.9.0.50"));
             let planned = run(&["plan", "network-fails", "lan", "--on", "a"]).done();
             assert_eq!(
                 planned["groups"],
                 json!([{ "group": "web", "from": "a", "to": "b", "why": null, "after_ms": null }])
             );
 
-            plug("a", &["lan"], "down");
+            set_links("a", &["lan"], "down");
             until("the address to be on b", || {
                 let shown = run(&["group", "show", "web"]).done();
                 (shown["groups"][0]["why"] == "is online on b").then_some(())
             });
-            assert!(answers("10.9.0.50"));
+            assert!(is_reachable("10.9.0.50"));
             assert_eq!(world.runs_on("other"), instance);
             let there = until("the failure to show on the other node", || {
                 let there = network(&world, "b", "lan")?["nodes"]["a"].clone();
@@ -108,21 +108,21 @@ fn an_address_leaves_a_node_without_its_cable_and_the_rest_stays_there() {
 
 #[test]
 fn the_address_of_the_cluster_leads_to_a_living_machine() {
-    inside(
+    run_in_namespace(
         "networks::the_address_of_the_cluster_leads_to_a_living_machine",
         || {
             let world = World::with_networks(&["a", "b"]);
             let address = ["cluster", "address", "10.9.0.9/24"];
             assert_eq!(world.run("a", &address).done()["changed"], true);
             assert_eq!(world.run("b", &address).done()["changed"], false);
-            assert!(answers("10.9.0.9"));
+            assert!(is_reachable("10.9.0.9"));
             let shown = world.run("a", &["group", "show", "cluster"]).done();
             let first = shown["groups"][0]["node"].as_str().unwrap().to_owned();
             let other = if first == "a" { "b" } else { "a" };
-            plug(&first, &["lan", "heart", "san"], "down");
+            set_links(&first, &["lan", "heart", "san"], "down");
             world.kill_host(&first);
             until("the address to lead to the other one", || {
-                answers("10.9.0.9").then_some(())
+                is_reachable("10.9.0.9").then_some(())
             });
             let shown = world.run(other, &["group", "show", "cluster"]).done();
             assert_eq!(shown["groups"][0]["node"], other);
@@ -132,7 +132,7 @@ fn the_address_of_the_cluster_leads_to_a_living_machine() {
 
 #[test]
 fn an_owner_that_no_client_reaches_gives_way() {
-    inside(
+    run_in_namespace(
         "networks::an_owner_that_no_client_reaches_gives_way",
         || {
             let world = World::with_networks(&["a", "b"]);
@@ -147,13 +147,13 @@ fn an_owner_that_no_client_reaches_gives_way() {
             let other = if owner == "a" { "b" } else { "a" };
             world.run(&owner, &["group", "move", "web", &owner]);
             // The isolated owner can still defend the disk, and could do so indefinitely.
-            plug(&owner, &NETWORKS, "down");
+            set_links(&owner, &NETWORKS, "down");
             until("the other node to own the disk", || {
                 let status = world.run(other, &["status"]).document;
                 (status["owner"] == other).then_some(())
             });
             until("clients to reach the group", || {
-                answers("10.9.0.50").then_some(())
+                is_reachable("10.9.0.50").then_some(())
             });
         },
     );
@@ -161,16 +161,16 @@ fn an_owner_that_no_client_reaches_gives_way() {
 
 #[test]
 fn a_node_that_is_cut_off_says_that_its_groups_stand_still() {
-    inside(
+    run_in_namespace(
         "networks::a_node_that_is_cut_off_says_that_its_groups_stand_still",
         || {
             let world = World::with_networks(&["a", "b"]);
-            world.create_witness("a", "web").done();
+            world.create_workload("a", "web").done();
             world.run("a", &["group", "set", "web", "only=b"]).done();
             until("the group to be on b", || {
                 world.runs_on("web").starts_with("b ").then_some(())
             });
-            plug("b", &["lan", "heart", "san"], "down");
+            set_links("b", &["lan", "heart", "san"], "down");
             let there = until("the group to stand still", || {
                 let shown = world.run("b", &["group", "show", "web"]).document;
                 (shown["groups"][0]["state"] == "waiting").then(|| shown["groups"][0].clone())
@@ -195,15 +195,15 @@ fn a_node_that_is_cut_off_says_that_its_groups_stand_still() {
 /// Another machine might be running the same groups, and the isolated node could not detect that.
 #[test]
 fn a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so() {
-    inside(
+    run_in_namespace(
         "networks::a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so",
         || {
             let world = World::with_networks(&["a", "b"]);
-            world.create_witness("a", "web").done();
+            world.create_workload("a", "web").done();
             world.until_stored("a");
             world.kill_host("a");
             world.kill_host("b");
-            plug("a", &NETWORKS, "down");
+            set_links("a", &NETWORKS, "down");
             let instances = world.instances("web");
             // With a link, the group would be running within this time.
             let start = world.run("a", &["cluster", "start", "--wait", "6s"]);

@@ -1,7 +1,7 @@
 //! Faulty machines: a clone, a wrong clock and a full disk. The cluster reports the problem and its
 //! remedy, and neither changes nor loses anything.
 
-use crate::world::{Said, World, until};
+use crate::world::{CommandOutput, World, until};
 use serde_json::Value;
 use std::path::Path;
 
@@ -20,15 +20,18 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn nobody_listens_to_a_copy_of_a_machine_and_its_service_runs_once() {
+fn cloned_node_is_ignored_and_its_group_runs_only_once() {
     let world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
     let runs = world.runs_on("web");
     assert!(runs.starts_with("b "), "{runs}");
     world.until_stored("b");
-    for folder in ["etc", "state"] {
-        copy(&world.file("b").join(folder), &world.file("c").join(folder));
+    for directory in ["etc", "state"] {
+        copy(
+            &world.file("b").join(directory),
+            &world.file("c").join(directory),
+        );
     }
     // The clone has received a different address from its network, as is typical.
     let seat = world.file("c").join("state/seat.json");
@@ -37,9 +40,12 @@ fn nobody_listens_to_a_copy_of_a_machine_and_its_service_runs_once() {
     std::fs::write(&seat, text).unwrap();
     let _copy = world.serve("c");
 
-    let told = world.hears("a", "two machines speak as b");
-    assert!(told.contains(&world.address("c")), "{told}");
-    assert!(told.contains("let it join as a node of its own"), "{told}");
+    let reported = world.wait_for_event("a", "two machines speak as b");
+    assert!(reported.contains(&world.address("c")), "{reported}");
+    assert!(
+        reported.contains("let it join as a node of its own"),
+        "{reported}"
+    );
     let refused = world.run("c", &["config", "set", "apps/x=1"]);
     refused.refused(107, "is no node of alpha any more");
     world.run("b", &["config", "set", "apps/x=2"]).done();
@@ -50,24 +56,24 @@ fn nobody_listens_to_a_copy_of_a_machine_and_its_service_runs_once() {
 }
 
 /// Returns the first finding on a topic.
-fn finding(said: &Said, what: &str) -> Value {
-    let findings = said.document["findings"].as_array().unwrap().iter();
-    let mut findings = findings.filter(|one| one["about"] == what);
+fn finding(outcome: &CommandOutput, topic: &str) -> Value {
+    let findings = outcome.document["findings"].as_array().unwrap().iter();
+    let mut findings = findings.filter(|one| one["about"] == topic);
     findings.next().unwrap().clone()
 }
 
 #[test]
-fn clocks_that_are_years_apart_are_told_of_and_decide_nothing() {
+fn large_clock_skew_is_reported_and_harmless() {
     const THREE_YEARS: i64 = 3 * 365 * 24 * 3600;
     let world = World::new();
     world.shift_clock("b", -THREE_YEARS);
     world.create("a", "alpha").done();
     world.join("b", "b", &world.invite("a", &[])).done();
-    let said = until("b to look at itself", || {
-        let said = world.run("a", &["cluster", "check"]);
-        (finding(&said, "clocks")["good"] == false).then_some(said)
+    let outcome = until("b to look at itself", || {
+        let outcome = world.run("a", &["cluster", "check"]);
+        (finding(&outcome, "clocks")["good"] == false).then_some(outcome)
     });
-    let found = finding(&said, "clocks");
+    let found = finding(&outcome, "clocks");
     let text = found["text"].as_str().unwrap();
     let seconds = text.strip_prefix("the clock of b is ").unwrap();
     let seconds = seconds.strip_suffix(" s behind this node's").unwrap();
@@ -75,7 +81,7 @@ fn clocks_that_are_years_apart_are_told_of_and_decide_nothing() {
     assert_eq!(found["next"], "timedatectl set-ntp true   (on both)");
 
     // Changes are still totally ordered, whichever node is the owner, and groups still move.
-    world.create_witness("b", "web").done();
+    world.create_workload("b", "web").done();
     for (number, node) in ["b", "a", "b"].into_iter().enumerate() {
         world.run(node, &["group", "move", "web", node]);
         assert!(world.runs_on("web").starts_with(node));
@@ -84,18 +90,18 @@ fn clocks_that_are_years_apart_are_told_of_and_decide_nothing() {
     }
     world.kill_host("a");
     until("b to give orders", || {
-        let said = world.run("b", &["config", "set", "apps/x=4"]);
-        (said.code == 0).then_some(())
+        let outcome = world.run("b", &["config", "set", "apps/x=4"]);
+        (outcome.code == 0).then_some(())
     });
     world.run("a", &["cluster", "start"]).done();
     until("a to know it", || {
-        let said = world.run("a", &["config", "get", "apps/x"]);
-        (said.document["values"]["apps/x"] == "4").then_some(())
+        let outcome = world.run("a", &["config", "get", "apps/x"]);
+        (outcome.document["values"]["apps/x"] == "4").then_some(())
     });
 }
 
 #[test]
-fn a_node_with_a_full_disk_goes_on_and_has_everything_when_there_is_room_again() {
+fn node_with_a_full_disk_keeps_working_and_catches_up_later() {
     let world = World::cluster(&["a", "b"]);
     world.kill_host("b");
     let Some(full) = world.serve_on_a_full_disk("b") else {
@@ -105,16 +111,16 @@ fn a_node_with_a_full_disk_goes_on_and_has_everything_when_there_is_room_again()
     world
         .run("a", &["config", "set", &format!("apps/text={text}")])
         .done();
-    let told = world.hears("b", "No space left on device");
-    assert!(told.contains("make room there"), "{told}");
+    let reported = world.wait_for_event("b", "No space left on device");
+    assert!(reported.contains("make room there"), "{reported}");
     let get = || world.run("b", &["config", "get", "apps/text"]).done();
     assert_eq!(get()["values"]["apps/text"], text);
     // The node still works normally.
-    world.create_witness("b", "web").done();
+    world.create_workload("b", "web").done();
     world.run("a", &["group", "move", "web", "b"]);
     assert!(world.runs_on("web").starts_with("b "));
 
     full.make_room();
-    world.hears("b", "is up to date again");
-    assert!(full.has("database", &text));
+    world.wait_for_event("b", "is up to date again");
+    assert!(full.file_contains("database", &text));
 }

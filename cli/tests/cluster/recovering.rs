@@ -4,13 +4,13 @@ use crate::world::{World, until};
 use std::os::unix::fs::FileExt;
 
 #[test]
-fn another_disk_gets_a_new_log_only_by_a_person_s_word() {
+fn recovery_on_another_disk_requires_confirmation() {
     let world = World::cluster(&["a"]);
     world.kill_host("a");
     let new = world.another_disk("new");
-    let recover = |word: &[&str]| {
+    let recover = |flags: &[&str]| {
         let recover = ["cluster", "recover", "--disk", &new.disk];
-        world.run("a", &[&recover[..], word].concat())
+        world.run("a", &[&recover[..], flags].concat())
     };
     let refused = recover(&[]);
     refused.refused(107, "the same services would run twice");
@@ -44,10 +44,10 @@ fn a_node_that_was_evicted_recovers_nothing() {
 }
 
 #[test]
-fn a_cluster_whose_log_is_gone_goes_on_from_one_copy() {
+fn cluster_recovers_a_lost_log_from_one_replica() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     run(&["config", "set", "apps/shop/open=yes"]).done();
     run(&["cluster", "recover", "--yes"]).refused(107, "the service of this machine runs");
     world.until_stored("a");
@@ -83,14 +83,14 @@ fn a_cluster_whose_log_is_gone_goes_on_from_one_copy() {
 
 /// The quorum disk is restored from an older backup while every machine is off.
 #[test]
-fn a_quorum_disk_that_was_put_back_undoes_no_change() {
+fn restoring_an_old_quorum_disk_loses_no_change() {
     let mut world = World::cluster(&["a", "b"]);
     let run = |world: &World, args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     // The disk's persistent state is in files next to its image.
     let files = || {
-        let folder = world.file("disk").parent().unwrap().to_owned();
-        let entries = std::fs::read_dir(folder).unwrap().map_while(Result::ok);
+        let directory = world.file("disk").parent().unwrap().to_owned();
+        let entries = std::fs::read_dir(directory).unwrap().map_while(Result::ok);
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         names
             .filter(|name| name.starts_with("disk"))
@@ -109,11 +109,11 @@ fn a_quorum_disk_that_was_put_back_undoes_no_change() {
     }
     world.kill_host("a");
     world.kill_host("b");
-    let address = world.silence_disk();
+    let address = world.stop_disk();
     for (name, bytes) in kept {
         std::fs::write(world.file(&name), bytes).unwrap();
     }
-    world.bring_disk_back(&address);
+    world.restart_disk(&address);
 
     let instances = world.instances("web");
     world.run("b", &["cluster", "start"]).done();

@@ -4,7 +4,7 @@ use crate::world::{World, until};
 use serde_json::json;
 
 /// Returns a command that logs to a file when it starts and when it receives SIGTERM.
-fn noted(world: &World, name: &str) -> String {
+fn logging_command(world: &World, name: &str) -> String {
     let notes = world.file("notes").display().to_string();
     let script = format!(
         "trap \"echo -{name} >>{notes}; exit 0\" TERM; cat /proc/$$/stat >{notes}.{name}; \
@@ -19,7 +19,7 @@ fn notes(world: &World) -> Vec<String> {
 }
 
 /// Returns the start time and PID of the named command, which give its start order.
-fn birth(world: &World, name: &str) -> [u64; 2] {
+fn start_order(world: &World, name: &str) -> [u64; 2] {
     let stat = std::fs::read_to_string(world.file(&format!("notes.{name}"))).unwrap();
     [21, 0].map(|field| stat.split(' ').nth(field).unwrap().parse().unwrap())
 }
@@ -41,13 +41,13 @@ fn until_online(world: &World, resource: &str) {
 fn resources_start_and_stop_in_the_order_of_their_needs() {
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    let service = noted(&world, "service");
+    let service = logging_command(&world, "service");
     let words = shlex::split(&service).unwrap();
     let mut create = vec!["group", "create", "web", "--"];
     create.extend(words.iter().map(String::as_str));
     run(&create).done();
     until_notes(&world, 1);
-    let command = format!("command={}", noted(&world, "cache"));
+    let command = format!("command={}", logging_command(&world, "cache"));
     let add = ["resource", "add", "web.cache", "command", &command];
     let add = [&add[..], &["--needs", "web.service"]].concat();
     assert_eq!(run(&add).done()["result"], "web is online on a");
@@ -71,7 +71,7 @@ fn resources_start_and_stop_in_the_order_of_their_needs() {
             "+service", "+cache", "-cache", "-service", "+cache", "+service"
         ]
     );
-    assert!(birth(&world, "service") < birth(&world, "cache"));
+    assert!(start_order(&world, "service") < start_order(&world, "cache"));
 
     // Dependents stop with a resource, and wait for it to start again.
     run(&["resource", "stop", "web.service"]).done();
@@ -85,14 +85,14 @@ fn resources_start_and_stop_in_the_order_of_their_needs() {
 }
 
 #[test]
-fn what_fails_starts_again_on_the_spot_and_then_elsewhere() {
+fn failed_resource_restarts_locally_and_then_fails_over() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("a", args);
-    let heard = world.file("heard");
+    let alerts = world.file("heard");
     let agent = world.file("agent");
     let script = format!(
         "#!/bin/sh\necho \"$CRM_alert_kind $CRM_alert_rsc $CRM_alert_node $CRM_alert_task $CRM_alert_recipient$word\" >>{}\n",
-        heard.display()
+        alerts.display()
     );
     std::fs::write(&agent, script).unwrap();
     let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
@@ -133,14 +133,14 @@ fn what_fails_starts_again_on_the_spot_and_then_elsewhere() {
     let because = why["reasons"][0]["because"].to_string();
     assert!(because.contains("it ended with status 1"), "{because}");
     until("the alert of the failure", || {
-        let heard = std::fs::read_to_string(&heard).ok()?;
-        let told = |line: &str| heard.lines().any(|one| one == line);
+        let alerts = std::fs::read_to_string(&alerts).ok()?;
+        let has_line = |line: &str| alerts.lines().any(|one| one == line);
         // The command exits at once, possibly before it was seen running.
         let failed = ["start", "monitor"].map(|task| format!("resource web.service a {task} anna"));
-        let failed = failed.iter().any(|line| told(line));
-        let started = told("resource web.service b start anna");
+        let failed = failed.iter().any(|line| has_line(line));
+        let started = has_line("resource web.service b start anna");
         // Only the owner sends alerts for changes.
-        let changed = told("cluster  a  changed") && !told("cluster  b  changed");
+        let changed = has_line("cluster  a  changed") && !has_line("cluster  b  changed");
         (failed && started && changed).then_some(())
     });
     run(&["config", "delete", "alerts/log"]).done();
@@ -155,7 +155,7 @@ fn what_fails_starts_again_on_the_spot_and_then_elsewhere() {
 fn a_resource_that_may_stay_failed_leaves_its_group_where_it_is() {
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let add = ["resource", "add", "web.extra", "command", "command=false"];
     // The change may be reported as complete before the command exits.
@@ -173,10 +173,10 @@ fn a_resource_that_may_stay_failed_leaves_its_group_where_it_is() {
 }
 
 #[test]
-fn a_stop_that_hangs_is_forced_after_its_time_and_another_group_never_notices() {
+fn hung_stop_is_forced_without_affecting_other_groups() {
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let deaf = ["group", "create", "deaf", "--", "sh", "-c"];
     run(&[&deaf[..], &["trap '' TERM; while :; do sleep 1; done"]].concat()).done();
@@ -195,10 +195,10 @@ fn a_stop_that_hangs_is_forced_after_its_time_and_another_group_never_notices() 
 }
 
 #[test]
-fn a_service_that_flaps_has_failed_in_the_end_and_another_group_never_notices() {
+fn flapping_service_eventually_fails_without_affecting_other_groups() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let starts = world.file("starts");
     let script = format!("echo $QCTL_NODE >>{}; sleep 0.5; exit 1", starts.display());
@@ -246,10 +246,10 @@ fn a_group_whose_monitor_is_killed_starts_again_whole() {
 }
 
 #[test]
-fn a_monitor_of_its_own_takes_only_its_own_resource_with_it() {
+fn dedicated_monitor_crash_affects_only_its_resource() {
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let starts = world.file("starts");
     let command = format!(
@@ -268,10 +268,10 @@ fn a_monitor_of_its_own_takes_only_its_own_resource_with_it() {
 }
 
 #[test]
-fn a_monitor_that_hangs_is_killed_and_named_and_starts_again_with_its_resource() {
+fn hung_monitor_is_reported_and_restarted_with_its_resource() {
     let world = World::cluster(&["a"]);
     let run = |args: &[&str]| world.run("a", args);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let starts = world.file("starts");
     run(&["group", "create", "db", "--", "sleep", "1000"]).done();
@@ -307,9 +307,9 @@ fn files_of_a_program_travel_with_its_resource() {
     let key = world.file("etc/key");
     std::fs::create_dir(world.file("etc")).unwrap();
     std::fs::write(&key, "secret").unwrap();
-    world.create_witness("a", "web").done();
-    let folder = world.file("etc").display().to_string();
-    run(&["resource", "follow", "web.service", &folder]).done();
+    world.create_workload("a", "web").done();
+    let directory = world.file("etc").display().to_string();
+    run(&["resource", "follow", "web.service", &directory]).done();
     let kept = ["config", "get", "groups/web/resources/service/files"];
     until("the cluster to have them", || {
         (run(&kept).code == 0).then_some(())
@@ -320,14 +320,14 @@ fn files_of_a_program_travel_with_its_resource() {
     std::fs::write(&large, vec![0; 200 * 1024]).unwrap();
     let large = large.display().to_string();
     run(&["resource", "follow", "web.service", &large]).done();
-    let says = |words: &str| {
+    let reports = |words: &str| {
         let shown = world.run("b", &["resource", "show", "web.service"]).done();
         let why = shown["resources"][0]["why"].as_str().unwrap_or_default();
         (why.is_empty() == words.is_empty() && why.contains(words)).then_some(())
     };
-    until("the resource to say so", || says("more than 128 KiB"));
+    until("the resource to say so", || reports("more than 128 KiB"));
     run(&["resource", "unfollow", "web.service", &large]).done();
-    until("it to say no more", || says(""));
+    until("it to say no more", || reports(""));
 
     // Both nodes share this machine, so deleting the files simulates the other node.
     let other = if world.runs_on("web").starts_with("a ") {

@@ -16,13 +16,13 @@ pub(crate) struct Sshd {
 
 impl Sshd {
     pub(crate) fn start(world: &World) -> Self {
-        let folder = world.file("ssh");
-        fs::create_dir_all(&folder).unwrap();
+        let directory = world.file("ssh");
+        fs::create_dir_all(&directory).unwrap();
         for key in ["host", "user"] {
             let mut keygen = Command::new("ssh-keygen");
             keygen
                 .args(["-q", "-t", "ed25519", "-N", "", "-f"])
-                .arg(folder.join(key));
+                .arg(directory.join(key));
             assert!(keygen.status().unwrap().success());
         }
         if nix::unistd::geteuid().is_root() {
@@ -33,7 +33,7 @@ impl Sshd {
             .unwrap()
             .local_addr()
             .unwrap();
-        let (port, at) = (address.port(), folder.display());
+        let (port, at) = (address.port(), directory.display());
         let server = format!(
             "ListenAddress {address}\nHostKey {at}/host\nAuthorizedKeysFile {at}/user.pub\nPidFile none\n\
              StrictModes no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nLogLevel ERROR\n"
@@ -42,19 +42,19 @@ impl Sshd {
             "HostName 127.0.0.1\nPort {port}\nIdentityFile {at}/user\nIdentitiesOnly yes\nIdentityAgent none\n\
              HostKeyAlias node\nUserKnownHostsFile {at}/known\nBatchMode yes\nKexAlgorithms curve25519-sha256\n"
         );
-        let host_key = fs::read_to_string(folder.join("host.pub")).unwrap();
-        fs::write(folder.join("known"), format!("node {host_key}")).unwrap();
-        fs::write(folder.join("server"), server).unwrap();
-        fs::write(folder.join("client"), client).unwrap();
+        let host_key = fs::read_to_string(directory.join("host.pub")).unwrap();
+        fs::write(directory.join("known"), format!("node {host_key}")).unwrap();
+        fs::write(directory.join("server"), server).unwrap();
+        fs::write(directory.join("client"), client).unwrap();
         let mut sshd = Command::new("/usr/sbin/sshd");
-        sshd.args(["-D", "-e", "-f"]).arg(folder.join("server"));
+        sshd.args(["-D", "-e", "-f"]).arg(directory.join("server"));
         let sshd = Self {
             process: sshd
                 .stdin(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
                 .unwrap(),
-            client_settings: folder.join("client"),
+            client_settings: directory.join("client"),
         };
         until("sshd to listen", || TcpStream::connect(address).ok());
         sshd
@@ -121,7 +121,7 @@ fn commands_reach_a_node_through_ssh_and_ssh_ends_with_them() {
 }
 
 #[test]
-fn a_command_that_needs_the_machine_itself_names_the_line_to_type() {
+fn local_only_command_suggests_the_equivalent_ssh_line() {
     let next = |args: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
         command

@@ -1,6 +1,6 @@
 //! Troubleshooting aids: the output of failed commands, warnings, and the support report.
 
-use crate::namespace::inside;
+use crate::namespace::run_in_namespace;
 use crate::world::{World, until};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
@@ -17,7 +17,11 @@ fn the_last_lines_of_a_failed_command_are_shown_to_root_on_every_node() {
     ];
     world.run("a", &create).created_a_failing_group();
     let output = until("the output", || {
-        world.typed("a", "status").document.get("output").cloned()
+        world
+            .run_line("a", "status")
+            .document
+            .get("output")
+            .cloned()
     });
     let mut lines: Vec<String> = (42..=50).map(|line| line.to_string()).collect();
     lines.push("no licence".to_owned());
@@ -30,7 +34,10 @@ fn the_last_lines_of_a_failed_command_are_shown_to_root_on_every_node() {
         rest.contains("1\n2\n3\n") && rest.contains("no licence"),
         "{rest}"
     );
-    assert_eq!(world.typed("b", "why web.service").done()["output"], output);
+    assert_eq!(
+        world.run_line("b", "why web.service").done()["output"],
+        output
+    );
     assert!(
         world
             .text("a", "why")
@@ -39,45 +46,45 @@ fn the_last_lines_of_a_failed_command_are_shown_to_root_on_every_node() {
     assert!(!world.text("b", "events").contains("no licence"));
 
     if nix::unistd::geteuid().is_root() {
-        let of_nobody = |line| {
-            let output = world.for_people("b", line).uid(NOBODY).output().unwrap();
+        let as_nobody = |line| {
+            let output = world.text_command("b", line).uid(NOBODY).output().unwrap();
             String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
         };
         for line in ["status", "why web"] {
-            let text = of_nobody(line);
+            let text = as_nobody(line);
             assert!(
                 text.contains("only root sees") && !text.contains("no licence"),
                 "{text}"
             );
         }
-        assert!(of_nobody("cluster report -").contains("only root"));
+        assert!(as_nobody("cluster report -").contains("only root"));
     } else {
         test_support::skip("the part about another user needs root");
     }
 
     // A new group with the same name does not inherit the failure.
-    world.typed("a", "group delete web --yes").done();
+    world.run_line("a", "group delete web --yes").done();
     world
-        .typed(
+        .run_line(
             "a",
             "group create web --only b -- sh -c 'echo fine; exec sleep 1000'",
         )
         .done();
-    world.typed("a", "group stop web").done();
-    assert_eq!(world.typed("a", "why web").done().get("output"), None);
+    world.run_line("a", "group stop web").done();
+    assert_eq!(world.run_line("a", "why web").done().get("output"), None);
 }
 
 #[test]
 fn a_new_group_names_the_nodes_that_lack_its_program() {
     let world = World::cluster(&["a", "b"]);
-    world.program("a", "only-on-a");
-    let created = world.typed("b", "group create web -- only-on-a -c 'exec sleep 1000'");
+    world.install_program("a", "only-on-a");
+    let created = world.run_line("b", "group create web -- only-on-a -c 'exec sleep 1000'");
     let remark = "b cannot run service: there is no program only-on-a";
     assert_eq!(created.done()["remarks"], json!([remark]));
 }
 
 fn warnings(world: &World, host: &str) -> Vec<Value> {
-    let check = world.typed(host, "cluster check").document;
+    let check = world.run_line(host, "cluster check").document;
     let findings = check["findings"].as_array().unwrap().iter();
     let warnings = findings.filter(|one| one["good"] == true && !one["next"].is_null());
     warnings.cloned().collect()
@@ -86,7 +93,7 @@ fn warnings(world: &World, host: &str) -> Vec<Value> {
 #[test]
 fn a_check_warns_of_one_node_an_unused_network_and_an_alert_without_its_program() {
     let test = "troubleshooting::a_check_warns_of_one_node_an_unused_network_and_an_alert_without_its_program";
-    inside(test, || {
+    run_in_namespace(test, || {
         let world = World::with_networks(&["a"]);
         let found = warnings(&world, "a");
         assert_eq!(found.len(), 1, "{found:#?}");
@@ -99,10 +106,10 @@ fn a_check_warns_of_one_node_an_unused_network_and_an_alert_without_its_program(
 
         world.join("b", "b", &world.invite("a", &[])).done();
         assert_eq!(warnings(&world, "a"), [Value::Null; 0]);
-        world.typed("a", "node set b address=10.9.0.2").done();
-        world.typed("a", "node set a address=10.9.0.1").done();
+        world.run_line("a", "node set b address=10.9.0.2").done();
+        world.run_line("a", "node set a address=10.9.0.1").done();
         let found = until("a warning about the network", || {
-            let status = world.typed("a", "status");
+            let status = world.run_line("a", "status");
             (status.code == 0).then(|| warnings(&world, "a").pop())?
         });
         let advice = "qctl node set a address=10.9.0.1:3343,10.7.0.1:3343; qctl node set b ";
@@ -112,7 +119,7 @@ fn a_check_warns_of_one_node_an_unused_network_and_an_alert_without_its_program(
         );
 
         world
-            .typed("a", "alert set mail program=/no/such/mailer")
+            .run_line("a", "alert set mail program=/no/such/mailer")
             .done();
         let text = "alert mail, on every node: there is no program /no/such/mailer";
         assert_eq!(warnings(&world, "a").pop().unwrap()["text"], text);
@@ -129,15 +136,15 @@ fn a_report_has_every_node_that_answers_and_no_secret() {
         "node pause b --reason 'the password is hunter5'",
         "node leave c",
     ] {
-        world.typed("a", line).done();
+        world.run_line("a", line).done();
     }
     world.kill_host("c");
     let file = world.file("report.json");
     let line = format!("cluster report {}", file.display());
     until("the node to be missed", || {
-        (world.typed("b", "status").document["nodes"][2]["state"] == "offline").then_some(())
+        (world.run_line("b", "status").document["nodes"][2]["state"] == "offline").then_some(())
     });
-    let written = world.typed("b", &line).done();
+    let written = world.run_line("b", &line).done();
     assert_eq!(
         (&written["nodes"], &written["silent"]),
         (&json!(["a", "b"]), &json!(["c"]))
@@ -159,5 +166,5 @@ fn a_report_has_every_node_that_answers_and_no_secret() {
                 .contains("the password is (left out)")
         );
     }
-    world.typed("b", &line).refused(15, "cannot be made");
+    world.run_line("b", &line).refused(15, "cannot be made");
 }

@@ -49,7 +49,7 @@ fn a_new_cluster_starts_at_the_programs_level() {
 #[test]
 fn the_upgrade_needs_consent_and_restarts_no_group() {
     let world = old_cluster();
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let instance = world.runs_on("web");
     let fingerprint = || world.text("b", "config get nodes/a/fingerprint");
     let before = fingerprint();
@@ -71,7 +71,7 @@ fn the_upgrade_needs_consent_and_restarts_no_group() {
     assert_eq!(versions(&world, "a")["level"], 1);
 
     assert_eq!(world.run("b", &upgrade).done()["changed"], true);
-    world.hears("a", "raised the cluster's protocol level to 3");
+    world.wait_for_event("a", "raised the cluster's protocol level to 3");
     assert_eq!(versions(&world, "a"), Value::Null);
     assert_eq!(fingerprint(), before);
     world.join("c", "c", &world.invite("b", &[])).done();
@@ -94,7 +94,7 @@ fn a_node_that_is_off_blocks_the_upgrade() {
 #[test]
 fn a_group_under_an_old_monitor_is_shown_until_it_restarts() {
     let world = World::cluster(&["a", "b"]);
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
     let _service = world.upgrade("b");
     until("a healthy status that names the group", || {

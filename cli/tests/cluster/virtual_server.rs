@@ -2,7 +2,7 @@
 //!
 //! Each test re-executes itself as root in a network namespace, which all its nodes share.
 
-use crate::namespace::{inside, shell};
+use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until};
 use nix::sys::signal::{Signal, kill};
 
@@ -20,7 +20,7 @@ fn has_address() -> bool {
 
 #[test]
 fn an_address_moves_with_its_group() {
-    inside("virtual_server::an_address_moves_with_its_group", || {
+    run_in_namespace("virtual_server::an_address_moves_with_its_group", || {
         shell("mount -t tmpfs tmpfs /run");
         make_network();
         let world = World::cluster(&["a", "b"]);
@@ -69,13 +69,13 @@ fn an_address_moves_with_its_group() {
 #[test]
 fn a_probe_is_reset_while_its_group_is_frozen_or_stopped() {
     let test = "virtual_server::a_probe_is_reset_while_its_group_is_frozen_or_stopped";
-    inside(test, || {
+    run_in_namespace(test, || {
         make_network();
         let world = World::cluster(&["a"]);
         let run = |args: &[&str]| world.run("a", args);
         let connect = || std::net::TcpStream::connect("127.0.0.1:61000").map_err(|why| why.kind());
         let is_reset = || connect().is_err_and(|why| why == std::io::ErrorKind::ConnectionRefused);
-        world.create_witness("a", "web").done();
+        world.create_workload("a", "web").done();
         let instance = world.runs_on("web");
         run(&["resource", "add", "web.probe", "probe", "port=61000"]).done();
         until("the port to answer", || connect().ok());
@@ -95,7 +95,7 @@ fn a_probe_is_reset_while_its_group_is_frozen_or_stopped() {
 #[test]
 fn what_stood_still_runs_no_more_when_its_address_cannot_come_back() {
     let test = "virtual_server::what_stood_still_runs_no_more_when_its_address_cannot_come_back";
-    inside(test, || {
+    run_in_namespace(test, || {
         make_network();
         let world = World::cluster(&["a"]);
         let run = |args: &[&str]| world.run("a", args);
@@ -126,7 +126,7 @@ fn what_stood_still_runs_no_more_when_its_address_cannot_come_back() {
         });
         assert_eq!(written(), before, "old code ran");
         // Otherwise the failure could be recorded after the start that should clear it.
-        world.hears("a", "web has failed");
+        world.wait_for_event("a", "web has failed");
 
         shell("ip address delete 10.9.0.50/24 dev wire");
         run(&["group", "start", "web"]).done();

@@ -39,7 +39,7 @@ fn next_limit(world: &World, watch: &mut Watch, last: &Value, new: Option<&str>)
 }
 
 #[test]
-fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
+fn watch_resumes_after_the_last_change_when_the_service_restarts() {
     let world = World::cluster(&["a"]);
     let set = |entry: &str| world.run("a", &["config", "set", entry]).done();
     set("apps/shop/limit=1");
@@ -69,7 +69,7 @@ fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
 }
 
 #[test]
-fn a_node_answers_prometheus() {
+fn node_serves_prometheus_metrics() {
     let world = World::cluster(&["a"]);
     world.kill_service("a");
     // Use a port below the ephemeral range, which other tests use.
@@ -107,17 +107,17 @@ fn a_node_answers_prometheus() {
 #[test]
 fn a_running_watch_warns_while_its_node_has_no_lease() {
     let mut world = World::cluster(&["a"]);
-    world.typed("a", "config set apps/n=1").done();
+    world.run_line("a", "config set apps/n=1").done();
     let path = world.file("watched");
     let file = File::create(&path).unwrap();
-    let mut watch = world.for_people("a", "config watch apps");
+    let mut watch = world.text_command("a", "config watch apps");
     let watch = watch.stdout(file.try_clone().unwrap()).stderr(file);
     let mut watch = watch.spawn().unwrap();
     let shows = |text| until(text, || read_to_string(&path).unwrap().find(text));
     shows("apps/n=1");
-    let address = world.silence_disk();
+    let address = world.stop_disk();
     shows("may be out of date");
-    world.bring_disk_back(&address);
+    world.restart_disk(&address);
     shows("up to date again");
     watch.kill().unwrap();
     watch.wait().unwrap();

@@ -1,6 +1,6 @@
 //! Clusters without a shared disk: the nodes a and b host one each, and c is the witness.
 
-use crate::world::{Said, World, until};
+use crate::world::{CommandOutput, World, until};
 use serde_json::Value;
 
 fn two_nodes() -> World {
@@ -14,7 +14,7 @@ fn two_nodes() -> World {
     world
 }
 
-fn join_witness(world: &World, name: &str, token: &str) -> Said {
+fn join_witness(world: &World, name: &str, token: &str) -> CommandOutput {
     let address = format!("--address={}", world.address("c"));
     world.run_with_token("c", &["witness", "join", "--name", name, &address], token)
 }
@@ -50,7 +50,7 @@ fn an_invitation_admits_only_its_own_kind_of_machine() {
 #[test]
 fn a_survivor_recovers_on_its_own_disk_when_the_deciding_node_is_lost() {
     let world = two_nodes();
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
     settles_on(&world, "b", &["a"]);
     let plan = world.run("b", &["plan", "node-fails", "a"]).done();
@@ -96,7 +96,7 @@ fn settles_on(world: &World, host: &str, voters: &[&str]) {
 #[test]
 fn a_planned_stop_moves_the_decision_to_the_other_node() {
     let world = two_nodes();
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     settles_on(&world, "a", &["a"]);
     world.run("a", &["node", "leave"]).done();
     assert_eq!(hosted(&world, "a")["decides_alone"], "b");
@@ -128,7 +128,7 @@ fn an_eviction_moves_the_decision_first_and_a_dry_run_does_not() {
 fn two_nodes_and_a_witness_survive_the_loss_of_each_and_a_restored_file() {
     let world = two_nodes();
     join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     let all = ["a", "b", "c"];
     settles_on(&world, "a", &all);
     let file = world.file("c/state/witness/quorum-disk");
@@ -192,7 +192,7 @@ fn two_nodes_and_a_witness_survive_the_loss_of_each_and_a_restored_file() {
 fn forecasts_guards_and_advice_count_a_lost_witness() {
     let world = two_nodes();
     join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
-    world.create_witness("a", "web").done();
+    world.create_workload("a", "web").done();
     world.run("a", &["group", "move", "web", "a"]).done();
     settles_on(&world, "a", &["a", "b", "c"]);
     let next = || world.run("a", &["status"]).document["groups"][0]["next"].take();

@@ -13,14 +13,14 @@ impl Folder {
         let chosen = std::env::var_os("CLUSTER_TESTS_DIR").map(PathBuf::from);
         chosen
             .or_else(memory)
-            .map_or_else(Self::new, |parent| Self::below(&parent))
+            .map_or_else(Self::new, |parent| Self::create_in(&parent))
     }
 
     pub(crate) fn new() -> Self {
-        Self::below(&std::env::temp_dir())
+        Self::create_in(&std::env::temp_dir())
     }
 
-    fn below(parent: &Path) -> Self {
+    fn create_in(parent: &Path) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("qctl-test-{}-{number}", std::process::id());

@@ -20,7 +20,7 @@ use test_support::SAFETY_VIOLATION;
 const TRIES: usize = 3;
 
 /// The timing options for the second and third attempts.
-const LONGER: [&str; TRIES - 1] = ["--takeover=8s", "--takeover=20s"];
+const RETRY_TIMINGS: [&str; TRIES - 1] = ["--takeover=8s", "--takeover=20s"];
 
 /// Marks the report of the final attempt.
 const GIVEN_UP: &str = "given up";
@@ -41,7 +41,7 @@ pub(crate) fn times(options: &[&str]) -> Option<&'static str> {
         return None;
     }
     let longer = TRY.get().checked_sub(1)?;
-    LONGER.get(longer).copied()
+    RETRY_TIMINGS.get(longer).copied()
 }
 
 /// Runs the scenario, and retries it if it fails after an event showed that the machine was late.
@@ -54,7 +54,7 @@ pub(crate) fn in_time(scenario: impl Fn()) {
     });
 }
 
-fn try_in_time(scenario: impl Fn(), mut say: impl FnMut(String)) {
+fn try_in_time(scenario: impl Fn(), mut report: impl FnMut(String)) {
     for attempt in 1.. {
         LATE.set(None);
         TRY.set(attempt - 1);
@@ -74,7 +74,7 @@ fn try_in_time(scenario: impl Fn(), mut say: impl FnMut(String)) {
         } else {
             GIVEN_UP
         };
-        say(format!(
+        report(format!(
             "MACHINE TOO LATE: {test}, try {attempt} of {TRIES}, {next}: {late}"
         ));
         if attempt >= TRIES {
@@ -84,14 +84,14 @@ fn try_in_time(scenario: impl Fn(), mut say: impl FnMut(String)) {
 }
 
 /// Records `event` if it shows lateness. It must not come from a process that the scenario stopped.
-pub(crate) fn witness(event: &Value) {
-    let tells = match event["event"].as_str() {
+pub(crate) fn record_lateness(event: &Value) {
+    let shows_lateness = match event["event"].as_str() {
         Some("late" | "fenced") => true,
         Some("stopped") => event["reason"] == "self-stop",
         Some("command-terminating") => event["why"] == "no proof of ownership came in time",
         Some(_) | None => false,
     };
-    if tells {
+    if shows_lateness {
         LATE.with_borrow_mut(|late| {
             late.get_or_insert_with(|| event.to_string());
         });
@@ -99,12 +99,12 @@ pub(crate) fn witness(event: &Value) {
 }
 
 #[test]
-fn what_fails_on_a_punctual_machine_has_failed() {
+fn failure_without_lateness_is_not_retried() {
     let tries = RefCell::new(0);
     let failed = catch_unwind(AssertUnwindSafe(|| {
         in_time(|| {
             *tries.borrow_mut() += 1;
-            witness(&serde_json::json!({"event": "defended"}));
+            record_lateness(&serde_json::json!({"event": "defended"}));
             panic!("on purpose");
         });
     }));
@@ -113,28 +113,28 @@ fn what_fails_on_a_punctual_machine_has_failed() {
 }
 
 #[test]
-fn on_a_machine_that_is_too_late_a_scenario_has_further_tries_and_no_more() {
-    let play = |late_times| {
-        let (tries, said) = (RefCell::new(0), RefCell::new(Vec::new()));
+fn late_scenario_is_retried_up_to_the_limit() {
+    let run = |late_times| {
+        let (tries, reports) = (RefCell::new(0), RefCell::new(Vec::new()));
         let given = RefCell::new(Vec::new());
         let scenario = || {
             assert_eq!(times(&["--profile=fast"]), None);
             given.borrow_mut().extend(times(&[]));
             *tries.borrow_mut() += 1;
             if *tries.borrow() <= late_times {
-                witness(&serde_json::json!({"event": "stopped", "reason": "self-stop"}));
+                record_lateness(&serde_json::json!({"event": "stopped", "reason": "self-stop"}));
                 panic!("on purpose");
             }
         };
-        let played = catch_unwind(AssertUnwindSafe(|| {
-            try_in_time(scenario, |text| said.borrow_mut().push(text));
+        let result = catch_unwind(AssertUnwindSafe(|| {
+            try_in_time(scenario, |text| reports.borrow_mut().push(text));
         }));
         let tries = tries.into_inner();
-        assert_eq!(given.into_inner(), LONGER[..tries - 1]);
-        (played.is_ok(), tries, said.into_inner().len())
+        assert_eq!(given.into_inner(), RETRY_TIMINGS[..tries - 1]);
+        (result.is_ok(), tries, reports.into_inner().len())
     };
-    assert_eq!(play(1), (true, 2, 1));
-    assert_eq!(play(TRIES), (false, TRIES, TRIES));
+    assert_eq!(run(1), (true, 2, 1));
+    assert_eq!(run(TRIES), (false, TRIES, TRIES));
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn a_failed_safety_check_is_final_even_on_a_late_machine() {
     let failed = catch_unwind(AssertUnwindSafe(|| {
         in_time(|| {
             tries.set(tries.get() + 1);
-            witness(&serde_json::json!({"event": "late"}));
+            record_lateness(&serde_json::json!({"event": "late"}));
             test_support::assert_safe!(tries.get() > 1, "on purpose");
         });
     }));

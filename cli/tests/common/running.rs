@@ -1,6 +1,6 @@
 //! A running `qctl` process whose events a test reads one by one.
 
-use crate::lateness::witness;
+use crate::lateness::record_lateness;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 use test_support::{NO_PROGRESS, assert_safe};
 
 /// Timeout for every wait. On an idle host, none takes a tenth of this.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long to wait for more output from a dead process, whose descendants may still hold the pipe
 /// open.
-const REST: Duration = Duration::from_millis(200);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A process and its output so far.
 pub(crate) struct Running {
@@ -25,11 +25,11 @@ pub(crate) struct Running {
     pub(crate) seen: Vec<Value>,
     /// Whether the test suspended or killed the process, in which case its events do not count as
     /// lateness.
-    struck: Cell<bool>,
+    signalled: Cell<bool>,
 }
 
 impl Running {
-    pub(crate) fn of(mut command: Command) -> Self {
+    pub(crate) fn spawn(mut command: Command) -> Self {
         let mut process = command.spawn().unwrap();
         let stdout = process.stdout.take().unwrap();
         let (lines_in, lines) = channel();
@@ -44,16 +44,16 @@ impl Running {
             process,
             lines,
             seen: Vec::new(),
-            struck: Cell::new(false),
+            signalled: Cell::new(false),
         }
     }
 
     /// Parses and records an output line. Returns `None` for the command's own output between
     /// events.
-    pub(crate) fn saw(&mut self, line: &str) -> Option<Value> {
+    pub(crate) fn record_line(&mut self, line: &str) -> Option<Value> {
         let value: Value = serde_json::from_str(line).ok()?;
-        if !self.struck.get() {
-            witness(&value);
+        if !self.signalled.get() {
+            record_lateness(&value);
         }
         self.seen.push(value.clone());
         Some(value)
@@ -62,10 +62,10 @@ impl Running {
     /// Reads until the named event and returns it.
     pub(crate) fn until(&mut self, event: &str) -> Value {
         loop {
-            let Ok(line) = self.lines.recv_timeout(PATIENCE) else {
+            let Ok(line) = self.lines.recv_timeout(WAIT_TIMEOUT) else {
                 panic!("{NO_PROGRESS}: no {event} in {:#?}", self.seen);
             };
-            if let Some(value) = self.saw(&line)
+            if let Some(value) = self.record_line(&line)
                 && value["event"] == event
             {
                 return value;
@@ -75,7 +75,7 @@ impl Running {
 
     pub(crate) fn signal(&self, signal: Signal) {
         if matches!(signal, Signal::SIGSTOP | Signal::SIGKILL) {
-            self.struck.set(true);
+            self.signalled.set(true);
         }
         kill(Pid::from_raw(self.process.id().cast_signed()), signal).unwrap();
     }
@@ -85,13 +85,13 @@ impl Running {
         let status = until("qctl to end", || self.process.try_wait().unwrap());
         let rest: Vec<String> = self.lines.iter().collect();
         for line in &rest {
-            self.saw(line);
+            self.record_line(line);
         }
         (status.code(), rest.join("\n"))
     }
 
     /// Requires the exit code of an owner that has lost its disk. Lateness excuses no other code.
-    pub(crate) fn ends_as_lost(&mut self) {
+    pub(crate) fn assert_exits_as_lost(&mut self) {
         let (code, _) = self.end();
         assert_safe!(code == Some(106), "exit code {code:?}: {:#?}", self.seen);
     }
@@ -102,22 +102,22 @@ impl Drop for Running {
         let _gone = self.process.kill();
         let _ended = self.process.wait();
         if std::thread::panicking() {
-            while let Ok(line) = self.lines.recv_timeout(REST) {
-                self.saw(&line);
+            while let Ok(line) = self.lines.recv_timeout(DRAIN_TIMEOUT) {
+                self.record_line(&line);
             }
         }
     }
 }
 
 /// Calls `poll` until it returns a value, and panics on timeout.
-pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
-        if let Some(seen) = look() {
+        if let Some(seen) = poll() {
             return seen;
         }
         assert!(
-            began.elapsed() < PATIENCE,
+            began.elapsed() < WAIT_TIMEOUT,
             "{NO_PROGRESS}: waited for {what} in vain"
         );
         std::thread::sleep(Duration::from_millis(10));
@@ -128,7 +128,7 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 pub(crate) fn until_safe(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert_safe!(began.elapsed() < PATIENCE, "waited for {what} in vain");
+        assert_safe!(began.elapsed() < WAIT_TIMEOUT, "waited for {what} in vain");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn validator(name: &str) -> Validator {
 }
 
 /// Panics with each error and its location unless the document matches the schema that it names.
-pub(crate) fn hold_to_schema(document: &Value) {
+pub(crate) fn assert_schema_valid(document: &Value) {
     let name = document["schema"].as_str().unwrap();
     let (name, version) = name.split_once('/').unwrap();
     assert_eq!(version, "1", "{name}");

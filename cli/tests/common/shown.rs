@@ -6,11 +6,11 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 /// Provides the working directory for `qctl`, and normalizes its output for snapshots.
-pub(crate) trait Shown {
+pub(crate) trait CliFixture {
     fn directory(&self) -> &Path;
 
     /// Replaces the parts of `text` that vary between runs.
-    fn stable(&self, text: &str) -> String;
+    fn normalize(&self, text: &str) -> String;
 
     /// Builds a `qctl` command with space-separated arguments, in the test directory.
     fn qctl(&self, arguments: &str) -> Command {
@@ -44,7 +44,7 @@ pub(crate) trait Shown {
         let document: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| {
             panic!("{arguments}: {error}: {}", self.show(&output));
         });
-        crate::schema::hold_to_schema(&document);
+        crate::schema::assert_schema_valid(&document);
         (document, output.status.code().unwrap())
     }
 
@@ -52,6 +52,6 @@ pub(crate) trait Shown {
         let mut text = String::from_utf8(output.stdout.clone()).unwrap();
         text.push_str(&String::from_utf8(output.stderr.clone()).unwrap());
         writeln!(text, "[{}]", output.status.code().unwrap()).unwrap();
-        self.stable(&text)
+        self.normalize(&text)
     }
 }

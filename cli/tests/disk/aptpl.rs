@@ -1,7 +1,7 @@
 //! APTPL is a state of the whole disk: every REGISTER keeps it unless the user says otherwise.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 
 impl World {
     pub(crate) fn has_aptpl(&self, disk: &str) -> bool {
@@ -42,11 +42,11 @@ fn every_verb_that_registers_keeps_aptpl() {
 fn an_existing_key_switches_aptpl_on_and_off() {
     let world = World::after(&["disk pr register emu:q?nexus=a --key 0xa"]);
     for verb in ["register --key 0xa", "repair --yes"] {
-        world.does(&format!("{verb} emu:q?nexus=a --aptpl"));
+        world.run_pr(&format!("{verb} emu:q?nexus=a --aptpl"));
         assert!(world.has_aptpl("q"), "{verb}");
-        let again = world.does(&format!("{verb} emu:q?nexus=a --aptpl"));
+        let again = world.run_pr(&format!("{verb} emu:q?nexus=a --aptpl"));
         assert_eq!(again["commands"].as_array().unwrap().len(), 0, "{verb}");
-        let off = world.does(&format!("{verb} emu:q?nexus=a --no-aptpl"));
+        let off = world.run_pr(&format!("{verb} emu:q?nexus=a --no-aptpl"));
         assert!(!world.has_aptpl("q"), "{verb}");
         assert!(off["remarks"].to_string().contains("off for all hosts"));
     }

@@ -1,11 +1,11 @@
 //! Bad input gives a clear error with a next step and the right exit code, and changes nothing.
 
 use super::world::{World, argument};
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 
 #[test]
-fn a_device_that_is_not_there() {
+fn missing_device_is_reported() {
     assert_snapshot!(World::new().run("disk show /dev/absent"), @r#"
     error: /dev/absent: there is no such device
       next: `qctl disk list` shows the disks of this host
@@ -26,7 +26,7 @@ fn a_device_that_is_not_there() {
 }
 
 #[test]
-fn a_plain_file_is_no_disk() {
+fn plain_file_is_rejected() {
     let world = World::new();
     let file = argument(&world.write("file", b"bytes"));
     assert_snapshot!(world.run(&format!("disk show {file}")), @r#"
@@ -37,7 +37,7 @@ fn a_plain_file_is_no_disk() {
 }
 
 #[test]
-fn a_character_device_is_no_disk() {
+fn character_device_is_rejected() {
     assert_snapshot!(World::new().run("disk show /dev/null"), @r#"
     error: /dev/null is a character device, not a disk
       next: `qctl disk list` shows the disks of this host
@@ -46,7 +46,7 @@ fn a_character_device_is_no_disk() {
 }
 
 #[test]
-fn names_of_emulated_disks_have_rules() {
+fn invalid_emulated_disk_names_are_rejected() {
     let world = World::new();
     assert_snapshot!(world.run("disk show emu:q"), @r#"
     error: emu:q: which host is asking? add ?nexus=NAME (any name; each host has its own)
@@ -79,7 +79,7 @@ fn a_file_that_is_not_an_emulated_unit_is_not_overwritten() {
 }
 
 #[test]
-fn key_zero_and_bare_digits() {
+fn key_zero_and_bare_digits_are_rejected() {
     let world = World::new();
     assert_snapshot!(world.run("disk pr register emu:q?nexus=a --key 0x0"), @r#"
     error: invalid value '0x0' for '--key <KEY>': key 0 means "no key" and cannot be registered; to remove a registration use `qctl disk pr unregister`
@@ -107,7 +107,7 @@ fn key_zero_and_bare_digits() {
 }
 
 #[test]
-fn types_are_names() {
+fn bare_type_number_is_rejected() {
     assert_snapshot!(World::new().run("disk pr reserve emu:q?nexus=a --type 5"), @r#"
     error: invalid value '5' for '--type <TYPE>': 5 is we-ro by the numbers of SCSI (scsi:5), and we-ar by the numbers of NVMe (nvme:5): say which
 

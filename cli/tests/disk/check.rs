@@ -1,7 +1,7 @@
 //! `qctl disk check` and its verdicts: fit, unfit and not proven.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 use scsi::device::Data;
 use scsi::disk::Options;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Timeout for disk commands. None takes a tenth of this.
-const PATIENCE: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The point that the tests ignore, because disk speed depends on the machine's load.
 const SPEED: &str = "fast-enough";
@@ -110,7 +110,7 @@ fn two_nexuses_prove_a_disk_fit_and_leave_it_as_it_was() {
 }
 
 #[test]
-fn it_ends_with_a_sentence_that_says_what_to_do() {
+fn check_ends_with_a_recommendation() {
     let world = World::with_disk();
     let disk = "emu:q?nexus=a";
     let weak = "emu:weak?nexus=a&behaviour=tgt";
@@ -135,9 +135,9 @@ fn it_ends_with_a_sentence_that_says_what_to_do() {
         ),
     ] {
         let (document, _) = world.document(&format!("disk check {line}"));
-        let said = document["conclusion"].as_str().unwrap();
+        let printed = document["conclusion"].as_str().unwrap();
         let slow = answer(&document, SPEED) == Some("failed");
-        assert!(slow || said.starts_with(wanted), "{said}");
+        assert!(slow || printed.starts_with(wanted), "{printed}");
     }
     let page = world.run(&format!("disk check {disk}"));
     let last = page.lines().rev().nth(1).unwrap();
@@ -189,7 +189,7 @@ fn a_unit_without_aptpl_is_unfit() {
 }
 
 #[test]
-fn a_disk_that_says_good_to_aptpl_and_does_not_keep_it_is_unfit() {
+fn disk_that_silently_ignores_aptpl_is_unfit() {
     let world = World::new();
     let mut command = world.qctl("--json --fault");
     command.arg("opcode 5e/02: clear 3/01");
@@ -206,7 +206,7 @@ fn a_disk_that_says_good_to_aptpl_and_does_not_keep_it_is_unfit() {
 }
 
 #[test]
-fn a_disk_that_lets_strangers_write_is_unfit() {
+fn disk_that_accepts_conflicting_writes_is_unfit() {
     let world = World::new();
     let mut command = world.qctl("--json --fault");
     // A WRITE that should conflict returns GOOD, although nothing is written.
@@ -246,7 +246,7 @@ fn a_disk_that_lets_strangers_write_is_unfit() {
 }
 
 #[test]
-fn a_disk_in_use_is_not_tried_out() {
+fn destructive_check_refuses_a_disk_in_use() {
     let world = World::after(&["disk pr register emu:q?nexus=theirs --key 0xf0"]);
     assert_snapshot!(world.run("disk check emu:q?nexus=a --destructive"), @r#"
     error: emu:q?nexus=a is not tried out: somebody uses it; registered: 0xf0; reservation: none
@@ -262,7 +262,7 @@ fn a_disk_in_use_is_not_tried_out() {
 }
 
 #[test]
-fn content_is_worth_something_unless_scratch_says_otherwise() {
+fn disk_with_content_requires_scratch() {
     let world = World::new();
     let mut block = vec![0; 512];
     block[..4].copy_from_slice(b"XFSB");
@@ -285,12 +285,12 @@ fn content_at_the_end_of_a_disk_counts_and_unknown_bytes_are_content() {
     block[100] = 1;
     for lba in [last, 3] {
         write_block(&world, lba, &block);
-        let said = world.run("disk check emu:q?nexus=a --destructive");
+        let printed = world.run("disk check emu:q?nexus=a --destructive");
         assert!(
-            said.contains("it carries bytes that are not recognised"),
-            "{said}"
+            printed.contains("it carries bytes that are not recognised"),
+            "{printed}"
         );
-        assert!(said.trim_end().ends_with("[107]"), "{said}");
+        assert!(printed.trim_end().ends_with("[107]"), "{printed}");
         write_block(&world, last, &[0; 512]);
     }
     write_block(&world, 3, &[0; 512]);
@@ -392,22 +392,23 @@ fn write_block(world: &World, lba: u64, block: &[u8]) {
     let mut disk = scsi::disk::open(&name, &Options::default()).unwrap();
     let path = &mut disk.paths[0];
     // Consume the unit attention of the new nexus.
-    path.reservations.perform(&Verb::TestUnitReady, PATIENCE);
+    path.reservations
+        .perform(&Verb::TestUnitReady, COMMAND_TIMEOUT);
     let write = Command::Write {
         range: BlockRange::new(lba, 1),
         access: Access::FUA,
     };
     let device = path.device.as_mut().unwrap();
     let done = device
-        .execute(&write.cdb(), Data::Out(block), PATIENCE)
+        .execute(&write.cdb(), Data::Out(block), COMMAND_TIMEOUT)
         .unwrap();
     assert_eq!(done.status, Status::GOOD);
 }
 
 fn power_cycle(world: &World) {
     let name = format!("emu:{}?nexus=power", world.directory().join("q").display());
-    let mut device = scsi::emulated::open(&name, PATIENCE).unwrap();
-    device.power_cycle(PATIENCE).unwrap();
+    let mut device = scsi::emulated::open(&name, COMMAND_TIMEOUT).unwrap();
+    device.power_cycle(COMMAND_TIMEOUT).unwrap();
 }
 
 #[test]

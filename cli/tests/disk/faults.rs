@@ -2,7 +2,7 @@
 //! as unknown.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -24,7 +24,7 @@ fn with_fault(world: &World, schedule: &str, arguments: &str) -> std::process::O
 
 fn error(output: &std::process::Output) -> Value {
     let document: Value = serde_json::from_slice(&output.stdout).unwrap();
-    crate::schema::hold_to_schema(&document);
+    crate::schema::assert_schema_valid(&document);
     assert_eq!(
         document["error"]["code"],
         output.status.code().unwrap(),
@@ -38,7 +38,7 @@ fn text(world: &World, schedule: &str, arguments: &str) -> String {
 }
 
 #[test]
-fn a_disk_that_hangs_is_given_up_at_the_time_limit() {
+fn hung_disk_times_out() {
     let world = registered();
     assert_snapshot!(text(&world, "PR-IN: hang", "disk pr keys emu:q?nexus=a --timeout 1s"), @r#"
     {
@@ -66,7 +66,7 @@ fn a_change_that_is_not_answered_is_unknown() {
 }
 
 #[test]
-fn a_connection_that_goes_before_the_answer_leaves_the_change_unknown() {
+fn dropped_connection_leaves_the_outcome_unknown() {
     let world = registered();
     let line = "disk pr reserve emu:q?nexus=a --type we";
     let output = with_fault(&world, "PR-RESERVE: transport", line);
@@ -86,7 +86,7 @@ fn a_connection_that_goes_before_the_answer_leaves_the_change_unknown() {
 }
 
 #[test]
-fn a_good_that_lies_is_found_out_by_reading_back() {
+fn read_back_detects_a_false_good_status() {
     let world = registered();
     assert_snapshot!(text(&world, "PR-RESERVE: lie", "disk pr reserve emu:q?nexus=a --type we"), @r#"
     {
@@ -107,7 +107,7 @@ fn a_good_that_lies_is_found_out_by_reading_back() {
 }
 
 #[test]
-fn a_reply_that_is_cut_short_is_not_believed() {
+fn truncated_reply_is_rejected() {
     let world = registered();
     for length in [0, 1, 7, 8, 15, 24, 40] {
         let schedule = format!("PR-IN: truncate {length}");
@@ -150,7 +150,7 @@ fn sense_becomes_the_exit_code_of_its_kind() {
 }
 
 #[test]
-fn an_attention_on_a_change_is_said_and_not_retried() {
+fn unit_attention_on_a_change_is_reported_without_retry() {
     let world = registered();
     let line = "disk pr reserve emu:q?nexus=a --type we";
     assert_snapshot!(text(&world, "PR-RESERVE: sense 06/2a/03", line), @r#"
@@ -164,7 +164,7 @@ fn an_attention_on_a_change_is_said_and_not_retried() {
 }
 
 #[test]
-fn show_prints_what_it_can_find_out_of_a_sick_disk() {
+fn show_prints_partial_results_for_a_faulty_disk() {
     let world = registered();
     let output = with_fault(&world, "on PR-IN: drop", "disk show emu:q?nexus=a");
     assert_eq!(output.status.code(), Some(35));
@@ -195,7 +195,12 @@ fn a_schedule_that_is_wrong_is_refused() {
 }
 
 /// Starts `qctl` with a fault schedule, and waits until it has sent `verb`.
-fn sent(world: &World, schedule: &str, arguments: &str, verb: &str) -> std::process::Child {
+fn spawn_until_sent(
+    world: &World,
+    schedule: &str,
+    arguments: &str,
+    verb: &str,
+) -> std::process::Child {
     let mut command = world.qctl("--json --trace");
     command.args(["--fault", schedule]);
     command.args(arguments.split_whitespace());
@@ -223,7 +228,7 @@ fn interrupt(child: &std::process::Child) {
 fn an_interrupted_change_finishes_its_read_back() {
     let world = registered();
     let line = "disk pr reserve emu:q?nexus=a --type we";
-    let child = sent(&world, "PR-RESERVE: delay 1s", line, "-> PR RESERVE");
+    let child = spawn_until_sent(&world, "PR-RESERVE: delay 1s", line, "-> PR RESERVE");
     interrupt(&child);
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0));
@@ -235,7 +240,7 @@ fn an_interrupted_change_finishes_its_read_back() {
 fn a_change_that_is_interrupted_twice_is_unknown() {
     let world = registered();
     let line = "disk pr reserve emu:q?nexus=a --type we --timeout 1h";
-    let mut child = sent(&world, "PR-RESERVE: hang", line, "-> PR RESERVE");
+    let mut child = spawn_until_sent(&world, "PR-RESERVE: hang", line, "-> PR RESERVE");
     // Pending signals of one kind coalesce, so repeat until the process exits.
     while child.try_wait().unwrap().is_none() {
         interrupt(&child);
@@ -254,7 +259,7 @@ fn a_change_that_is_interrupted_twice_is_unknown() {
 #[test]
 fn a_hangup_during_the_wait_of_a_clear_leaves_no_temporary_key() {
     let world = registered();
-    world.does("reserve emu:q?nexus=a --type we");
+    world.run_pr("reserve emu:q?nexus=a --type we");
     let before = world.state("q");
     // `env` undoes a `nohup` around the tests.
     let mut child = std::process::Command::new("env")

@@ -2,7 +2,7 @@
 //! the exit code.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
@@ -32,16 +32,20 @@ impl World {
     }
 
     /// Runs the agent and asserts its exit code and message.
-    fn expect(&self, host: &str, lines: &str, code: i32, says: &str) {
+    fn expect(&self, host: &str, lines: &str, code: i32, expected: &str) {
         let output = self.fence(host, lines);
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{host}: {lines}: {said}");
-        assert!(said.contains(says), "{host}: {lines}: {said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(
+            output.status.code(),
+            Some(code),
+            "{host}: {lines}: {stderr}"
+        );
+        assert!(stderr.contains(expected), "{host}: {lines}: {stderr}");
     }
 }
 
 #[test]
-fn nodes_are_let_in_and_cut_off_and_know_it() {
+fn nodes_are_unfenced_and_fenced_and_detect_it() {
     let world = World::new();
     for host in ["a", "b", "c"] {
         let on = format!("action=on\nnodename={host}\nport={host}\ncrm_feature_set=3.16.2");
@@ -97,7 +101,7 @@ fn two_nodes_that_fence_each_other_do_not_both_win() {
 }
 
 #[test]
-fn what_cannot_be_done_is_said_and_changes_nothing() {
+fn impossible_actions_are_reported_and_change_nothing() {
     let world = World::after(&[
         "disk pr register emu:q1?nexus=x --key 0x1",
         "disk pr reserve emu:q1?nexus=x --type ea",
@@ -118,9 +122,9 @@ fn what_cannot_be_done_is_said_and_changes_nothing() {
         1,
         "no emulated disk",
     );
-    let told = world.fence("a", "action=metadata");
-    assert_eq!(told.status.code(), Some(0));
-    assert!(told.stdout.starts_with(b"<?xml"));
+    let metadata = world.fence("a", "action=metadata");
+    assert_eq!(metadata.status.code(), Some(0));
+    assert!(metadata.stdout.starts_with(b"<?xml"));
 }
 
 #[test]

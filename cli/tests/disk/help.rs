@@ -1,11 +1,11 @@
 //! Help, completions, manual pages and usage errors.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 
 #[test]
-fn help_says_what_there_is_and_shows_examples() {
+fn help_lists_commands_and_examples() {
     let world = World::new();
     assert_snapshot!(world.run("disk -h"), @r#"
     Inspect a shared disk, reserve it, reset it
@@ -152,7 +152,7 @@ fn every_verb_of_disk_has_examples() {
 }
 
 #[test]
-fn usage_errors_end_with_1_and_not_with_clap_s_2() {
+fn usage_errors_exit_with_1_instead_of_2() {
     let world = World::new();
     assert_snapshot!(world.run("disk pr register emu:q?nexus=a"), @r#"
     error: the following required arguments were not provided:

@@ -1,7 +1,7 @@
 //! Persistent and SPC-2 `reserve` and `release`, and holding a reservation while a command runs.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -16,7 +16,7 @@ fn registered() -> World {
 }
 
 #[test]
-fn one_reserves_and_the_other_conflicts() {
+fn second_reserve_conflicts() {
     let world = registered();
     assert_snapshot!(world.run("disk pr reserve emu:q?nexus=a --type we"), @r#"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
@@ -146,7 +146,7 @@ fn one_reserves_and_the_other_conflicts() {
 }
 
 #[test]
-fn who_is_not_registered_is_told_to_register() {
+fn unregistered_host_is_advised_to_register() {
     assert_snapshot!(World::new().run("disk pr reserve emu:q?nexus=a --type we"), @r#"
     error: this host is not registered on emu:q?nexus=a
       next: qctl disk pr register 'emu:q?nexus=a' --key 0x...
@@ -280,7 +280,7 @@ fn a_reset_ends_an_spc2_reservation_with_a_plan_first() {
 }
 
 #[test]
-fn a_command_runs_while_the_disk_is_reserved_and_its_status_is_ours() {
+fn command_runs_under_the_reservation_and_its_status_is_propagated() {
     let world = World::new();
     world.write(
         "job",
@@ -297,7 +297,7 @@ fn a_command_runs_while_the_disk_is_reserved_and_its_status_is_ours() {
 }
 
 #[test]
-fn what_a_command_leaves_in_the_background_ends_with_the_reservation() {
+fn background_processes_end_with_the_reservation() {
     let world = World::new();
     // One background process stays in the command's session, and the other detaches like a daemon.
     world.write(

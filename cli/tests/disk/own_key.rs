@@ -1,7 +1,7 @@
 //! A key at more than one nexus, and the ways to name a victim.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 
 /// Creates a disk that the session `old` holds under the same key as `a`. `c` is another host.
@@ -25,7 +25,7 @@ fn a_host_takes_its_key_back_from_an_old_session() {
     ] {
         let world = held_by_an_old_session("standard", "we-ro");
         assert_eq!(world.code(&format!("disk pr {verb} emu:q?nexus=a")), 107);
-        world.does(&format!("{verb} emu:q?nexus=a --yes"));
+        world.run_pr(&format!("{verb} emu:q?nexus=a --yes"));
         assert_eq!(world.state("q"), "we-ro: a=0xa* c=0xc", "{verb}");
     }
 }
@@ -34,7 +34,7 @@ fn a_host_takes_its_key_back_from_an_old_session() {
 fn without_the_option_the_old_session_keeps_the_key() {
     let world = held_by_an_old_session("standard", "we-ro");
     let before = world.state("q");
-    world.does("repair emu:q?nexus=a --yes");
+    world.run_pr("repair emu:q?nexus=a --yes");
     assert_eq!(
         world.code("disk pr preempt emu:q?nexus=a --victim holder --yes"),
         107
@@ -45,8 +45,8 @@ fn without_the_option_the_old_session_keeps_the_key() {
 #[test]
 fn the_plan_lists_every_nexus_that_loses_the_key() {
     let world = held_by_an_old_session("standard", "we-ro");
-    world.does("register emu:q?nexus=older --key 0xa");
-    let plan = world.does("repair emu:q?nexus=a --own-key --dry-run");
+    world.run_pr("register emu:q?nexus=older --key 0xa");
+    let plan = world.run_pr("repair emu:q?nexus=a --own-key --dry-run");
     assert_snapshot!(format!("{:#}", plan["losses"]), @r#"
     [
       "0xa at iqn.2026-01.invalid.emulated:old,i,0x800000000001>1 (an old session, or another host with this key) loses its registration",
@@ -62,7 +62,7 @@ fn the_holder_changes_the_type_with_one_command() {
         "disk pr register emu:q?nexus=a --key 0xa",
         "disk pr reserve emu:q?nexus=a --type we",
     ]);
-    let change = world.does("preempt emu:q?nexus=a --own-key --type ea-ro --yes");
+    let change = world.run_pr("preempt emu:q?nexus=a --own-key --type ea-ro --yes");
     assert_eq!(change["commands"].as_array().unwrap().len(), 1);
     assert_eq!(world.state("q"), "ea-ro: a=0xa*");
 }
@@ -72,8 +72,8 @@ fn the_holder_changes_the_type_with_one_command() {
 fn an_all_registrants_reservation_outlives_the_removal_of_an_old_session() {
     for behaviour in ["standard", "lio"] {
         let world = held_by_an_old_session(behaviour, "we-ar");
-        world.does("unregister emu:q?nexus=c");
-        world.does("repair emu:q?nexus=a --own-key --yes");
+        world.run_pr("unregister emu:q?nexus=c");
+        world.run_pr("repair emu:q?nexus=a --own-key --yes");
         assert_eq!(world.state("q"), "we-ar: a=0xa*", "{behaviour}");
     }
 }
@@ -96,9 +96,9 @@ fn a_reservation_that_stays_with_an_unknown_nexus_ends_with_36() {
         assert_eq!(code, 36, "{document:#}");
         assert!(document["error"]["next"].to_string().contains("--own-key"));
     }
-    world.does("register emu:q?nexus=a --key 0xa");
-    world.does("preempt emu:q?nexus=a --own-key --key 0xa --no-abort --yes");
-    world.does("unregister emu:q?nexus=a --key 0xa");
+    world.run_pr("register emu:q?nexus=a --key 0xa");
+    world.run_pr("preempt emu:q?nexus=a --own-key --key 0xa --no-abort --yes");
+    world.run_pr("unregister emu:q?nexus=a --key 0xa");
     assert_eq!(world.code("disk pr holder emu:q?nexus=a"), 36);
 }
 
@@ -109,9 +109,9 @@ fn the_holder_is_preempted_without_naming_its_key() {
         world.code("disk pr preempt emu:q?nexus=c --victim 0x0 --yes"),
         1
     );
-    world.does("preempt emu:q?nexus=c --victim holder --yes");
+    world.run_pr("preempt emu:q?nexus=c --victim holder --yes");
     assert_eq!(world.state("q"), "we-ro: c=0xc*");
-    world.does("release emu:q?nexus=c");
+    world.run_pr("release emu:q?nexus=c");
     assert_eq!(
         world.code("disk pr preempt emu:q?nexus=c --victim holder --yes"),
         105
@@ -122,9 +122,9 @@ fn the_holder_is_preempted_without_naming_its_key() {
 fn key_zero_takes_over_an_all_registrants_reservation() {
     for victim in ["0x0", "holder"] {
         let world = held_by_an_old_session("standard", "we-ar");
-        let plan = world.does("preempt emu:q?nexus=c --victim 0xa --type we --dry-run");
+        let plan = world.run_pr("preempt emu:q?nexus=c --victim 0xa --type we --dry-run");
         assert!(plan["remarks"].to_string().contains("has no effect"));
-        world.does(&format!(
+        world.run_pr(&format!(
             "preempt emu:q?nexus=c --victim {victim} --type we --yes"
         ));
         assert_eq!(world.state("q"), "we: c=0xc*");
@@ -139,7 +139,7 @@ fn the_old_key_is_named_where_the_disk_does_not_report_it() {
     assert_eq!(world.code(&format!("{line} --old-key 0xf")), 24);
     assert_eq!(world.code(&format!("{line} --old-key 0xa")), 0);
     assert_eq!(
-        world.does("keys emu:q?nexus=a")["keys"],
+        world.run_pr("keys emu:q?nexus=a")["keys"],
         serde_json::json!(["0xb"])
     );
 }
@@ -150,7 +150,7 @@ fn another_initiator_that_holds_under_the_same_key_is_left_alone() {
     let (document, code) = world.document("disk pr release emu:q?nexus=a --key 0xa");
     assert_eq!(code, 36, "{document:#}");
     assert!(!document["error"]["next"].to_string().contains("preempt"));
-    let remarks = world.does("unregister emu:q?nexus=a --key 0xa")["remarks"].to_string();
+    let remarks = world.run_pr("unregister emu:q?nexus=a --key 0xa")["remarks"].to_string();
     assert!(remarks.contains("holds the reservation"), "{remarks}");
     assert_eq!(world.state("q"), "we-ro: c=0xc old=0xa*");
 }

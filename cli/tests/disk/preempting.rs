@@ -1,7 +1,7 @@
 //! Commands that take access away from other hosts: their plans, confirmation and results.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 
 fn held_by_a() -> World {
@@ -146,7 +146,7 @@ fn preempting_the_holder_takes_over() {
 }
 
 #[test]
-fn preempting_somebody_else_takes_nothing() {
+fn preempting_a_non_holder_leaves_the_reservation() {
     let world = held_by_a();
     assert_snapshot!(world.run("disk pr preempt emu:q?nexus=b --victim nexus:c --no-abort --yes"), @r#"
     emu:q?nexus=b  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
@@ -194,7 +194,7 @@ fn a_token_of_an_earlier_state_is_refused() {
 }
 
 #[test]
-fn preempting_one_s_own_key_needs_an_option() {
+fn preempting_the_own_key_needs_an_option() {
     let world = held_by_a();
     assert_snapshot!(world.run("disk pr preempt emu:q?nexus=a --victim 0xa --yes"), @r#"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
@@ -219,7 +219,7 @@ fn preempting_one_s_own_key_needs_an_option() {
 }
 
 #[test]
-fn a_victim_that_is_not_there_is_not_there() {
+fn unknown_victim_is_reported() {
     let world = held_by_a();
     assert_snapshot!(world.run("disk pr preempt emu:q?nexus=a --victim 0xd --yes"), @r#"
     error: 0xd is not registered on emu:q?nexus=a
@@ -239,7 +239,7 @@ fn a_victim_that_is_not_there_is_not_there() {
 }
 
 #[test]
-fn the_beginning_of_a_name_fences_nobody() {
+fn name_prefix_does_not_match_a_victim() {
     let world = held_by_a();
     assert_eq!(
         world.code("disk pr register emu:q?nexus=node10 --key 0x10"),
@@ -272,7 +272,7 @@ fn another_wwid_is_refused() {
 }
 
 #[test]
-fn clear_says_who_loses_what_and_removes_everything() {
+fn clear_lists_the_losses_and_removes_everything() {
     let world = held_by_a();
     let line = "disk pr clear emu:q?nexus=c";
     assert_snapshot!(world.run(&format!("{line} --dry-run")), @r#"
@@ -313,7 +313,7 @@ fn clear_says_who_loses_what_and_removes_everything() {
 }
 
 #[test]
-fn a_disk_without_replace_lost_says_so() {
+fn unsupported_replace_lost_is_reported() {
     let world = held_by_a();
     let line = "disk pr replace-lost emu:q?nexus=a --new-key 0xd --type we";
     assert_snapshot!(world.run(&format!("{line} --yes")), @r#"

@@ -1,7 +1,7 @@
 //! Read-only subcommands.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 
 fn two_registrants() -> World {
@@ -13,7 +13,7 @@ fn two_registrants() -> World {
 }
 
 #[test]
-fn a_verb_that_looks_makes_no_disk() {
+fn read_only_commands_do_not_create_a_disk() {
     let world = World::new();
     for verb in [
         "disk show",
@@ -27,12 +27,12 @@ fn a_verb_that_looks_makes_no_disk() {
         "log show",
         "log verify",
     ] {
-        let said = world.run(&format!("{verb} emu:q?nexus=a"));
+        let printed = world.run(&format!("{verb} emu:q?nexus=a"));
         assert!(
-            said.starts_with("error: there is no emulated disk q"),
-            "{verb}: {said}"
+            printed.starts_with("error: there is no emulated disk q"),
+            "{verb}: {printed}"
         );
-        assert!(said.ends_with("[105]\n"), "{verb}: {said}");
+        assert!(printed.ends_with("[105]\n"), "{verb}: {printed}");
     }
     assert!(!world.directory().join("q").exists());
 }
@@ -107,10 +107,10 @@ fn show_explains_who_is_registered_who_holds_and_what_a_preempt_would_do() {
 }
 
 #[test]
-fn show_tells_whose_log_is_on_the_disk_and_the_times_in_force() {
+fn show_prints_the_cluster_and_timings_of_the_log() {
     let world = World::after(&["log create emu:q?nexus=a --cluster alpha --profile fast"]);
     let page = world.run("disk show emu:q?nexus=b");
-    let of_log: Vec<&str> = page
+    let log_lines: Vec<&str> = page
         .lines()
         .filter(|line| line.starts_with("log ") || line.starts_with("times "))
         .map(|line| {
@@ -119,7 +119,7 @@ fn show_tells_whose_log_is_on_the_disk_and_the_times_in_force() {
         })
         .collect();
     assert_eq!(
-        of_log,
+        log_lines,
         [
             " \"alpha\"; nobody has claimed it yet",
             "times       profile fast of mode pr: defence every 100 ms, challenge wait 250 ms, self-stop after 245 ms, \
@@ -137,7 +137,7 @@ fn show_tells_whose_log_is_on_the_disk_and_the_times_in_force() {
 }
 
 #[test]
-fn show_tells_it_to_programs() {
+fn show_prints_json() {
     assert_snapshot!(two_registrants().json("disk show emu:q?nexus=b"), @r#"
     {
       "schema": "disk-show/1",
@@ -239,7 +239,7 @@ fn show_tells_it_to_programs() {
 }
 
 #[test]
-fn an_old_unit_has_fewer_verbs_and_show_says_so() {
+fn show_lists_the_missing_capabilities_of_an_old_unit() {
     let world = World::after(&["disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa"]);
     assert_snapshot!(world.run("disk show emu:q?nexus=a"), @r#"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
@@ -276,7 +276,7 @@ fn an_old_unit_has_fewer_verbs_and_show_says_so() {
 }
 
 #[test]
-fn keys_holder_and_status() {
+fn keys_holder_and_status_print_the_state() {
     let world = two_registrants();
     assert_snapshot!(world.run("disk pr keys emu:q?nexus=a"), @r#"
     generation 2, 2 registrations
@@ -350,7 +350,7 @@ fn keys_holder_and_status() {
 }
 
 #[test]
-fn nobody_holds_is_answered_no() {
+fn holder_exits_36_without_a_reservation() {
     let world = World::after(&["disk pr register emu:q?nexus=a --key 0xa"]);
     assert_snapshot!(world.run("disk pr holder emu:q?nexus=a"), @r#"
     none
@@ -359,7 +359,7 @@ fn nobody_holds_is_answered_no() {
 }
 
 #[test]
-fn attentions_are_told_once() {
+fn unit_attentions_are_reported_once() {
     let world = two_registrants();
     assert_eq!(world.code("disk reset --lun emu:q?nexus=a --yes"), 0);
     assert_snapshot!(world.run("disk pr keys emu:q?nexus=b"), @r#"
@@ -378,7 +378,7 @@ fn attentions_are_told_once() {
 }
 
 #[test]
-fn audit_finds_nothing_wrong_where_nothing_is() {
+fn audit_passes_on_a_healthy_disk() {
     assert_snapshot!(two_registrants().run("disk pr audit emu:q?nexus=b"), @r#"
     emu:q?nexus=b  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
     generation  2

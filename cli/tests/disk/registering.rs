@@ -1,7 +1,7 @@
 //! `register`, `unregister`, `move`.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 use serde_json::Value;
 
@@ -110,7 +110,7 @@ fn registering_the_same_key_again_sends_nothing() {
 }
 
 #[test]
-fn another_key_wants_replace() {
+fn changing_the_key_requires_replace() {
     let world = World::after(&["disk pr register emu:q?nexus=a --key 0xa"]);
     assert_snapshot!(world.run("disk pr register emu:q?nexus=a --key 0xb"), @r#"
     error: emu:q?nexus=a has 0xa registered already
@@ -176,7 +176,7 @@ fn unregister_takes_the_reservation_with_it() {
 }
 
 #[test]
-fn a_disk_that_does_not_tell_whose_key_is_whose_wants_the_key() {
+fn disk_without_full_status_requires_the_key_option() {
     let world = World::after(&["disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa"]);
     assert_snapshot!(world.run("disk pr unregister emu:q?nexus=a"), @r#"
     error: emu:q?nexus=a does not tell which nexus registered which key, so this host's own key is not known
@@ -211,7 +211,7 @@ fn a_disk_that_does_not_tell_whose_key_is_whose_wants_the_key() {
 }
 
 #[test]
-fn an_option_that_the_disk_does_not_have_is_refused_before_anything_is_sent() {
+fn unsupported_option_is_refused_before_sending() {
     let world = World::new();
     assert_snapshot!(world.run("disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa --aptpl"), @r#"
     error: emu:q?nexus=a&behaviour=tgt does not support --aptpl (PTPL_C is 0)
@@ -222,7 +222,7 @@ fn an_option_that_the_disk_does_not_have_is_refused_before_anything_is_sent() {
 }
 
 #[test]
-fn a_target_that_says_good_to_aptpl_and_does_not_keep_it_is_told() {
+fn silently_ignored_aptpl_is_reported() {
     let world = World::new();
     let mut command = world.qctl("--json --fault");
     // PTPL_A in REPORT CAPABILITIES reads 0, regardless of the response to REGISTER.

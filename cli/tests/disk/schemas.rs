@@ -3,11 +3,11 @@
 
 use super::world::World;
 use crate::schema::file;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use serde_json::Value;
 
 #[test]
-fn every_schema_that_is_printed_stands_alone() {
+fn every_printed_schema_is_self_contained() {
     let world = World::new();
     let names = String::from_utf8(world.output("schema").stdout).unwrap();
     assert!(names.lines().count() >= 15, "{names}");

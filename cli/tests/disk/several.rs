@@ -1,8 +1,8 @@
 //! Several disks in one command, stale reservations, and several verbs in one session.
 
 use super::world::World;
-use crate::schema::hold_to_schema;
-use crate::shown::Shown as _;
+use crate::schema::assert_schema_valid;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 use serde_json::Value;
 use std::io::Write as _;
@@ -22,7 +22,7 @@ fn stale() -> World {
 /// Returns each disk's exit code, and validates each disk's document against its schema.
 fn codes(document: &Value) -> Vec<u64> {
     let disks = document["disks"].as_array().unwrap().iter();
-    let disks = disks.inspect(|disk| hold_to_schema(&disk["result"]));
+    let disks = disks.inspect(|disk| assert_schema_valid(&disk["result"]));
     disks.map(|disk| disk["code"].as_u64().unwrap()).collect()
 }
 
@@ -33,9 +33,9 @@ fn a_host_that_is_not_registered_clears_a_stale_reservation() {
     let line = "clear emu:q?nexus=a --unregistered --wait 10ms";
     let token = world.token(&format!("disk pr {line}"));
     assert_eq!(world.state("q"), "we-ro: old=0xd*");
-    world.does(&format!("{line} --yes --if {token}"));
+    world.run_pr(&format!("{line} --yes --if {token}"));
     assert_eq!(world.state("q"), "none:");
-    let again = world.does(&format!("{line} --yes"));
+    let again = world.run_pr(&format!("{line} --yes"));
     assert_eq!(again["commands"].as_array().unwrap().len(), 0);
 }
 
@@ -64,7 +64,7 @@ fn one_plan_and_one_token_cover_all_disks() {
     let world = stale();
     let line = format!("disk pr clear {NEW} --unregistered --wait 10ms");
     let outdated = world.token(&line);
-    world.does("register emu:q?nexus=b --key 0xb");
+    world.run_pr("register emu:q?nexus=b --key 0xb");
     assert_eq!(world.code(&format!("{line} --yes --if {outdated}")), 107);
     assert_eq!(world.state("p"), "we-ro: old=0xd*", "no disk is changed");
 
@@ -79,13 +79,13 @@ fn one_plan_and_one_token_cover_all_disks() {
 #[test]
 fn each_disk_has_its_own_outcome() {
     let world = stale();
-    world.does("register emu:q?nexus=a --key 0xa");
+    world.run_pr("register emu:q?nexus=a --key 0xa");
     let (document, code) = world.document(&format!("disk pr preempt {NEW} --victim holder --yes"));
     assert_eq!((codes(&document), code), (vec![24, 0], 24));
     assert_eq!(document["error"]["outcome"], "done");
     assert_eq!(world.state("q"), "we-ro: a=0xa*");
 
-    world.does("release emu:q?nexus=a");
+    world.run_pr("release emu:q?nexus=a");
     assert_snapshot!(world.run(&format!("disk pr holder {NEW}")), @r"
     == emu:p?nexus=a
     Write Exclusive, Registrants Only (we-ro), held by 0xd
@@ -113,7 +113,7 @@ fn one_disk_under_two_names_is_refused() {
 #[test]
 fn the_list_shows_who_holds_each_disk() {
     let world = stale();
-    world.does("release emu:q?nexus=old");
+    world.run_pr("release emu:q?nexus=old");
     let line = format!("disk list --reservations emu:gone?nexus=a {NEW}");
     let (document, code) = world.document(&line);
     assert_eq!(code, 105);
@@ -141,7 +141,7 @@ fn a_session_runs_verbs_until_one_fails() {
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(107), "clear still needs --yes");
     let documents = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
-    let documents = documents.map(Result::unwrap).inspect(hold_to_schema);
+    let documents = documents.map(Result::unwrap).inspect(assert_schema_valid);
     assert_eq!(documents.count(), 3);
     assert_eq!(world.state("q"), "we: a=0xa*");
 

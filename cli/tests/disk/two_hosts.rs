@@ -1,7 +1,7 @@
 //! `check --with`: the second side is another process, started by a stand-in for ssh.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use serde_json::Value;
 
 const CHECK: &str = "--json disk check emu:q?nexus=a --destructive --with b";
@@ -14,7 +14,7 @@ impl World {
         let mut check = self.qctl(&format!("{CHECK} {options}"));
         let output = check.env("QCTL_SSH_COMMAND", ssh).output().unwrap();
         let document = serde_json::from_slice(&output.stdout).unwrap();
-        crate::schema::hold_to_schema(&document);
+        crate::schema::assert_schema_valid(&document);
         (document, output.status.code().unwrap())
     }
 }
@@ -74,7 +74,7 @@ fn a_clone_with_the_same_wwid_is_found_out_before_any_write() {
 }
 
 #[test]
-fn a_second_side_that_cannot_take_part_is_an_error_and_no_verdict() {
+fn unusable_second_host_gives_an_error_instead_of_a_verdict() {
     let world = World::after(&["disk pr register emu:other?nexus=b --key 0xb"]);
     let one_line_at_a_time = r#"for i in 1 2 3; do read -r line; echo "$line"; done"#;
     let cut_off = format!("{one_line_at_a_time} | {AGENT}");

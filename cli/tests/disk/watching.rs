@@ -1,7 +1,7 @@
 //! `qctl disk watch` streams changes as they happen.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Lines, Write as _};
 use std::process::{Child, ChildStdout, Stdio};
@@ -25,7 +25,7 @@ impl Watch {
     /// Returns the next event, validated against its schema.
     fn next(&mut self) -> Value {
         let event: Value = serde_json::from_str(&self.lines.next().unwrap().unwrap()).unwrap();
-        crate::schema::hold_to_schema(&event);
+        crate::schema::assert_schema_valid(&event);
         event
     }
 
@@ -45,7 +45,7 @@ impl Drop for Watch {
 }
 
 #[test]
-fn what_others_do_comes_as_typed_events() {
+fn changes_by_other_hosts_appear_as_typed_events() {
     let world = World::with_disk();
     let mut watch = Watch::start(&world, "emu:q?nexus=watcher");
     assert_eq!(watch.next()["state"]["generation"], 0);
@@ -75,7 +75,7 @@ fn what_others_do_comes_as_typed_events() {
 }
 
 #[test]
-fn count_and_for_end_it() {
+fn count_and_for_options_end_the_watch() {
     let world = World::after(&["disk pr register emu:q?nexus=a --key 0xa"]);
     let output = world.output("disk watch emu:q?nexus=w --count 1");
     assert_eq!(output.status.code(), Some(0));
@@ -89,7 +89,7 @@ fn count_and_for_end_it() {
 }
 
 #[test]
-fn a_path_that_fails_is_an_event_and_not_the_end() {
+fn watch_reports_a_path_failure_and_continues() {
     let world = World::with_disk();
     let mut child = world
         .qctl("--json")
@@ -109,12 +109,12 @@ fn a_path_that_fails_is_an_event_and_not_the_end() {
         .map(|line| serde_json::from_str(&line.unwrap()).unwrap())
         .collect();
     assert_eq!(child.wait().unwrap().code(), Some(0));
-    let told: Vec<_> = events
+    let reported: Vec<_> = events
         .iter()
         .map(|event| (&event["event"], &event["usable"]))
         .collect();
     assert_eq!(
-        told,
+        reported,
         [
             (&Value::from("found"), &Value::Null),
             (&Value::from("path"), &Value::from(false)),
@@ -124,7 +124,7 @@ fn a_path_that_fails_is_an_event_and_not_the_end() {
 }
 
 #[test]
-fn it_ends_when_nobody_reads_any_more() {
+fn watch_exits_when_stdout_is_closed() {
     let world = World::with_disk();
     let (reader, mut writer) = std::io::pipe().unwrap();
     let mut child = world

@@ -1,7 +1,7 @@
 //! The test fixture: a directory with an emulated disk, in which `qctl` runs.
 
 use crate::folder::Folder;
-use crate::shown::Shown;
+use crate::shown::CliFixture;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ pub(crate) struct World {
     folder: Folder,
 }
 
-impl Shown for World {
+impl CliFixture for World {
     fn directory(&self) -> &Path {
         &self.folder.0
     }
 
-    fn stable(&self, text: &str) -> String {
+    fn normalize(&self, text: &str) -> String {
         stable(&text.replace(&self.directory().display().to_string(), "DIRECTORY"))
     }
 }
@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Runs `disk pr` with these arguments, which must succeed, and returns its document.
-    pub(crate) fn does(&self, arguments: &str) -> serde_json::Value {
+    pub(crate) fn run_pr(&self, arguments: &str) -> serde_json::Value {
         let (document, code) = self.document(&format!("disk pr {arguments}"));
         assert_eq!(code, 0, "{arguments}: {document:#}");
         document
@@ -69,7 +69,7 @@ impl World {
     /// Formats a disk's reservation type and registrations, starring each holder:
     /// `we: a=0xa* b=0xb`.
     pub(crate) fn state(&self, disk: &str) -> String {
-        let state = &self.does(&format!("status emu:{disk}?nexus=observer"))["state"];
+        let state = &self.run_pr(&format!("status emu:{disk}?nexus=observer"))["state"];
         let entries = state["registrations"].as_array().unwrap().iter();
         let mut entries: Vec<String> = entries
             .map(|entry| {
@@ -107,7 +107,7 @@ pub(crate) fn stable(text: &str) -> String {
     let text = replace(&text, "\"logged\": ", "\"logged\": false", |c| {
         c.is_ascii_alphabetic()
     });
-    tokens(&text)
+    mask_tokens(&text)
 }
 
 /// Replaces each `start` and the following characters that satisfy `belongs`, if there is at least
@@ -126,7 +126,7 @@ fn replace(text: &str, start: &str, by: &str, belongs: impl Fn(char) -> bool) ->
 }
 
 /// Replaces plan tokens such as `g3-0123abcd` with `TOKEN`.
-fn tokens(text: &str) -> String {
+fn mask_tokens(text: &str) -> String {
     let is_token = |word: &str| {
         word.split_once('-').is_some_and(|(head, hash)| {
             (head.starts_with('g') || head == "unread")

@@ -56,21 +56,21 @@ fn lose(disk: &Disk, mode: &str) {
     let mut second = disk.arbitrate(2, mode, &["--wait"]);
     second.until("owner");
     first.signal(Signal::SIGCONT);
-    first.ends_as_lost();
+    first.assert_exits_as_lost();
     second.signal(Signal::SIGTERM);
     assert_eq!(second.end().0, Some(0), "{mode}: {:#?}", second.seen);
 }
 
 /// The owner's host repeatedly inspects the disk while its arbiter runs.
-fn look_beside(disk: &Disk, mode: &str) {
+fn inspect_while_owning(disk: &Disk, mode: &str) {
     let mut arbiter = owner(disk, 1, mode, &[]);
     let before = arbiter.seen.len();
     for _ in 0..5 {
-        let (code, document, said) = disk.folder.run(1, &["disk", "show", &disk.url]);
+        let (code, document, stderr) = disk.hosts.run(1, &["disk", "show", &disk.url]);
         // Under another nexus's SPC-2 reservation many commands conflict, which is acceptable.
         assert!(
             matches!(code, Some(0 | 24)),
-            "{mode}: {code:?} {document} {said}"
+            "{mode}: {code:?} {document} {stderr}"
         );
     }
     // The arbiter has emitted only `defended` events.
@@ -84,45 +84,45 @@ fn look_beside(disk: &Disk, mode: &str) {
 }
 
 #[test]
-fn an_owner_defends_and_gives_back() {
+fn owner_defends_and_releases() {
     each_mode(Kind::Ours, take_defend_release);
 }
 
 #[test]
-fn who_waits_takes_over_from_the_dead() {
+fn waiting_node_takes_over_from_a_dead_owner() {
     each_mode(Kind::Ours, wait_and_take_over);
 }
 
 #[test]
-fn an_owner_that_slept_too_long_has_lost() {
+fn suspended_owner_loses_the_disk() {
     each_mode(Kind::Ours, lose);
 }
 
 #[test]
-fn looking_beside_a_running_arbiter_leaves_it_undisturbed() {
-    each_mode(Kind::Ours, look_beside);
+fn inspection_does_not_disturb_a_running_arbiter() {
+    each_mode(Kind::Ours, inspect_while_owning);
 }
 
 #[test]
 #[ignore = "needs tgtd; `.ci/run` runs it"]
-fn on_tgt_an_owner_defends_and_gives_back() {
+fn on_tgt_owner_defends_and_releases() {
     each_mode(Kind::Tgt, take_defend_release);
 }
 
 #[test]
 #[ignore = "needs tgtd; `.ci/run` runs it"]
-fn on_tgt_who_waits_takes_over_from_the_dead() {
+fn on_tgt_waiting_node_takes_over_from_a_dead_owner() {
     each_mode(Kind::Tgt, wait_and_take_over);
 }
 
 #[test]
 #[ignore = "needs tgtd; `.ci/run` runs it"]
-fn on_tgt_an_owner_that_slept_too_long_has_lost() {
+fn on_tgt_suspended_owner_loses_the_disk() {
     each_mode(Kind::Tgt, lose);
 }
 
 #[test]
 #[ignore = "needs tgtd; `.ci/run` runs it"]
-fn on_tgt_looking_beside_a_running_arbiter_leaves_it_undisturbed() {
-    each_mode(Kind::Tgt, look_beside);
+fn on_tgt_inspection_does_not_disturb_a_running_arbiter() {
+    each_mode(Kind::Tgt, inspect_while_owning);
 }

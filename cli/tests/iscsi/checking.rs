@@ -9,13 +9,13 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread::spawn;
 
 #[test]
-fn a_url_alone_has_the_two_nexuses_that_enforcement_takes() {
+fn one_url_is_enough_to_prove_enforcement() {
     let disk = Disk::new(Kind::Ours);
     let line = ["disk", "check", &disk.url, "--destructive", "--timeout=30s"];
-    let (_, document, said) = disk.folder.run(1, &line);
+    let (_, document, stderr) = disk.hosts.run(1, &line);
     let points = document["points"]
         .as_array()
-        .unwrap_or_else(|| panic!("{document} {said}"));
+        .unwrap_or_else(|| panic!("{document} {stderr}"));
     let answer = |name: &str| {
         let point = points.iter().find(|point| point["name"] == name);
         point.map(|point| point["answer"].clone())
@@ -68,8 +68,8 @@ fn the_second_session_has_an_initiator_name_of_its_own() {
         }
     });
     let line = ["disk", "check", &url, "--destructive", "--timeout=30s"];
-    let (_, document, said) = disk.folder.run(1, &line);
-    assert_eq!(document["not_proven"], 0, "{document:#} {said}");
+    let (_, document, stderr) = disk.hosts.run(1, &line);
+    assert_eq!(document["not_proven"], 0, "{document:#} {stderr}");
     let own = "iqn.2026-01.test:host-1";
     let expected = BTreeSet::from([own.to_owned(), format!("{own}:check")]);
     assert_eq!(logins.try_iter().collect::<BTreeSet<_>>(), expected);

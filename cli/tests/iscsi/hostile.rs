@@ -13,7 +13,7 @@ use std::io::{ErrorKind, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Limit on the target's resident memory. It uses 6 MB when idle, and its connection limit bounds
 /// what clients can add.
@@ -31,14 +31,14 @@ fn session(url: &str) -> Result<IscsiDevice, String> {
         target_credentials: None,
         wishes: Wishes::default(),
     };
-    IscsiDevice::connect(options, BOUND).map_err(|error| error.to_string())
+    IscsiDevice::connect(options, TIMEOUT).map_err(|error| error.to_string())
 }
 
 fn is_served(device: &mut IscsiDevice) -> bool {
     let ready = Command::TestUnitReady.cdb();
     // The first command gets the unit attention of a new nexus.
     (0..2).any(|_| {
-        let done = device.execute(&ready, Data::None, BOUND).unwrap();
+        let done = device.execute(&ready, Data::None, TIMEOUT).unwrap();
         done.status == Status::GOOD
     })
 }
@@ -51,7 +51,7 @@ fn connect(disk: &Disk) -> TcpStream {
 /// Closes the connection and waits for the target to close its end. Until then, the connection
 /// counts towards the target's limit.
 fn hang_up(mut client: TcpStream) {
-    client.set_read_timeout(Some(BOUND)).unwrap();
+    client.set_read_timeout(Some(TIMEOUT)).unwrap();
     let _was_reset = client.shutdown(Shutdown::Write);
     if let Err(error) = std::io::copy(&mut client, &mut std::io::sink()) {
         assert_ne!(error.kind(), ErrorKind::WouldBlock, "the target keeps it");
@@ -67,7 +67,7 @@ fn resident_kib(disk: &Disk) -> u64 {
 }
 
 #[test]
-fn it_holds_its_sessions_refuses_one_more_and_has_room_again() {
+fn target_enforces_its_session_limit_and_frees_slots() {
     let disk = Disk::ours(&[]);
     let mut sessions: Vec<IscsiDevice> = (0..SESSIONS_MAX)
         .map(|_| session(&disk.url).unwrap())
@@ -75,21 +75,21 @@ fn it_holds_its_sessions_refuses_one_more_and_has_room_again() {
     assert!(sessions.iter_mut().all(is_served));
     let refused = session(&disk.url).unwrap_err();
     assert!(refused.contains("resources"), "{refused}");
-    let (code, document, said) = disk.folder.run(1, &["disk", "show", &disk.url]);
-    assert_eq!(code, Some(15), "{document} {said}");
+    let (code, document, stderr) = disk.hosts.run(1, &["disk", "show", &disk.url]);
+    assert_eq!(code, Some(15), "{document} {stderr}");
     drop(sessions.pop());
     until("the room that was left", || session(&disk.url).ok());
 }
 
 #[test]
-fn garbage_stalls_and_a_thousand_connections_disturb_nobody_and_it_stops_when_told() {
+fn target_survives_hostile_clients_and_exits_on_sigterm() {
     let mut disk = Disk::ours(&[]);
-    let mut guest = session(&disk.url).unwrap();
-    assert!(is_served(&mut guest));
+    let mut good_client = session(&disk.url).unwrap();
+    assert!(is_served(&mut good_client));
     for _ in 0..2 {
-        let crowd: Vec<TcpStream> = (0..500).map(|_| connect(&disk)).collect();
-        assert!(is_served(&mut guest));
-        crowd.into_iter().for_each(hang_up);
+        let connections: Vec<TcpStream> = (0..500).map(|_| connect(&disk)).collect();
+        assert!(is_served(&mut good_client));
+        connections.into_iter().for_each(hang_up);
     }
     for length in [1_usize, 47, 48, 49, 4096, 1 << 20] {
         for byte in [0_u8, 0x01, 0x03, 0x43, 0xff] {
@@ -107,7 +107,7 @@ fn garbage_stalls_and_a_thousand_connections_disturb_nobody_and_it_stops_when_to
             client
         })
         .collect();
-    assert!(is_served(&mut guest));
+    assert!(is_served(&mut good_client));
     assert!(session(&disk.url).is_ok_and(|mut other| is_served(&mut other)));
     let kib = resident_kib(&disk);
     assert!(kib < RESIDENT_KIB_MAX, "{kib} KiB");

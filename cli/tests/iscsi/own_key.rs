@@ -9,8 +9,8 @@ const SECOND: &str = "--listen=127.0.0.2:0";
 fn pr(disk: &Disk, url: &str, line: &str, code: i32) -> Value {
     let mut args = vec!["disk", "pr"];
     args.extend(line.split(' ').chain([url]));
-    let (exit, document, said) = disk.folder.run(1, &args);
-    assert_eq!(exit, Some(code), "{line}: {document:#} {said}");
+    let (exit, document, stderr) = disk.hosts.run(1, &args);
+    assert_eq!(exit, Some(code), "{line}: {document:#} {stderr}");
     document
 }
 

@@ -13,13 +13,13 @@ use std::sync::{Arc, Mutex};
 const ROUNDS: usize = 8;
 
 /// A TCP proxy that provides a second path to a portal, and can be cut.
-struct Wire {
+struct Proxy {
     address: SocketAddr,
     cut: Arc<AtomicBool>,
     streams: Arc<Mutex<Vec<TcpStream>>>,
 }
 
-impl Wire {
+impl Proxy {
     fn to(portal: SocketAddr) -> Self {
         Self::of(TcpListener::bind("127.0.0.2:0").unwrap(), portal)
     }
@@ -39,8 +39,8 @@ impl Wire {
                     stream.set_nodelay(true).unwrap();
                     kept.lock().unwrap().push(stream.try_clone().unwrap());
                 }
-                carry(near.try_clone().unwrap(), far.try_clone().unwrap());
-                carry(far, near);
+                forward(near.try_clone().unwrap(), far.try_clone().unwrap());
+                forward(far, near);
             }
         });
         Self {
@@ -64,7 +64,7 @@ impl Wire {
     }
 }
 
-fn carry(mut from: TcpStream, mut to: TcpStream) {
+fn forward(mut from: TcpStream, mut to: TcpStream) {
     std::thread::spawn(move || {
         let _until_either_end_closes = io::copy(&mut from, &mut to);
         let _already_gone = to.shutdown(Shutdown::Both);
@@ -72,19 +72,19 @@ fn carry(mut from: TcpStream, mut to: TcpStream) {
 }
 
 /// Adds a proxy to the disk's URL as a second portal.
-fn with_wire(disk: &mut Disk) -> Wire {
+fn add_proxy(disk: &mut Disk) -> Proxy {
     let (portal, rest) = disk.url["iscsi://".len()..].split_once('/').unwrap();
-    let wire = Wire::to(portal.parse().unwrap());
-    disk.url = format!("iscsi://{portal},{}/{rest}", wire.address);
-    wire
+    let proxy = Proxy::to(portal.parse().unwrap());
+    disk.url = format!("iscsi://{portal},{}/{rest}", proxy.address);
+    proxy
 }
 
 /// Counts the registrations of the owner's key, as seen from another host.
 fn registrations(disk: &Disk, owner: &Running) -> usize {
     let owned = owner.seen.iter().find(|value| value["event"] == "owner");
     let key = owned.unwrap()["key"].clone();
-    let (code, document, said) = disk.folder.run(9, &["disk", "pr", "keys", &disk.url]);
-    assert_eq!(code, Some(0), "{document} {said}");
+    let (code, document, stderr) = disk.hosts.run(9, &["disk", "pr", "keys", &disk.url]);
+    assert_eq!(code, Some(0), "{document} {stderr}");
     let keys = document["state"]["registrations"]
         .as_array()
         .or_else(|| document["keys"].as_array())
@@ -100,7 +100,7 @@ fn an_owner_of_two_portals_survives_the_death_of_one(kind: Kind, which: usize) {
 
 fn survives_the_death_of_one(kind: Kind, which: usize) {
     let mut disk = Disk::new(kind);
-    let wire = with_wire(&mut disk);
+    let proxy = add_proxy(&mut disk);
     if which == 0 {
         swap_portals(&mut disk);
     }
@@ -112,14 +112,14 @@ fn survives_the_death_of_one(kind: Kind, which: usize) {
         (registrations(&disk, &owner) == 2).then_some(())
     });
 
-    wire.cut();
+    proxy.cut();
     for _ in 0..ROUNDS {
         owner.until("defended");
     }
     assert_eq!(owner.count("stopped"), 0, "{:#?}", owner.seen);
 
     // A challenger that uses only the surviving portal still loses.
-    disk.url = surviving(&disk, &wire);
+    disk.url = surviving(&disk, &proxy);
     let mut challenger = disk.arbitrate(2, "pr", &[]);
     assert_eq!(challenger.end().0, Some(24), "{:#?}", challenger.seen);
     owner.until("defended");
@@ -136,8 +136,8 @@ fn swap_portals(disk: &mut Disk) {
     disk.url = format!("iscsi://{second},{first}/{rest}");
 }
 
-fn surviving(disk: &Disk, wire: &Wire) -> String {
-    let dead = wire.address.to_string();
+fn surviving(disk: &Disk, proxy: &Proxy) -> String {
+    let dead = proxy.address.to_string();
     let url = disk.url.replace(&format!("{dead},"), "");
     url.replace(&format!(",{dead}"), "")
 }
@@ -173,12 +173,12 @@ fn owner_with_a_closed_portal(disk: &mut Disk) -> (Running, SocketAddr) {
 }
 
 #[test]
-fn a_portal_that_refused_connections_at_the_start_is_taken_in_when_it_works() {
+fn portal_that_was_down_at_startup_is_used_once_it_is_up() {
     in_time(|| {
         let mut disk = Disk::ours(&[]);
         let serves = portal(&disk);
         let (mut owner, address) = owner_with_a_closed_portal(&mut disk);
-        let _wire = Wire::of(TcpListener::bind(address).unwrap(), serves);
+        let _proxy = Proxy::of(TcpListener::bind(address).unwrap(), serves);
         until("the key to be registered over both portals", || {
             (registrations(&disk, &owner) == 2).then_some(())
         });
@@ -191,13 +191,13 @@ fn a_portal_that_turns_out_to_lead_to_another_disk_is_never_used() {
     in_time(|| {
         let (mut disk, other) = (Disk::ours(&[]), Disk::ours(&[]));
         let (mut owner, address) = owner_with_a_closed_portal(&mut disk);
-        let _wire = Wire::of(TcpListener::bind(address).unwrap(), portal(&other));
+        let _proxy = Proxy::of(TcpListener::bind(address).unwrap(), portal(&other));
         while !owner.until("trouble")["why"]
             .to_string()
             .contains("leads to another disk")
         {}
-        let (code, document, said) = other.folder.run(9, &["disk", "pr", "keys", &other.url]);
-        assert_eq!(code, Some(0), "{document} {said}");
+        let (code, document, stderr) = other.hosts.run(9, &["disk", "pr", "keys", &other.url]);
+        assert_eq!(code, Some(0), "{document} {stderr}");
         let keys = &document["keys"];
         test_support::assert_safe!(*keys == serde_json::json!([]), "the other disk has {keys}");
     });
@@ -216,11 +216,11 @@ fn on_tgt_an_owner_survives_the_death_of_its_second_portal() {
 }
 
 #[test]
-fn a_target_listens_at_several_addresses_and_says_so() {
+fn target_reports_all_its_listen_addresses() {
     let disk = Disk::ours(&["--listen=127.0.0.2:0"]);
     let (portals, _) = disk.url["iscsi://".len()..].split_once('/').unwrap();
     assert_eq!(portals.split(',').count(), 2, "{portals}");
-    let (code, document, said) = disk.folder.run(1, &["disk", "show", &disk.url]);
-    assert_eq!(code, Some(0), "{document} {said}");
+    let (code, document, stderr) = disk.hosts.run(1, &["disk", "show", &disk.url]);
+    assert_eq!(code, Some(0), "{document} {stderr}");
     assert_eq!(document["paths"].as_array().unwrap().len(), 2);
 }

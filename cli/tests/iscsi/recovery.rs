@@ -11,9 +11,9 @@ use std::process::{Command, Stdio};
 /// registered.
 fn held_through_the_first_portal() -> Disk {
     let disk = Disk::ours(&["--listen=127.0.0.2:0", "--listen=127.0.0.3:0"]);
-    disk.does(2, "register --key 0xb --aptpl");
-    disk.does(1, "register --key 0xa");
-    disk.does(1, "reserve --type we-ro");
+    disk.pr_ok(2, "register --key 0xb --aptpl");
+    disk.pr_ok(1, "register --key 0xa");
+    disk.pr_ok(1, "reserve --type we-ro");
     disk
 }
 
@@ -36,7 +36,7 @@ impl Disk {
 #[test]
 fn the_holder_unregisters_all_its_paths() {
     let disk = held_through_the_first_portal();
-    disk.does(1, "unregister");
+    disk.pr_ok(1, "unregister");
     assert_eq!((disk.count("0xa"), disk.count("0xb")), (0, 3));
 }
 
@@ -45,7 +45,7 @@ fn a_reservation_is_given_up_while_its_path_is_down() {
     for (verb, left) in [("release", 2), ("unregister", 0)] {
         let mut disk = held_through_the_first_portal();
         disk.lose_first_portal();
-        disk.does(1, verb);
+        disk.pr_ok(1, verb);
         assert_eq!(disk.holder(3), Value::Null, "{verb}");
         assert_eq!((disk.count("0xa"), disk.count("0xb")), (left, 3), "{verb}");
         let (_, can) = disk.pr(3, "capabilities");
@@ -56,7 +56,7 @@ fn a_reservation_is_given_up_while_its_path_is_down() {
 #[test]
 fn a_host_with_the_same_key_is_never_preempted_unasked() {
     let mut disk = held_through_the_first_portal();
-    disk.does(2, "register --key 0xa --replace");
+    disk.pr_ok(2, "register --key 0xa --replace");
     disk.lose_first_portal();
     assert_eq!(disk.pr(1, "release").0, Some(36));
     assert_eq!(disk.pr(1, "unregister").0, Some(36));
@@ -71,16 +71,16 @@ fn repair_moves_the_reservation_to_a_live_path_and_registers_the_others_again() 
     let losses = plan["losses"].to_string();
     assert!(losses.contains("a path that is down"), "{losses}");
     assert!(losses.contains("is registered again"), "{losses}");
-    disk.does(1, "repair --own-key --yes");
-    disk.does(1, "audit");
+    disk.pr_ok(1, "repair --own-key --yes");
+    disk.pr_ok(1, "audit");
     assert_eq!((disk.holder(3), disk.count("0xa")), (json!("0xa"), 2));
 }
 
 #[test]
 fn key_zero_registers_the_other_paths_again() {
     let disk = held_through_the_first_portal();
-    disk.does(1, "preempt --own-key --type we-ar --yes");
-    disk.does(2, "preempt --victim holder --type we-ro --yes");
+    disk.pr_ok(1, "preempt --own-key --type we-ar --yes");
+    disk.pr_ok(2, "preempt --victim holder --type we-ro --yes");
     assert_eq!((disk.count("0xa"), disk.count("0xb")), (0, 3));
 }
 
@@ -103,7 +103,7 @@ fn a_holder_that_defends_is_not_cleared() {
 }
 
 #[test]
-fn a_disk_that_hangs_holds_up_no_other_line_of_the_list() {
+fn hung_disk_does_not_delay_listing_the_others() {
     let disk = Disk::ours(&[]);
     let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
     let hanging = format!(
@@ -134,13 +134,13 @@ fn a_disk_that_hangs_holds_up_no_other_line_of_the_list() {
 }
 
 fn each_login_is_a_new_nexus(disk: &Disk) {
-    let (code, _, said) = disk
-        .folder
+    let (code, _, stderr) = disk
+        .hosts
         .run(1, &["disk", "pr", "register", &disk.url, "--key=0xa"]);
     assert_eq!(code, Some(0));
     assert!(
-        said.contains("warning") && said.contains("pr session"),
-        "{said}"
+        stderr.contains("warning") && stderr.contains("pr session"),
+        "{stderr}"
     );
     let (code, document) = disk.pr(1, "reserve --key 0xa --type we");
     assert_eq!(code, Some(24));
@@ -148,11 +148,11 @@ fn each_login_is_a_new_nexus(disk: &Disk) {
 
     let verbs = ["register --key 0xb", "reserve --key 0xb --type we"];
     let session = [&["disk", "pr", "session", &disk.url], &verbs[..]].concat();
-    let (code, _, said) = disk.folder.run(2, &session);
-    assert_eq!((code, said.as_str()), (Some(0), ""));
+    let (code, _, stderr) = disk.hosts.run(2, &session);
+    assert_eq!((code, stderr.as_str()), (Some(0), ""));
     assert_eq!(disk.holder(2), "0xb");
 
-    disk.does(1, "clear --unregistered --wait 10ms --yes");
+    disk.pr_ok(1, "clear --unregistered --wait 10ms --yes");
     assert_eq!(disk.pr(2, "keys").1["keys"], json!([]));
 }
 

@@ -9,13 +9,13 @@ use std::os::unix::fs::PermissionsExt;
 fn show(disk: &Disk, url: &str, extra: &[&str]) -> (Option<i32>, String) {
     let mut args = vec!["disk", "show", url];
     args.extend(extra);
-    let (code, document, said) = disk.folder.run(1, &args);
-    let message = document["error"]["message"].as_str().unwrap_or(&said);
+    let (code, document, printed) = disk.hosts.run(1, &args);
+    let message = document["error"]["message"].as_str().unwrap_or(&printed);
     (code, message.to_owned())
 }
 
 #[test]
-fn whatever_is_wrong_with_a_url_has_its_own_message_and_code() {
+fn each_url_error_has_its_own_message_and_code() {
     let disk = Disk::ours(&[]);
     let (portal, name) = disk.url["iscsi://".len()..].split_once('/').unwrap();
     let name = name.strip_suffix("/0").unwrap();
@@ -48,28 +48,28 @@ fn whatever_is_wrong_with_a_url_has_its_own_message_and_code() {
         (format!("iscsi://me@{portal}/{name}/0"), 1, "needs a secret"),
         (format!("iscsi://{portal}/{name}"), 1, "/LUN"),
     ] {
-        let (was, said) = show(&disk, &url, &[]);
-        assert_eq!(was, Some(code), "{url}: {said}");
-        assert!(said.contains(word), "{url}: {said}");
-        assert!(!said.contains("%secret"), "{said}");
+        let (actual_code, printed) = show(&disk, &url, &[]);
+        assert_eq!(actual_code, Some(code), "{url}: {printed}");
+        assert!(printed.contains(word), "{url}: {printed}");
+        assert!(!printed.contains("%secret"), "{printed}");
     }
     assert_eq!(show(&disk, &disk.url, &[]).0, Some(0));
 }
 
 #[test]
-fn the_size_of_a_disk_is_shown_although_no_kernel_tells_it() {
+fn disk_size_is_shown_without_a_kernel_device() {
     let disk = Disk::ours(&[]);
-    let (code, document, said) = disk.folder.run(1, &["disk", "show", &disk.url]);
-    assert_eq!(code, Some(0), "{document} {said}");
+    let (code, document, printed) = disk.hosts.run(1, &["disk", "show", &disk.url]);
+    assert_eq!(code, Some(0), "{document} {printed}");
     assert_eq!(document["disk"]["block_bytes"], 512);
     assert_eq!(document["disk"]["size_bytes"], 8 << 20);
 }
 
 #[test]
-fn chap_lets_in_who_knows_the_secret() {
-    let folder = Hosts::new();
+fn chap_requires_the_correct_secret() {
+    let hosts = Hosts::new();
     let secrets = |name: &str, text: &str, mode| {
-        let path = folder.file(name);
+        let path = hosts.file(name);
         std::fs::write(&path, text).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
         format!("--chap-file={}", path.display())
@@ -95,18 +95,18 @@ fn chap_lets_in_who_knows_the_secret() {
         (Some(&open), 15, "chmod 600"),
     ] {
         let extra: Vec<&str> = file.map(String::as_str).into_iter().collect();
-        let (was, said) = show(&disk, &disk.url, &extra);
-        assert_eq!(was, Some(code), "{file:?}: {said}");
-        assert!(said.contains(word), "{file:?}: {said}");
-        assert!(!said.contains("long-secret"), "{said}");
+        let (actual_code, printed) = show(&disk, &disk.url, &extra);
+        assert_eq!(actual_code, Some(code), "{file:?}: {printed}");
+        assert!(printed.contains(word), "{file:?}: {printed}");
+        assert!(!printed.contains("long-secret"), "{printed}");
     }
 }
 
 #[test]
-fn only_the_initiators_that_are_allowed_come_in() {
+fn only_allowed_initiators_can_log_in() {
     let disk = Disk::ours(&["--allow=iqn.2026-01.test:host-1"]);
     assert_eq!(show(&disk, &disk.url, &[]).0, Some(0));
-    let (code, document, _) = disk.folder.run(2, &["disk", "show", &disk.url]);
+    let (code, document, _) = disk.hosts.run(2, &["disk", "show", &disk.url]);
     assert_eq!(code, Some(15));
     let message = document["error"]["message"].as_str().unwrap();
     assert!(message.contains("not authorised"), "{message}");
@@ -114,12 +114,12 @@ fn only_the_initiators_that_are_allowed_come_in() {
 
 #[test]
 fn registrations_with_aptpl_survive_the_target_and_the_others_do_not() {
-    let folder = Hosts::new();
-    let file = format!("--file={}", folder.file("disk").display());
+    let hosts = Hosts::new();
+    let file = format!("--file={}", hosts.file("disk").display());
     let serve = |port: &str| {
         let listen = format!("--listen=127.0.0.1:{port}");
         let args = ["target", "serve", "--size=8MiB", &file, &listen];
-        let mut server = Running::of(folder.qctl(0, &args));
+        let mut server = Running::spawn(hosts.qctl(0, &args));
         let url = server.until("listening")["url"]
             .as_str()
             .unwrap()
@@ -127,8 +127,8 @@ fn registrations_with_aptpl_survive_the_target_and_the_others_do_not() {
         (server, url)
     };
     let keys = |url: &str| {
-        let (code, document, said) = folder.run(2, &["disk", "pr", "keys", url]);
-        assert_eq!(code, Some(0), "{said}");
+        let (code, document, printed) = hosts.run(2, &["disk", "pr", "keys", url]);
+        assert_eq!(code, Some(0), "{printed}");
         document.to_string()
     };
     for (aptpl, survives) in [(false, false), (true, true)] {
@@ -136,8 +136,8 @@ fn registrations_with_aptpl_survive_the_target_and_the_others_do_not() {
         let mut register = vec!["disk", "pr", "register", &url];
         register.extend(["--key=0xabc", "--ignore-existing"]);
         register.extend(aptpl.then_some("--aptpl"));
-        let (code, document, said) = folder.run(1, &register);
-        assert_eq!(code, Some(0), "{document} {said}");
+        let (code, document, printed) = hosts.run(1, &register);
+        assert_eq!(code, Some(0), "{document} {printed}");
         assert!(keys(&url).contains("abc"));
         server.signal(Signal::SIGTERM);
         assert_eq!(server.end().0, Some(0));
@@ -147,12 +147,12 @@ fn registrations_with_aptpl_survive_the_target_and_the_others_do_not() {
 }
 
 #[test]
-fn a_file_is_served_once_and_by_its_size() {
+fn file_cannot_be_served_twice() {
     let disk = Disk::ours(&[]);
-    let file = format!("--file={}", disk.folder.file("disk").display());
+    let file = format!("--file={}", disk.hosts.file("disk").display());
     let serve = |size: &str| {
         let args = ["target", "serve", &file, size, "--listen=127.0.0.1:0"];
-        let (code, document, _) = disk.folder.run(0, &args);
+        let (code, document, _) = disk.hosts.run(0, &args);
         let message = document["error"]["message"].as_str().unwrap().to_owned();
         (code, message)
     };
@@ -162,9 +162,9 @@ fn a_file_is_served_once_and_by_its_size() {
 }
 
 #[test]
-fn what_it_prints_follows_its_schema() {
-    let folder = Hosts::new();
-    let file = format!("--file={}", folder.file("disk").display());
+fn target_output_matches_its_schema() {
+    let hosts = Hosts::new();
+    let file = format!("--file={}", hosts.file("disk").display());
     let args = [
         "target",
         "serve",
@@ -172,9 +172,9 @@ fn what_it_prints_follows_its_schema() {
         "--size=8MiB",
         "--listen=127.0.0.1:0",
     ];
-    let mut server = Running::of(folder.qctl(0, &args));
+    let mut server = Running::spawn(hosts.qctl(0, &args));
     let listening = server.until("listening");
-    let (_, schema, _) = folder.run(0, &["schema", "target-serve"]);
+    let (_, schema, _) = hosts.run(0, &["schema", "target-serve"]);
     let schema: Value = schema;
     if let Err(error) = jsonschema::validate(&schema, &listening) {
         panic!("{listening}: {error}");

@@ -11,12 +11,12 @@ impl Disk {
         let verb = words.next().unwrap();
         let mut args = vec!["disk", "pr", verb, &self.url];
         args.extend(words);
-        let (code, document, said) = self.folder.run(host, &args);
-        assert!(!document.is_null(), "{line}: {said}");
+        let (code, document, stderr) = self.hosts.run(host, &args);
+        assert!(!document.is_null(), "{line}: {stderr}");
         (code, document)
     }
 
-    pub(crate) fn does(&self, host: u8, line: &str) {
+    pub(crate) fn pr_ok(&self, host: u8, line: &str) {
         let (code, document) = self.pr(host, line);
         assert_eq!(code, Some(0), "{line}: {document:#}");
     }
@@ -27,16 +27,16 @@ impl Disk {
 }
 
 #[test]
-fn a_registration_is_there_for_the_next_verb() {
+fn registration_persists_between_commands() {
     let disk = Disk::ours(&[]);
-    disk.does(1, "register --key 0xa1");
-    disk.does(1, "audit");
-    disk.does(1, "reserve --type we");
-    disk.does(2, "register --key 0xb2");
+    disk.pr_ok(1, "register --key 0xa1");
+    disk.pr_ok(1, "audit");
+    disk.pr_ok(1, "reserve --type we");
+    disk.pr_ok(2, "register --key 0xb2");
     assert_eq!(disk.pr(2, "reserve --type we").0, Some(24));
     assert_eq!(disk.holder(3), "0xa1");
 
-    disk.does(2, "preempt --victim 0xa1 --yes");
+    disk.pr_ok(2, "preempt --victim 0xa1 --yes");
     assert_eq!(disk.holder(1), "0xb2");
     assert_eq!(
         disk.pr(1, "release").0,
@@ -44,14 +44,14 @@ fn a_registration_is_there_for_the_next_verb() {
         "it is not registered any more"
     );
 
-    disk.does(2, "release");
-    disk.does(2, "unregister");
+    disk.pr_ok(2, "release");
+    disk.pr_ok(2, "unregister");
     let (_, status) = disk.pr(1, "status");
     assert_eq!(status["state"]["registrations"], Value::Array(Vec::new()));
 }
 
 #[test]
-fn verbs_of_one_host_take_turns() {
+fn concurrent_commands_on_one_host_are_serialized() {
     let disk = Disk::ours(&[]);
     let mut running: Vec<_> = (0..4)
         .map(|_| {
@@ -63,7 +63,7 @@ fn verbs_of_one_host_take_turns() {
                 "--key=0xa1",
                 "--ignore-existing",
             ];
-            disk.folder.qctl(1, &args).spawn().unwrap()
+            disk.hosts.qctl(1, &args).spawn().unwrap()
         })
         .collect();
     for process in &mut running {

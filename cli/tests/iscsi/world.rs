@@ -40,9 +40,9 @@ impl Hosts {
     /// Runs `qctl` to completion, and returns its exit code, document and stderr.
     pub(crate) fn run(&self, host: u8, args: &[&str]) -> (Option<i32>, Value, String) {
         let output = self.qctl(host, args).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         let document = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
-        (output.status.code(), document, said)
+        (output.status.code(), document, stderr)
     }
 }
 
@@ -50,7 +50,7 @@ impl Running {
     /// Returns how often `event` has occurred so far.
     pub(crate) fn count(&mut self, event: &str) -> usize {
         while let Ok(line) = self.lines.try_recv() {
-            self.saw(&line);
+            self.record_line(&line);
         }
         let seen = self.seen.iter();
         seen.filter(|value| value["event"] == event).count()
@@ -61,7 +61,7 @@ impl Running {
 pub(crate) struct Disk {
     pub(crate) url: String,
     pub(crate) kind: Kind,
-    pub(crate) folder: Hosts,
+    pub(crate) hosts: Hosts,
     server: Running,
 }
 
@@ -80,14 +80,14 @@ impl Disk {
     }
 
     pub(crate) fn ours(args: &[&str]) -> Self {
-        let folder = Hosts::new();
-        let file = folder.file("disk");
-        let mut serve = folder.qctl(0, &["target", "serve", "--size=8MiB"]);
+        let hosts = Hosts::new();
+        let file = hosts.file("disk");
+        let mut serve = hosts.qctl(0, &["target", "serve", "--size=8MiB"]);
         serve
             .arg(format!("--file={}", file.display()))
             .arg("--listen=127.0.0.1:0")
             .args(args);
-        let mut server = Running::of(serve);
+        let mut server = Running::spawn(serve);
         let url = server.until("listening")["url"]
             .as_str()
             .unwrap()
@@ -95,20 +95,20 @@ impl Disk {
         Self {
             url,
             kind: Kind::Ours,
-            folder,
+            hosts,
             server,
         }
     }
 
     /// Starts Debian's tgt without root, on a port that was just free.
     fn tgt() -> Self {
-        let folder = Hosts::new();
+        let hosts = Hosts::new();
         let port = TcpListener::bind("127.0.0.1:0")
             .unwrap()
             .local_addr()
             .unwrap()
             .port();
-        let image = folder.file("disk");
+        let image = hosts.file("disk");
         std::fs::File::create(&image)
             .unwrap()
             .set_len(8 << 20)
@@ -116,17 +116,17 @@ impl Disk {
         let mut tgtd = Command::new("tgtd");
         tgtd.args(["-f", "-C", "0", "--iscsi"])
             .arg(format!("portal=127.0.0.1:{port}"))
-            .env("TGT_IPC_SOCKET", folder.file("ipc"))
+            .env("TGT_IPC_SOCKET", hosts.file("ipc"))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
-        let server = Running::of(tgtd);
+        let server = Running::spawn(tgtd);
         let admin = |args: &str| {
             let mut tgtadm = Command::new("tgtadm");
             tgtadm
                 .args(["-C", "0", "--lld", "iscsi"])
                 .args(args.split(' '))
-                .env("TGT_IPC_SOCKET", folder.file("ipc"))
+                .env("TGT_IPC_SOCKET", hosts.file("ipc"))
                 .stderr(Stdio::null());
             tgtadm.status().unwrap().success()
         };
@@ -143,7 +143,7 @@ impl Disk {
         Self {
             url: format!("iscsi://127.0.0.1:{port}/{name}/1"),
             kind: Kind::Tgt,
-            folder,
+            hosts,
             server,
         }
     }
@@ -158,7 +158,7 @@ impl Disk {
 
     /// Starts `qctl arbitrate` on `host`.
     pub(crate) fn arbitrate(&self, host: u8, mode: &str, options: &[&str]) -> Running {
-        let mut command = self.folder.qctl(host, &["arbitrate"]);
+        let mut command = self.hosts.qctl(host, &["arbitrate"]);
         command
             .arg(format!("--node={host}"))
             .arg(format!("--mode={mode}"))
@@ -169,6 +169,6 @@ impl Disk {
             // tgt forgets registrations when it stops, and has no PREEMPT AND ABORT.
             command.args(["--accept-no-aptpl", "--no-abort"]);
         }
-        Running::of(command)
+        Running::spawn(command)
     }
 }

@@ -1,15 +1,15 @@
 //! Starting, freezing, thawing and stopping.
 
-use super::world::{Service, World, both_ways, far, soon, until_dead};
+use super::world::{Service, World, far, freezer_options, soon, until_dead};
 use quorum::monitor::{ClientError, Refusal, State};
 use std::time::Duration;
 
 #[test]
-fn at_its_deadline_a_group_stands_still_and_goes_on_as_the_same_process_when_it_is_thawed() {
-    for options in both_ways() {
+fn group_freezes_at_its_deadline_and_resumes_when_thawed() {
+    for options in freezer_options() {
         let world = World::new(options);
         let service = world.service();
-        service.starts_shortly(|until| world.looping("web", until));
+        service.start_with_short_deadline(|until| world.looping("web", until));
         service.until("web", |state| state == State::Frozen);
         let written = world.written("web");
         let before = service.status("web").unwrap();
@@ -20,7 +20,7 @@ fn at_its_deadline_a_group_stands_still_and_goes_on_as_the_same_process_when_it_
         assert_eq!(world.written("web"), written);
         service.client.thaw("web", far()).unwrap();
         service.until("web", |state| state == State::Running);
-        world.runs_on("web");
+        world.until_running("web");
         let after = service.status("web").unwrap();
         assert_eq!(after.processes[0], before.processes[0]);
         service.client.stop("web", Duration::from_secs(60)).unwrap();
@@ -30,16 +30,16 @@ fn at_its_deadline_a_group_stands_still_and_goes_on_as_the_same_process_when_it_
 }
 
 #[test]
-fn whatever_a_group_has_started_stands_still_and_dies_with_it() {
+fn descendants_freeze_and_die_with_their_group() {
     // One process detaches from its session, process group and parent, and another forks endlessly.
     let script = "setsid sh -c 'setsid sh -c \"echo \\$\\$ > $OUT.deep; exec sleep 1000\" & exit' & \
                   while :; do sh -c 'echo >> $OUT'; done";
-    for options in both_ways() {
+    for options in freezer_options() {
         let world = World::new(options);
         let service = world.service();
-        service.starts(&world.group("web", script, far()));
+        service.start_group(&world.group("web", script, far()));
         let deep = world.number_in("web.deep");
-        world.runs_on("web");
+        world.until_running("web");
         service.client.freeze("web").unwrap();
         service.until("web", |state| state == State::Frozen);
         let written = world.written("web");
@@ -56,8 +56,8 @@ fn whatever_a_group_has_started_stands_still_and_dies_with_it() {
 }
 
 #[test]
-fn a_group_that_does_not_stop_in_its_time_is_killed_and_its_name_is_free_again() {
-    for options in both_ways() {
+fn stop_timeout_kills_the_group_and_frees_its_name() {
+    for options in freezer_options() {
         let world = World::new(options);
         let service = world.service();
         let stubborn = world.group(
@@ -65,8 +65,8 @@ fn a_group_that_does_not_stop_in_its_time_is_killed_and_its_name_is_free_again()
             "trap '' TERM; while :; do echo >> $OUT; sleep 0.01; done",
             far(),
         );
-        service.starts(&stubborn);
-        world.runs_on("db");
+        service.start_group(&stubborn);
+        world.until_running("db");
         service
             .client
             .stop("db", Duration::from_millis(50))
@@ -74,12 +74,12 @@ fn a_group_that_does_not_stop_in_its_time_is_killed_and_its_name_is_free_again()
         service.until("db", |state| state == State::Killing);
         let ended = service.until("db", |state| !state.is_there());
         assert_eq!(ended, State::Ended { status: 128 + 9 });
-        service.starts(&stubborn);
+        service.start_group(&stubborn);
     }
 }
 
 #[test]
-fn what_cannot_be_done_is_refused_with_its_reason() {
+fn invalid_requests_are_refused_with_a_reason() {
     let world = World::new(&[]);
     let service = world.service();
     let refusal = |result: Result<(), ClientError>| match result {
@@ -87,7 +87,7 @@ fn what_cannot_be_done_is_refused_with_its_reason() {
         other => panic!("{other:?}"),
     };
     let web = world.looping("web", far());
-    service.starts(&web);
+    service.start_group(&web);
     let assignment = Some(web.assignment.clone());
     assert_eq!(
         refusal(service.client.start(&web)),
@@ -112,7 +112,7 @@ fn what_cannot_be_done_is_refused_with_its_reason() {
 fn a_service_that_was_restarted_finds_its_groups_under_their_assignments() {
     let world = World::new(&[]);
     let first = world.service();
-    first.starts(&world.looping("web", far()));
+    first.start_group(&world.looping("web", far()));
     first
         .client
         .start(&world.group("job", "exit 5", far()))
@@ -129,7 +129,7 @@ fn a_service_that_was_restarted_finds_its_groups_under_their_assignments() {
         second.status("job").unwrap().state,
         State::Ended { status: 5 }
     );
-    world.runs_on("web");
+    world.until_running("web");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_service_launches_the_monitor_that_is_missing_and_finds_it_again() {
     let world = World::new(&[]);
     let socket = world.socket().with_file_name("launched");
     let first = Service::launch(&socket);
-    first.starts(&world.looping("web", far()));
+    first.start_group(&world.looping("web", far()));
     drop(first);
     let second = Service::launch(&socket);
     let processes = second.status("web").unwrap().processes;
@@ -148,12 +148,12 @@ fn a_service_launches_the_monitor_that_is_missing_and_finds_it_again() {
 }
 
 #[test]
-fn a_monitor_keeps_many_groups_where_processes_may_have_few_files_open() {
+fn monitor_runs_many_groups_under_a_low_open_file_limit() {
     let world = World::with_few_files(64);
     let service = world.service();
     for number in 0..30 {
         let name = format!("web-{number}");
-        service.starts(&world.group(&name, "ulimit -Sn > $OUT; exec sleep 1000", far()));
+        service.start_group(&world.group(&name, "ulimit -Sn > $OUT; exec sleep 1000", far()));
     }
     // Commands get the limit that the monitor was started with.
     assert_eq!(world.number_in("web-29"), 64);

@@ -19,10 +19,10 @@ fn policies(pid: i32) -> Vec<String> {
 }
 
 #[test]
-fn no_thread_that_looks_at_processes_has_real_time_priority() {
+fn monitor_and_keeper_threads_have_normal_priority() {
     let world = World::new(&[]);
     let service = world.service();
-    service.starts(&world.looping("web", far()));
+    service.start_group(&world.looping("web", far()));
     let shell = service.status("web").unwrap().processes[0];
     let guards = [world.monitor.id().cast_signed(), parent(shell).as_raw()];
     for guard in guards {

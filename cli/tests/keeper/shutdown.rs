@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
-fn a_shutdown_gives_a_command_its_time_and_leaves_nobody_to_wait_for() {
+fn shutdown_honours_the_stop_time_and_leaves_no_processes() {
     let has = |path| Path::new(path).exists();
     let is_root = nix::unistd::geteuid().is_root();
     if !is_root || !has("/lib/systemd/systemd") || quorum::keeper::Cgroup::root().is_none() {
@@ -35,10 +35,10 @@ fn a_shutdown_gives_a_command_its_time_and_leaves_nobody_to_wait_for() {
         .output()
         .unwrap();
     let read = |name| std::fs::read_to_string(shared.join(name)).unwrap_or_default();
-    let told = String::from_utf8_lossy(&ended.stderr);
-    assert_eq!(read("without-cluster"), "inactive\n", "{told}");
-    assert!(read("journal").contains("hello from the group"), "{told}");
-    assert_eq!(read("restarted"), "the same process\n", "{told}");
+    let stderr = String::from_utf8_lossy(&ended.stderr);
+    assert_eq!(read("without-cluster"), "inactive\n", "{stderr}");
+    assert!(read("journal").contains("hello from the group"), "{stderr}");
+    assert_eq!(read("restarted"), "the same process\n", "{stderr}");
     assert_eq!(
         read("refused").matches("refused").count(),
         2,
@@ -48,6 +48,6 @@ fn a_shutdown_gives_a_command_its_time_and_leaves_nobody_to_wait_for() {
     // The command gets its stop time before its dependency stops. systemd alone would stop both at
     // once.
     let order = "the command has stopped\nthe service stops\n";
-    assert_eq!(read("order"), order, "{told}");
+    assert_eq!(read("order"), order, "{stderr}");
     assert_eq!(read("left"), "seen\n", "somebody is left at the end");
 }

@@ -14,13 +14,13 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 /// Timeout for every wait. On an idle host, none takes a tenth of this.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A script that appends to `$OUT` for as long as it runs.
 const LOOP: &str = "trap 'exit 3' TERM; while :; do echo >> $OUT; sleep 0.001; done";
 
 /// Returns the monitor options for each way of freezing: control groups, if available, and signals.
-pub(crate) fn both_ways() -> Vec<&'static [&'static str]> {
+pub(crate) fn freezer_options() -> Vec<&'static [&'static str]> {
     let signals: &[&str] = &["--without-cgroups"];
     if nix::unistd::geteuid().is_root() && Cgroup::root().is_some() {
         return vec![&[], signals];
@@ -59,7 +59,7 @@ impl World {
     }
 
     /// Starts a second monitor and connects to it.
-    pub(crate) fn beside(&self) -> (Child, Service) {
+    pub(crate) fn second_monitor(&self) -> (Child, Service) {
         let socket = self.folder.file("monitor-1.sock");
         (monitor(&socket, &[]), Service::at(&socket))
     }
@@ -104,7 +104,7 @@ impl World {
     }
 
     /// Waits until the group has written more.
-    pub(crate) fn runs_on(&self, name: &str) {
+    pub(crate) fn until_running(&self, name: &str) {
         let before = self.written(name);
         until("a group to run", || {
             (self.written(name) > before).then_some(())
@@ -164,37 +164,37 @@ pub(crate) struct Service {
 impl Service {
     fn at(socket: &Path) -> Self {
         let (news_in, news) = channel();
-        let client = Client::connect(socket, move |told| drop(news_in.send(told))).unwrap();
+        let client = Client::connect(socket, move |update| drop(news_in.send(update))).unwrap();
         Self { client, news }
     }
 
     pub(crate) fn launch(socket: &Path) -> Self {
         let (news_in, news) = channel();
         let program = Path::new(env!("CARGO_BIN_EXE_qctl"));
-        let client = Client::launch(program, socket, move |told| drop(news_in.send(told)));
+        let client = Client::launch(program, socket, move |update| drop(news_in.send(update)));
         let client = client.unwrap();
         Self { client, news }
     }
 
     pub(crate) fn next(&self) -> News {
-        self.news.recv_timeout(PATIENCE).unwrap()
+        self.news.recv_timeout(WAIT_TIMEOUT).unwrap()
     }
 
     /// Reads updates until the group's state satisfies `predicate`.
-    pub(crate) fn until(&self, group: &str, is_meant: impl Fn(State) -> bool) -> State {
+    pub(crate) fn until(&self, group: &str, predicate: impl Fn(State) -> bool) -> State {
         loop {
             let news = self.next();
             assert_ne!(news, News::Gone, "the monitor is gone");
             if let News::Changed(status) = news
                 && status.group == group
-                && is_meant(status.state)
+                && predicate(status.state)
             {
                 return status.state;
             }
         }
     }
 
-    pub(crate) fn starts(&self, start: &Start) {
+    pub(crate) fn start_group(&self, start: &Start) {
         match self.client.start(start) {
             // A monitor that was starved of CPU past the timeout still starts the group, and sends
             // an update.
@@ -206,7 +206,7 @@ impl Service {
 
     /// Starts a group with a short deadline, doubling it until the group manages to start in time
     /// on a busy machine.
-    pub(crate) fn starts_shortly(&self, start: impl Fn(Instant) -> Start) {
+    pub(crate) fn start_with_short_deadline(&self, start: impl Fn(Instant) -> Start) {
         for attempt in 0..8 {
             let start = start(soon(300 << attempt));
             match self.client.start(&start) {
@@ -214,8 +214,8 @@ impl Service {
                 Err(ClientError::Silent) => {}
                 started => started.unwrap(),
             }
-            let is_told = |state: State| state == State::Running || !state.is_there();
-            if self.until(&start.group, is_told) == State::Running {
+            let is_decided = |state: State| state == State::Running || !state.is_there();
+            if self.until(&start.group, is_decided) == State::Running {
                 return;
             }
         }
@@ -259,13 +259,13 @@ pub(crate) fn state(pid: i32) -> Option<char> {
 }
 
 /// Calls `poll` until it returns a value, and panics on timeout.
-pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let began = now();
     loop {
-        if let Some(seen) = look() {
+        if let Some(seen) = poll() {
             return seen;
         }
-        assert!(now() < began + PATIENCE, "waited for {what} in vain");
+        assert!(now() < began + WAIT_TIMEOUT, "waited for {what} in vain");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -2,7 +2,7 @@
 //! code.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 use std::os::unix::fs::PermissionsExt;
 
@@ -15,7 +15,7 @@ const VERBS: [&str; 5] = [
 ];
 
 #[test]
-fn what_is_not_there() {
+fn missing_file_is_reported() {
     assert_snapshot!(World::new().run("log show q"), @r#"
     error: q: cannot look at it: No such file or directory (os error 2)
       next: check the name; `qctl log create` makes a log in a folder that is there
@@ -27,7 +27,7 @@ fn what_is_not_there() {
 }
 
 #[test]
-fn what_is_no_log() {
+fn file_without_a_log_is_reported() {
     let world = World::new();
     for content in [
         vec![],
@@ -59,16 +59,16 @@ fn what_is_no_log() {
 }
 
 #[test]
-fn a_log_that_was_cut_off() {
+fn truncated_log_is_reported() {
     let world = World::with_used_log();
     let bytes = std::fs::read(world.path("q")).unwrap();
     std::fs::write(world.path("q"), &bytes[..700_000 / 4096 * 4096]).unwrap();
-    let said = world.run("log show q");
+    let printed = world.run("log show q");
     assert!(
-        said.contains("the region has 696320 bytes, the log was made for 1048576"),
-        "{said}"
+        printed.contains("the region has 696320 bytes, the log was made for 1048576"),
+        "{printed}"
     );
-    assert!(said.ends_with("[3]\n"), "{said}");
+    assert!(printed.ends_with("[3]\n"), "{printed}");
     assert_eq!(world.document("log verify q").1, 36);
     assert_eq!(world.document("log salvage q new").1, 3);
     // A length that is not a multiple of the block size.
@@ -111,7 +111,7 @@ fn crc(polynomial: u32, bytes: &[u8]) -> u32 {
     })
 }
 
-fn counting(world: &World) -> Vec<u64> {
+fn current_superblock_offsets(world: &World) -> Vec<u64> {
     let (shown, _) = world.document("log show q");
     let copies = shown["superblocks"].as_array().unwrap().iter();
     copies
@@ -121,9 +121,11 @@ fn counting(world: &World) -> Vec<u64> {
 }
 
 #[test]
-fn a_log_of_a_newer_format() {
+fn newer_format_is_refused() {
     let world = World::with_log();
-    alter_superblocks(&world, &counting(&world), |place| place[16] = 2);
+    alter_superblocks(&world, &current_superblock_offsets(&world), |place| {
+        place[16] = 2;
+    });
     assert_snapshot!(world.run("log show q"), @r#"
     error: q: format 2 with features 0x0: this program reads format 1 without features; use a newer one
       next: use the version of qctl that this cluster runs
@@ -135,9 +137,9 @@ fn a_log_of_a_newer_format() {
 }
 
 #[test]
-fn two_owners_at_once() {
+fn concurrent_owners_are_detected() {
     let world = World::with_used_log();
-    let copies = counting(&world);
+    let copies = current_superblock_offsets(&world);
     // Give the second copy a different owner, and leave the rest unchanged.
     alter_superblocks(&world, &copies[1..], |place| {
         let node = place
@@ -150,12 +152,12 @@ fn two_owners_at_once() {
         assert!(node.is_some());
         place[key] = 0xb8;
     });
-    let said = world.run("log show q");
+    let printed = world.run("log show q");
     assert!(
-        said.contains("two superblocks of epoch 2 differ: two owners wrote at once"),
-        "{said}"
+        printed.contains("two superblocks of epoch 2 differ: two owners wrote at once"),
+        "{printed}"
     );
-    assert!(said.ends_with("[3]\n"), "{said}");
+    assert!(printed.ends_with("[3]\n"), "{printed}");
     let (verified, code) = world.document("log verify q");
     assert_eq!(
         (code, &verified["refused"]["kind"]),
@@ -166,9 +168,9 @@ fn two_owners_at_once() {
 }
 
 #[test]
-fn every_superblock_damaged() {
+fn log_without_an_intact_superblock_is_corrupt() {
     let world = World::with_log();
-    for offset in counting(&world) {
+    for offset in current_superblock_offsets(&world) {
         world.damage(offset + 100, 1);
     }
     assert_snapshot!(world.run("log verify q"), @r#"
@@ -184,7 +186,7 @@ fn every_superblock_damaged() {
 }
 
 #[test]
-fn a_file_that_may_only_be_read_is_looked_at_all_the_same() {
+fn read_only_file_can_be_inspected() {
     let world = World::with_used_log();
     let only_read = std::fs::Permissions::from_mode(0o400);
     std::fs::set_permissions(world.path("q"), only_read).unwrap();
@@ -200,7 +202,7 @@ fn a_file_that_may_only_be_read_is_looked_at_all_the_same() {
 }
 
 #[test]
-fn without_the_privilege_to_read_it() {
+fn missing_permission_is_reported() {
     if !nix::unistd::geteuid().is_root() {
         return test_support::skip("it needs root to become another user");
     }
@@ -235,7 +237,7 @@ fn without_the_privilege_to_read_it() {
 }
 
 #[test]
-fn arguments_that_cannot_be_meant() {
+fn invalid_arguments_are_rejected() {
     let world = World::with_log();
     assert_snapshot!(world.run("log dump q --from 3 --to 2"), @r#"
     error: --from 3 is behind --to 2

@@ -1,11 +1,11 @@
 //! `qctl log create`, which never overwrites existing data without confirmation.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 
 #[test]
-fn a_new_file() {
+fn log_is_created_in_a_new_file() {
     let world = World::new();
     assert_snapshot!(world.run("log create q --size 1MiB --cluster alpha"), @r#"
     made        q, a file of 1 MiB: a log of cluster "alpha"
@@ -21,7 +21,7 @@ fn a_new_file() {
 }
 
 #[test]
-fn it_wants_a_size_that_a_log_fits_in() {
+fn create_requires_a_sufficient_size() {
     let world = World::new();
     assert_snapshot!(world.run("log create q"), @r#"
     error: q: how large is the log to be?
@@ -126,7 +126,7 @@ fn file_systems_and_members_of_arrays_are_recognised() {
 }
 
 #[test]
-fn what_is_no_place_for_a_log() {
+fn invalid_destination_is_rejected() {
     let world = World::new();
     assert_snapshot!(world.run("log create . --size 1MiB"), @r#"
     error: . is neither a file nor a block device
@@ -146,20 +146,20 @@ fn what_is_no_place_for_a_log() {
 }
 
 #[test]
-fn a_slip_in_the_name_of_a_device_makes_no_file() {
+fn mistyped_device_name_creates_no_file() {
     let world = World::new();
     for verb in [
         "log create /dev/sdzz9 --size 1MiB",
         "target serve --file /dev/sdzz9 --size 1MiB",
     ] {
-        let (told, code) = world.document(verb);
-        assert_eq!(code, 105, "{told:#}");
+        let (document, code) = world.document(verb);
+        assert_eq!(code, 105, "{document:#}");
     }
     assert!(!std::path::Path::new("/dev/sdzz9").exists());
 }
 
 #[test]
-fn a_log_that_somebody_writes_is_not_written_over() {
+fn log_in_use_is_not_overwritten() {
     let world = World::with_log();
     let _owner = world.claim(1);
     assert_snapshot!(world.run("log create q --yes"), @r#"
@@ -172,14 +172,14 @@ fn a_log_that_somebody_writes_is_not_written_over() {
 #[test]
 fn a_log_that_does_not_fit_is_refused_before_it_is_begun() {
     let world = World::new();
-    let said = world.run("log create q --size 512TiB");
-    assert!(said.contains("its file system has"), "{said}");
-    assert!(said.ends_with("[15]\n"), "{said}");
+    let printed = world.run("log create q --size 512TiB");
+    assert!(printed.contains("its file system has"), "{printed}");
+    assert!(printed.ends_with("[15]\n"), "{printed}");
     assert!(!world.path("q").exists());
 }
 
 #[test]
-fn a_signal_leaves_nothing_of_a_log_that_is_not_finished() {
+fn interrupted_create_removes_the_partial_file() {
     let world = World::new();
     let child = world
         .qctl("log create q --size 1GiB")
@@ -193,8 +193,11 @@ fn a_signal_leaves_nothing_of_a_log_that_is_not_finished() {
     let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
     let output = child.wait_with_output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(128 + 2), "{said}");
-    assert!(said.contains("interrupted: nothing is left of q"), "{said}");
+    let printed = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(128 + 2), "{printed}");
+    assert!(
+        printed.contains("interrupted: nothing is left of q"),
+        "{printed}"
+    );
     assert!(!world.path("q").exists());
 }

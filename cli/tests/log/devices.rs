@@ -1,7 +1,7 @@
 //! Logs on block devices. Needs root and a loop device.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use qlog::storage::FileStorage;
 use std::fs::File;
 use std::io;
@@ -78,24 +78,24 @@ fn a_log_takes_all_of_a_device() {
 }
 
 #[test]
-fn udev_may_look_at_a_device_while_its_log_is_written() {
+fn udev_can_probe_a_device_while_its_log_is_written() {
     let world = World::new();
     let Some(device) = Loop::over(&world, "disk", 4) else {
         return;
     };
     let write = || FileStorage::open_for_writing(Path::new(&device.node));
-    let looks = File::open(&device.node).unwrap();
-    looks.lock_shared().unwrap();
+    let udev_handle = File::open(&device.node).unwrap();
+    udev_handle.lock_shared().unwrap();
     let writer = write().unwrap();
     assert_eq!(write().unwrap_err().kind(), io::ErrorKind::WouldBlock);
-    looks.unlock().unwrap();
-    looks.try_lock_shared().unwrap();
+    udev_handle.unlock().unwrap();
+    udev_handle.try_lock_shared().unwrap();
     drop(writer);
     write().unwrap();
 }
 
 #[test]
-fn what_is_mounted_is_never_written_over() {
+fn mounted_device_is_never_overwritten() {
     let _mounting = test_support::lock_for_mounting();
     let world = World::new();
     let Some(device) = Loop::over(&world, "disk", 8) else {

@@ -6,6 +6,6 @@
 mod bad_input;
 mod creating;
 mod devices;
-mod looking;
+mod inspecting;
 mod rescuing;
 mod world;

@@ -1,7 +1,7 @@
 //! Reporting and salvaging damaged logs.
 
 use super::world::World;
-use crate::shown::Shown as _;
+use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 use qlog::inspect::Role;
 
@@ -25,7 +25,7 @@ fn with_damaged_records() -> World {
 }
 
 #[test]
-fn damage_is_told_with_its_range_and_what_to_do() {
+fn damage_is_reported_with_its_range_and_a_next_step() {
     let world = with_damaged_records();
     assert_snapshot!(world.run("log show q"), @r#"
     q  a file of 1 MiB
@@ -86,7 +86,7 @@ fn damage_is_told_with_its_range_and_what_to_do() {
 }
 
 #[test]
-fn a_dump_goes_on_behind_damage() {
+fn dump_continues_past_damage() {
     let world = with_damaged_records();
     let dumped = world.run("log dump q --from 37");
     assert!(dumped.contains("damage in bytes"), "{dumped}");
@@ -98,8 +98,8 @@ fn a_dump_goes_on_behind_damage() {
 fn salvage_copies_the_good_prefix_and_changes_nothing() {
     let world = with_damaged_records();
     let before = std::fs::read(world.path("q")).unwrap();
-    let said = world.run("log salvage q rescued");
-    assert_snapshot!(said, @r#"
+    let printed = world.run("log salvage q rescued");
+    assert_snapshot!(printed, @r#"
     made        rescued, a file of 1 MiB
     checkpoint  LSN 15
     records     23, the last is LSN 38
@@ -137,7 +137,7 @@ fn salvage_copies_the_good_prefix_and_changes_nothing() {
 }
 
 #[test]
-fn a_whole_log_is_copied_whole() {
+fn intact_log_is_copied_completely() {
     let world = World::with_used_log();
     assert_snapshot!(world.run("log salvage q copy --size 2MiB"), @r#"
     made        copy, a file of 2 MiB
@@ -154,13 +154,13 @@ fn a_whole_log_is_copied_whole() {
 fn a_damaged_copy_of_the_superblock_harms_nothing() {
     let world = World::with_used_log();
     let (shown, _) = world.document("log show q");
-    let counting = shown["superblocks"]
+    let current = shown["superblocks"]
         .as_array()
         .unwrap()
         .iter()
         .find(|copy| copy["counts"] == true)
         .unwrap();
-    world.damage(counting["offset"].as_u64().unwrap() + 50, 1);
+    world.damage(current["offset"].as_u64().unwrap() + 50, 1);
     let (verified, code) = world.document("log verify q");
     assert_eq!((code, &verified["verdict"]), (0, &"degraded".into()));
     assert_eq!(verified["next_lsn"], "31");
@@ -168,7 +168,7 @@ fn a_damaged_copy_of_the_superblock_harms_nothing() {
 }
 
 #[test]
-fn a_damaged_object_is_named_and_the_others_are_taken_out() {
+fn damaged_object_is_reported_and_the_rest_can_be_extracted() {
     let world = World::with_used_log();
     let description = world.description();
     let object = description
@@ -198,7 +198,7 @@ fn a_damaged_object_is_named_and_the_others_are_taken_out() {
 }
 
 #[test]
-fn what_a_unit_has_is_copied_to_a_new_file() {
+fn log_on_a_logical_unit_is_salvaged_to_a_file() {
     let world = World::new();
     world.document("log create emu:disk?nexus=a --size 64MiB");
     let (copied, code) = world.document("log salvage emu:disk?nexus=a new");

@@ -1,7 +1,7 @@
 //! The test fixture: a directory with a log, in which `qctl` runs.
 
 use crate::folder::Folder;
-use crate::shown::Shown;
+use crate::shown::CliFixture;
 use qlog::inspect::{Description, inspect};
 use qlog::storage::FileStorage;
 use qlog::{Claim, Fencing, Log, Lsn, Owner, open};
@@ -12,12 +12,12 @@ pub(crate) struct World {
     folder: Folder,
 }
 
-impl Shown for World {
+impl CliFixture for World {
     fn directory(&self) -> &Path {
         &self.folder.0
     }
 
-    fn stable(&self, text: &str) -> String {
+    fn normalize(&self, text: &str) -> String {
         stable(text)
     }
 }

@@ -17,10 +17,10 @@ use std::{fs, io};
 fn main() -> io::Result<()> {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
     for (target, seeds) in seeds() {
-        let folder = corpus.join(target);
-        fs::create_dir_all(&folder)?;
+        let directory = corpus.join(target);
+        fs::create_dir_all(&directory)?;
         for (name, bytes) in seeds {
-            fs::write(folder.join(name), bytes)?;
+            fs::write(directory.join(name), bytes)?;
         }
     }
     Ok(())

@@ -64,7 +64,7 @@ pub(crate) fn nvme_command() -> Seeds {
 }
 
 /// Strips trailing zeros, which the harness adds back.
-pub(crate) fn shortened(mut structure: Vec<u8>) -> Vec<u8> {
+pub(crate) fn without_trailing_zeros(mut structure: Vec<u8>) -> Vec<u8> {
     while structure.last() == Some(&0) {
         structure.pop();
     }
@@ -92,8 +92,8 @@ pub(crate) fn nvme_identify() -> Seeds {
         reservations: true,
     };
     named(vec![
-        ("namespace", shortened(namespace.emit())),
-        ("controller", shortened(controller.emit())),
+        ("namespace", without_trailing_zeros(namespace.emit())),
+        ("controller", without_trailing_zeros(controller.emit())),
     ])
 }
 

@@ -8,11 +8,11 @@
 //! is therefore a compact [`sparse_image`], which also selects the checksums to recompute. This
 //! lets the fuzzer reach the code behind each checksum.
 
-mod picture;
-mod right_sums;
+mod checksums;
+mod sparse_image;
 mod storage;
 
-pub use picture::{Picture, Rights};
+pub use sparse_image::{Picture, Rights};
 
 use qlog::inspect::{self, Item, Which};
 use qlog::storage::MemoryStorage;
@@ -22,13 +22,13 @@ use storage::Image;
 
 /// Collects the replayed data, and asserts that LSNs follow the checkpoint without gaps.
 #[derive(Default, PartialEq, Eq, Debug)]
-struct Told {
+struct Replayed {
     checkpoint: Option<(Lsn, Vec<u8>)>,
     records: Vec<Vec<u8>>,
     next: Option<Lsn>,
 }
 
-impl Replay for Told {
+impl Replay for Replayed {
     fn checkpoint(&mut self, upto: Lsn, state: &[u8]) {
         assert!(
             self.checkpoint.is_none() && self.next.is_none(),
@@ -53,9 +53,9 @@ pub fn log_image(data: &[u8]) -> bool {
         return false;
     };
     let image = Arc::new(Image::of(&picture));
-    let mut told = Told::default();
-    let opened = qlog::open(Arc::clone(&image), &mut told);
-    image.was_read_within_bounds("an open");
+    let mut replayed = Replayed::default();
+    let opened = qlog::open(Arc::clone(&image), &mut replayed);
+    image.assert_reads_bounded("an open");
     let opens = match &opened {
         Ok(found) => {
             assert!(
@@ -67,7 +67,7 @@ pub fn log_image(data: &[u8]) -> bool {
             for name in found.object_names() {
                 let _damaged_or_not = found.object(name);
             }
-            if let Some(next) = told.next {
+            if let Some(next) = replayed.next {
                 assert_eq!(
                     found.next_lsn(),
                     next,
@@ -82,16 +82,16 @@ pub fn log_image(data: &[u8]) -> bool {
         }
     };
     drop(opened);
-    looked_at(&image, opens);
-    rescued(&image, &told, opens);
+    check_inspection(&image, opens);
+    check_salvage(&image, &replayed, opens);
     if opens && !image.has_unreadable() {
-        goes_on(&image, &told, picture.rights != Rights(0));
+        check_next_epoch(&image, &replayed, picture.rights != Rights(0));
     }
     opens
 }
 
 /// Exercises the code behind `show`, `verify` and `dump`.
-fn looked_at(image: &Image, opens: bool) {
+fn check_inspection(image: &Image, opens: bool) {
     let inspection = inspect::inspect(image, &mut |done, all| assert!(done <= all));
     assert_eq!(
         inspection.refused.is_none(),
@@ -103,10 +103,10 @@ fn looked_at(image: &Image, opens: bool) {
         "what does not open is not good"
     );
     assert!(inspection.parts().iter().all(|part| !part.name.is_empty()));
-    image.was_read_within_bounds("an inspection");
+    image.assert_reads_bounded("an inspection");
     for which in [Which::Checkpoint, Which::Previous, Which::Object("object")] {
         let _damaged_or_not = inspect::extract(image, which);
-        image.was_read_within_bounds("taking an object out");
+        image.assert_reads_bounded("taking an object out");
     }
     if let Ok(items) = inspect::dump(image, Lsn(0)..Lsn(u64::MAX)) {
         let mut left = image.len();
@@ -121,25 +121,26 @@ fn looked_at(image: &Image, opens: bool) {
                 .expect("no more than the image holds");
         }
     }
-    image.was_read_within_bounds("a dump");
+    image.assert_reads_bounded("a dump");
 }
 
 /// Salvages the image into memory. A log that opens must be salvaged completely.
-fn rescued(image: &Image, told: &Told, opens: bool) {
-    let new = Arc::new(MemoryStorage::new(RESCUE_BYTES, 256));
-    let salvaged = qlog::salvage(image, Arc::clone(&new), RESCUE, &mut |_| {});
-    image.was_read_within_bounds("a rescue");
+fn check_salvage(image: &Image, replayed: &Replayed, opens: bool) {
+    let new = Arc::new(MemoryStorage::new(SALVAGE_BYTES, 256));
+    let salvaged = qlog::salvage(image, Arc::clone(&new), SALVAGE_FORMAT, &mut |_| {});
+    image.assert_reads_bounded("a rescue");
     match salvaged {
         Ok(salvaged) => {
-            let mut again = Told::default();
+            let mut again = Replayed::default();
             let found = qlog::open(new, &mut again).expect("what was rescued is good");
             assert_eq!(again.records.len() as u64, salvaged.records);
             assert_eq!(found.next_lsn(), Lsn(salvaged.last.0 + 1));
             assert_eq!(salvaged.damage.is_none(), opens);
             if opens {
-                assert_eq!(again.records, told.records);
-                let state = |told: &Told| told.checkpoint.clone().map(|(_, state)| state);
-                assert_eq!(state(&again), state(told));
+                assert_eq!(again.records, replayed.records);
+                let state =
+                    |replayed: &Replayed| replayed.checkpoint.clone().map(|(_, state)| state);
+                assert_eq!(state(&again), state(replayed));
             }
         }
         Err(SalvageError::Source(error)) => {
@@ -157,21 +158,21 @@ fn rescued(image: &Image, told: &Told, opens: bool) {
 }
 
 /// The format of the salvage destination.
-const RESCUE: Format = Format {
+const SALVAGE_FORMAT: Format = Format {
     block_bytes: 256,
     segments: 4,
     segment_bytes: 16 << 10,
     catalogue_bytes: 4 << 10,
     chunk_bytes: 1 << 10,
     chunks: 96,
-    region_bytes: RESCUE_BYTES as u64,
+    region_bytes: SALVAGE_BYTES as u64,
 };
-const RESCUE_BYTES: usize = 264 << 10;
+const SALVAGE_BYTES: usize = 264 << 10;
 
 /// Claims a new epoch, appends a record, and checks that the next open finds both old and new data.
 /// With forged checksums, superblocks may hold values that no owner writes, so the claim or the
 /// next open may fail.
-fn goes_on(image: &Image, told: &Told, is_forged: bool) {
+fn check_next_epoch(image: &Image, replayed: &Replayed, is_forged: bool) {
     let storage = Arc::new(MemoryStorage::from_image(image.bytes().to_vec(), 256));
     let found = qlog::open(Arc::clone(&storage), &mut ()).expect("it has just opened");
     let first = found.next_lsn();
@@ -200,14 +201,14 @@ fn goes_on(image: &Image, told: &Told, is_forged: bool) {
     };
     let closed = log.close();
     assert!(closed.is_ok() || is_forged, "it does not close: {closed:?}");
-    let mut again = Told::default();
+    let mut again = Replayed::default();
     match qlog::open(storage, &mut again) {
         Ok(_) => {
             if appended {
                 assert_eq!(again.records.pop().as_deref(), Some(&b"appended"[..]));
             }
-            assert_eq!(again.records, told.records);
-            assert_eq!(again.checkpoint, told.checkpoint);
+            assert_eq!(again.records, replayed.records);
+            assert_eq!(again.checkpoint, replayed.checkpoint);
         }
         Err(error) => assert!(is_forged, "it does not open again: {error}"),
     }

@@ -1,7 +1,7 @@
 //! Read-only storage over an image, with an optional unreadable page and a limit on the bytes read.
 
-use super::picture::{PAGE, Picture};
-use super::right_sums;
+use super::checksums;
+use super::sparse_image::{PAGE, Picture};
 use qlog::Storage;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ pub(super) struct Image {
 impl Image {
     pub(super) fn of(picture: &Picture) -> Self {
         let mut bytes = picture.image.clone();
-        right_sums::make(&mut bytes, picture.rights);
+        checksums::recompute(&mut bytes, picture.rights);
         Self {
             bytes,
             unreadable: picture.unreadable,
@@ -37,12 +37,12 @@ impl Image {
 
     /// Asserts that the bytes read since the last call are within the limit. This stands in for a
     /// time limit: no image may cause endless rereading.
-    pub(super) fn was_read_within_bounds(&self, who: &str) {
+    pub(super) fn assert_reads_bounded(&self, operation: &str) {
         let read = self.read.swap(0, Ordering::Relaxed);
-        let bound = TIMES * (self.bytes.len() as u64 + PAGE as u64);
+        let bound = READ_FACTOR_MAX * (self.bytes.len() as u64 + PAGE as u64);
         assert!(
             read <= bound,
-            "{who} read {read} bytes of {}",
+            "{operation} read {read} bytes of {}",
             self.bytes.len()
         );
     }
@@ -50,7 +50,7 @@ impl Image {
 
 /// How many times the image may be read in full. A segment may be read once for each of 16 possible
 /// predecessors, and for each kind of check.
-const TIMES: u64 = 64;
+const READ_FACTOR_MAX: u64 = 64;
 
 impl Storage for Image {
     fn region_bytes(&self) -> u64 {

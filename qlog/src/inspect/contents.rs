@@ -8,7 +8,7 @@ use crate::guards::Guards;
 use crate::ids::Lsn;
 use crate::layout::CATALOGUES;
 use crate::recover::state::{read_catalogue, read_object};
-use crate::recover::{Frame, heads, roots};
+use crate::recover::{LogContext, heads, roots};
 use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{CatalogueRef, Superblock};
 use std::collections::BTreeSet;
@@ -90,7 +90,7 @@ impl Chunks {
 
 /// A readable catalogue, and which of its entries may be out of date.
 pub(crate) struct Stored {
-    shared: Frame,
+    shared: LogContext,
     list: List,
     /// Why the newest catalogue is unusable, if `list` is an older one.
     lost: Option<OpenError>,
@@ -104,18 +104,18 @@ impl Stored {
     }
 
     /// Returns whether an object may be older than the version that was last stored.
-    pub(crate) const fn are_older(&self) -> bool {
+    pub(crate) const fn objects_may_be_stale(&self) -> bool {
         self.objects_changed
     }
 }
 
 /// Suffix for a damage message when an older catalogue is used.
-const OLDER: &str = "; what is still listed may be older than what was stored last";
+const STALE_SUFFIX: &str = "; what is still listed may be older than what was stored last";
 
 /// Loads the newest readable catalogue.
 pub(crate) fn stored<S: Storage>(storage: &S) -> Result<Stored, OpenError> {
     let superblock = roots::newest(storage, Guards::ALL_ON, &mut Vec::new())?;
-    let shared = Frame::of(&superblock, Guards::ALL_ON);
+    let shared = LogContext::of(&superblock, Guards::ALL_ON);
     let whole = |list| Stored {
         shared,
         list,
@@ -181,7 +181,7 @@ fn read_content(
     };
     if let (true, Some(mut lost)) = (changed, stored.lost) {
         if let OpenError::Corrupt(corrupt) = &mut lost {
-            corrupt.what.push_str(OLDER);
+            corrupt.what.push_str(STALE_SUFFIX);
         }
         return Err(lost);
     }
@@ -201,14 +201,18 @@ pub(super) struct Contents {
     pub(super) covered: Lsn,
 }
 
-pub(super) fn look<S: Storage>(storage: &S, shared: &Frame, superblock: &Superblock) -> Contents {
+pub(super) fn inspect_contents<S: Storage>(
+    storage: &S,
+    shared: &LogContext,
+    superblock: &Superblock,
+) -> Contents {
     let [newest, previous] = superblock.catalogues;
     let read = |reference: Option<CatalogueRef>| {
         reference.map(|reference| read_catalogue(storage, shared, reference))
     };
     let (first, second) = (read(newest), read(previous));
     let objects_changed = previous.is_some_and(|previous| previous.number < superblock.objects);
-    let older_serves = matches!(&second, Some(Ok(_))) && !objects_changed;
+    let older_is_usable = matches!(&second, Some(Ok(_))) && !objects_changed;
     let heads = heads::read_heads(storage, shared);
     let lost = match (&first, heads::epoch_ahead(shared, superblock, &heads)) {
         (_, Some(ahead)) => Some(ahead.what),
@@ -235,7 +239,7 @@ pub(super) fn look<S: Storage>(storage: &S, shared: &Frame, superblock: &Superbl
         catalogue.newest = is_newest;
         if let Err(error) = found {
             let range = catalogue.offset..catalogue.offset + u64::from(reference.bytes);
-            catalogue.health = damage(error, range, older_serves || !is_newest, RESTORE);
+            catalogue.health = damage(error, range, older_is_usable || !is_newest, RESTORE);
         }
     }
     let list = match (first, second) {
@@ -264,7 +268,7 @@ pub(super) fn look<S: Storage>(storage: &S, shared: &Frame, superblock: &Superbl
         .is_some_and(|object| read_object(storage, shared, object, "the checkpoint").is_ok());
     for (object, is_newest) in [(&list.state, true), (&list.previous, false)] {
         let Some(object) = object else { continue };
-        let serves_without = if is_newest {
+        let has_fallback = if is_newest {
             previous_is_whole || list.kept_from == Lsn(1)
         } else {
             true
@@ -274,7 +278,7 @@ pub(super) fn look<S: Storage>(storage: &S, shared: &Frame, superblock: &Superbl
         } else {
             "previous checkpoint"
         };
-        let content = content(storage, shared, object, name, serves_without, RESTORE);
+        let content = content(storage, shared, object, name, has_fallback, RESTORE);
         if content.health.is_good() {
             covered = covered.max(object.lsn);
         }
@@ -284,7 +288,7 @@ pub(super) fn look<S: Storage>(storage: &S, shared: &Frame, superblock: &Superbl
         let mut content = content(storage, shared, object, name, false, STORE_AGAIN);
         content.is_object = true;
         if let Some(lost) = &lost {
-            content.health.degrade(format!("{lost}{OLDER}"));
+            content.health.degrade(format!("{lost}{STALE_SUFFIX}"));
         }
         contents.push(content);
     }
@@ -293,7 +297,7 @@ pub(super) fn look<S: Storage>(storage: &S, shared: &Frame, superblock: &Superbl
         contents,
         chunks: Chunks {
             all: shared.layout.format().chunks,
-            used: crate::words::small(used.len()),
+            used: crate::words::to_u32(used.len()),
         },
         kept_from: Some(list.kept_from),
         covered,
@@ -302,10 +306,10 @@ pub(super) fn look<S: Storage>(storage: &S, shared: &Frame, superblock: &Superbl
 
 fn content<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     object: &Object,
     name: &str,
-    serves_without: bool,
+    has_fallback: bool,
     advice: &'static str,
 ) -> Content {
     let first = object.chunks.first().map_or(0, |chunk| chunk.index);
@@ -315,7 +319,7 @@ fn content<S: Storage>(
         Err(error) => damage(
             &error,
             offset..offset + u64::from(object.bytes),
-            serves_without,
+            has_fallback,
             advice,
         ),
     };
@@ -333,7 +337,7 @@ fn content<S: Storage>(
 fn damage(
     error: &OpenError,
     otherwise: Range<u64>,
-    something_else_serves: bool,
+    has_fallback: bool,
     advice: &'static str,
 ) -> Health {
     let (why, range) = match error {
@@ -345,7 +349,7 @@ fn damage(
         | OpenError::TwoOwners { .. }
         | OpenError::Region(_) => (error.to_string(), otherwise),
     };
-    if something_else_serves {
+    if has_fallback {
         return Health::Degraded {
             why: format!("{why}; nothing is lost by it"),
         };

@@ -3,12 +3,12 @@
 //! The dump reports damage as an item and continues past it. It includes records that a checkpoint
 //! covers, but not the void frames that a deposed owner wrote after the cut.
 
-use super::segments::{self, Chapter, EpochStarted, Walk};
+use super::segments::{self, EpochStarted, HistorySegment, Walk};
 use crate::error::OpenError;
 use crate::frame::{Kind, Records};
 use crate::guards::Guards;
 use crate::ids::{Epoch, Generation, Lsn};
-use crate::recover::{Frame, Memory, reader::SegmentReader, roots, state};
+use crate::recover::{LogContext, Memory, reader::SegmentReader, roots, state};
 use crate::storage::Storage;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -67,17 +67,17 @@ pub enum Item {
 /// The items of a log. See [`dump`].
 pub struct Dump<'a, S> {
     storage: &'a S,
-    shared: Frame,
-    chapters: VecDeque<Chapter>,
-    present: Option<Present<'a, S>>,
+    shared: LogContext,
+    history: VecDeque<HistorySegment>,
+    current: Option<SegmentDump<'a, S>>,
     wanted: Range<Lsn>,
     /// Missing records below this LSN count as damage, because they were durable and no checkpoint
     /// covers them.
     durable: Lsn,
 }
 
-struct Present<'a, S> {
-    chapter: Chapter,
+struct SegmentDump<'a, S> {
+    segment: HistorySegment,
     reader: SegmentReader<'a, S>,
     walk: Walk,
     /// The current frame's records that have not been yielded yet.
@@ -101,15 +101,15 @@ struct Pending {
 /// Fails if there is no valid superblock.
 pub fn dump<S: Storage>(storage: &S, wanted: Range<Lsn>) -> Result<Dump<'_, S>, OpenError> {
     let superblock = roots::newest(storage, Guards::ALL_ON, &mut Vec::new())?;
-    let shared = Frame::of(&superblock, Guards::ALL_ON);
+    let shared = LogContext::of(&superblock, Guards::ALL_ON);
     let heads = segments::heads(storage, &shared, &superblock);
     let checkpoint = state::load(storage, &shared, &superblock, &mut Vec::new()).ok();
     let covered = checkpoint.and_then(|it| it.state).map_or(Lsn(0), |it| it.0);
     Ok(Dump {
         storage,
         shared,
-        chapters: segments::chapters(&superblock, &heads).into(),
-        present: None,
+        history: segments::history_segments(&superblock, &heads).into(),
+        current: None,
         wanted,
         durable: if superblock.durable > covered.next() {
             superblock.durable
@@ -124,7 +124,7 @@ impl<S: Storage> Iterator for Dump<'_, S> {
 
     fn next(&mut self) -> Option<Item> {
         loop {
-            let item = self.any_next()?;
+            let item = self.next_unfiltered()?;
             let lsn = match &item {
                 Item::Record { lsn, .. }
                 | Item::EpochStart { lsn, .. }
@@ -154,44 +154,44 @@ impl<S: Storage> Iterator for Dump<'_, S> {
 }
 
 impl<S: Storage> Dump<'_, S> {
-    fn any_next(&mut self) -> Option<Item> {
+    fn next_unfiltered(&mut self) -> Option<Item> {
         loop {
-            if self.present.is_none() {
-                let chapter = self.chapters.pop_front()?;
+            if self.current.is_none() {
+                let segment = self.history.pop_front()?;
                 let mut reader = SegmentReader::new(
                     self.storage,
                     self.shared,
-                    chapter.generation,
+                    segment.generation,
                     Memory::default(),
                 );
-                let walk = Walk::new(&mut reader, &chapter);
-                self.present = Some(Present {
-                    chapter,
+                let walk = Walk::new(&mut reader, &segment);
+                self.current = Some(SegmentDump {
+                    segment,
                     reader,
                     walk,
                     pending: None,
-                    durable: if self.chapters.is_empty() {
+                    durable: if self.history.is_empty() {
                         self.durable
                     } else {
                         Lsn(0)
                     },
                 });
             }
-            let present = self.present.as_mut().expect("it was just made");
-            match present.next() {
+            let current = self.current.as_mut().expect("it was just made");
+            match current.next() {
                 Some(item) => return Some(item),
-                None => self.present = None,
+                None => self.current = None,
             }
         }
     }
 }
 
-impl<S: Storage> Present<'_, S> {
+impl<S: Storage> SegmentDump<'_, S> {
     fn next(&mut self) -> Option<Item> {
         if let Some(item) = self.pending_record() {
             return Some(item);
         }
-        let (generation, epoch) = (self.chapter.generation, self.chapter.first.epoch);
+        let (generation, epoch) = (self.segment.generation, self.segment.first.epoch);
         if let Some(started) = self.walk.started.take() {
             return Some(Item::EpochStart {
                 lsn: started.cut,
@@ -201,7 +201,7 @@ impl<S: Storage> Present<'_, S> {
             });
         }
         let end = self
-            .chapter
+            .segment
             .sealed
             .map_or(u64::MAX, |extent| u64::from(extent.end));
         while self.walk.at < end {
@@ -253,8 +253,8 @@ impl<S: Storage> Present<'_, S> {
         };
         let item = Item::Record {
             lsn: pending.lsn,
-            epoch: self.chapter.first.epoch,
-            generation: self.chapter.generation,
+            epoch: self.segment.first.epoch,
+            generation: self.segment.generation,
             offset: pending.offset,
             bytes: bytes.to_vec(),
         };
@@ -271,14 +271,14 @@ impl<S: Storage> Present<'_, S> {
         if resumed.is_none() {
             // Nothing more can be read from this segment.
             self.walk.at = end;
-            if self.chapter.sealed.is_none() && lsn >= self.durable {
+            if self.segment.sealed.is_none() && lsn >= self.durable {
                 return None;
             }
         }
         let end = end.min(self.reader.len());
         Some(Item::Damage {
             lsn,
-            generation: self.chapter.generation,
+            generation: self.segment.generation,
             range: self.reader.offset(from)..self.reader.offset(resumed.unwrap_or(end)),
             resumed_at: resumed.map(|_| self.walk.expected.lsn),
         })

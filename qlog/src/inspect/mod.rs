@@ -38,10 +38,10 @@ use crate::error::OpenError;
 use crate::guards::Guards;
 use crate::ids::{Epoch, LogId, Lsn};
 use crate::layout::Format;
-use crate::recover::{Frame, Note, open};
+use crate::recover::{LogContext, Note, open};
 use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Cluster, Parked};
-use watched::Watched;
+use watched::ProgressStorage;
 
 /// A callback that receives the number of bytes read and the estimated total.
 pub type Progress<'a> = &'a mut (dyn FnMut(u64, u64) + Send);
@@ -112,9 +112,9 @@ pub fn inspect<S: Storage>(storage: &S, progress: Progress<'_>) -> Inspection {
 }
 
 fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
-    let watched = Watched::new(storage, progress);
+    let watched = ProgressStorage::new(storage, progress);
     let storage = &watched;
-    let found = superblocks::look(&storage);
+    let found = superblocks::inspect_superblocks(&storage);
     let mut inspection = Inspection {
         storage_bytes: storage.region_bytes(),
         superblocks: found.copies,
@@ -123,18 +123,18 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
         notes: Vec::new(),
     };
     if let Some(superblock) = &found.newest {
-        let shared = Frame::of(superblock, Guards::ALL_ON);
+        let shared = LogContext::of(superblock, Guards::ALL_ON);
         let format = superblock.format;
         storage.expect(
             2 * u64::from(format.segments) * format.segment_bytes
                 + u64::from(format.chunk_bytes) * u64::from(format.chunks) / 4,
         );
-        let contents = contents::look(&storage, &shared, superblock);
+        let contents = contents::inspect_contents(&storage, &shared, superblock);
         // Skip the segments of a truncated region, whose recorded sizes cannot be trusted.
         let segments = if storage.region_bytes() < format.region_bytes {
             Vec::new()
         } else {
-            segments::look(&storage, &shared, superblock, &contents)
+            segments::inspect_segments(&storage, &shared, superblock, &contents)
         };
         inspection.log = Some(Description {
             id: superblock.id,
@@ -165,7 +165,7 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
         }
         Err(error) => inspection.refused = Some(error),
     }
-    inspection.judge();
+    inspection.apply_open_findings();
     storage.done();
     inspection
 }
@@ -192,7 +192,7 @@ impl Inspection {
     }
 
     /// Applies the findings from opening the log to the affected parts.
-    fn judge(&mut self) {
+    fn apply_open_findings(&mut self) {
         let Some(log) = &mut self.log else { return };
         for note in &self.notes {
             let offset = match note {
@@ -205,7 +205,11 @@ impl Inspection {
             };
             // A torn last write is the normal result of a crash, not damage.
             let harmless = matches!(note, Note::TornTail { .. });
-            if let Some(segment) = log.segments.iter_mut().find(|part| part.has(offset)) {
+            if let Some(segment) = log
+                .segments
+                .iter_mut()
+                .find(|part| part.contains_offset(offset))
+            {
                 if harmless {
                     segment.torn = true;
                 } else {
@@ -215,7 +219,11 @@ impl Inspection {
         }
         if let Some(OpenError::Corrupt(corrupt)) = &self.refused {
             let start = corrupt.range.start;
-            if let Some(segment) = log.segments.iter_mut().find(|part| part.has(start)) {
+            if let Some(segment) = log
+                .segments
+                .iter_mut()
+                .find(|part| part.contains_offset(start))
+            {
                 segment.health.corrupt(corrupt);
             }
         }

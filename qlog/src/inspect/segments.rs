@@ -8,8 +8,8 @@ use crate::claim::Owner;
 use crate::frame::{EpochStart, Kind};
 use crate::ids::{Epoch, Generation, Lsn};
 use crate::recover::heads::read_heads;
-use crate::recover::reader::{Expected, SegmentReader, Verified, reach_of_first};
-use crate::recover::{Frame, Memory};
+use crate::recover::reader::{Expected, SegmentReader, Verified, second_frame_bound};
+use crate::recover::{LogContext, Memory};
 use crate::segment::{HEAD_BYTES, Head, SHADOW_HEAD_BYTES, ShadowHead};
 use crate::storage::Storage;
 use crate::superblock::{Extent, Superblock};
@@ -130,7 +130,7 @@ impl Segment {
         self.offset..self.offset + self.bytes
     }
 
-    pub(super) fn has(&self, offset: u64) -> bool {
+    pub(super) fn contains_offset(&self, offset: u64) -> bool {
         // Include the end offset, which is where data missing from the next segment is reported.
         (self.offset..=self.offset + self.bytes).contains(&offset)
     }
@@ -138,7 +138,7 @@ impl Segment {
 
 /// A segment of the log's history, with the values expected in its first frame.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Chapter {
+pub(super) struct HistorySegment {
     pub(super) generation: Generation,
     pub(super) first: Expected,
     /// The segment's extent, if a claim has recorded it.
@@ -149,8 +149,11 @@ pub(super) struct Chapter {
 }
 
 /// Returns the segments of the history in order: the sealed ones, then those of the last epoch.
-pub(super) fn chapters(superblock: &Superblock, heads: &[Option<Head>]) -> Vec<Chapter> {
-    let chapter = |generation, epoch, incarnation, lsn, sealed| Chapter {
+pub(super) fn history_segments(
+    superblock: &Superblock,
+    heads: &[Option<Head>],
+) -> Vec<HistorySegment> {
+    let entry = |generation, epoch, incarnation, lsn, sealed| HistorySegment {
         generation,
         first: Expected {
             epoch,
@@ -162,11 +165,11 @@ pub(super) fn chapters(superblock: &Superblock, heads: &[Option<Head>]) -> Vec<C
         sealed,
         started: None,
     };
-    let mut chapters: Vec<Chapter> = superblock
+    let mut history: Vec<HistorySegment> = superblock
         .sealed
         .iter()
         .map(|extent| {
-            chapter(
+            entry(
                 extent.generation,
                 extent.epoch,
                 extent.incarnation,
@@ -176,33 +179,33 @@ pub(super) fn chapters(superblock: &Superblock, heads: &[Option<Head>]) -> Vec<C
         })
         .collect();
     if superblock.epoch == Epoch(0) {
-        return chapters;
+        return history;
     }
     let (epoch, incarnation) = (superblock.epoch, superblock.incarnation);
     let cut = superblock.start_lsn;
     let owner = superblock.owner;
-    chapters.push(Chapter {
+    history.push(HistorySegment {
         started: Some(EpochStarted { epoch, owner, cut }),
-        ..chapter(superblock.start, epoch, incarnation, cut, None)
+        ..entry(superblock.start, epoch, incarnation, cut, None)
     });
     let own = |head: &&Head| {
         head.epoch == epoch && head.incarnation == incarnation && head.generation > superblock.start
     };
     let mut later: Vec<&Head> = heads.iter().flatten().filter(own).collect();
     later.sort_by_key(|head| head.generation);
-    chapters.extend(
+    history.extend(
         later
             .iter()
-            .map(|head| chapter(head.generation, epoch, incarnation, head.first_lsn, None)),
+            .map(|head| entry(head.generation, epoch, incarnation, head.first_lsn, None)),
     );
-    chapters
+    history
 }
 
 /// Reads the head of each segment. For the last epoch, also recovers heads from shadow slots if a
 /// rewrite tore their block, and reconstructs lost heads from frames.
 pub(super) fn heads<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     superblock: &Superblock,
 ) -> Vec<Option<Head>> {
     let mut heads = read_heads(storage, shared);
@@ -213,10 +216,10 @@ pub(super) fn heads<S: Storage>(
         let head = &mut heads[shared.layout.ring_index(generation) as usize];
         if !head.is_some_and(|head| is_own(&head)) {
             let mut reader = SegmentReader::new(storage, *shared, generation, Memory::default())
-                .up_to(reach_of_first(shared.layout.block()));
+                .up_to(second_frame_bound(shared.layout.block()));
             let found = reader.head().filter(is_own).or_else(|| {
                 let frame = reader.any_frame(epoch, incarnation)?;
-                Some(Head::of_a_lost_one(&frame))
+                Some(Head::from_frame(&frame))
             });
             *head = found.or(*head);
         }
@@ -225,21 +228,21 @@ pub(super) fn heads<S: Storage>(
 }
 
 /// Returns whether the segment's first block is nonzero or unreadable.
-fn is_written<S: Storage>(storage: &S, shared: &Frame, index: u32) -> bool {
+fn is_written<S: Storage>(storage: &S, shared: &LogContext, index: u32) -> bool {
     let layout = &shared.layout;
     let mut buffer = Aligned::zeroed(usize::try_from(layout.block()).expect("at most 64 KiB"));
     let read = storage.read_at(layout.segment(index), &mut buffer);
     read.is_err() || buffer.iter().any(|byte| *byte != 0)
 }
 
-pub(super) fn look<S: Storage>(
+pub(super) fn inspect_segments<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     superblock: &Superblock,
     contents: &Contents,
 ) -> Vec<Segment> {
     let heads = heads(storage, shared, superblock);
-    let chapters = chapters(superblock, &heads);
+    let history = history_segments(superblock, &heads);
     let mut segments = Vec::new();
     for (index, head) in (0..).zip(&heads) {
         let layout = &shared.layout;
@@ -264,25 +267,25 @@ pub(super) fn look<S: Storage>(
             shadows: [Shadow::Empty; 2],
             health: Health::Good,
         };
-        let chapter = chapters
+        let entry = history
             .iter()
             .rev()
-            .find(|chapter| layout.ring_index(chapter.generation) == index);
-        if let Some(chapter) = chapter {
-            segment.role = match chapter.sealed {
+            .find(|entry| layout.ring_index(entry.generation) == index);
+        if let Some(entry) = entry {
+            segment.role = match entry.sealed {
                 Some(_) => Role::Sealed,
                 None => Role::Last,
             };
-            fill(storage, shared, chapter, contents, &mut segment);
+            fill(storage, shared, entry, contents, &mut segment);
             let needed = contents
                 .kept_from
                 .is_none_or(|from| segment.end_lsn.is_none_or(|end| end > from));
-            if chapter.sealed.is_some() && !needed {
+            if entry.sealed.is_some() && !needed {
                 segment.role = Role::Free;
                 segment.health = Health::Good;
             }
         } else if let Some(head) = head {
-            let old = Chapter {
+            let old = HistorySegment {
                 generation: head.generation,
                 first: Expected {
                     epoch: head.epoch,
@@ -307,19 +310,19 @@ pub(super) fn look<S: Storage>(
 /// Walks the frames of a segment.
 fn fill<S: Storage>(
     storage: &S,
-    shared: &Frame,
-    chapter: &Chapter,
+    shared: &LogContext,
+    entry: &HistorySegment,
     contents: &Contents,
     segment: &mut Segment,
 ) {
-    let mut reader = SegmentReader::new(storage, *shared, chapter.generation, Memory::default());
-    segment.generation = Some(chapter.generation);
-    segment.epoch = Some(chapter.first.epoch);
-    segment.first_lsn = Some(chapter.first.lsn);
-    let end = chapter
+    let mut reader = SegmentReader::new(storage, *shared, entry.generation, Memory::default());
+    segment.generation = Some(entry.generation);
+    segment.epoch = Some(entry.first.epoch);
+    segment.first_lsn = Some(entry.first.lsn);
+    let end = entry
         .sealed
         .map_or(segment.bytes, |extent| u64::from(extent.end));
-    let mut walk = Walk::new(&mut reader, chapter);
+    let mut walk = Walk::new(&mut reader, entry);
     segment.epoch_start = walk.started;
     loop {
         while walk.at < end
@@ -328,7 +331,7 @@ fn fill<S: Storage>(
             segment.frames += 1;
             segment.records += u64::from(frame.header.records);
             segment.used_bytes = frame.at + frame.header.frame_bytes();
-            if frame.mended {
+            if frame.repaired {
                 segment.health.degrade(format!(
                     "one bit of the frame at byte {} was flipped, and is mended when it is read",
                     reader.offset(frame.at)
@@ -345,11 +348,11 @@ fn fill<S: Storage>(
         let (from, lost) = (walk.at, walk.expected.lsn);
         let to = match walk.resume(&mut reader) {
             Some(to) => to,
-            None if chapter.sealed.is_some() => end,
+            None if entry.sealed.is_some() => end,
             None => break,
         };
         let covered = walk.expected.lsn.0.max(
-            chapter
+            entry
                 .sealed
                 .filter(|_| to == end)
                 .map_or(0, |extent| extent.end_lsn.0),
@@ -387,13 +390,16 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub(super) fn new<S: Storage>(reader: &mut SegmentReader<'_, S>, chapter: &Chapter) -> Self {
+    pub(super) fn new<S: Storage>(
+        reader: &mut SegmentReader<'_, S>,
+        entry: &HistorySegment,
+    ) -> Self {
         let head = reader.head();
         Self {
             at: HEAD_BYTES as u64,
             expected: Expected {
                 previous: head.map(|head| head.sum),
-                ..chapter.first
+                ..entry.first
             },
             has_head: head.is_some(),
             started: match head {
@@ -402,7 +408,7 @@ impl Walk {
                     owner,
                     cut: head.first_lsn,
                 }),
-                None => chapter.started,
+                None => entry.started,
             },
             resumes: 0,
         }
@@ -447,7 +453,7 @@ impl Walk {
 
 fn shadow<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     index: u32,
     slot: u64,
     present: Option<Generation>,

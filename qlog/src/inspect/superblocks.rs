@@ -73,7 +73,7 @@ pub(super) struct Superblocks {
     pub(super) newest: Option<Superblock>,
 }
 
-pub(super) fn look<S: Storage>(storage: &S) -> Superblocks {
+pub(super) fn inspect_superblocks<S: Storage>(storage: &S) -> Superblocks {
     let (places, newest, is_disputed) = find(storage);
     let mut copies: Vec<SuperblockCopy> = places
         .iter()
@@ -87,7 +87,7 @@ pub(super) fn look<S: Storage>(storage: &S) -> Superblocks {
             health: Health::Good,
         })
         .collect();
-    let counting = copies.iter().filter(|copy| counts(copy)).count();
+    let copies_in_effect = copies.iter().filter(|copy| is_in_effect(copy)).count();
     for (copy, place) in copies.iter_mut().zip(&places) {
         if copy.state == CopyState::Damaged {
             copy.health
@@ -100,7 +100,7 @@ pub(super) fn look<S: Storage>(storage: &S) -> Superblocks {
                 "it is another log's, written late or to the wrong disk; it counts for nothing"
                     .to_owned(),
             );
-        } else if counts(copy) && counting == 1 {
+        } else if is_in_effect(copy) && copies_in_effect == 1 {
             copy.health.degrade(
                 "its other copy is not like it: a crash came between the two writes, or it is damaged; the next \
                  superblock is written twice again"
@@ -120,17 +120,17 @@ pub(super) fn look<S: Storage>(storage: &S) -> Superblocks {
             }
         }
     }
-    rivals(&mut copies, &places, newest.as_ref(), is_disputed);
+    flag_concurrent_claims(&mut copies, &places, newest.as_ref(), is_disputed);
     Superblocks { copies, newest }
 }
 
 fn is_of_another_log(place: &Place, id: LogId) -> bool {
-    matches!(&place.found, Parsed::Whole(superblock) if superblock.id != id)
+    matches!(&place.found, Parsed::Valid(superblock) if superblock.id != id)
 }
 
 /// Flags differing superblocks with the same epoch and number, which come from concurrent claims.
 /// One of them is valid, unless both owners went on to write.
-fn rivals(
+fn flag_concurrent_claims(
     copies: &mut [SuperblockCopy],
     places: &[Place],
     newest: Option<&Superblock>,
@@ -139,13 +139,13 @@ fn rivals(
     let Some(newest) = newest else { return };
     if !places
         .iter()
-        .filter_map(|place| beside(newest, place))
+        .filter_map(|place| tied_with_newest(newest, place))
         .any(|one| one != newest)
     {
         return;
     }
     for (copy, place) in copies.iter_mut().zip(places) {
-        match beside(newest, place) {
+        match tied_with_newest(newest, place) {
             Some(_) if is_disputed => {
                 copy.health = Health::Corrupt {
                     why:
@@ -164,10 +164,10 @@ fn rivals(
 }
 
 /// Returns the superblock at `place` if it has the same log, epoch and number as `newest`.
-fn beside<'a>(newest: &Superblock, place: &'a Place) -> Option<&'a Superblock> {
+fn tied_with_newest<'a>(newest: &Superblock, place: &'a Place) -> Option<&'a Superblock> {
     match &place.found {
-        Parsed::Whole(one) => (one.id == newest.id && age(one) == age(newest)).then_some(&**one),
-        Parsed::Nothing | Parsed::Remains | Parsed::Newer { .. } => None,
+        Parsed::Valid(one) => (one.id == newest.id && age(one) == age(newest)).then_some(&**one),
+        Parsed::Absent | Parsed::Damaged | Parsed::Newer { .. } => None,
     }
 }
 
@@ -175,19 +175,19 @@ fn age(superblock: &Superblock) -> (Epoch, u64) {
     (superblock.epoch, superblock.number)
 }
 
-const fn counts(copy: &SuperblockCopy) -> bool {
+const fn is_in_effect(copy: &SuperblockCopy) -> bool {
     matches!(copy.state, CopyState::Whole { counts: true, .. })
 }
 
 fn state(found: &Parsed, newest: Option<&Superblock>) -> CopyState {
     match found {
-        Parsed::Nothing => CopyState::Absent,
-        Parsed::Remains => CopyState::Damaged,
+        Parsed::Absent => CopyState::Absent,
+        Parsed::Damaged => CopyState::Damaged,
         Parsed::Newer { major, features } => CopyState::Newer {
             major: *major,
             features: *features,
         },
-        Parsed::Whole(superblock) => CopyState::Whole {
+        Parsed::Valid(superblock) => CopyState::Whole {
             number: superblock.number,
             epoch: superblock.epoch,
             owner: superblock.owner,
@@ -211,7 +211,7 @@ fn find<S: Storage>(storage: &S) -> (Vec<Place>, Option<Superblock>, bool) {
         let place = 1_u64 << shift;
         let places = roots::read_places(storage, place, Guards::ALL_ON);
         let Some((newest, is_disputed)) = newest_of(storage, &places) else {
-            let any = places.iter().any(|place| place.found != Parsed::Nothing);
+            let any = places.iter().any(|place| place.found != Parsed::Absent);
             if any && remains.is_empty() {
                 remains = places;
             }
@@ -223,7 +223,8 @@ fn find<S: Storage>(storage: &S) -> (Vec<Place>, Option<Superblock>, bool) {
         }
         // If the region was truncated or extended, the second copies are not where its length
         // suggests.
-        let places = roots::read_of(storage, place, format.region_bytes, Guards::ALL_ON);
+        let places =
+            roots::read_places_for_length(storage, place, format.region_bytes, Guards::ALL_ON);
         let (newest, is_disputed) = newest_of(storage, &places).unwrap_or((newest, is_disputed));
         return (places, Some(newest), is_disputed);
     }
@@ -242,17 +243,17 @@ fn newest_of<S: Storage>(storage: &S, places: &[Place]) -> Option<(Superblock, b
         if storage.region_bytes() < newest.superblock.format.region_bytes {
             return Ok(newest.superblock);
         }
-        newest.decide(storage, Guards::ALL_ON)
+        newest.break_tie(storage, Guards::ALL_ON)
     };
     let chosen = roots::choose(places).and_then(|newest| newest.map(decided).transpose());
     let is_disputed = match chosen {
         Ok(newest) => return newest.map(|it| (it, false)),
         Err(error) => matches!(error, OpenError::TwoOwners { .. }),
     };
-    let here = roots::whose(places).ok().flatten();
+    let here = roots::majority_log_id(places).ok().flatten();
     let whole = places.iter().filter_map(|place| match &place.found {
-        Parsed::Whole(superblock) => Some(&**superblock),
-        Parsed::Nothing | Parsed::Remains | Parsed::Newer { .. } => None,
+        Parsed::Valid(superblock) => Some(&**superblock),
+        Parsed::Absent | Parsed::Damaged | Parsed::Newer { .. } => None,
     });
     let here = whole.filter(|superblock| here.is_none_or(|id| superblock.id == id));
     let newest = here.max_by_key(|superblock| age(superblock))?;

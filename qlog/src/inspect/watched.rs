@@ -5,7 +5,7 @@ use crate::storage::Storage;
 use std::io;
 use std::sync::{Mutex, PoisonError};
 
-pub(super) struct Watched<'a, S> {
+pub(super) struct ProgressStorage<'a, S> {
     storage: &'a S,
     state: Mutex<State<'a>>,
 }
@@ -17,13 +17,13 @@ struct State<'a> {
 }
 
 impl State<'_> {
-    fn tell(&mut self) {
+    fn report(&mut self) {
         self.total = self.total.max(self.done);
         (self.progress)(self.done, self.total);
     }
 }
 
-impl<'a, S> Watched<'a, S> {
+impl<'a, S> ProgressStorage<'a, S> {
     pub(super) const fn new(storage: &'a S, progress: Progress<'a>) -> Self {
         Self {
             storage,
@@ -38,7 +38,7 @@ impl<'a, S> Watched<'a, S> {
     fn with(&self, change: impl FnOnce(&mut State<'_>)) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut state);
-        state.tell();
+        state.report();
     }
 
     /// Sets the estimated number of bytes that remain to be read.
@@ -52,7 +52,7 @@ impl<'a, S> Watched<'a, S> {
     }
 }
 
-impl<S: Storage> Storage for &Watched<'_, S> {
+impl<S: Storage> Storage for &ProgressStorage<'_, S> {
     fn region_bytes(&self) -> u64 {
         self.storage.region_bytes()
     }

@@ -5,9 +5,9 @@
 //! is written with the first record. Nothing changes until the superblock is durable. From then on,
 //! frames of earlier epochs beyond the cut are void.
 
-use super::crowd::Crowd;
+use super::batching::BatchPolicy;
 use super::place::{RESERVE, Tail};
-use super::sleepers::Sleepers;
+use super::waiters::Waiters;
 use super::{Log, Roots, State, Writer, superblocks};
 use crate::claim::{Claim, Fencing};
 use crate::error::ClaimError;
@@ -43,13 +43,13 @@ impl<S: Storage> Recovered<S> {
                 source,
             })?;
         let superblock = self.next_superblock(&claim, last.next())?;
-        self.keep_what_was_read()?;
+        self.flush_recovered_data()?;
         self.write_claim(&superblock)?;
         // If the disk fences all other writers, no competing claim can exist. The check for a
         // silently lost claim can then wait until the first record is durable.
-        let is_refusing = matches!(claim.fencing, Fencing::Proved(_));
-        if !is_refusing {
-            self.look_up_claim(&superblock)?;
+        let is_exclusive = matches!(claim.fencing, Fencing::Proved(_));
+        if !is_exclusive {
+            self.verify_claim(&superblock)?;
         }
         let mut catalogue = self.catalogue;
         if self.checkpoint
@@ -66,7 +66,7 @@ impl<S: Storage> Recovered<S> {
             records: 0,
             next: self.next,
             durable: self.next,
-            tail: Tail::of_new(superblock.start),
+            tail: Tail::empty(superblock.start),
             extents: superblock.sealed.clone(),
             roll: false,
             seal: false,
@@ -77,7 +77,7 @@ impl<S: Storage> Recovered<S> {
                 out: crate::buffer::Aligned::default(),
                 spare_body: Vec::new(),
             })),
-            crowd: Crowd::default(),
+            batching: BatchPolicy::default(),
             batch: 0,
             closed: false,
             poisoned: None,
@@ -90,8 +90,8 @@ impl<S: Storage> Recovered<S> {
             owner: claim.owner,
             incarnation: claim.incarnation,
             avoid: superblock.avoid,
-            unseen: Mutex::new(is_refusing.then(|| superblock.clone())),
-            sleepers: Sleepers::new(state.durable),
+            unverified_claim: Mutex::new(is_exclusive.then(|| superblock.clone())),
+            waiters: Waiters::new(state.durable),
             state: Mutex::new(state),
             roots: Mutex::new(Roots {
                 superblock,
@@ -102,10 +102,10 @@ impl<S: Storage> Recovered<S> {
 
     fn next_superblock(&self, claim: &Claim, epoch: Epoch) -> Result<Superblock, ClaimError> {
         let mut catalogues = self.superblock.catalogues;
-        if !self.newest_served {
+        if !self.used_newest_catalogue {
             catalogues = [catalogues[1], None];
         }
-        let kept = self.kept();
+        let kept = self.retained_extents();
         let avoid = self.segments_of_the_last_owner();
         let start = self
             .fresh_segment(&kept, avoid)
@@ -131,7 +131,7 @@ impl<S: Storage> Recovered<S> {
     /// Flushes the recovered data if necessary. If the last owner was killed during a write, that
     /// data may be only in the disk's cache, and it must be durable before the superblock refers to
     /// it. A later seal, clean close or claim proves that it already is.
-    fn keep_what_was_read(&self) -> Result<(), ClaimError> {
+    fn flush_recovered_data(&self) -> Result<(), ClaimError> {
         if !self.is_last_unproved {
             return Ok(());
         }
@@ -154,14 +154,14 @@ impl<S: Storage> Recovered<S> {
 
     /// Reads all superblocks once, and checks that both copies of the claim are present and that
     /// there is no newer one.
-    fn look_up_claim(&self, superblock: &Superblock) -> Result<(), ClaimError> {
+    fn verify_claim(&self, superblock: &Superblock) -> Result<(), ClaimError> {
         let (storage, layout, guards) = (&self.storage, &self.shared.layout, self.shared.guards);
         let failed = |(offset, source)| ClaimError::Io {
             what: "read the claim back",
             offset,
             source,
         };
-        let found = superblocks::look(storage, layout, guards)
+        let found = superblocks::read_all(storage, layout, guards)
             .map_err(|why| failed((0, std::io::Error::other(why))))?;
         if guards.on(Guard::ClaimReadBack) {
             let newest = superblocks::newest(&found)
@@ -175,14 +175,14 @@ impl<S: Storage> Recovered<S> {
                 });
             }
         }
-        superblocks::are_written(&found, layout, superblock, guards).map_err(failed)
+        superblocks::verify_copies(&found, layout, superblock, guards).map_err(failed)
     }
 }
 
 impl<S> Recovered<S> {
     /// Returns the generation in which a new claim would start.
     pub(crate) fn next_start(&self) -> Option<Generation> {
-        self.fresh_segment(&self.kept(), self.segments_of_the_last_owner())
+        self.fresh_segment(&self.retained_extents(), self.segments_of_the_last_owner())
     }
 
     /// Returns the segments in which the previous owner's in-flight writes may still land: the one
@@ -196,7 +196,9 @@ impl<S> Recovered<S> {
         let in_use = layout.ring_set(with_records.chain([self.last]));
         let had_one_to_spare = |in_use: RingSet| in_use.len() + RESERVE < layout.format().segments;
         let spare = [in_use, in_use | self.superblock.freed].map(had_one_to_spare);
-        let next = self.superblock.may_come_next(layout, self.last, in_use);
+        let next = self
+            .superblock
+            .possible_successors(layout, self.last, in_use);
         let next = next
             .into_iter()
             .zip(spare)
@@ -205,7 +207,7 @@ impl<S> Recovered<S> {
     }
 
     /// Returns the extents that contain retained records.
-    fn kept(&self) -> Vec<Extent> {
+    fn retained_extents(&self) -> Vec<Extent> {
         let kept_from = self.catalogue.kept_from;
         let kept = self.extents.iter();
         kept.filter(|extent| extent.end_lsn > kept_from)
@@ -215,7 +217,11 @@ impl<S> Recovered<S> {
 
     /// Picks a segment that has no retained records and that the previous owner cannot have been
     /// writing to. Appends always leave one free.
-    fn fresh_segment(&self, kept: &[Extent], of_the_last: RingSet) -> Option<Generation> {
+    fn fresh_segment(
+        &self,
+        kept: &[Extent],
+        previous_owner_segments: RingSet,
+    ) -> Option<Generation> {
         let layout = &self.shared.layout;
         let count = kept.len();
         let kept = layout.ring_set(kept.iter().map(|extent| extent.generation));
@@ -226,7 +232,7 @@ impl<S> Recovered<S> {
         };
         let is_possible = count <= layout.format().segments as usize;
         is_possible
-            .then(|| layout.next_generation(above, kept | of_the_last))
+            .then(|| layout.next_generation(above, kept | previous_owner_segments))
             .flatten()
     }
 }

@@ -1,8 +1,8 @@
 //! Group commit: records are admitted to a batch, which one leader writes with a single write.
 
-use super::crowd::Step;
+use super::batching::Step;
 use super::place::{Placement, Tail, Target};
-use super::sleepers::Woken;
+use super::waiters::Woken;
 use super::{Log, State, Writer};
 use crate::error::Poisoned;
 use crate::frame::{self, HEADER_BYTES, Header, Kind};
@@ -12,7 +12,7 @@ use crate::segment::{HEAD_BYTES, Head, SHADOW_HEAD_BYTES, ShadowHead};
 use crate::storage::Storage;
 use crate::sum::Sums;
 use crate::superblock::Extent;
-use crate::words::{round_up, small};
+use crate::words::{round_up, to_u32};
 use std::sync::MutexGuard;
 use std::time::Instant;
 
@@ -33,7 +33,7 @@ impl<S: Storage> Log<S> {
     /// Returns whether the open batch can accept a record of this size and still be placed. Returns
     /// `false` if the record would push the batch into another segment, wasting the rest of the
     /// current one.
-    pub(super) fn batch_takes(&self, state: &State, record: usize) -> bool {
+    pub(super) fn batch_accepts(&self, state: &State, record: usize) -> bool {
         let body = state.body.len() + frame::record_bytes(record);
         if body > frame::MAX_BODY_BYTES || state.records == u16::MAX {
             return false;
@@ -52,7 +52,8 @@ impl<S: Storage> Log<S> {
     /// Returns whether a seal fits after the last frame. A seal never causes a rollover, because
     /// every completed segment must have records to be recognized as in use.
     pub(super) fn seal_fits(&self, state: &State) -> bool {
-        self.data_may_go_here(state) && self.place(state.tail, frame::frame_bytes(0)).is_some()
+        self.current_segment_accepts_data(state)
+            && self.place(state.tail, frame::frame_bytes(0)).is_some()
     }
 
     fn place(&self, tail: Tail, frame: u64) -> Option<Placement> {
@@ -64,7 +65,7 @@ impl<S: Storage> Log<S> {
     fn destination(&self, state: &State, frame: u64) -> Option<(Tail, Placement)> {
         let place = |tail: Tail| Some((tail, self.place(tail, frame)?));
         let here = self
-            .data_may_go_here(state)
+            .current_segment_accepts_data(state)
             .then(|| place(state.tail))
             .flatten();
         if here.is_some() && !state.roll {
@@ -74,11 +75,11 @@ impl<S: Storage> Log<S> {
             .can_roll(state)
             .then(|| self.next_segment(state))
             .flatten();
-        next.and_then(|next| place(Tail::of_new(next))).or(here)
+        next.and_then(|next| place(Tail::empty(next))).or(here)
     }
 
     /// Returns the current segment's extent, up to the last acknowledged frame.
-    pub(super) fn present_extent(&self, state: &State) -> Extent {
+    pub(super) fn current_extent(&self, state: &State) -> Extent {
         let writer = state.writer.as_ref().expect("nothing is in flight");
         let first_lsn = match state.extents.last() {
             Some(last) if last.generation == state.tail.generation => last.first_lsn,
@@ -91,7 +92,7 @@ impl<S: Storage> Log<S> {
             first_lsn,
             end_lsn: state.durable,
             // An empty segment ends where its first frame would start.
-            end: small(
+            end: to_u32(
                 usize::try_from(state.tail.end)
                     .expect("inside a segment")
                     .max(HEAD_BYTES),
@@ -107,7 +108,7 @@ impl<S: Storage> Log<S> {
         lsn: Lsn,
     ) -> Result<(), Poisoned> {
         if self.in_flight_end(&state) <= lsn {
-            state.crowd.arrive();
+            state.batching.arrive();
         }
         loop {
             if state.durable > lsn {
@@ -119,11 +120,11 @@ impl<S: Storage> Log<S> {
             let step = if state.writer.is_none() {
                 Step::Sleep
             } else {
-                state.crowd.step(lsn)
+                state.batching.step(lsn)
             };
             let is_in_flight = lsn < self.in_flight_end(&state);
             let batch = state.batch - u64::from(is_in_flight);
-            let sleep = |patience| self.sleepers.sleep(batch, lsn, patience);
+            let sleep = |timeout| self.waiters.sleep(batch, lsn, timeout);
             let woken = match step {
                 // Nothing is in flight, so the record is in the open batch.
                 Step::Lead => return self.lead(state),
@@ -131,26 +132,26 @@ impl<S: Storage> Log<S> {
                     drop(state);
                     sleep(None)
                 }
-                Step::SleepAtMost(patience) => {
+                Step::SleepAtMost(timeout) => {
                     drop(state);
-                    sleep(Some(patience))
+                    sleep(Some(timeout))
                 }
-                Step::LookOut { after, at_most } => {
+                Step::Spin { after, at_most } => {
                     drop(state);
-                    self.sleepers.look_out(batch, lsn, after, at_most)
+                    self.waiters.sleep_then_spin(batch, lsn, after, at_most)
                 }
             };
             match woken {
                 Woken::Durable => return Ok(()),
-                Woken::Ended(poisoned) => return Err(poisoned),
-                Woken::Asked => state = self.lock(),
-                Woken::TimeIsOver => {
+                Woken::Poisoned(poisoned) => return Err(poisoned),
+                Woken::AskedToLead => state = self.lock(),
+                Woken::TimedOut => {
                     state = self.lock();
-                    state.crowd.give_up(lsn);
+                    state.batching.on_timeout(lsn);
                 }
-                Woken::Displaced => {
+                Woken::Preempted => {
                     state = self.lock();
-                    state.crowd.processors_are_busy();
+                    state.batching.on_preempted();
                 }
             }
         }
@@ -181,8 +182,8 @@ impl<S: Storage> Log<S> {
         let result = match written {
             Ok(extent) => {
                 state.durable = end;
-                state.crowd.flushed(took);
-                self.grown(&mut state, extent);
+                state.batching.flushed(took);
+                self.record_extent(&mut state, extent);
                 writer.spare_body = sealed.body;
                 writer.spare_body.clear();
                 Ok(())
@@ -190,12 +191,12 @@ impl<S: Storage> Log<S> {
             Err((cause, fenced)) => Err(self.poison(&mut state, cause, fenced)),
         };
         state.writer = Some(writer);
-        let came_meanwhile = state.crowd.is_present();
+        let has_waiters = state.batching.has_waiters();
         drop(state);
         if result.is_ok() {
-            self.sleepers.wake(batch, end);
-            if came_meanwhile {
-                self.sleepers.ask_one(batch + 1);
+            self.waiters.wake(batch, end);
+            if has_waiters {
+                self.waiters.ask_one(batch + 1);
             }
         }
         result
@@ -225,7 +226,7 @@ impl<S: Storage> Log<S> {
             } else {
                 state.tail.generation
             },
-            previous_end: small(usize::try_from(state.tail.end).expect("inside a segment")),
+            previous_end: to_u32(usize::try_from(state.tail.end).expect("inside a segment")),
             previous_sum: writer.sum,
             owner: begins_epoch.then_some(self.owner),
             sum: 0,
@@ -233,7 +234,7 @@ impl<S: Storage> Log<S> {
         if head.is_some() {
             state.roll = false;
         }
-        state.crowd.seal();
+        state.batching.seal();
         state.seal = false;
         state.unsealed = records > 0;
         state.tail = tail.after(&placement, frame);
@@ -250,7 +251,7 @@ impl<S: Storage> Log<S> {
     }
 
     /// Extends the current segment's extent, or adds the extent of a new segment.
-    fn grown(&self, state: &mut State, extent: Extent) {
+    fn record_extent(&self, state: &mut State, extent: Extent) {
         match state.extents.last_mut() {
             Some(last) if last.generation == extent.generation => {
                 *last = Extent {
@@ -268,13 +269,13 @@ impl<S: Storage> Log<S> {
         self.fencing.check().map_err(|why| (why, true))?;
         let begins_epoch = sealed.head.is_some_and(|head| head.owner.is_some());
         if !begins_epoch {
-            self.see_claim().map_err(|why| (why, false))?;
+            self.verify_claim_once().map_err(|why| (why, false))?;
         }
         let (offset, first_sum) = self.compose(writer, sealed);
         let durable = self.storage.write_durable(offset, &writer.out);
         if let Err(error) = durable {
-            let forgiven = !self.shared.guards.on(Guard::Poison) && self.storage.flush().is_ok();
-            if !forgiven {
+            let is_ignored = !self.shared.guards.on(Guard::Poison) && self.storage.flush().is_ok();
+            if !is_ignored {
                 return Err((
                     format!(
                         "writing {} bytes at byte {offset}: {error}",
@@ -295,7 +296,7 @@ impl<S: Storage> Log<S> {
             incarnation: self.incarnation,
             first_lsn: sealed.first,
             end_lsn: Lsn(sealed.first.0 + u64::from(sealed.records)),
-            end: small(usize::try_from(end).expect("inside a segment")),
+            end: to_u32(usize::try_from(end).expect("inside a segment")),
             sum: first_sum,
         })
     }
@@ -333,8 +334,8 @@ impl<S: Storage> Log<S> {
             Target::Shadow(_) => {
                 let shadow = ShadowHead {
                     generation,
-                    block: small(in_memory(placement.at / block)),
-                    bytes: small(in_memory(image)),
+                    block: to_u32(in_memory(placement.at / block)),
+                    bytes: to_u32(in_memory(image)),
                 };
                 head.copy_from_slice(&shadow.emit(self.shared.seed(generation, offset)));
             }
@@ -350,7 +351,7 @@ impl<S: Storage> Log<S> {
             previous,
             first_lsn: sealed.first,
             records: sealed.records,
-            body_bytes: small(sealed.body.len()),
+            body_bytes: to_u32(sealed.body.len()),
             body: Sums::of(seed, &sealed.body),
             sum: 0,
         };

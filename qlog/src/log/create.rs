@@ -75,10 +75,10 @@ pub(crate) fn create_from<S: Storage>(
     let zeros = Aligned::zeroed(usize::try_from(STEP.min(format.region_bytes)).expect("1 MiB"));
     // Erase any old superblocks first, and the newest of them last. A crash must not leave the old
     // log visible without its records, or in an earlier state.
-    let of_one = SUPERBLOCK_BYTES.max(storage.block_bytes() as usize);
-    for offset in roots::any(storage) {
+    let superblock_bytes = SUPERBLOCK_BYTES.max(storage.block_bytes() as usize);
+    for offset in roots::occupied_offsets(storage) {
         storage
-            .write_at(offset, &zeros[..of_one])
+            .write_at(offset, &zeros[..superblock_bytes])
             .map_err(failed(offset))?;
         storage.flush().map_err(failed(offset))?;
     }

@@ -14,15 +14,15 @@
 //!   the error.
 //! * Ownership is proved before each write, and again before the write is acknowledged.
 
+mod batching;
 mod begin;
 mod commit;
 mod create;
-mod crowd;
 mod place;
-mod room;
-mod sleepers;
+mod space;
 mod store;
 mod superblocks;
+mod waiters;
 
 pub(crate) use create::create_from;
 pub use create::{create, create_with};
@@ -35,14 +35,14 @@ use crate::error::{Poisoned, WriteError};
 use crate::frame;
 use crate::ids::{Epoch, Lsn};
 use crate::layout::{Layout, RingSet};
-use crate::recover::Frame;
+use crate::recover::LogContext;
 use crate::storage::Storage;
 use crate::superblock::{Extent, Parked, Superblock};
-use crowd::Crowd;
+use batching::BatchPolicy;
 use place::Tail;
-use sleepers::Sleepers;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use waiters::Waiters;
 
 /// Interval at which a thread that replaces a superblock polls for the frame in flight to complete.
 const FRAME_POLL: Duration = Duration::from_millis(1);
@@ -50,7 +50,7 @@ const FRAME_POLL: Duration = Duration::from_millis(1);
 /// A writable handle that owns the log's latest epoch. See the module documentation.
 pub struct Log<S> {
     storage: S,
-    shared: Frame,
+    shared: LogContext,
     fencing: Fencing,
     epoch: Epoch,
     owner: Owner,
@@ -58,11 +58,11 @@ pub struct Log<S> {
     /// Segments that the previous owner may still be writing to.
     avoid: RingSet,
     state: Mutex<State>,
-    sleepers: Sleepers,
+    waiters: Waiters,
     /// The superblock and catalogue on the medium. The lock is held while they are replaced.
     roots: Mutex<Roots>,
     /// The claim's superblock, until it has been read back.
-    unseen: Mutex<Option<Superblock>>,
+    unverified_claim: Mutex<Option<Superblock>>,
 }
 
 /// The state shared by appenders and committers.
@@ -87,7 +87,7 @@ struct State {
     unsealed: bool,
     /// The leader's write state, or `None` while a leader has taken it.
     writer: Option<Box<Writer>>,
-    crowd: Crowd,
+    batching: BatchPolicy,
     /// The number of the open batch.
     batch: u64,
     closed: bool,
@@ -154,7 +154,7 @@ impl<S: Storage> Log<S> {
         let mut state = self.lock();
         loop {
             self.usable(&state)?;
-            if self.batch_takes(&state, record.len()) {
+            if self.batch_accepts(&state, record.len()) {
                 break;
             }
             if state.records == 0 {
@@ -280,7 +280,7 @@ impl<S: Storage> Log<S> {
         self.commit_locked(state, last)?;
         // A seal may be in flight, which no committer waits for. No further frame can follow it.
         let state = self.lock_when(|state| state.writer.is_some())?;
-        let extent = self.present_extent(&state);
+        let extent = self.current_extent(&state);
         drop(state);
         let mut roots = self.lock_roots();
         // The previous holder of the roots lock may have poisoned the handle. The superblock is not
@@ -323,7 +323,7 @@ impl<S: Storage> Log<S> {
                 fenced,
             })
             .clone();
-        self.sleepers.end(&poisoned);
+        self.waiters.end(&poisoned);
         poisoned
     }
 

@@ -71,7 +71,7 @@ pub(crate) enum Target {
 
 impl Tail {
     /// Returns the tail of an empty segment.
-    pub(crate) const fn of_new(generation: Generation) -> Self {
+    pub(crate) const fn empty(generation: Generation) -> Self {
         Self {
             generation,
             end: 0,
@@ -156,7 +156,7 @@ mod tests {
             end,
             shadowed,
             number: 3,
-            ..Tail::of_new(Generation(1))
+            ..Tail::empty(Generation(1))
         }
     }
 
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_new_segment_has_its_head_and_first_frame_in_one_write() {
-        let placement = place(Tail::of_new(Generation(1)), 200).unwrap();
+        let placement = place(Tail::empty(Generation(1)), 200).unwrap();
         assert_eq!((placement.at, placement.target), (128, Target::NewSegment));
     }
 
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_longer_fits_goes_home_over_an_image_that_a_shadow_has() {
+    fn overflowing_frame_rewrites_a_shadowed_block_in_place() {
         let placement = place(tail(4000, true), 200).unwrap();
         assert_eq!(
             placement,
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_copy_is_left_alone_and_the_next_block_begun() {
+    fn overflowing_frame_skips_an_unshadowed_block() {
         let placement = place(tail(4000, false), 200).unwrap();
         assert_eq!(
             placement,
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_does_not_fit_is_told() {
+    fn frame_that_does_not_fit_has_no_placement() {
         assert_eq!(place(tail(SEGMENT - BLOCK, false), BLOCK + 8), None);
         assert_eq!(place(tail(SEGMENT, false), 80), None);
     }

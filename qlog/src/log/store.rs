@@ -19,11 +19,11 @@ use crate::recover::state;
 use crate::storage::{CheckedReads, Storage};
 use crate::sum::Sums;
 use crate::superblock::{CatalogueRef, Extent, Superblock};
-use crate::words::{round_up, small};
+use crate::words::{round_up, to_u32};
 use std::collections::BTreeSet;
 
 /// The part of the log that a superblock retains.
-struct Kept {
+struct Retained {
     sealed: Vec<Extent>,
     start: Generation,
     start_lsn: Lsn,
@@ -134,7 +134,9 @@ impl<S: Storage> Log<S> {
         let roots = self.lock_roots();
         self.usable(&self.lock())?;
         self.prove()?;
-        let seen = self.see_claim().map_err(|why| self.fail(why, false))?;
+        let seen = self
+            .verify_claim_once()
+            .map_err(|why| self.fail(why, false))?;
         self.recheck_owner(&roots, seen)?;
         self.begin_epoch()?;
         Ok(roots)
@@ -177,26 +179,26 @@ impl<S: Storage> Log<S> {
         if !self.epoch.0.is_multiple_of(2) {
             free.reverse();
         }
-        let needed = small(bytes.len()).div_ceil(format.chunk_bytes);
+        let needed = to_u32(bytes.len()).div_ceil(format.chunk_bytes);
         let mut indexes: Vec<u32> = free.into_iter().take(needed as usize).collect();
         indexes.sort_unstable(); // Adjacent chunks can then be read together.
-        if small(indexes.len()) < needed {
+        if to_u32(indexes.len()) < needed {
             return Err(WriteError::NoChunks {
                 needed,
-                free: small(indexes.len()),
+                free: to_u32(indexes.len()),
             });
         }
         let parts = bytes.chunks(format.chunk_bytes as usize);
         let mut chunks = Vec::with_capacity(indexes.len());
         for (index, part) in indexes.into_iter().zip(parts) {
             self.write_blocks(layout.chunk(index), part, what)?;
-            let sums = Sums::of(self.shared.seed_beside_the_log(layout.chunk(index)), part);
+            let sums = Sums::of(self.shared.object_seed(layout.chunk(index)), part);
             chunks.push(Chunk { index, sums });
         }
         self.flush(what)?;
         let object = Object {
             lsn,
-            bytes: small(bytes.len()),
+            bytes: to_u32(bytes.len()),
             chunks,
         };
         if self.shared.guards.on(Guard::ReadBack) {
@@ -228,9 +230,9 @@ impl<S: Storage> Log<S> {
         let offset = layout.catalogue(u64::from(slot));
         let reference = CatalogueRef {
             slot,
-            bytes: small(content.len()),
+            bytes: to_u32(content.len()),
             number: catalogue.number,
-            sums: Sums::of(self.shared.seed_beside_the_log(offset), &content),
+            sums: Sums::of(self.shared.object_seed(offset), &content),
         };
         self.write_blocks(offset, &content, "a catalogue")?;
         self.flush("a catalogue")?;
@@ -246,7 +248,7 @@ impl<S: Storage> Log<S> {
                 ));
             }
         }
-        let kept = self.kept(roots, catalogue.kept_from)?;
+        let kept = self.retained_segments(roots, catalogue.kept_from)?;
         let superblock = Superblock {
             catalogues: [Some(reference), newest],
             objects: if catalogue.objects == roots.catalogue.objects {
@@ -261,7 +263,7 @@ impl<S: Storage> Log<S> {
             ..roots.superblock.clone()
         };
         self.replace_superblock(roots, superblock)?;
-        self.forget(&roots.superblock);
+        self.free_unreferenced_segments(&roots.superblock);
         roots.catalogue = catalogue;
         Ok(())
     }
@@ -283,18 +285,18 @@ impl<S: Storage> Log<S> {
 
     /// Returns the segments for the next superblock: those with retained records, and the current
     /// one. The state is read once, while no new segment is being started.
-    fn kept(&self, roots: &Roots, kept_from: Lsn) -> Result<Kept, Poisoned> {
+    fn retained_segments(&self, roots: &Roots, kept_from: Lsn) -> Result<Retained, Poisoned> {
         let is_begun = |state: &State| state.writer.is_some() || state.tail.number > 1;
         let state = self.lock_when(is_begun)?;
-        let present = state.tail.generation;
-        let is_kept = |extent: &&Extent| extent.end_lsn > kept_from || extent.generation == present;
+        let current = state.tail.generation;
+        let is_kept = |extent: &&Extent| extent.end_lsn > kept_from || extent.generation == current;
         let kept: Vec<Extent> = state.extents.iter().filter(is_kept).copied().collect();
         let places = kept.iter().map(|extent| extent.generation);
-        let places = self.layout().ring_set(places.chain([present]));
+        let places = self.layout().ring_set(places.chain([current]));
         let is_own = |extent: &Extent| extent.generation >= roots.superblock.start;
         let (own, sealed): (Vec<_>, Vec<_>) = kept.into_iter().partition(is_own);
         let first = own.first();
-        Ok(Kept {
+        Ok(Retained {
             // If there are no records, the current segment is the epoch's first.
             start: first.map_or(roots.superblock.start, |first| first.generation),
             start_lsn: first.map_or(roots.superblock.start_lsn, |first| first.first_lsn),
@@ -305,7 +307,7 @@ impl<S: Storage> Log<S> {
 
     /// Frees the segments that the new superblock no longer refers to. Segments started during its
     /// write come after its start, and are kept.
-    fn forget(&self, superblock: &Superblock) {
+    fn free_unreferenced_segments(&self, superblock: &Superblock) {
         let named = |extent: &Extent| {
             extent.generation >= superblock.start || superblock.sealed.contains(extent)
         };

@@ -24,8 +24,8 @@ pub(super) fn replace<S: Storage>(
     if !guards.on(Guard::ReadBack) {
         return Ok(());
     }
-    let found = look(storage, layout, guards).map_err(|why| (0, io::Error::other(why)))?;
-    are_written(&found, layout, superblock, guards)
+    let found = read_all(storage, layout, guards).map_err(|why| (0, io::Error::other(why)))?;
+    verify_copies(&found, layout, superblock, guards)
 }
 
 /// Writes both copies and makes them durable.
@@ -35,7 +35,7 @@ pub(super) fn write<S: Storage>(
     superblock: &Superblock,
     guards: Guards,
 ) -> Result<(), (u64, io::Error)> {
-    let offsets = places(layout, superblock, guards);
+    let offsets = copy_offsets(layout, superblock, guards);
     let place = usize::try_from(layout.format().superblock_place()).expect("at most 64 KiB");
     let copies = offsets.map(|offset| {
         let mut buffer = Aligned::zeroed(place);
@@ -48,7 +48,7 @@ pub(super) fn write<S: Storage>(
 }
 
 /// Returns the offsets of the superblock's two copies.
-fn places(layout: &Layout, superblock: &Superblock, guards: Guards) -> [u64; 2] {
+fn copy_offsets(layout: &Layout, superblock: &Superblock, guards: Guards) -> [u64; 2] {
     let slot = if guards.on(Guard::SlotByEpoch) {
         Layout::slot_of(superblock.epoch)
     } else {
@@ -63,20 +63,22 @@ fn places(layout: &Layout, superblock: &Superblock, guards: Guards) -> [u64; 2] 
 }
 
 /// Reads all superblock places from the medium in one pass.
-pub(super) fn look<S: Storage>(
+pub(super) fn read_all<S: Storage>(
     storage: &S,
     layout: &Layout,
     guards: Guards,
 ) -> Result<Vec<Place>, OpenError> {
     let (place, region) = (layout.format().superblock_place(), layout.region_bytes());
     CheckedReads::pass(storage, |storage| {
-        Ok(roots::read_of(storage, place, region, guards))
+        Ok(roots::read_places_for_length(
+            storage, place, region, guards,
+        ))
     })
 }
 
 /// Checks that both copies are on the medium. A lost write would silently leave the log's root
 /// without redundancy.
-pub(super) fn are_written(
+pub(super) fn verify_copies(
     found: &[Place],
     layout: &Layout,
     superblock: &Superblock,
@@ -87,9 +89,9 @@ pub(super) fn are_written(
     }
     let is_there = |offset: &u64| {
         let mut found = found.iter().filter(|place| place.offset == *offset);
-        found.any(|place| matches!(&place.found, Parsed::Whole(it) if **it == *superblock))
+        found.any(|place| matches!(&place.found, Parsed::Valid(it) if **it == *superblock))
     };
-    match places(layout, superblock, guards)
+    match copy_offsets(layout, superblock, guards)
         .iter()
         .find(|offset| !is_there(offset))
     {
@@ -135,16 +137,19 @@ impl<S: Storage> Log<S> {
 
     /// Checks, once, that both copies of the claim are on the medium. This must happen before a
     /// second frame depends on the claim. Returns the places if they were read.
-    pub(super) fn see_claim(&self) -> Result<Option<Vec<Place>>, String> {
-        let mut unseen = self.unseen.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(claim) = &*unseen else {
+    pub(super) fn verify_claim_once(&self) -> Result<Option<Vec<Place>>, String> {
+        let mut unverified = self
+            .unverified_claim
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let Some(claim) = &*unverified else {
             return Ok(None);
         };
         let (layout, guards) = (self.layout(), self.shared.guards);
-        let found = look(&self.storage, layout, guards).map_err(|why| why.to_string())?;
-        are_written(&found, layout, claim, guards)
+        let found = read_all(&self.storage, layout, guards).map_err(|why| why.to_string())?;
+        verify_copies(&found, layout, claim, guards)
             .map_err(|(at, error)| format!("reading the claim at byte {at} back: {error}"))?;
-        *unseen = None;
+        *unverified = None;
         Ok(Some(found))
     }
 
@@ -158,7 +163,7 @@ impl<S: Storage> Log<S> {
         if !self.shared.guards.on(Guard::OwnerRecheck) {
             return Ok(());
         }
-        let read = || look(&self.storage, self.layout(), self.shared.guards);
+        let read = || read_all(&self.storage, self.layout(), self.shared.guards);
         let found = seen.map_or_else(read, Ok);
         let found = found.map_err(|why| self.fail(why.to_string(), false))?;
         let found = newest(&found).map_err(|why| self.fail(why, false))?;

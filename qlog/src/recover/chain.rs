@@ -4,13 +4,13 @@
 //! their heads, and the final one ends where `tail` finds that nothing later can have been
 //! acknowledged.
 
-use super::ahead::{self, Ahead, Piece};
 use super::cursor::Cursor;
 use super::heads::{epoch_ahead, successor};
-use super::reader::{Expected, SegmentReader, Verified, reach_of_first};
+use super::read_ahead::{self, Piece, ReadAhead};
+use super::reader::{Expected, SegmentReader, Verified, second_frame_bound};
 use super::tail::{self, End};
-use super::window::{Memory, Place};
-use super::{Entry, Frame, Note, Replay};
+use super::window::{Memory, SegmentSpan};
+use super::{Entry, LogContext, Note, Replay};
 use crate::buffer::Aligned;
 use crate::error::{Corrupt, OpenError};
 use crate::frame::{Header, Kind, Records};
@@ -19,7 +19,7 @@ use crate::ids::{Epoch, Generation, Lsn};
 use crate::segment::{HEAD_BYTES, Head};
 use crate::storage::Storage;
 use crate::superblock::{Extent, Superblock};
-use crate::words::small;
+use crate::words::to_u32;
 use std::collections::BTreeSet;
 
 /// The result of walking the segments.
@@ -38,7 +38,7 @@ pub(crate) struct Chain {
 #[expect(clippy::too_many_arguments, reason = "one call, from two places")]
 pub(crate) fn walk<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     superblock: &Superblock,
     covered: Lsn,
     replay: &mut dyn Replay,
@@ -47,10 +47,10 @@ pub(crate) fn walk<S: Storage>(
     spare: Aligned,
 ) -> Result<Chain, OpenError> {
     let plan = plan(shared, superblock, covered, &heads);
-    let mut read_ahead = ahead::memory_for(&plan);
+    let mut read_ahead = read_ahead::memory_for(&plan);
     let slots = &mut *read_ahead;
     std::thread::scope(move |scope| {
-        let ahead = Ahead::start(scope, storage, *shared, plan, slots);
+        let ahead = ReadAhead::start(scope, storage, *shared, plan, slots);
         Walk {
             storage,
             shared,
@@ -58,11 +58,15 @@ pub(crate) fn walk<S: Storage>(
             covered,
             replay,
             notes,
-            ahead: epoch_ahead(shared, superblock, &heads),
+            unknown_epoch: epoch_ahead(shared, superblock, &heads),
             heads,
             next: None,
-            memory: Memory::new(Place::of(&shared.layout, superblock.start), spare, ahead),
-            whole: Vec::new(),
+            memory: Memory::new(
+                SegmentSpan::of(&shared.layout, superblock.start),
+                spare,
+                ahead,
+            ),
+            fully_read: Vec::new(),
             before_seal: None,
             is_last_unproved: false,
         }
@@ -72,14 +76,14 @@ pub(crate) fn walk<S: Storage>(
 
 /// Predicts the reads from the heads: each segment up to its end, in order.
 fn plan(
-    shared: &Frame,
+    shared: &LogContext,
     superblock: &Superblock,
     covered: Lsn,
     heads: &[Option<Head>],
 ) -> Vec<Piece> {
     let layout = &shared.layout;
     let pieces = |generation: Generation, end: u64| {
-        let ranges = Place::of(layout, generation).pieces(end);
+        let ranges = SegmentSpan::of(layout, generation).pieces(end);
         ranges.map(move |range| Piece { range, generation })
     };
     let sealed = superblock.sealed.iter();
@@ -102,9 +106,9 @@ fn plan(
     }
     if superblock.clean.is_none() {
         // The segments that may have been started next are also scanned.
-        let next = superblock.may_come_next(layout, generation, in_use);
+        let next = superblock.possible_successors(layout, generation, in_use);
         let next: BTreeSet<_> = next.into_iter().flatten().collect();
-        let reach = reach_of_first(layout.block());
+        let reach = second_frame_bound(layout.block());
         plan.extend(next.into_iter().flat_map(|next| pieces(next, reach)));
     }
     plan
@@ -112,7 +116,7 @@ fn plan(
 
 struct Walk<'a, S> {
     storage: &'a S,
-    shared: &'a Frame,
+    shared: &'a LogContext,
     superblock: &'a Superblock,
     /// The last LSN that the checkpoint covers.
     covered: Lsn,
@@ -120,14 +124,14 @@ struct Walk<'a, S> {
     notes: &'a mut Vec<Note>,
     /// The error for an epoch that no superblock knows. Replay stops at its first LSN, where it cut
     /// the earlier epochs.
-    ahead: Option<Corrupt>,
+    unknown_epoch: Option<Corrupt>,
     heads: Vec<Option<Head>>,
     /// The LSN after the last record visited, or `None` before the first segment.
     next: Option<Lsn>,
     /// The read buffers, reused from one segment to the next.
     memory: Memory<'a>,
     /// The last epoch's segments that were read completely, and so cannot have been reused.
-    whole: Vec<u32>,
+    fully_read: Vec<u32>,
     /// The end of the last data frame, if a seal follows it.
     before_seal: Option<Cursor>,
     is_last_unproved: bool,
@@ -138,7 +142,7 @@ impl<'a, S: Storage> Walk<'a, S> {
     /// it are still replayed for salvage.
     fn all(mut self) -> Result<Chain, OpenError> {
         let chain = self.segments();
-        match (self.ahead, chain) {
+        match (self.unknown_epoch, chain) {
             (None, chain) => chain,
             (Some(ahead), Err(OpenError::Corrupt(damage)))
                 if damage.first_lost < ahead.first_lost =>
@@ -285,7 +289,7 @@ impl<'a, S: Storage> Walk<'a, S> {
             let Some(frame) = reader.next_frame(cursor.at, cursor.expected) else {
                 break;
             };
-            self.hand_out(reader, &frame);
+            self.replay_frame(reader, &frame);
             self.before_seal = (frame.header.kind == Kind::Seal).then_some(cursor);
             self.is_last_unproved = frame.header.kind == Kind::Data;
             cursor = after(&frame, cursor.expected);
@@ -293,8 +297,8 @@ impl<'a, S: Storage> Walk<'a, S> {
         cursor
     }
 
-    fn hand_out(&mut self, reader: &mut SegmentReader<'_, S>, frame: &Verified) {
-        if frame.mended {
+    fn replay_frame(&mut self, reader: &mut SegmentReader<'_, S>, frame: &Verified) {
+        if frame.repaired {
             self.notes.push(Note::FlippedBit {
                 offset: reader.offset(frame.at),
             });
@@ -306,7 +310,7 @@ impl<'a, S: Storage> Walk<'a, S> {
         let mut lsn = header.first_lsn;
         let covered = self.covered;
         let cut = self
-            .ahead
+            .unknown_epoch
             .as_ref()
             .map_or(Lsn(u64::MAX), |ahead| ahead.first_lost);
         for bytes in Records::new(reader.body(frame)) {
@@ -386,7 +390,8 @@ impl<'a, S: Storage> Walk<'a, S> {
             let end = loop {
                 cursor = self.run(&mut reader, cursor, u32::MAX);
                 // If the successor continues from exactly here, this segment has no later frames.
-                let ends_here = planned.is_some_and(|next| cursor.is_where(generation, &next));
+                let ends_here =
+                    planned.is_some_and(|next| cursor.is_continued_by(generation, &next));
                 let later = (!ends_here)
                     .then(|| reader.later_frame(cursor.at, cursor.expected))
                     .flatten();
@@ -410,7 +415,7 @@ impl<'a, S: Storage> Walk<'a, S> {
                     covered: self.covered,
                 };
                 reader.take_memory_back(std::mem::take(&mut self.memory));
-                break tail::judge(self.shared, &reader, cursor, &evidence, self.notes)?;
+                break tail::classify(self.shared, &reader, cursor, &evidence, self.notes)?;
             };
             if head.is_none() && cursor.expected.number > 0 {
                 let offset = reader.offset(0);
@@ -426,22 +431,22 @@ impl<'a, S: Storage> Walk<'a, S> {
                 incarnation: superblock.incarnation,
                 first_lsn,
                 end_lsn: named.expected.lsn,
-                end: small(usize::try_from(named.at).expect("inside a segment")),
+                end: to_u32(usize::try_from(named.at).expect("inside a segment")),
                 sum: named.expected.previous.unwrap_or_default(),
             });
             self.memory = reader.into_memory();
             match end {
                 End::Here => return Ok((extents, generation)),
-                End::GoesOn(_) if extents.len() == self.heads.len() => {
-                    return Err(self.ring_without_end(generation));
+                End::Continues(_) if extents.len() == self.heads.len() => {
+                    return Err(self.chain_too_long_error(generation));
                 }
-                End::GoesOn(next) => {
+                End::Continues(next) => {
                     // If the segment still has its own head in place, no later lap has reused it.
                     let index = self.shared.layout.ring_index(generation);
                     let at_home = self.heads[index as usize]
                         .is_some_and(|head| head.generation == generation);
-                    if at_home && cursor.is_where(generation, &next) {
-                        self.whole.push(index);
+                    if at_home && cursor.is_continued_by(generation, &next) {
+                        self.fully_read.push(index);
                     }
                     (generation, first_lsn) = (next.generation, next.first_lsn);
                 }
@@ -451,7 +456,7 @@ impl<'a, S: Storage> Walk<'a, S> {
 
     /// Builds the error for a chain that is longer than the ring, which would mean that segments
     /// were reused while still needed.
-    fn ring_without_end(&self, generation: Generation) -> OpenError {
+    fn chain_too_long_error(&self, generation: Generation) -> OpenError {
         let layout = &self.shared.layout;
         let offset = layout.segment(layout.ring_index(generation));
         let first_lost = self.next.unwrap_or(self.superblock.start_lsn);
@@ -474,7 +479,7 @@ impl<'a, S: Storage> Walk<'a, S> {
         planned: Option<Head>,
         before: &[Extent],
     ) -> Option<Head> {
-        if planned.is_some_and(|next| cursor.is_where(generation, &next)) {
+        if planned.is_some_and(|next| cursor.is_continued_by(generation, &next)) {
             return planned;
         }
         let (layout, superblock) = (self.shared.layout, self.superblock);
@@ -482,7 +487,7 @@ impl<'a, S: Storage> Walk<'a, S> {
         let sealed = layout.ring_set(superblock.sealed.iter().map(|it| it.generation));
         let own = before.iter().map(|extent| extent.generation);
         let in_use = sealed | layout.ring_set(own.chain([generation]));
-        let next = superblock.may_come_next(&layout, generation, in_use);
+        let next = superblock.possible_successors(&layout, generation, in_use);
         let is_later = |head: &Head| self.is_own(head) && head.generation > generation;
         // Records below the watermark may be in a segment that was chosen when a different set was
         // in use.
@@ -492,8 +497,8 @@ impl<'a, S: Storage> Walk<'a, S> {
             .map(Generation)
             .filter(|other| !sealed.contains(layout.ring_index(*other)))
             .find_map(|other| {
-                let is_looked_through = there_is_more || next.contains(&Some(other));
-                self.begun(other, generation, cursor, is_looked_through)
+                let should_scan = there_is_more || next.contains(&Some(other));
+                self.head_if_started(other, generation, cursor, should_scan)
             })
     }
 
@@ -503,30 +508,30 @@ impl<'a, S: Storage> Walk<'a, S> {
 
     /// Returns the head of generation `next` if this epoch started it. A lost head is detected only
     /// if `should_scan` is set.
-    fn begun(
+    fn head_if_started(
         &mut self,
         next: Generation,
         generation: Generation,
         cursor: Cursor,
-        is_looked_through: bool,
+        should_scan: bool,
     ) -> Option<Head> {
         let (epoch, incarnation) = (self.superblock.epoch, self.superblock.incarnation);
         let index = self.shared.layout.ring_index(next);
         if let Some(head) = self.heads[index as usize].filter(|head| head.generation == next) {
             return self.is_own(&head).then_some(head);
         }
-        if !is_looked_through || self.whole.contains(&index) {
+        if !should_scan || self.fully_read.contains(&index) {
             return None;
         }
         let mut reader = self
             .reader(next)
-            .up_to(reach_of_first(self.shared.layout.block()));
+            .up_to(second_frame_bound(self.shared.layout.block()));
         let head = reader.head().filter(|head| self.is_own(head));
         // The head may be damaged, or its acknowledged write may have been lost. The frames after
         // it prove equally well that the segment was started.
         let begun = head.or_else(|| {
             let header = reader.any_frame(epoch, incarnation)?;
-            Some(self.lost_head(&header, generation, cursor))
+            Some(self.reconstruct_head(&header, generation, cursor))
         });
         self.memory = reader.into_memory();
         begun
@@ -535,12 +540,12 @@ impl<'a, S: Storage> Walk<'a, S> {
     /// Reconstructs a lost head on the assumption that its segment continues from `cursor`, and
     /// checks that against the chain sum in the first frame. On a mismatch, the predecessor is left
     /// unknown.
-    fn lost_head(&self, first: &Header, generation: Generation, cursor: Cursor) -> Head {
+    fn reconstruct_head(&self, first: &Header, generation: Generation, cursor: Cursor) -> Head {
         let head = Head {
             previous: generation,
-            previous_end: small(usize::try_from(cursor.at).expect("inside a segment")),
+            previous_end: to_u32(usize::try_from(cursor.at).expect("inside a segment")),
             previous_sum: cursor.expected.previous.unwrap_or_default(),
-            ..Head::of_a_lost_one(first)
+            ..Head::from_frame(first)
         };
         let index = self.shared.layout.ring_index(first.generation);
         let seed = self

@@ -14,7 +14,7 @@ pub(crate) struct Cursor {
 
 impl Cursor {
     /// Returns whether the segment of `head` continues from exactly this position.
-    pub(crate) fn is_where(&self, generation: Generation, head: &Head) -> bool {
+    pub(crate) fn is_continued_by(&self, generation: Generation, head: &Head) -> bool {
         let sum = self.expected.previous;
         head.previous == generation
             && u64::from(head.previous_end) == self.at

@@ -1,9 +1,9 @@
 //! Reads the segment heads, which link the segments and reveal any epoch that is newer than the
 //! superblocks.
 
-use super::Frame;
-use super::held::Held;
-use super::reader::reach_of_first;
+use super::LogContext;
+use super::prefetch::Prefetched;
+use super::reader::second_frame_bound;
 use crate::buffer::Aligned;
 use crate::error::Corrupt;
 use crate::guards::Guard;
@@ -29,7 +29,7 @@ pub(super) fn successor(
 }
 
 /// Reads the latest head of every segment in the ring.
-pub(crate) fn read_heads<S: Storage>(storage: &S, shared: &Frame) -> Vec<Option<Head>> {
+pub(crate) fn read_heads<S: Storage>(storage: &S, shared: &LogContext) -> Vec<Option<Head>> {
     let indexes = 0..shared.layout.format().segments;
     indexes
         .map(|index| read_head(storage, shared, index))
@@ -38,7 +38,7 @@ pub(crate) fn read_heads<S: Storage>(storage: &S, shared: &Frame) -> Vec<Option<
 
 /// Reads one segment's head. An unreadable head yields `None`, and is detected later if it is
 /// needed.
-pub(super) fn read_head<S: Storage>(storage: &S, shared: &Frame, index: u32) -> Option<Head> {
+pub(super) fn read_head<S: Storage>(storage: &S, shared: &LogContext, index: u32) -> Option<Head> {
     let layout = &shared.layout;
     let offset = layout.segment(index);
     let mut buffer = Aligned::zeroed(usize::try_from(layout.block()).expect("at most 64 KiB"));
@@ -50,23 +50,23 @@ pub(super) fn read_head<S: Storage>(storage: &S, shared: &Frame, index: u32) -> 
 
 /// Number of successors to check after a segment: the one that may have been started next, and the
 /// one after that.
-const BEHIND: usize = 2;
+const SUCCESSOR_DEPTH: usize = 2;
 
 /// Reads only the heads that are needed if the superblocks are intact: those of the last epoch's
 /// segments, of their possible successors, and of the segments after those, since one lost frame
 /// may have filled a whole segment. Also prefetches other parts of these segments that will be
 /// read.
-pub(super) fn that_matter<S: Storage>(
+pub(super) fn read_relevant_heads<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     superblock: &Superblock,
-    held: &mut Held,
+    prefetched: &mut Prefetched,
 ) -> Vec<Option<Head>> {
     let layout = &shared.layout;
     let (len, block) = (layout.format().segment_bytes, layout.block());
     // Read a small segment completely. For a larger one read only the head, and leave the rest to
     // read-ahead.
-    let most = if reach_of_first(block) >= len {
+    let most = if second_frame_bound(block) >= len {
         len
     } else {
         block
@@ -78,29 +78,29 @@ pub(super) fn that_matter<S: Storage>(
     let mut heads = vec![None; layout.format().segments as usize];
     let sealed = superblock.sealed.iter().map(|extent| extent.generation);
     let in_use = layout.ring_set(sealed.chain([superblock.start]));
-    let mut present = (superblock.start, in_use);
+    let mut current = (superblock.start, in_use);
     // An epoch that has stored a checkpoint is usually in its second segment.
-    let mut behind = BEHIND + 1;
+    let mut successors = SUCCESSOR_DEPTH + 1;
     loop {
-        let steps = steps_from(layout, superblock, present, behind);
+        let steps = steps_from(layout, superblock, current, successors);
         let parts = steps.iter().enumerate().flat_map(|(step, places)| {
-            let bytes = if step < behind { most } else { block };
+            let bytes = if step < successors { most } else { block };
             places.iter().map(move |(place, _)| part(*place, bytes))
         });
-        held.read(storage, parts);
-        let prepared = held.before(storage);
+        prefetched.read(storage, parts);
+        let prepared = prefetched.overlay(storage);
         for (place, _) in steps.iter().flatten() {
             let index = layout.ring_index(*place);
             heads[index as usize] = read_head(&prepared, shared, index);
         }
         // The successor may differ from the one that would be chosen now, because other segments
         // were in use when it was started.
-        let Some(next) = successor(superblock, &heads, present.0) else {
+        let Some(next) = successor(superblock, &heads, current.0) else {
             return heads;
         };
-        let in_use = present.1 | layout.ring_set([next.generation]);
-        present = (next.generation, in_use);
-        behind = BEHIND;
+        let in_use = current.1 | layout.ring_set([next.generation]);
+        current = (next.generation, in_use);
+        successors = SUCCESSOR_DEPTH;
     }
 }
 
@@ -112,30 +112,30 @@ type Step = (Generation, RingSet);
 fn steps_from(
     layout: &Layout,
     superblock: &Superblock,
-    present: Step,
+    current: Step,
     count: usize,
 ) -> Vec<Vec<Step>> {
     let closed = superblock.clean.map(|closed| closed.generation);
-    let mut steps = vec![vec![present]];
+    let mut steps = vec![vec![current]];
     while steps.len() <= count {
-        let mut behind: Vec<Step> = Vec::new();
+        let mut successors: Vec<Step> = Vec::new();
         for (place, in_use) in steps.last().into_iter().flatten() {
             if Some(*place) == closed {
                 return steps;
             }
-            for next in superblock.may_come_next(layout, *place, *in_use) {
+            for next in superblock.possible_successors(layout, *place, *in_use) {
                 let step = next.map(|next| (next, *in_use | layout.ring_set([next])));
-                behind.extend(step.filter(|step| !behind.contains(step)));
+                successors.extend(step.filter(|step| !successors.contains(step)));
             }
         }
-        steps.push(behind);
+        steps.push(successors);
     }
     steps
 }
 
 /// Returns an error if a segment belongs to an epoch that no superblock knows.
 pub(crate) fn epoch_ahead(
-    shared: &Frame,
+    shared: &LogContext,
     superblock: &Superblock,
     heads: &[Option<Head>],
 ) -> Option<Corrupt> {

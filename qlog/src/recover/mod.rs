@@ -16,20 +16,20 @@
 //!   attempt inconclusive.
 //! * Damage that the checkpoint covers, or a single flipped bit, is only a [`Note`].
 
-mod ahead;
 mod chain;
+mod checkpoint_cache;
 mod cursor;
-mod early;
 pub(crate) mod heads;
-mod held;
 mod outline;
+mod prefetch;
+mod read_ahead;
 pub(crate) mod reader;
 pub(crate) mod roots;
 pub(crate) mod state;
 mod tail;
 mod window;
 
-pub use early::look_ahead;
+pub use checkpoint_cache::look_ahead;
 pub(crate) use window::Memory;
 
 use crate::catalogue::Catalogue;
@@ -42,13 +42,13 @@ use crate::layout::Layout;
 use crate::storage::{CheckedReads, Storage};
 use crate::sum::Seed;
 use crate::superblock::{Cluster, Extent, Parked, Superblock};
-use held::Held;
+use prefetch::Prefetched;
 use std::fmt;
 use std::panic::resume_unwind;
 
 /// Minimum segment size for reading the heads on a separate thread. Below it, the reads take no
 /// longer than spawning one.
-const WORTH_A_THREAD: u64 = 256 << 10;
+const PARALLEL_SEGMENT_BYTES_MIN: u64 = 256 << 10;
 
 /// One record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -168,13 +168,13 @@ impl fmt::Display for Note {
 
 /// The context shared by all operations on one log: its layout, id and enabled guards.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Frame {
+pub(crate) struct LogContext {
     pub(crate) layout: Layout,
     pub(crate) id: LogId,
     pub(crate) guards: Guards,
 }
 
-impl Frame {
+impl LogContext {
     pub(crate) fn of(superblock: &Superblock, guards: Guards) -> Self {
         let layout = superblock.format.layout();
         Self {
@@ -203,7 +203,7 @@ impl Frame {
     }
 
     /// Returns the checksum seed for catalogues and chunks, which belong to no lap of the ring.
-    pub(crate) fn seed_beside_the_log(&self, offset: u64) -> Seed {
+    pub(crate) fn object_seed(&self, offset: u64) -> Seed {
         self.seed(Generation(0), offset)
     }
 }
@@ -212,11 +212,11 @@ impl Frame {
 #[derive(Debug)]
 pub struct Recovered<S> {
     pub(crate) storage: S,
-    pub(crate) shared: Frame,
+    pub(crate) shared: LogContext,
     pub(crate) superblock: Superblock,
     pub(crate) catalogue: Catalogue,
     /// Whether the newer of the superblock's two catalogues was used.
-    pub(crate) newest_served: bool,
+    pub(crate) used_newest_catalogue: bool,
     /// The segments that hold records, in order. Together with `last`, these are the ones that the
     /// last owner had in use.
     pub(crate) extents: Vec<Extent>,
@@ -293,7 +293,7 @@ pub fn open_with<S: Storage>(
 ///
 /// # Errors
 /// See [`OpenError`].
-pub(crate) fn open_to_rescue<S: Storage>(
+pub(crate) fn open_for_salvage<S: Storage>(
     storage: S,
     replay: &mut dyn Replay,
 ) -> Result<Recovered<S>, OpenError> {
@@ -309,7 +309,7 @@ fn read<S: Storage>(
     let found = CheckedReads::pass(&storage, |storage| {
         read_checked(storage, replay, guards, all_heads)
     })?;
-    Ok(found.on(storage))
+    Ok(found.with_storage(storage))
 }
 
 fn read_checked(
@@ -320,39 +320,39 @@ fn read_checked(
 ) -> Result<Recovered<()>, OpenError> {
     let mut notes = Vec::new();
     let superblock = roots::newest(storage, guards, &mut notes)?;
-    let shared = Frame::of(&superblock, guards);
+    let shared = LogContext::of(&superblock, guards);
     // If any superblock is damaged, the newest ones may have been lost.
     let all_heads = all_heads || !notes.is_empty();
     let read_heads = || {
-        let mut held = Held::default();
+        let mut prefetched = Prefetched::default();
         let heads = if all_heads {
             heads::read_heads(storage, &shared)
         } else {
-            heads::that_matter(storage, &shared, &superblock, &mut held)
+            heads::read_relevant_heads(storage, &shared, &superblock, &mut prefetched)
         };
-        (heads, held)
+        (heads, prefetched)
     };
-    let (found, (heads, held)) = std::thread::scope(|scope| {
+    let (found, (heads, prefetched)) = std::thread::scope(|scope| {
         // Read the heads concurrently with the checkpoint, if both take long enough.
         let is_worth_it = superblock.catalogues[0].is_some()
-            && shared.layout.format().segment_bytes >= WORTH_A_THREAD;
-        let beside = is_worth_it.then(|| {
+            && shared.layout.format().segment_bytes >= PARALLEL_SEGMENT_BYTES_MIN;
+        let heads_thread = is_worth_it.then(|| {
             let builder = std::thread::Builder::new().name("qlog-read-heads".into());
             builder.spawn_scoped(scope, read_heads).ok()
         });
-        let found = early::load(storage, &shared, &superblock, &mut notes)?;
+        let found = checkpoint_cache::load(storage, &shared, &superblock, &mut notes)?;
         if let Some((upto, bytes)) = &found.state {
             replay.checkpoint(*upto, bytes);
         }
-        let heads = match beside.flatten() {
-            Some(beside) => beside.join().unwrap_or_else(|why| resume_unwind(why)),
+        let heads = match heads_thread.flatten() {
+            Some(heads_thread) => heads_thread.join().unwrap_or_else(|why| resume_unwind(why)),
             None => read_heads(),
         };
         Ok::<_, OpenError>((found, heads))
     })?;
     let (checkpoint, spare) = found.state.unwrap_or_default();
     let chain = chain::walk(
-        &held.before(storage),
+        &prefetched.overlay(storage),
         &shared,
         &superblock,
         checkpoint,
@@ -366,7 +366,7 @@ fn read_checked(
         shared,
         superblock,
         catalogue: found.catalogue,
-        newest_served: found.newest,
+        used_newest_catalogue: found.newest,
         extents: chain.extents,
         last: chain.last,
         highest: chain.highest,
@@ -375,7 +375,7 @@ fn read_checked(
         is_last_unproved: chain.is_last_unproved,
         notes,
     };
-    recovered.look_for_the_next_epoch(&held.before(storage))?;
+    recovered.check_for_lost_epoch(&prefetched.overlay(storage))?;
     Ok(recovered)
 }
 
@@ -389,8 +389,8 @@ pub(crate) fn replay_from_any_checkpoint<S: Storage>(
     superblock: &Superblock,
     replay: &mut dyn Replay,
 ) -> Result<bool, OpenError> {
-    let shared = Frame::of(superblock, Guards::ALL_ON);
-    let Some((upto, bytes)) = state::newest_whole(storage, &shared, superblock) else {
+    let shared = LogContext::of(superblock, Guards::ALL_ON);
+    let Some((upto, bytes)) = state::newest_intact(storage, &shared, superblock) else {
         return Ok(false);
     };
     replay.checkpoint(upto, &bytes);
@@ -476,13 +476,13 @@ impl<S> Recovered<S> {
 }
 
 impl Recovered<()> {
-    fn on<S>(self, storage: S) -> Recovered<S> {
+    fn with_storage<S>(self, storage: S) -> Recovered<S> {
         Recovered {
             storage,
             shared: self.shared,
             superblock: self.superblock,
             catalogue: self.catalogue,
-            newest_served: self.newest_served,
+            used_newest_catalogue: self.used_newest_catalogue,
             extents: self.extents,
             last: self.last,
             highest: self.highest,
@@ -496,7 +496,7 @@ impl Recovered<()> {
     /// Checks for a later epoch whose superblocks were all lost. One read suffices: that epoch
     /// would have started in the segment that a claim would choose now, and only still later epochs
     /// can have overwritten it.
-    fn look_for_the_next_epoch(&self, storage: &impl Storage) -> Result<(), OpenError> {
+    fn check_for_lost_epoch(&self, storage: &impl Storage) -> Result<(), OpenError> {
         let Some(next) = self.next_start() else {
             return Ok(());
         };

@@ -7,14 +7,14 @@
 //!   fixed part │ superblock │ extents │ catalogue
 //! ```
 
-use super::{Frame, Recovered};
+use super::{LogContext, Recovered};
 use crate::catalogue::Catalogue;
 use crate::guards::Guards;
 use crate::ids::{Generation, Lsn};
 use crate::layout::SUPERBLOCK_BYTES;
 use crate::storage::Storage;
 use crate::superblock::{Extent, ExtentBytes, Parsed, Superblock};
-use crate::words::{Le32, Le64, small};
+use crate::words::{Le32, Le64, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
 
 const MAGIC: [u8; 8] = *b"QLOG-OL1";
@@ -28,7 +28,7 @@ struct Fixed {
     next: Le64,
     checkpoint: Le64,
     extents: Le32,
-    newest_served: u8,
+    used_newest_catalogue: u8,
     is_last_unproved: u8,
 }
 
@@ -42,8 +42,8 @@ impl<S: Storage> Recovered<S> {
             highest: Le64::new(self.highest.0),
             next: Le64::new(self.next.0),
             checkpoint: Le64::new(self.checkpoint.0),
-            extents: Le32::new(small(self.extents.len())),
-            newest_served: self.newest_served.into(),
+            extents: Le32::new(to_u32(self.extents.len())),
+            used_newest_catalogue: self.used_newest_catalogue.into(),
             is_last_unproved: self.is_last_unproved.into(),
         };
         let mut bytes = bytes_of(&fixed).to_vec();
@@ -64,20 +64,20 @@ impl<S: Storage> Recovered<S> {
         let (fixed, rest) = outline.split_at_checked(size_of::<Fixed>())?;
         let fixed: Fixed = pod_read_unaligned(fixed);
         let (superblock, rest) = rest.split_at_checked(SUPERBLOCK_BYTES)?;
-        let Parsed::Whole(superblock) = Superblock::parse(superblock, 0, Guards::ALL_ON) else {
+        let Parsed::Valid(superblock) = Superblock::parse(superblock, 0, Guards::ALL_ON) else {
             return None;
         };
         let length = size_of::<ExtentBytes>().checked_mul(fixed.extents.get() as usize)?;
         let (extents, catalogue) = rest.split_at_checked(length)?;
         let extents = extents.chunks_exact(size_of::<ExtentBytes>());
         let extents = extents.map(|bytes| pod_read_unaligned::<ExtentBytes>(bytes).value());
-        let shared = Frame::of(&superblock, Guards::ALL_ON);
+        let shared = LogContext::of(&superblock, Guards::ALL_ON);
         let found = Self {
             storage,
             catalogue: Catalogue::parse(catalogue, &shared.layout)?,
             shared,
             superblock: *superblock,
-            newest_served: fixed.newest_served != 0,
+            used_newest_catalogue: fixed.used_newest_catalogue != 0,
             extents: extents.collect(),
             last: Generation(fixed.last.get()),
             highest: Generation(fixed.highest.get()),

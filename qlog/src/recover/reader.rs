@@ -1,7 +1,7 @@
 //! Reads the frames of one segment, from the segment itself (their *home*) or from a shadow slot.
 
-use super::Frame;
-use super::window::{Memory, Place, Window};
+use super::LogContext;
+use super::window::{Memory, SegmentSpan, Window};
 use crate::buffer::Aligned;
 use crate::frame::{self, Body, HEADER_BYTES, Header, Kind, Records};
 use crate::guards::Guard;
@@ -27,7 +27,7 @@ pub(crate) struct Verified {
     pub(crate) header: Header,
     /// The frame's offset in the segment.
     pub(crate) at: u64,
-    pub(crate) mended: bool,
+    pub(crate) repaired: bool,
     source: Source,
 }
 
@@ -42,7 +42,7 @@ const SOURCES: [Source; 3] = [Source::Home, Source::Shadow(0), Source::Shadow(1)
 /// A reader for one generation of one segment.
 pub(crate) struct SegmentReader<'a, S> {
     storage: &'a S,
-    shared: Frame,
+    shared: LogContext,
     pub(crate) generation: Generation,
     index: u32,
     window: Window<'a>,
@@ -57,12 +57,12 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
     /// Creates a reader that reads the segment into `memory`.
     pub(crate) fn new(
         storage: &'a S,
-        shared: Frame,
+        shared: LogContext,
         generation: Generation,
         memory: Memory<'a>,
     ) -> Self {
         let index = shared.layout.ring_index(generation);
-        let place = Place::of(&shared.layout, generation);
+        let place = SegmentSpan::of(&shared.layout, generation);
         let mut reader = Self {
             storage,
             shared,
@@ -115,7 +115,7 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         self.shared.layout.block()
     }
 
-    fn may_mend(&self) -> bool {
+    fn may_repair(&self) -> bool {
         self.shared.guards.on(Guard::FlippedBit)
     }
 
@@ -131,7 +131,7 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
                 self.storage.read_at(offset(slot), image).ok()?;
             }
             let seed = self.shared.seed(self.generation, offset(slot));
-            let head = ShadowHead::parse(image, seed, self.may_mend())?;
+            let head = ShadowHead::parse(image, seed, self.may_repair())?;
             let fits = head.bytes as usize <= image.len() - SHADOW_HEAD_BYTES
                 && u64::from(head.block) < self.len() / self.block();
             (fits && head.generation == self.generation).then(|| (head, Aligned::copy_of(image)))
@@ -142,9 +142,9 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
     /// shadow slot.
     pub(crate) fn head(&mut self) -> Option<Head> {
         let seed = self.shared.seed(self.generation, self.offset(0));
-        let mend = self.may_mend();
+        let repair = self.may_repair();
         SOURCES.into_iter().find_map(|source| {
-            let head = Head::parse(self.part(0, HEAD_BYTES as u64, source)?, seed, mend)?;
+            let head = Head::parse(self.part(0, HEAD_BYTES as u64, source)?, seed, repair)?;
             (head.generation == self.generation).then_some(head)
         })
     }
@@ -158,16 +158,16 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
     /// was closed.
     pub(crate) fn next_frame(&mut self, at: u64, expected: Expected) -> Option<Verified> {
         self.find_frame(at, expected, false).or_else(|| {
-            self.may_mend()
+            self.may_repair()
                 .then(|| self.find_frame(at, expected, true))
                 .flatten()
         })
     }
 
-    fn find_frame(&mut self, at: u64, expected: Expected, mend: bool) -> Option<Verified> {
+    fn find_frame(&mut self, at: u64, expected: Expected, repair: bool) -> Option<Verified> {
         let boundary = round_up(at, self.block());
         let mut found = |at| {
-            let from = |source| self.verify(at, expected, source, mend);
+            let from = |source| self.verify(at, expected, source, repair);
             SOURCES.into_iter().find_map(from)
         };
         found(at).or_else(|| (boundary != at).then(|| found(boundary)).flatten())
@@ -178,10 +178,10 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         at: u64,
         expected: Expected,
         source: Source,
-        mend: bool,
+        repair: bool,
     ) -> Option<Verified> {
         let seed = self.shared.seed(self.generation, self.offset(at));
-        let header = Header::parse(self.part(at, HEADER_BYTES as u64, source)?, seed, mend)?;
+        let header = Header::parse(self.part(at, HEADER_BYTES as u64, source)?, seed, repair)?;
         let chained = !self.shared.guards.on(Guard::Chain)
             || expected
                 .previous
@@ -205,14 +205,14 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
             u64::from(header.body_bytes),
             source,
         )?;
-        let state = header.check_body(body, seed, known, mend)?;
+        let state = header.check_body(body, seed, known, repair)?;
         if header.kind == Kind::Data && !Records::are_well_formed(body, header.records) {
             return None;
         }
         Some(Verified {
             header,
             at,
-            mended: mend || state == Body::Mended,
+            repaired: repair || state == Body::Repaired,
             source,
         })
     }
@@ -266,7 +266,7 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         let places = [at, round_up(at, self.block())];
         self.torn = places.into_iter().any(|place| {
             self.bytes(place, frame::ALIGN)
-                .is_some_and(|bytes| frame::looks_like_one(bytes))
+                .is_some_and(|bytes| frame::has_frame_magic(bytes))
         });
         self.later_frame_within(at, expected, u64::MAX)
     }
@@ -283,14 +283,14 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         while place + HEADER_BYTES as u64 <= end {
             let seed = self.shared.seed(self.generation, self.offset(place));
             let bytes = self.bytes(place, HEADER_BYTES as u64)?;
-            if frame::looks_like_one(bytes) {
+            if frame::has_frame_magic(bytes) {
                 let header = Header::parse(bytes, seed, false);
                 if let Some(header) = header.filter(|header| self.is_later(header, expected)) {
                     return Some((place, header));
                 }
                 place += frame::ALIGN;
             } else {
-                place += frame::next_like_one(self.window.held(place));
+                place += frame::next_magic_offset(self.window.buffered_from(place));
             }
         }
         shadow
@@ -308,9 +308,9 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
             previous: None,
         };
         let seed = self.shared.seed(self.generation, self.offset(at));
-        let mend = self.may_mend();
+        let repair = self.may_repair();
         let headers = SOURCES
-            .map(|source| Header::parse(self.part(at, HEADER_BYTES as u64, source)?, seed, mend));
+            .map(|source| Header::parse(self.part(at, HEADER_BYTES as u64, source)?, seed, repair));
         for header in headers.into_iter().flatten() {
             let is_next = Expected {
                 lsn: header.first_lsn,
@@ -320,7 +320,7 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
                 return Some(frame.header);
             }
         }
-        self.later_frame_within(at, first, reach_of_first(self.block()))
+        self.later_frame_within(at, first, second_frame_bound(self.block()))
             .map(|(_, header)| header)
     }
 
@@ -379,6 +379,6 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
 }
 
 /// Returns an upper bound for the offset of a segment's second frame.
-pub(crate) fn reach_of_first(block: u64) -> u64 {
+pub(crate) fn second_frame_bound(block: u64) -> u64 {
     HEAD_BYTES as u64 + frame::frame_bytes(frame::MAX_BODY_BYTES) + 2 * block
 }

@@ -5,9 +5,9 @@
 //! different superblocks tie, the one whose owner went on to write wins. If both did, two owners
 //! wrote at once, and opening fails rather than guess.
 
-use super::reader::{SegmentReader, reach_of_first};
+use super::reader::{SegmentReader, second_frame_bound};
 use super::window::Memory;
-use super::{Frame, Note};
+use super::{LogContext, Note};
 use crate::buffer::Aligned;
 use crate::error::OpenError;
 use crate::guards::Guards;
@@ -41,7 +41,7 @@ pub(crate) fn newest<S: Storage>(
         remains = remains.max(
             places
                 .iter()
-                .filter(|place| place.found == Parsed::Remains)
+                .filter(|place| place.found == Parsed::Damaged)
                 .count(),
         );
         place *= 2;
@@ -80,24 +80,24 @@ fn check_region<S: Storage>(
     let mut chosen = newest;
     let place = format.superblock_place();
     if storage.region_bytes() / place * place != format.region_bytes {
-        places = read_of(storage, place, format.region_bytes, guards);
+        places = read_places_for_length(storage, place, format.region_bytes, guards);
         chosen = choose(&places)?.unwrap_or(chosen);
     }
     // Report each copy that is damaged or belongs to another log.
     for place in &places {
-        let foreign = matches!(&place.found, Parsed::Whole(it) if it.id != chosen.superblock.id);
-        if foreign || place.found == Parsed::Remains {
+        let foreign = matches!(&place.found, Parsed::Valid(it) if it.id != chosen.superblock.id);
+        if foreign || place.found == Parsed::Damaged {
             notes.push(Note::SuperblockCopy {
                 offset: place.offset,
             });
         }
     }
-    chosen.decide(storage, guards)
+    chosen.break_tie(storage, guards)
 }
 
 /// Reads all superblock places, locating them by the storage's length.
 pub(crate) fn read_places<S: Storage>(storage: &S, place: u64, guards: Guards) -> Vec<Place> {
-    read_of(
+    read_places_for_length(
         storage,
         place,
         storage.region_bytes() / place * place,
@@ -106,7 +106,7 @@ pub(crate) fn read_places<S: Storage>(storage: &S, place: u64, guards: Guards) -
 }
 
 /// Reads all superblock places of a region of `region` bytes.
-pub(crate) fn read_of<S: Storage>(
+pub(crate) fn read_places_for_length<S: Storage>(
     storage: &S,
     place: u64,
     region: u64,
@@ -129,7 +129,7 @@ pub(crate) fn read_of<S: Storage>(
             let found = if readable {
                 Superblock::parse(&bytes[..SUPERBLOCK_BYTES], offset, guards)
             } else {
-                Parsed::Remains
+                Parsed::Damaged
             };
             places.push(Place { offset, found });
         }
@@ -139,15 +139,15 @@ pub(crate) fn read_of<S: Storage>(
 
 /// Returns the offsets of all superblocks, even damaged ones, for any block size. The newest comes
 /// last.
-pub(crate) fn any<S: Storage>(storage: &S) -> Vec<u64> {
+pub(crate) fn occupied_offsets<S: Storage>(storage: &S) -> Vec<u64> {
     let mut found = BTreeSet::new();
     let mut place = (SUPERBLOCK_BYTES as u64).max(u64::from(storage.block_bytes()));
     while place <= 1 << 16 {
         for place in read_places(storage, place, Guards::ALL_ON) {
             let age = match &place.found {
-                Parsed::Nothing => continue,
-                Parsed::Remains | Parsed::Newer { .. } => None,
-                Parsed::Whole(superblock) => Some((superblock.epoch, superblock.number)),
+                Parsed::Absent => continue,
+                Parsed::Damaged | Parsed::Newer { .. } => None,
+                Parsed::Valid(superblock) => Some((superblock.epoch, superblock.number)),
             };
             found.insert((age, place.offset));
         }
@@ -166,7 +166,7 @@ impl Newest {
     /// Breaks a tie. Ties arise when two successive claims of one epoch were both interrupted and
     /// the second did not see the first, or when a claim arrived after its owner was deposed. At
     /// most one of them was used, as shown by its owner having started a segment.
-    pub(crate) fn decide<S: Storage>(
+    pub(crate) fn break_tie<S: Storage>(
         self,
         storage: &S,
         guards: Guards,
@@ -195,10 +195,10 @@ impl Newest {
 
 /// Returns whether the owner that wrote this claim has started its first segment.
 fn was_used<S: Storage>(storage: &S, superblock: &Superblock, guards: Guards) -> bool {
-    let shared = Frame::of(superblock, guards);
+    let shared = LogContext::of(superblock, guards);
     let (epoch, incarnation) = (superblock.epoch, superblock.incarnation);
     let mut reader = SegmentReader::new(storage, shared, superblock.start, Memory::default())
-        .up_to(reach_of_first(shared.layout.block()));
+        .up_to(second_frame_bound(shared.layout.block()));
     let head = reader.head();
     head.is_some_and(|head| head.epoch == epoch && head.incarnation == incarnation)
         || reader.any_frame(epoch, incarnation).is_some()
@@ -207,10 +207,10 @@ fn was_used<S: Storage>(storage: &S, superblock: &Superblock, guards: Guards) ->
 /// Returns the id of the log with the most superblock copies. One or two copies of another log can
 /// come only from a late write by an owner of the region's previous log, or from a write to the
 /// wrong disk. They are ignored, however high their epoch.
-pub(crate) fn whose(places: &[Place]) -> Result<Option<LogId>, OpenError> {
+pub(crate) fn majority_log_id(places: &[Place]) -> Result<Option<LogId>, OpenError> {
     let mut copies = BTreeMap::<LogId, usize>::new();
     for place in places {
-        if let Parsed::Whole(superblock) = &place.found {
+        if let Parsed::Valid(superblock) = &place.found {
             *copies.entry(superblock.id).or_default() += 1;
         }
     }
@@ -227,19 +227,19 @@ pub(crate) fn whose(places: &[Place]) -> Result<Option<LogId>, OpenError> {
 
 /// Returns the newest superblock among `places`, if there is one.
 pub(crate) fn choose(places: &[Place]) -> Result<Option<Newest>, OpenError> {
-    let id = whose(places)?;
+    let id = majority_log_id(places)?;
     let mut newest: Option<Newest> = None;
     for place in places {
         match &place.found {
-            Parsed::Nothing | Parsed::Remains => {}
+            Parsed::Absent | Parsed::Damaged => {}
             Parsed::Newer { major, features } => {
                 return Err(OpenError::NewerFormat {
                     major: *major,
                     features: *features,
                 });
             }
-            Parsed::Whole(superblock) if Some(superblock.id) != id => {}
-            Parsed::Whole(superblock) => {
+            Parsed::Valid(superblock) if Some(superblock.id) != id => {}
+            Parsed::Valid(superblock) => {
                 let age = |superblock: &Superblock| (superblock.epoch, superblock.number);
                 match &mut newest {
                     Some(best) if age(&best.superblock) > age(superblock) => {}

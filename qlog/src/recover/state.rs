@@ -4,7 +4,7 @@
 //! newest checkpoint is tried first, then the previous one, whose records are retained for this
 //! purpose. As a last resort, no checkpoint is used if the log still has all its records.
 
-use super::{Frame, Note};
+use super::{LogContext, Note};
 use crate::buffer::Aligned;
 use crate::catalogue::{Catalogue, Object};
 use crate::error::{Corrupt, OpenError};
@@ -13,7 +13,7 @@ use crate::ids::Lsn;
 use crate::storage::Storage;
 use crate::sum::{Seed, Sums, flipped_bit};
 use crate::superblock::{CatalogueRef, Superblock};
-use crate::words::{round_up, small};
+use crate::words::{round_up, to_u32};
 
 /// Maximum size of one read of an object.
 const READ_BYTES: u32 = 1 << 20;
@@ -31,7 +31,7 @@ pub(crate) struct Loaded {
 
 pub(crate) fn load<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     superblock: &Superblock,
     notes: &mut Vec<Note>,
 ) -> Result<Loaded, OpenError> {
@@ -74,7 +74,7 @@ pub(crate) fn load<S: Storage>(
 
 fn from_catalogue<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     reference: CatalogueRef,
     notes: &mut Vec<Note>,
 ) -> Result<(Catalogue, Option<State>), OpenError> {
@@ -108,9 +108,9 @@ fn from_catalogue<S: Storage>(
 
 /// Returns the newest intact checkpoint from either catalogue, ignoring the objects, for salvage.
 /// The retained records continue from any of these checkpoints.
-pub(crate) fn newest_whole<S: Storage>(
+pub(crate) fn newest_intact<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     superblock: &Superblock,
 ) -> Option<State> {
     let references = superblock.catalogues.iter().flatten();
@@ -128,7 +128,7 @@ pub(crate) fn newest_whole<S: Storage>(
 /// Reads a catalogue and verifies it against the checksums in `reference`.
 pub(crate) fn read_catalogue<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     reference: CatalogueRef,
 ) -> Result<Catalogue, OpenError> {
     let layout = &shared.layout;
@@ -137,8 +137,8 @@ pub(crate) fn read_catalogue<S: Storage>(
     let mut buffer = zeroed_blocks(shared, bytes);
     read_blocks(storage, offset, &mut buffer, "a catalogue")?;
     let content = &mut buffer[..bytes as usize];
-    let seed = shared.seed_beside_the_log(offset);
-    let whole = bytes == reference.bytes && is_or_mended(shared, seed, content, reference.sums);
+    let seed = shared.object_seed(offset);
+    let whole = bytes == reference.bytes && verify_or_repair(shared, seed, content, reference.sums);
     let parsed = whole.then(|| Catalogue::parse(content, layout)).flatten();
     parsed.ok_or_else(|| damaged("the catalogue of checkpoints", offset, u64::from(bytes)))
 }
@@ -146,7 +146,7 @@ pub(crate) fn read_catalogue<S: Storage>(
 /// Reads an object and verifies every chunk.
 pub(crate) fn read_object<S: Storage>(
     storage: &S,
-    shared: &Frame,
+    shared: &LogContext,
     object: &Object,
     what: &'static str,
 ) -> Result<Aligned, OpenError> {
@@ -161,7 +161,7 @@ pub(crate) fn read_object<S: Storage>(
         .chunk_by(|one, next| one.index.checked_add(1) == Some(next.index));
     for row in rows.flat_map(|row| row.chunks(at_once)) {
         let first = shared.layout.chunk(row[0].index);
-        let bytes = left.min(chunk_bytes * small(row.len()));
+        let bytes = left.min(chunk_bytes * to_u32(row.len()));
         left -= bytes;
         let blocks = round_up(u64::from(bytes), shared.layout.block());
         let piece;
@@ -170,8 +170,8 @@ pub(crate) fn read_object<S: Storage>(
         let contents = piece[..bytes as usize].chunks_mut(chunk_bytes as usize);
         for (chunk, content) in row.iter().zip(contents) {
             let offset = shared.layout.chunk(chunk.index);
-            let seed = shared.seed_beside_the_log(offset);
-            if !is_or_mended(shared, seed, content, chunk.sums) {
+            let seed = shared.object_seed(offset);
+            if !verify_or_repair(shared, seed, content, chunk.sums) {
                 return Err(damaged(what, offset, content.len() as u64));
             }
         }
@@ -181,14 +181,14 @@ pub(crate) fn read_object<S: Storage>(
 }
 
 /// Returns whether `content` matches the checksums, after repairing at most one flipped bit.
-fn is_or_mended(shared: &Frame, seed: Seed, content: &mut [u8], right: Sums) -> bool {
-    if Sums::of(seed, content) == right {
+fn verify_or_repair(shared: &LogContext, seed: Seed, content: &mut [u8], expected: Sums) -> bool {
+    if Sums::of(seed, content) == expected {
         return true;
     }
     let flipped = shared
         .guards
         .on(Guard::FlippedBit)
-        .then(|| flipped_bit(seed, content, right));
+        .then(|| flipped_bit(seed, content, expected));
     let Some((index, mask)) = flipped.flatten() else {
         return false;
     };
@@ -197,7 +197,7 @@ fn is_or_mended(shared: &Frame, seed: Seed, content: &mut [u8], right: Sums) -> 
 }
 
 /// Allocates a buffer of `bytes`, rounded up to whole blocks.
-fn zeroed_blocks(shared: &Frame, bytes: u32) -> Aligned {
+fn zeroed_blocks(shared: &LogContext, bytes: u32) -> Aligned {
     let length = round_up(u64::from(bytes), shared.layout.block());
     Aligned::zeroed(usize::try_from(length).expect("at most 4 MiB"))
 }

@@ -16,7 +16,7 @@
 
 use super::cursor::Cursor;
 use super::reader::SegmentReader;
-use super::{Frame, Note};
+use super::{LogContext, Note};
 use crate::error::{Corrupt, OpenError};
 use crate::frame::Header;
 use crate::guards::Guard;
@@ -41,11 +41,11 @@ pub(crate) enum End {
     /// The log ends here.
     Here,
     /// The log continues in the segment with this head.
-    GoesOn(Head),
+    Continues(Head),
 }
 
-pub(crate) fn judge<S: Storage>(
-    shared: &Frame,
+pub(crate) fn classify<S: Storage>(
+    shared: &LogContext,
     reader: &SegmentReader<'_, S>,
     cursor: Cursor,
     evidence: &Evidence,
@@ -67,16 +67,16 @@ pub(crate) fn judge<S: Storage>(
         return Err(corrupt(what, at, Some(header.first_lsn)));
     }
     if let Some(head) = evidence.next_segment {
-        let goes_on = cursor.is_where(reader.generation, &head);
+        let continues = cursor.is_continued_by(reader.generation, &head);
         let covered = head.first_lsn.0 <= evidence.covered.0 + 1;
-        if covered && !goes_on {
+        if covered && !continues {
             notes.push(Note::CoveredDamage {
                 offset: reader.offset(cursor.at),
                 resumed_at: head.first_lsn,
             });
         }
-        if goes_on || covered {
-            return Ok(End::GoesOn(head));
+        if continues || covered {
+            return Ok(End::Continues(head));
         }
         if shared.guards.on(Guard::LaterSegment) {
             let what = format!(

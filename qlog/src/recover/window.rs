@@ -11,7 +11,7 @@
 //! Invariant: returned bytes, including any repaired bit, stay unchanged until bytes outside the
 //! window are requested.
 
-use super::ahead::{Ahead, BodySums};
+use super::read_ahead::{BodySums, ReadAhead};
 use crate::buffer::Aligned;
 use crate::frame;
 use crate::ids::Generation;
@@ -33,18 +33,18 @@ const WHOLE_BYTES: u64 = 1 << 20;
 #[derive(Default)]
 pub(crate) struct Memory<'m> {
     bytes: Aligned,
-    ahead: Option<Ahead<'m>>,
+    ahead: Option<ReadAhead<'m>>,
     /// The body checksums of the last piece.
     sums: BodySums,
 }
 
 impl<'m> Memory<'m> {
     /// Creates buffers for segments like `place`, reusing `spare` if there is no read-ahead.
-    pub(super) fn new(place: Place, spare: Aligned, ahead: Option<Ahead<'m>>) -> Self {
+    pub(super) fn new(place: SegmentSpan, spare: Aligned, ahead: Option<ReadAhead<'m>>) -> Self {
         Self {
             bytes: if ahead.is_some() {
                 // Read-ahead data is copied into this buffer, so ordinary pages suffice.
-                Aligned::in_small_pages(place.front() + in_memory(place.piece_bytes()))
+                Aligned::in_small_pages(place.front() + to_usize(place.piece_bytes()))
             } else {
                 spare
             },
@@ -56,13 +56,13 @@ impl<'m> Memory<'m> {
 
 /// A segment's offset in the region, its length and its block size.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct SegmentSpan {
     pub(super) offset: u64,
     pub(super) len: u64,
     pub(super) block: u64,
 }
 
-impl Place {
+impl SegmentSpan {
     pub(super) fn of(layout: &Layout, generation: Generation) -> Self {
         Self {
             offset: layout.segment(layout.ring_index(generation)),
@@ -78,7 +78,7 @@ impl Place {
             return 0;
         }
         let most = frame::frame_bytes(frame::MAX_BODY_BYTES) + self.block;
-        in_memory(round_up(most, self.block.max(4096)))
+        to_usize(round_up(most, self.block.max(4096)))
     }
 
     /// Returns the size of one read.
@@ -94,18 +94,18 @@ impl Place {
     pub(super) fn pieces(self, end: u64) -> impl Iterator<Item = Range<u64>> {
         let end = round_up(end.min(self.len), self.block);
         (0..end)
-            .step_by(in_memory(self.piece_bytes()))
+            .step_by(to_usize(self.piece_bytes()))
             .map(move |at| self.offset + at..self.offset + end.min(at + self.piece_bytes()))
     }
 }
 
 pub(super) struct Window<'m> {
     memory: Memory<'m>,
-    place: Place,
+    place: SegmentSpan,
     /// The number of bytes that the reader expects to need.
     reach: u64,
     /// The range of the segment that is in memory.
-    held: Range<u64>,
+    buffered: Range<u64>,
     /// The buffer offset at which that range starts.
     from: usize,
     /// The indexes of unreadable blocks, which read as zeros.
@@ -113,12 +113,12 @@ pub(super) struct Window<'m> {
 }
 
 impl<'m> Window<'m> {
-    pub(super) const fn new(place: Place, memory: Memory<'m>) -> Self {
+    pub(super) const fn new(place: SegmentSpan, memory: Memory<'m>) -> Self {
         Self {
             memory,
             place,
             reach: place.len,
-            held: 0..0,
+            buffered: 0..0,
             from: 0,
             unreadable: BTreeSet::new(),
         }
@@ -130,7 +130,7 @@ impl<'m> Window<'m> {
 
     /// Lends out the buffers. Any data requested later is read again.
     pub(super) fn lend_memory(&mut self) -> Memory<'m> {
-        self.held = 0..0;
+        self.buffered = 0..0;
         std::mem::take(&mut self.memory)
     }
 
@@ -154,11 +154,11 @@ impl<'m> Window<'m> {
         if end > self.place.len {
             return None;
         }
-        if at < self.held.start || end > self.held.end {
+        if at < self.buffered.start || end > self.buffered.end {
             self.load(storage, at, end);
         }
-        let from = self.from + in_memory(at - self.held.start);
-        Some(&mut self.memory.bytes[from..][..in_memory(count)])
+        let from = self.from + to_usize(at - self.buffered.start);
+        Some(&mut self.memory.bytes[from..][..to_usize(count)])
     }
 
     /// Returns the body CRC-32 of the frame at `at`, if read-ahead has computed it.
@@ -167,22 +167,22 @@ impl<'m> Window<'m> {
     }
 
     /// Returns the buffered bytes from `at` on.
-    pub(super) fn held(&self, at: u64) -> &[u8] {
-        if !self.held.contains(&at) {
+    pub(super) fn buffered_from(&self, at: u64) -> &[u8] {
+        if !self.buffered.contains(&at) {
             return &[];
         }
-        let from = self.from + in_memory(at - self.held.start);
-        &self.memory.bytes[from..][..in_memory(self.held.end - at)]
+        let from = self.from + to_usize(at - self.buffered.start);
+        &self.memory.bytes[from..][..to_usize(self.buffered.end - at)]
     }
 
     /// Reads a piece that completes the range `at..end`, keeping the part that is already buffered.
     fn load<S: Storage>(&mut self, storage: &S, at: u64, end: u64) {
-        let Place { len, block, .. } = self.place;
+        let SegmentSpan { len, block, .. } = self.place;
         let front = self.place.front();
         let first = at / block * block;
-        let left = self.held.end.saturating_sub(first);
-        let kept = if self.held.contains(&first) && in_memory(left) <= front {
-            in_memory(left)
+        let left = self.buffered.end.saturating_sub(first);
+        let kept = if self.buffered.contains(&first) && to_usize(left) <= front {
+            to_usize(left)
         } else {
             0
         };
@@ -196,9 +196,9 @@ impl<'m> Window<'m> {
             .min(self.place.piece_bytes())
             .max(round_up(end - piece, block))
             .min(len - piece);
-        let kept_from = self.from + in_memory(first.saturating_sub(self.held.start));
+        let kept_from = self.from + to_usize(first.saturating_sub(self.buffered.start));
         let read = self.read(storage, piece, length, kept_from..kept_from + kept);
-        self.held = first..piece + length;
+        self.buffered = first..piece + length;
         self.from = front - kept;
         if read.is_err() {
             self.read_blocks(storage, piece, length);
@@ -214,7 +214,7 @@ impl<'m> Window<'m> {
         kept: Range<usize>,
     ) -> io::Result<()> {
         let offset = self.place.offset + piece;
-        let (front, length) = (self.place.front(), in_memory(length));
+        let (front, length) = (self.place.front(), to_usize(length));
         let before_piece = front - kept.len();
         let Memory { bytes, ahead, sums } = &mut self.memory;
         if bytes.len() < front + length {
@@ -229,16 +229,16 @@ impl<'m> Window<'m> {
         let (read, known) =
             taken.unwrap_or_else(|| (storage.read_at(offset, piece), BodySums::default()));
         *sums = known;
-        ahead.go_on_behind(offset);
+        ahead.request_after(offset);
         read
     }
 
     /// Reads a piece block by block, after reading it as a whole has failed.
     fn read_blocks<S: Storage>(&mut self, storage: &S, piece: u64, length: u64) {
-        let Place { offset, block, .. } = self.place;
+        let SegmentSpan { offset, block, .. } = self.place;
         let front = self.place.front();
-        for at in (0..length).step_by(in_memory(block)) {
-            let bytes = &mut self.memory.bytes[front + in_memory(at)..][..in_memory(block)];
+        for at in (0..length).step_by(to_usize(block)) {
+            let bytes = &mut self.memory.bytes[front + to_usize(at)..][..to_usize(block)];
             if storage.read_at(offset + piece + at, bytes).is_err() {
                 bytes.fill(0);
                 self.unreadable.insert((piece + at) / block);
@@ -248,6 +248,6 @@ impl<'m> Window<'m> {
 }
 
 /// Converts a length or offset within a window to `usize`.
-fn in_memory(bytes: u64) -> usize {
+fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).expect("a segment has at most 1 GiB")
 }

@@ -71,7 +71,7 @@ enum Lock {
 impl Drop for Lock {
     fn drop(&mut self) {
         if let Self::Device(file) = self {
-            let _closing_follows = super::claim::unlock_bytes(file);
+            let _closing_follows = super::device_lock::unlock_bytes(file);
         }
     }
 }
@@ -134,9 +134,9 @@ impl FileStorage {
             }
             Err(error) => return Err(error),
         };
-        let (len, block_bytes) = measures(&file)?;
+        let (len, block_bytes) = length_and_block_size(&file)?;
         let file = if write && file.metadata()?.file_type().is_block_device() {
-            super::claim::lock_bytes(&file)?;
+            super::device_lock::lock_bytes(&file)?;
             Lock::Device(file)
         } else if write {
             let locked = Flock::lock(file, FlockArg::LockExclusiveNonblock);
@@ -195,7 +195,7 @@ impl FileStorage {
 
 /// Turns a short write into an error. It is not resumed, because it is unknown how much reached the
 /// medium.
-fn whole(written: usize, bytes: &[u8]) -> io::Result<()> {
+fn reject_short_write(written: usize, bytes: &[u8]) -> io::Result<()> {
     if written == bytes.len() {
         return Ok(());
     }
@@ -207,7 +207,7 @@ fn whole(written: usize, bytes: &[u8]) -> io::Result<()> {
 
 /// Returns the length and block size. The block size is at least 4096, because a device behind a
 /// virtual machine or a SAN may report 512 and still tear 4096 bytes.
-fn measures(mut file: &File) -> io::Result<(u64, u32)> {
+fn length_and_block_size(mut file: &File) -> io::Result<(u64, u32)> {
     let metadata = file.metadata()?;
     let kind = SFlag::from_bits_truncate(metadata.mode() & SFlag::S_IFMT.bits());
     if kind == SFlag::S_IFBLK {
@@ -268,7 +268,7 @@ impl Storage for FileStorage {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        whole(self.file().write_at(bytes, offset)?, bytes)
+        reject_short_write(self.file().write_at(bytes, offset)?, bytes)
     }
 
     fn flush(&self) -> io::Result<()> {

@@ -6,7 +6,7 @@
 
 mod checked;
 #[cfg(feature = "file")]
-mod claim;
+mod device_lock;
 #[cfg(feature = "file")]
 mod file;
 #[cfg(feature = "file")]

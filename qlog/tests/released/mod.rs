@@ -60,7 +60,7 @@ impl Replay for Seen {
 
 type Region = Arc<MemoryStorage>;
 
-fn look(region: &Region) -> (Seen, Recovered<Region>) {
+fn open_and_verify(region: &Region) -> (Seen, Recovered<Region>) {
     let mut seen = Seen {
         checkpoint: None,
         next: 1,
@@ -82,9 +82,9 @@ fn append(log: &Log<Region>) -> Result<Lsn, WriteError> {
 }
 
 #[test]
-fn a_log_of_an_owner_that_was_killed_goes_on() {
+fn log_of_a_killed_owner_can_be_continued() {
     let region = region(KILLED);
-    let (seen, found) = look(&region);
+    let (seen, found) = open_and_verify(&region);
     assert_eq!(
         seen.checkpoint,
         Some((5, b"the state after record 5".to_vec()))
@@ -98,15 +98,15 @@ fn a_log_of_an_owner_that_was_killed_goes_on() {
         append(&log).unwrap();
     }
     drop(log);
-    let (seen, found) = look(&region);
+    let (seen, found) = open_and_verify(&region);
     assert_eq!(seen.checkpoint, Some((25, b"another state".to_vec())));
     assert_eq!((seen.next, found.epoch()), (29, Epoch(2)));
     assert_eq!(found.object("plan").unwrap().unwrap(), b"an object");
 }
 
 #[test]
-fn a_log_that_was_handed_over_says_so() {
-    let (seen, found) = look(&region(PARKED));
+fn parked_log_is_recognized() {
+    let (seen, found) = open_and_verify(&region(PARKED));
     assert_eq!((seen.next, found.epoch()), (8, Epoch(2)));
     assert_eq!(found.owner(), Owner { node: 2, key: 7 });
     assert!(found.is_clean() && found.parked().is_some());
@@ -116,11 +116,11 @@ fn a_log_that_was_handed_over_says_so() {
 #[test]
 fn a_checkpoint_makes_room_in_a_full_log() {
     let region = region(FULL);
-    let (seen, found) = look(&region);
+    let (seen, found) = open_and_verify(&region);
     let log = claim(found);
     assert!(matches!(append(&log), Err(WriteError::Full { .. })));
     log.checkpoint(Lsn(seen.next - 1), b"everything").unwrap();
     append(&log).unwrap();
     drop(log);
-    assert_eq!(look(&region).0.next, seen.next + 1);
+    assert_eq!(open_and_verify(&region).0.next, seen.next + 1);
 }

@@ -14,7 +14,11 @@ use std::time::{Duration, Instant};
 
 /// Runs worlds with consecutive seeds from `first` until `enough` holds. The first violation fails
 /// the test and reports its seed.
-fn worlds(first: u64, setting: Setting, enough: impl Fn(&Tally, Duration) -> bool + Sync) -> Tally {
+fn run_worlds(
+    first: u64,
+    setting: Setting,
+    enough: impl Fn(&Tally, Duration) -> bool + Sync,
+) -> Tally {
     let next = Mutex::new((first, Tally::default(), None::<String>));
     let begun = Instant::now();
     let work = || {
@@ -63,7 +67,7 @@ fn setting_of(name: &str) -> Setting {
             ..Setting::HONEST
         },
         "beside" => Setting {
-            beside: true,
+            concurrent_appends: true,
             ..Setting::HONEST
         },
         "dishonest" => Setting {
@@ -149,9 +153,9 @@ fn survey() {
 }
 
 #[test]
-fn appends_beside_checkpoints_lose_nothing() {
+fn appends_during_checkpoints_lose_nothing() {
     for first in [1, second_seed()] {
-        let tally = worlds(first, setting_of("beside"), |tally, _| {
+        let tally = run_worlds(first, setting_of("beside"), |tally, _| {
             tally.crashes() > 4_000
         });
         assert!(tally.percent(|phase, frame| frame && phase == Phase::Checkpoint) > 2);
@@ -161,7 +165,7 @@ fn appends_beside_checkpoints_lose_nothing() {
 #[test]
 fn no_crash_loses_what_was_acknowledged() {
     for first in [1, second_seed()] {
-        let tally = worlds(first, Setting::HONEST, |tally, _| tally.crashes() > 4_000);
+        let tally = run_worlds(first, Setting::HONEST, |tally, _| tally.crashes() > 4_000);
         assert!(tally.percent(|_, frame| frame) >= 30);
         let roots = |phase, _| matches!(phase, Phase::Recovery | Phase::Claim | Phase::Checkpoint);
         assert!(tally.percent(roots) >= 20);
@@ -182,10 +186,10 @@ fn seeds_that_once_lost() {
 }
 
 #[test]
-fn a_disk_that_does_wrong_is_noticed_or_served_around() {
+fn disk_faults_are_detected_or_tolerated() {
     for name in ["dishonest", "flips", "real"] {
         for first in [1, second_seed()] {
-            let tally = worlds(first, setting_of(name), |tally, _| tally.worlds >= 150);
+            let tally = run_worlds(first, setting_of(name), |tally, _| tally.worlds >= 150);
             assert!(tally.refused < tally.worlds);
         }
     }
@@ -193,7 +197,7 @@ fn a_disk_that_does_wrong_is_noticed_or_served_around() {
 
 /// Checks that the oracle works: with a flush that lies, the same worlds lose acknowledged records.
 #[test]
-fn a_flush_that_lies_is_seen_to_lose() {
+fn oracle_detects_losses_from_a_lying_flush() {
     let mut lost = 0;
     for seed in 0..100 {
         let (_, result) = world::run(seed, setting_of("lying"));
@@ -209,9 +213,9 @@ fn a_million_crashes() {
     let first = first_seed(1 << 32);
     let half = |tally: &Tally, _: Duration| tally.crashes() >= 500_000;
     let tallies = [
-        worlds(first, Setting::HONEST, half),
-        worlds(first, setting_of("real"), half),
-        worlds(first, setting_of("beside"), half),
+        run_worlds(first, Setting::HONEST, half),
+        run_worlds(first, setting_of("real"), half),
+        run_worlds(first, setting_of("beside"), half),
     ];
     for tally in tallies {
         assert!(tally.percent(|_, frame| frame) >= 30);

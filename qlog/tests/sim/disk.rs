@@ -141,7 +141,7 @@ impl std::fmt::Debug for Port {
     }
 }
 
-fn gone(what: &str) -> io::Error {
+fn io_error(what: &str) -> io::Error {
     io::Error::other(what.to_owned())
 }
 
@@ -231,7 +231,7 @@ impl Disk {
     }
 
     /// Saves the live image for later stale reads.
-    pub(crate) fn remember(&self) {
+    pub(crate) fn save_stale_image(&self) {
         let mut core = self.lock();
         core.old = core.live.clone();
     }
@@ -368,14 +368,14 @@ impl Core {
         self.frames.contains(&offset)
     }
 
-    fn frame_under_way(&self) -> bool {
+    fn frame_in_flight(&self) -> bool {
         self.pending.iter().any(|write| self.is_frame(write.offset))
     }
 
     /// Cuts the power at this I/O.
     fn cut(&mut self) {
         self.off = true;
-        let frame = self.frame_under_way();
+        let frame = self.frame_in_flight();
         let phase = self.phase;
         *self.cuts.entry((phase, frame)).or_default() += 1;
     }
@@ -410,10 +410,10 @@ impl Port {
         }
         let mut core = self.disk.lock();
         if core.off {
-            return Err(gone("no power"));
+            return Err(io_error("no power"));
         }
         if self.number < self.disk.fence.load(Ordering::SeqCst) {
-            return Err(gone("reservation conflict"));
+            return Err(io_error("reservation conflict"));
         }
         if reading {
             core.reads += 1;
@@ -423,7 +423,7 @@ impl Port {
         }
         let due = |(at, fate): &(u64, Fate)| match fate {
             Fate::StaleRead | Fate::ReadError => reading && core.reads >= *at,
-            Fate::Cut if core.aimed => !reading && core.ios >= *at && core.frame_under_way(),
+            Fate::Cut if core.aimed => !reading && core.ios >= *at && core.frame_in_flight(),
             Fate::FlushError
             | Fate::Cut
             | Fate::Kill
@@ -484,7 +484,7 @@ impl Storage for Port {
         match fate {
             Some(Fate::ReadError) => {
                 self.strike(&mut core, false);
-                return Err(gone("EIO"));
+                return Err(io_error("EIO"));
             }
             Some(Fate::StaleRead) => {
                 let frame = core.is_frame(start);
@@ -496,7 +496,7 @@ impl Storage for Port {
         }
         let sectors = start / self.disk.sector..(start + buffer.len()).div_ceil(self.disk.sector);
         if core.unreadable.range(sectors).next().is_some() {
-            return Err(gone("medium error"));
+            return Err(io_error("medium error"));
         }
         buffer.copy_from_slice(&core.live[start..][..buffer.len()]);
         Ok(())
@@ -517,12 +517,12 @@ impl Storage for Port {
             Some(Fate::Cut) => {
                 core.apply(start, bytes, sector);
                 core.cut();
-                Err(gone("the power went"))
+                Err(io_error("the power went"))
             }
             Some(Fate::Kill) => {
                 self.lose_some(&mut core, start, bytes);
                 self.refuse();
-                Err(gone("killed"))
+                Err(io_error("killed"))
             }
             Some(Fate::Fence) => {
                 let wait = core.rng.pick(&[0, 2, 5, 9, 14, 25, 60]);
@@ -533,11 +533,11 @@ impl Storage for Port {
                 };
                 core.late.push((wait, self.number, late));
                 self.refuse();
-                Err(gone("reservation conflict"))
+                Err(io_error("reservation conflict"))
             }
             Some(Fate::WriteError) => {
                 self.lose_some(&mut core, start, bytes);
-                Err(gone("EIO"))
+                Err(io_error("EIO"))
             }
             Some(Fate::NoSpace) => Err(io::ErrorKind::StorageFull.into()),
             Some(Fate::Lost) => Ok(()),
@@ -561,17 +561,17 @@ impl Storage for Port {
             Some(Fate::Cut) => {
                 self.strike(&mut core, false);
                 core.cut();
-                return Err(gone("the power went"));
+                return Err(io_error("the power went"));
             }
             Some(Fate::Kill | Fate::Fence) => {
                 self.strike(&mut core, false);
                 self.refuse();
-                return Err(gone("killed"));
+                return Err(io_error("killed"));
             }
             Some(Fate::FlushError) => {
                 self.strike(&mut core, false);
                 core.settle(self.disk.sector);
-                return Err(gone("EIO"));
+                return Err(io_error("EIO"));
             }
             Some(
                 Fate::WriteError

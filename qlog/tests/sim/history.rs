@@ -85,12 +85,12 @@ impl History {
 
     /// Opens, validates and claims the log as the next owner.
     pub(crate) fn owner(&mut self, node: u32) -> Result<Owner, String> {
-        self.owner_by(claim_of(node, u64::from(node) + 7))
+        self.owner_with_claim(claim_of(node, u64::from(node) + 7))
     }
 
-    pub(crate) fn owner_by(&mut self, claim: Claim) -> Result<Owner, String> {
+    pub(crate) fn owner_with_claim(&mut self, claim: Claim) -> Result<Owner, String> {
         let (found, opened) = self.open()?;
-        self.oracle.judge(&found, Tolerance::Nothing)?;
+        self.oracle.validate(&found, Tolerance::Nothing)?;
         let claimed = opened.claim(claim);
         let log = claimed.map_err(|error: ClaimError| format!("REFUSED: a claim: {error}"))?;
         self.oracle.settle(&found);
@@ -125,18 +125,18 @@ impl History {
     }
 
     /// Checks that the log recovers everything that was acknowledged.
-    pub(crate) fn serves(&self) -> Verdict {
+    pub(crate) fn check_recovers(&self) -> Verdict {
         let (found, _) = self.open()?;
-        self.oracle.judge(&found, Tolerance::Nothing)?;
-        Oracle::objects_are_whole(&found)?;
+        self.oracle.validate(&found, Tolerance::Nothing)?;
+        Oracle::check_objects_intact(&found)?;
         if self.guards == Guards::ALL_ON {
-            self.is_described_as(&found)?;
+            self.check_inspection_matches(&found)?;
         }
         Ok(())
     }
 
     /// Checks that read-only inspection agrees with recovery.
-    fn is_described_as(&self, found: &Found) -> Verdict {
+    fn check_inspection_matches(&self, found: &Found) -> Verdict {
         let seen = qlog::inspect::inspect(&self.disk, &mut |_, _| {});
         if let Some(part) = seen.parts().iter().find(|part| part.health.is_corrupt()) {
             return Err(format!("DESCRIBED: it opens, and {part:?}"));
@@ -164,16 +164,16 @@ impl History {
     }
 
     /// Checks that the log either fails to open or recovers everything.
-    pub(crate) fn serves_or_refuses(&self) -> Verdict {
+    pub(crate) fn check_recovers_or_refuses(&self) -> Verdict {
         match self.open() {
             Err(_) => Ok(()),
-            Ok((found, _)) => self.oracle.judge(&found, Tolerance::Nothing).map(|_| ()),
+            Ok((found, _)) => self.oracle.validate(&found, Tolerance::Nothing).map(|_| ()),
         }
     }
 
     /// Checks that the log fails to open, as it must when acknowledged data is lost.
-    pub(crate) fn refuses(&self) -> Verdict {
-        self.serves_or_refuses()?;
+    pub(crate) fn check_refuses(&self) -> Verdict {
+        self.check_recovers_or_refuses()?;
         match self.open() {
             Err(_) => Ok(()),
             Ok(_) => Err("SERVED: what is damaged was served".into()),
@@ -210,6 +210,6 @@ impl History {
 }
 
 /// Formats a log handle's error as the failure message of a scenario.
-pub(crate) fn told(error: &WriteError) -> String {
+pub(crate) fn error_text(error: &WriteError) -> String {
     format!("TOLD: {error}")
 }

@@ -68,7 +68,7 @@ pub(crate) struct Oracle {
     /// The acknowledged LSN before the last acknowledged frame.
     before_last_frame: u64,
     /// The acknowledged LSN before the last two acknowledged frames.
-    before_that: u64,
+    before_last_two_frames: u64,
     checkpoint: u64,
     /// Lower bound of the LSN that a superblock records as durable.
     watermark: u64,
@@ -109,7 +109,7 @@ impl Oracle {
     /// one.
     pub(crate) fn acknowledge(&mut self, lsn: Lsn) {
         if lsn.0 > self.acknowledged {
-            self.before_that = self.before_last_frame;
+            self.before_last_two_frames = self.before_last_frame;
             self.before_last_frame = self.acknowledged;
             self.acknowledged = lsn.0;
         }
@@ -117,7 +117,7 @@ impl Oracle {
 
     /// Notes that an empty frame follows the last record, or that the end of the log was recorded.
     pub(crate) fn sealed(&mut self) {
-        self.before_that = self.acknowledged;
+        self.before_last_two_frames = self.acknowledged;
         self.before_last_frame = self.acknowledged;
     }
 
@@ -164,7 +164,7 @@ impl Oracle {
     }
 
     /// Notes that a superblock was written after the last acknowledgement.
-    pub(crate) fn marked(&mut self) {
+    pub(crate) fn superblock_written(&mut self) {
         self.watermark = self.acknowledged;
     }
 
@@ -175,15 +175,15 @@ impl Oracle {
     }
 
     /// Checks that `found` is a possible history, and returns its last LSN.
-    pub(crate) fn judge(&self, found: &Found, tolerance: Tolerance) -> Result<u64, String> {
-        let end = self.judge_log(found, tolerance)?;
-        self.judge_objects(found)?;
+    pub(crate) fn validate(&self, found: &Found, tolerance: Tolerance) -> Result<u64, String> {
+        let end = self.validate_log(found, tolerance)?;
+        self.validate_objects(found)?;
         Ok(end)
     }
 
     /// Like `validate`, but ignores objects.
-    pub(crate) fn judge_log(&self, found: &Found, tolerance: Tolerance) -> Result<u64, String> {
-        let end = self.judge_records(found)?;
+    pub(crate) fn validate_log(&self, found: &Found, tolerance: Tolerance) -> Result<u64, String> {
+        let end = self.validate_records(found)?;
         if found.next != end + 1 {
             return Err(format!(
                 "WRONG: next is {}, but {end} was handed out last",
@@ -193,7 +193,7 @@ impl Oracle {
         let least = match tolerance {
             Tolerance::Nothing => self.acknowledged,
             Tolerance::LastFrame => self.before_last_frame,
-            Tolerance::LastTwoFrames => self.before_that,
+            Tolerance::LastTwoFrames => self.before_last_two_frames,
             Tolerance::SinceSuperblock => self.watermark,
         };
         if end < least {
@@ -205,7 +205,7 @@ impl Oracle {
         Ok(end)
     }
 
-    fn judge_records(&self, found: &Found) -> Result<u64, String> {
+    fn validate_records(&self, found: &Found) -> Result<u64, String> {
         let mut end = 0;
         if let Some((upto, state)) = &found.checkpoint {
             if *upto > self.submitted() || *state != self.state(*upto, state.len()) {
@@ -232,7 +232,7 @@ impl Oracle {
     }
 
     /// Checks that every object has its last acknowledged value or one submitted since.
-    pub(crate) fn judge_objects(&self, found: &Found) -> Result<(), String> {
+    pub(crate) fn validate_objects(&self, found: &Found) -> Result<(), String> {
         for name in found.objects.keys() {
             if !self.objects.contains_key(name) {
                 return Err(format!("INVENTED: the object {name} was never submitted"));
@@ -257,7 +257,7 @@ impl Oracle {
     }
 
     /// Checks that every object is readable.
-    pub(crate) fn objects_are_whole(found: &Found) -> Result<(), String> {
+    pub(crate) fn check_objects_intact(found: &Found) -> Result<(), String> {
         match found.objects.iter().find(|(_, value)| value.is_none()) {
             Some((name, _)) => Err(format!("REFUSED: the object {name} is damaged")),
             None => Ok(()),

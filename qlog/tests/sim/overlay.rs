@@ -20,7 +20,7 @@ pub(crate) struct Patch {
 
 /// The changes on top of the base image at the start of a run.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Over {
+pub(crate) struct Layer {
     pub(crate) patches: Vec<Patch>,
     /// Number of patches that have been flushed.
     pub(crate) flushed: usize,
@@ -31,7 +31,7 @@ pub(crate) struct Over {
 /// A flush with pending writes. Just before it, each write since the previous flush may or may not
 /// be on the disk.
 #[derive(Clone, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct CrashPoint {
     pub(crate) flushed: usize,
     pub(crate) upto: usize,
     /// The oracle's state at this point.
@@ -46,8 +46,8 @@ pub(crate) struct Overlay {
 }
 
 struct Core {
-    over: Over,
-    moments: Vec<Moment>,
+    layer: Layer,
+    crash_points: Vec<CrashPoint>,
 }
 
 impl std::fmt::Debug for Overlay {
@@ -57,10 +57,10 @@ impl std::fmt::Debug for Overlay {
 }
 
 impl Overlay {
-    pub(crate) fn new(base: &Arc<Vec<u8>>, block: u32, over: Over, oracle: &Shared) -> Arc<Self> {
+    pub(crate) fn new(base: &Arc<Vec<u8>>, block: u32, layer: Layer, oracle: &Shared) -> Arc<Self> {
         let core = Core {
-            over,
-            moments: Vec::new(),
+            layer,
+            crash_points: Vec::new(),
         };
         Arc::new(Self {
             base: Arc::clone(base),
@@ -74,12 +74,12 @@ impl Overlay {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn over(&self) -> Over {
-        self.lock().over.clone()
+    pub(crate) fn layer(&self) -> Layer {
+        self.lock().layer.clone()
     }
 
-    pub(crate) fn moments(&self) -> Vec<Moment> {
-        self.lock().moments.clone()
+    pub(crate) fn crash_points(&self) -> Vec<CrashPoint> {
+        self.lock().crash_points.clone()
     }
 }
 
@@ -118,10 +118,10 @@ impl Storage for Overlay {
         let start = within(self.base.len(), offset, buffer.len())?;
         let core = self.lock();
         let sectors = start / SECTOR..(start + buffer.len()).div_ceil(SECTOR);
-        if core.over.broken.range(sectors).next().is_some() {
+        if core.layer.broken.range(sectors).next().is_some() {
             return Err(io::Error::other("medium error"));
         }
-        read(&self.base, &core.over.patches, start, buffer);
+        read(&self.base, &core.layer.patches, start, buffer);
         Ok(())
     }
 
@@ -129,9 +129,9 @@ impl Storage for Overlay {
         let start = within(self.base.len(), offset, bytes.len())?;
         let mut core = self.lock();
         for sector in start / SECTOR..(start + bytes.len()) / SECTOR {
-            core.over.broken.remove(&sector);
+            core.layer.broken.remove(&sector);
         }
-        core.over.patches.push(Patch {
+        core.layer.patches.push(Patch {
             offset: start,
             bytes: bytes.into(),
         });
@@ -141,14 +141,14 @@ impl Storage for Overlay {
     fn flush(&self) -> io::Result<()> {
         let oracle = lock(&self.oracle).clone();
         let mut core = self.lock();
-        let (flushed, upto) = (core.over.flushed, core.over.patches.len());
+        let (flushed, upto) = (core.layer.flushed, core.layer.patches.len());
         if flushed < upto {
-            core.moments.push(Moment {
+            core.crash_points.push(CrashPoint {
                 flushed,
                 upto,
                 oracle,
             });
-            core.over.flushed = upto;
+            core.layer.flushed = upto;
         }
         Ok(())
     }

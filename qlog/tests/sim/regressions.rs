@@ -1,6 +1,6 @@
 //! Regression tests, each a small scenario. The fixes are in this crate's commit history.
 
-use super::history::{History, Owner, SCALED, Verdict, told};
+use super::history::{History, Owner, SCALED, Verdict, error_text};
 use super::oracle::{Found, Oracle, Tolerance};
 use super::tape::{Act, Op, Tape};
 use super::world::claim_of;
@@ -19,7 +19,9 @@ const LARGER_BLOCKS: Format = Format {
 };
 
 fn append(history: &mut History, log: &Owner, record: &[u8]) -> Verdict {
-    history.append(log, record).map_err(|error| told(&error))
+    history
+        .append(log, record)
+        .map_err(|error| error_text(&error))
 }
 
 /// Appends the record or, if the log is full, writes a checkpoint to free space.
@@ -27,9 +29,11 @@ fn append_if_there_is_room(history: &mut History, log: &Owner, record: &[u8]) ->
     match history.append(log, record) {
         Err(WriteError::Full { .. }) => {
             let upto = history.oracle.submitted();
-            history.checkpoint(log, upto, 16).map_err(|e| told(&e))
+            history
+                .checkpoint(log, upto, 16)
+                .map_err(|e| error_text(&e))
         }
-        other => other.map_err(|e| told(&e)),
+        other => other.map_err(|e| error_text(&e)),
     }
 }
 
@@ -37,7 +41,7 @@ fn append_if_there_is_room(history: &mut History, log: &Owner, record: &[u8]) ->
 /// owner reads the record and stores its end in a superblock. Then power fails, and only the
 /// superblock survives.
 #[test]
-fn a_claim_keeps_what_it_read_before_it_says_that_it_is_there() -> Verdict {
+fn claim_flushes_recovered_records_before_its_superblock() -> Verdict {
     let mut history = History::new(ON);
     let killed = history.owner(1)?;
     append(&mut history, &killed, b"acknowledged")?;
@@ -47,26 +51,26 @@ fn a_claim_keeps_what_it_read_before_it_says_that_it_is_there() -> Verdict {
     });
     let unknown = append(&mut history, &killed, b"in the cache");
     assert!(unknown.is_err(), "it was killed");
-    let (ends, mut says) = (history.layout, false);
+    let (ends, mut superblock_written) = (history.layout, false);
     history.disk.script(move |op| match op {
         Op::Write { offset, .. } => {
-            says |= (*offset as u64) < ends.scratch();
+            superblock_written |= (*offset as u64) < ends.scratch();
             Act::Do
         }
-        Op::Flush if says => Act::Fail,
+        Op::Flush if superblock_written => Act::Fail,
         Op::Flush => Act::Do,
     });
     let (found, opened) = history.open()?;
     assert_eq!(found.records.len(), 2, "it is read");
     assert!(opened.claim(claim_of(2, 9)).is_err(), "the power goes");
-    let (mut image, pending) = history.disk.at_a_cut();
+    let (mut image, pending) = history.disk.power_cut_state();
     for (offset, bytes) in pending {
         if history.is_superblock(offset) {
             image[offset..][..bytes.len()].copy_from_slice(&bytes);
         }
     }
     history.disk = Tape::new(image, 256);
-    history.serves()
+    history.check_recovers()
 }
 
 /// When a block is rewritten at its home location, its last frame may start in the previous block.
@@ -81,7 +85,7 @@ fn a_record_that_ends_in_a_torn_block_is_read_from_its_shadow() -> Verdict {
     let last = history.last_write();
     assert_eq!(last.start % 256, 0, "whole blocks");
     torn.disk.garble(last);
-    torn.serves()
+    torn.check_recovers()
 }
 
 #[test]
@@ -95,16 +99,16 @@ fn a_head_in_a_torn_block_is_read_from_its_shadow() -> Verdict {
     let (_, bytes) = history.disk.writes_since(0).pop().expect("it was written");
     assert!(bytes.starts_with(b"QSEG"), "the head is written again");
     torn.disk.garble(history.last_write());
-    torn.serves()?;
+    torn.check_recovers()?;
     let (found, _) = torn.open()?;
-    let of_the_head = |note: &Note| matches!(note, Note::SegmentHead { .. });
-    assert!(!found.notes.iter().any(of_the_head), "it is there");
+    let is_header_note = |note: &Note| matches!(note, Note::SegmentHead { .. });
+    assert!(!found.notes.iter().any(is_header_note), "it is there");
     Ok(())
 }
 
 /// If a segment's header is lost, its frames prove that the segment was started.
 #[test]
-fn a_segment_whose_head_is_lost_is_missed() -> Verdict {
+fn segment_with_lost_header_is_detected() -> Verdict {
     let mut history = History::new(ON);
     let log = history.owner(1)?;
     let mut begun = 0;
@@ -116,9 +120,9 @@ fn a_segment_whose_head_is_lost_is_missed() -> Verdict {
         }
     }
     history.disk.garble(begun..begun + 128);
-    history.serves()?; // The header is reconstructed.
+    history.check_recovers()?; // The header is reconstructed.
     history.disk.garble(begun + 128..begun + 192);
-    history.refuses() // The first frame is damaged too, but not the second.
+    history.check_refuses() // The first frame is damaged too, but not the second.
 }
 
 /// An in-flight write of the previous owner may arrive at any time during the next epoch.
@@ -141,7 +145,7 @@ fn a_late_write_hits_nothing_of_the_next_epoch_at_any_time() -> Verdict {
             history.checkpoint(&older, 3, 16)
         };
         let ended = work().is_err();
-        history.disk.as_it_is();
+        history.disk.clear_script();
         assert!(ended, "the disk refuses write {refused}");
         let (offset, bytes) = history
             .disk
@@ -155,11 +159,11 @@ fn a_late_write_hits_nothing_of_the_next_epoch_at_any_time() -> Verdict {
             if number % 10 == 5 {
                 history
                     .put(&newer, "name", &[number; 100])
-                    .map_err(|e| told(&e))?;
+                    .map_err(|e| error_text(&e))?;
             }
             let hit = history.fork();
             hit.disk.put(offset, &bytes);
-            hit.serves()
+            hit.check_recovers()
                 .map_err(|why| format!("write {refused}, after {number}: {why}"))?;
         }
     }
@@ -175,7 +179,7 @@ fn a_late_write_hits_nothing_of_the_next_epoch_at_any_time() -> Verdict {
 /// the owner left its first segment empty, and the ring wrapped around to it while the superblock
 /// still referenced it.
 #[test]
-fn a_first_segment_without_records_is_not_left() -> Verdict {
+fn owner_does_not_leave_an_empty_first_segment() -> Verdict {
     let five = Format {
         segments: 5,
         ..SCALED
@@ -186,25 +190,27 @@ fn a_first_segment_without_records_is_not_left() -> Verdict {
     append(&mut history, &log, b"kept")?;
     let _idle = history.owner(2)?;
     let log = history.owner(3)?;
-    history.checkpoint(&log, 1, 16).map_err(|e| told(&e))?; // Appends may now roll over.
+    history
+        .checkpoint(&log, 1, 16)
+        .map_err(|e| error_text(&e))?; // Appends may now roll over.
     loop {
         match history.append(&log, &[1; 700]) {
             Err(WriteError::Full { .. }) => return Ok(()),
-            other => other.map_err(|e| told(&e))?,
+            other => other.map_err(|e| error_text(&e))?,
         }
-        history.serves()?;
+        history.check_recovers()?;
     }
 }
 
 /// Appends `record` just before the next superblock write, as a concurrent thread would.
-fn append_beside_the_next_superblock(history: &mut History, log: &Arc<Owner>, record: &[u8]) {
-    let (layout, beside) = (history.layout, Arc::downgrade(log));
+fn append_during_next_superblock_write(history: &mut History, log: &Arc<Owner>, record: &[u8]) {
+    let (layout, weak_log) = (history.layout, Arc::downgrade(log));
     let (mut due, copy) = (true, record.to_vec());
     history.disk.script(move |op| {
-        let of_a_superblock =
+        let is_superblock_write =
             matches!(op, Op::Write { offset, .. } if (*offset as u64) < layout.scratch());
-        if of_a_superblock && std::mem::take(&mut due) {
-            let log = beside.upgrade().expect("it writes");
+        if is_superblock_write && std::mem::take(&mut due) {
+            let log = weak_log.upgrade().expect("it writes");
             log.append_durable(&copy).expect("it has room");
         }
         Act::Do
@@ -216,7 +222,7 @@ fn append_beside_the_next_superblock(history: &mut History, log: &Arc<Owner>, re
 /// that segment was considered free and reused, and when its block was then torn, recovery did not
 /// search its shadow slots.
 #[test]
-fn a_segment_that_a_superblock_names_is_not_begun_again() -> Verdict {
+fn segment_referenced_by_a_superblock_is_not_reused() -> Verdict {
     let five = Format {
         segments: 5,
         ..LARGER_BLOCKS
@@ -228,27 +234,31 @@ fn a_segment_that_a_superblock_names_is_not_begun_again() -> Verdict {
     let log = Arc::new(history.owner(2)?);
     append(&mut history, &log, b"in shadow 0")?;
     append(&mut history, &log, b"in shadow 1")?;
-    history.checkpoint(&log, 3, 16).map_err(|e| told(&e))?;
-    append_beside_the_next_superblock(&mut history, &log, &[0; 300]);
-    history.checkpoint(&log, 3, 16).map_err(|e| told(&e))?;
+    history
+        .checkpoint(&log, 3, 16)
+        .map_err(|e| error_text(&e))?;
+    append_during_next_superblock_write(&mut history, &log, &[0; 300]);
+    history
+        .checkpoint(&log, 3, 16)
+        .map_err(|e| error_text(&e))?;
     history.oracle.acknowledge(Lsn(4));
     let mut begun = 0;
     for size in [100, 8].into_iter().cycle() {
         let torn = history.fork();
         match history.append(&log, &vec![7; size]) {
             Err(WriteError::Full { .. }) => break,
-            other => other.map_err(|e| told(&e))?,
+            other => other.map_err(|e| error_text(&e))?,
         }
         let (_, bytes) = history.disk.writes_since(0).pop().expect("a record");
         begun += u32::from(bytes.starts_with(b"QSEG"));
         let (found, _) = history.open()?;
-        history.oracle.judge(&found, Tolerance::Nothing)?;
+        history.oracle.validate(&found, Tolerance::Nothing)?;
         assert_eq!(found.notes, [], "nothing is missed");
         let last = history.last_write();
         torn.disk
             .put(last.start, &history.disk.image()[last.clone()]);
         torn.disk.garble(last);
-        torn.serves()?;
+        torn.check_recovers()?;
     }
     assert!(begun > 0, "the ring is gone through");
     Ok(())
@@ -258,16 +268,18 @@ fn a_segment_that_a_superblock_names_is_not_begun_again() -> Verdict {
 /// write, but a reader of that superblock may consider other segments free. The segment's write
 /// arrives late, so the next epoch must not have used its location.
 #[test]
-fn a_segment_that_was_begun_beside_a_superblock_is_left_alone_by_the_next_epoch() -> Verdict {
+fn next_epoch_avoids_segment_started_during_superblock_write() -> Verdict {
     let mut begun = 0;
     for (segments, past) in (5..=7).flat_map(|segments| (0..64).map(move |past| (segments, past))) {
         let mut history = History::of(Format { segments, ..SCALED }, ON);
-        let older = Arc::new(owner_with_a_past(&mut history, past)?);
+        let older = Arc::new(owner_with_predecessors(&mut history, past)?);
         let upto = history.oracle.submitted();
         let before = (history.disk.image(), history.disk.now());
-        append_beside_the_next_superblock(&mut history, &older, &[9; 700]);
-        history.checkpoint(&older, upto, 16).map_err(|e| told(&e))?;
-        history.disk.as_it_is();
+        append_during_next_superblock_write(&mut history, &older, &[9; 700]);
+        history
+            .checkpoint(&older, upto, 16)
+            .map_err(|e| error_text(&e))?;
+        history.disk.clear_script();
         let writes = history.disk.writes_since(before.1).into_iter();
         let mut frames = writes.filter(|(_, bytes)| bytes.starts_with(b"QSEG"));
         let Some((offset, bytes)) = frames.next() else {
@@ -281,7 +293,7 @@ fn a_segment_that_was_begun_beside_a_superblock_is_left_alone_by_the_next_epoch(
             append_if_there_is_room(&mut history, &newer, &[number; 700])?;
             let hit = history.fork();
             hit.disk.put(offset, &bytes);
-            hit.serves()
+            hit.check_recovers()
                 .map_err(|why| format!("past {past} of {segments}, after {number}: {why}"))?;
         }
     }
@@ -291,7 +303,7 @@ fn a_segment_that_was_begun_beside_a_superblock_is_left_alone_by_the_next_epoch(
 
 /// Runs three owners. The bits of `past` select whether each leaves a retained record and whether
 /// it writes a checkpoint.
-fn owner_with_a_past(history: &mut History, past: u32) -> Result<Owner, String> {
+fn owner_with_predecessors(history: &mut History, past: u32) -> Result<Owner, String> {
     let mut log = history.owner(1)?;
     for node in 0..3 {
         if past & (1 << node) != 0 {
@@ -299,13 +311,17 @@ fn owner_with_a_past(history: &mut History, past: u32) -> Result<Owner, String> 
         }
         if past & (8 << node) != 0 {
             let upto = history.oracle.submitted();
-            history.checkpoint(&log, upto, 16).map_err(|e| told(&e))?;
+            history
+                .checkpoint(&log, upto, 16)
+                .map_err(|e| error_text(&e))?;
         }
         log = history.owner(node + 2)?;
     }
     append_if_there_is_room(history, &log, &[2; 40])?;
     let upto = history.oracle.submitted();
-    history.checkpoint(&log, upto, 16).map_err(|e| told(&e))?;
+    history
+        .checkpoint(&log, upto, 16)
+        .map_err(|e| error_text(&e))?;
     Ok(log)
 }
 
@@ -317,11 +333,11 @@ fn no_segment_is_begun_for_a_seal() -> Verdict {
         for number in 0..20_u8 {
             match history.append(&log, &vec![number; size]) {
                 Err(WriteError::Full { .. }) => break,
-                other => other.map_err(|e| told(&e))?,
+                other => other.map_err(|e| error_text(&e))?,
             }
-            log.seal().map_err(|e| told(&e))?;
+            log.seal().map_err(|e| error_text(&e))?;
         }
-        history.serves()?;
+        history.check_recovers()?;
         let begun = history.disk.writes_since(0);
         let mut begun = begun.iter().filter(|(_, bytes)| bytes.starts_with(b"QSEG"));
         // Check the kind of the first frame, which follows the 128-byte header. Kind 2 is a seal.
@@ -333,15 +349,15 @@ fn no_segment_is_begun_for_a_seal() -> Verdict {
 /// A claim was interrupted. The next owner did not see it, and claims the same epoch with the same
 /// number.
 #[test]
-fn of_two_superblocks_of_one_epoch_the_one_that_was_used_counts() -> Verdict {
+fn used_superblock_wins_over_another_of_the_same_epoch() -> Verdict {
     let mut history = History::new(ON);
     let log = history.owner(1)?;
     append(&mut history, &log, b"acknowledged")?;
     let mut short = history.fork();
     let (_, opened) = short.open()?;
     let unused = opened.claim(claim_of(2, 22)).map_err(|e| e.to_string())?;
-    let of_the_claim = short.disk.writes_since(0);
-    let mut late = of_the_claim.iter();
+    let claim_writes = short.disk.writes_since(0);
+    let mut late = claim_writes.iter();
     let (offset, bytes) = late
         .find(|(offset, _)| short.is_superblock(*offset))
         .expect("its first copy");
@@ -350,7 +366,7 @@ fn of_two_superblocks_of_one_epoch_the_one_that_was_used_counts() -> Verdict {
     append(&mut history, &log, b"of the one that counts")?;
     append(&mut history, &log, b"and another")?; // In a shadow slot.
     history.disk.put(*offset, bytes);
-    history.serves()?;
+    history.check_recovers()?;
     // If neither owner started a segment, either superblock will do.
     let second = history.disk.writes_since(0);
     let mut copies = second
@@ -359,7 +375,7 @@ fn of_two_superblocks_of_one_epoch_the_one_that_was_used_counts() -> Verdict {
     let (other, second) = copies.next_back().expect("its second copy");
     before.disk.put(*offset, bytes);
     before.disk.put(*other, second);
-    before.serves()?;
+    before.check_recovers()?;
     // If both started a segment, two owners wrote concurrently.
     append(&mut short, &unused, b"of the other")?;
     let first_frame = short.disk.writes_since(0).pop();
@@ -374,10 +390,12 @@ fn of_two_superblocks_of_one_epoch_the_one_that_was_used_counts() -> Verdict {
 /// Replaying the log compensates for an outdated checkpoint, but nothing can for an outdated
 /// object.
 #[test]
-fn an_older_catalogue_serves_only_when_no_object_was_changed_since() -> Verdict {
+fn older_catalogue_is_used_only_if_no_object_changed() -> Verdict {
     let mut history = History::new(ON);
     let log = history.owner(1)?;
-    history.put(&log, "disk", b"first").map_err(|e| told(&e))?;
+    history
+        .put(&log, "disk", b"first")
+        .map_err(|e| error_text(&e))?;
     append(&mut history, &log, b"a record")?;
     let newest = |history: &History, before: usize| {
         let mut writes = history.disk.writes_since(before).into_iter();
@@ -386,28 +404,36 @@ fn an_older_catalogue_serves_only_when_no_object_was_changed_since() -> Verdict 
             .expect("one was written");
         offset..offset + bytes.len()
     };
-    history.checkpoint(&log, 1, 16).map_err(|e| told(&e))?;
+    history
+        .checkpoint(&log, 1, 16)
+        .map_err(|e| error_text(&e))?;
     let damaged = history.fork();
     damaged.disk.garble(newest(&history, 0));
-    damaged.serves()?;
-    history.put(&log, "disk", b"second").map_err(|e| told(&e))?;
+    damaged.check_recovers()?;
+    history
+        .put(&log, "disk", b"second")
+        .map_err(|e| error_text(&e))?;
     history.disk.garble(newest(&history, 0));
-    history.refuses()
+    history.check_refuses()
 }
 
 #[test]
-fn a_flipped_bit_of_a_catalogue_or_a_chunk_is_mended() -> Verdict {
+fn flipped_bit_in_catalogue_or_chunk_is_repaired() -> Verdict {
     let mut history = History::new(ON);
     let log = history.owner(1)?;
     append(&mut history, &log, b"a record")?;
-    history.put(&log, "disk", &[7; 300]).map_err(|e| told(&e))?;
-    history.checkpoint(&log, 1, 300).map_err(|e| told(&e))?;
+    history
+        .put(&log, "disk", &[7; 300])
+        .map_err(|e| error_text(&e))?;
+    history
+        .checkpoint(&log, 1, 300)
+        .map_err(|e| error_text(&e))?;
     let mut flipped = 0;
     for (offset, _) in history.disk.writes_since(0) {
         if history.is_chunk(offset) || history.is_catalogue(offset) {
             let damaged = history.fork();
             damaged.disk.flip(offset + 5, 6);
-            damaged.serves()?;
+            damaged.check_recovers()?;
             flipped += 1;
         }
     }
@@ -418,7 +444,7 @@ fn a_flipped_bit_of_a_catalogue_or_a_chunk_is_mended() -> Verdict {
 /// This error requires superblocks that are older than the log or, as here, an owner that left no
 /// segment free.
 #[test]
-fn a_claim_that_finds_no_segment_says_so() -> Verdict {
+fn claim_fails_without_a_free_segment() -> Verdict {
     let mut history = History::new(Guards::without(Guard::Reserve));
     let log = history.owner(1)?;
     while history.append(&log, &[1; 700]).is_ok() {}
@@ -433,7 +459,7 @@ fn a_claim_that_finds_no_segment_says_so() -> Verdict {
 /// A delayed superblock of the region's previous log arrives after a new log was created, and has
 /// the higher epoch.
 #[test]
-fn a_late_superblock_of_the_log_that_was_here_before_counts_for_nothing() -> Verdict {
+fn late_superblock_of_a_previous_log_is_ignored() -> Verdict {
     let mut before = History::new(ON);
     for node in 1..=5 {
         let _log = before.owner(node)?;
@@ -449,7 +475,7 @@ fn a_late_superblock_of_the_log_that_was_here_before_counts_for_nothing() -> Ver
         let log = history.owner(1)?;
         append(&mut history, &log, b"acknowledged")?;
         history.disk.put(offset, &bytes);
-        history.serves()?;
+        history.check_recovers()?;
         let (found, _) = history.open()?;
         let offset = offset as u64;
         assert_eq!(found.notes, [Note::SuperblockCopy { offset }]);
@@ -462,7 +488,7 @@ fn a_late_superblock_of_the_log_that_was_here_before_counts_for_nothing() -> Ver
 }
 
 #[test]
-fn superblocks_of_two_logs_as_many_of_each_are_refused() -> Verdict {
+fn tie_between_superblocks_of_two_logs_is_refused() -> Verdict {
     let mut before = History::new(ON);
     let _log = before.owner(1)?;
     let history = before.fork();
@@ -472,7 +498,7 @@ fn superblocks_of_two_logs_as_many_of_each_are_refused() -> Verdict {
     let (offset, bytes) = copies.expect("the first copy of the claim");
     let two = history.fork();
     two.disk.put(offset, &bytes);
-    two.serves()?; // Two copies of the new log, one of the old.
+    two.check_recovers()?; // Two copies of the new log, one of the old.
     let second = offset + usize::try_from(two.layout.region_bytes()).expect("small") - 8 * 4096;
     two.disk.put(second, &before.disk.image()[second..][..4096]);
     match Found::open(Arc::clone(&two.disk), ON) {
@@ -484,15 +510,19 @@ fn superblocks_of_two_logs_as_many_of_each_are_refused() -> Verdict {
 /// Power fails while a log is created over an existing one. The old log must be either intact or
 /// gone.
 #[test]
-fn a_creation_that_was_cut_short_leaves_no_log_without_its_records() -> Verdict {
+fn interrupted_create_leaves_the_old_log_intact_or_gone() -> Verdict {
     let mut before = History::new(ON);
     for node in 1..=3 {
         let log = before.owner(node)?;
         if node < 3 {
             append(&mut before, &log, &[7; 300])?;
         }
-        before.put(&log, "disk", &[1; 20]).map_err(|e| told(&e))?;
-        before.put(&log, "disk", &[2; 20]).map_err(|e| told(&e))?;
+        before
+            .put(&log, "disk", &[1; 20])
+            .map_err(|e| error_text(&e))?;
+        before
+            .put(&log, "disk", &[2; 20])
+            .map_err(|e| error_text(&e))?;
     }
     let (_, opened) = before.open()?;
     let id = opened.id();
@@ -500,15 +530,15 @@ fn a_creation_that_was_cut_short_leaves_no_log_without_its_records() -> Verdict 
     again.create();
     let writes = again.disk.writes_since(0);
     let (mut gone, mut kept) = (0, 0);
-    let judge = |image: &[u8]| {
+    let validate = |image: &[u8]| {
         let cut = History {
             disk: Tape::new(image.to_vec(), 256),
             ..before.fork()
         };
         match Found::open(Arc::clone(&cut.disk), ON) {
             Ok((found, opened)) if opened.id() == id => {
-                before.oracle.judge(&found, Tolerance::Nothing)?;
-                Oracle::objects_are_whole(&found).map(|()| true)
+                before.oracle.validate(&found, Tolerance::Nothing)?;
+                Oracle::check_objects_intact(&found).map(|()| true)
             }
             Ok(_) | Err(_) => Ok::<_, String>(false),
         }
@@ -519,7 +549,7 @@ fn a_creation_that_was_cut_short_leaves_no_log_without_its_records() -> Verdict 
             for part in [0..torn, torn..bytes.len()] {
                 let mut cut = image.clone();
                 cut[offset..][part.clone()].copy_from_slice(&bytes[part]);
-                let served = judge(&cut)?;
+                let served = validate(&cut)?;
                 kept += u32::from(served);
                 gone += u32::from(!served);
             }
@@ -535,8 +565,8 @@ fn a_creation_that_was_cut_short_leaves_no_log_without_its_records() -> Verdict 
 fn after_a_checkpoint_of_everything_a_full_log_takes_records_again() -> Verdict {
     for (segments, past) in (4..=7).flat_map(|segments| (0..64).map(move |past| (segments, past))) {
         let mut history = History::of(Format { segments, ..SCALED }, ON);
-        let log = owner_with_a_past(&mut history, past)?;
-        goes_on_when_it_is_full(&mut history, &log)
+        let log = owner_with_predecessors(&mut history, past)?;
+        check_continues_when_full(&mut history, &log)
             .map_err(|why| format!("past {past} of {segments}: {why}"))?;
     }
     Ok(())
@@ -545,7 +575,7 @@ fn after_a_checkpoint_of_everything_a_full_log_takes_records_again() -> Verdict 
 /// Three of five segments are set aside for the previous owner's in-flight writes. The current
 /// segment and one for the records after the previous checkpoint use up the rest.
 #[test]
-fn the_segments_that_are_left_alone_count_when_a_checkpoint_makes_room() -> Verdict {
+fn checkpoint_frees_space_despite_segments_set_aside() -> Verdict {
     let five = Format {
         segments: 5,
         ..SCALED
@@ -557,27 +587,31 @@ fn the_segments_that_are_left_alone_count_when_a_checkpoint_makes_room() -> Verd
     let log = history.owner(3)?;
     append(&mut history, &log, b"another")?;
     for _twice in 0..2 {
-        history.checkpoint(&log, 2, 16).map_err(|e| told(&e))?;
+        history
+            .checkpoint(&log, 2, 16)
+            .map_err(|e| error_text(&e))?;
     }
     let log = history.owner(4)?;
-    goes_on_when_it_is_full(&mut history, &log)
+    check_continues_when_full(&mut history, &log)
 }
 
-fn goes_on_when_it_is_full(history: &mut History, log: &Owner) -> Verdict {
+fn check_continues_when_full(history: &mut History, log: &Owner) -> Verdict {
     let mut full = 0;
     for number in 0..40 {
         match history.append(log, &[number; 700]) {
             Err(WriteError::Full { .. }) => full += 1,
             other => {
-                other.map_err(|e| told(&e))?;
+                other.map_err(|e| error_text(&e))?;
                 continue;
             }
         }
         let upto = history.oracle.submitted();
-        history.checkpoint(log, upto, 16).map_err(|e| told(&e))?;
+        history
+            .checkpoint(log, upto, 16)
+            .map_err(|e| error_text(&e))?;
         history
             .append(log, &[number; 700])
-            .map_err(|e| format!("record {number}: {}", told(&e)))?;
+            .map_err(|e| format!("record {number}: {}", error_text(&e)))?;
     }
     assert!(full > 0, "it was full");
     Ok(())
@@ -586,20 +620,20 @@ fn goes_on_when_it_is_full(history: &mut History, log: &Owner) -> Verdict {
 /// The owner parks during a checkpoint that fails and poisons the handle. Nothing more is written,
 /// not even the hand-over mark.
 #[test]
-fn a_log_that_ended_while_it_was_parked_is_not_parked() -> Verdict {
+fn log_poisoned_while_parking_is_not_parked() -> Verdict {
     let mut history = History::new(ON);
     let log = Arc::new(history.owner(1)?);
     append(&mut history, &log, b"a record")?;
-    let (layout, beside) = (history.layout, Arc::downgrade(&log));
-    let (told_by_park, parked) = std::sync::mpsc::channel();
+    let (layout, weak_log) = (history.layout, Arc::downgrade(&log));
+    let (park_sender, parked) = std::sync::mpsc::channel();
     history.disk.script(move |op| {
         let is_chunk = |offset: &usize| *offset as u64 >= layout.chunk(0);
         if !matches!(op, Op::Write { offset, .. } if is_chunk(offset)) {
             return Act::Do;
         }
-        let (log, told) = (beside.upgrade().expect("it writes"), told_by_park.clone());
+        let (log, sender) = (weak_log.upgrade().expect("it writes"), park_sender.clone());
         let parks = Arc::clone(&log);
-        std::thread::spawn(move || told.send(parks.park()));
+        std::thread::spawn(move || sender.send(parks.park()));
         while log.seal() != Err(WriteError::Closed) {
             std::thread::yield_now();
         }

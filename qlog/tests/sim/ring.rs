@@ -3,7 +3,7 @@
 
 use super::disk::{Disk, Fate, Port};
 use super::rng::Rng;
-use super::world::{claim_by_right_of, claim_of, image};
+use super::world::{claim_maybe_with_proof, claim_of, image};
 use qlog::storage::MemoryStorage;
 use qlog::{Format, Log, Lsn, Storage, WriteError, open};
 use std::sync::Arc;
@@ -44,7 +44,7 @@ fn append(log: &Log<Port>, record: &[u8]) -> Result<bool, WriteError> {
 
 /// Runs owners that each write a few records, mostly without a checkpoint, and die at a random
 /// write or flush.
-fn owners_in_a_row(seed: u64) -> (u32, u32) {
+fn run_successive_owners(seed: u64) -> (u32, u32) {
     let mut rng = Rng::new(seed);
     let format = ring_of(rng.pick(&[4, 5, 6, 8, 16]), rng.pick(&[4, 8]));
     let disk = Disk::new(image(format), 64, 256, rng.next());
@@ -54,7 +54,7 @@ fn owners_in_a_row(seed: u64) -> (u32, u32) {
         let fate = (at, rng.pick(&[Fate::Cut, Fate::Kill]));
         let port = disk.port(owner, Some(fate));
         let found = open(port, &mut ()).expect("the disk does nothing wrong");
-        if let Ok(log) = found.claim(claim_by_right_of(owner, rng.next())) {
+        if let Ok(log) = found.claim(claim_maybe_with_proof(owner, rng.next())) {
             for _ in 0..rng.below(4) {
                 let most = log.layout().max_record_bytes() as usize;
                 let length = if rng.one_in(9) { most } else { rng.below(60) };
@@ -81,10 +81,10 @@ fn owners_in_a_row(seed: u64) -> (u32, u32) {
 }
 
 #[test]
-fn a_checkpoint_opens_a_full_log_whoever_died_before() {
+fn checkpoint_unblocks_a_full_log_after_any_crashes() {
     let (mut wrote, mut full) = (0, 0);
     for seed in 0..40 {
-        let (records, checkpoints) = owners_in_a_row(seed);
+        let (records, checkpoints) = run_successive_owners(seed);
         wrote += records;
         full += checkpoints;
     }
@@ -102,7 +102,7 @@ fn new_log(format: Format) -> Arc<MemoryStorage> {
 }
 
 #[test]
-fn who_comes_after_a_full_log_can_write_before_its_first_checkpoint() {
+fn new_owner_of_a_full_log_can_write_before_its_first_checkpoint() {
     let storage = new_log(Format::for_region(1 << 20, 4096).unwrap());
     let first = claim(&storage, 1);
     while first.append_durable(&[1; 3000]).is_ok() {}

@@ -6,7 +6,7 @@
 //! causes an error.
 
 use super::oracle::{Found, Oracle, Tolerance};
-use super::overlay::{Over, Overlay, Patch, SECTOR};
+use super::overlay::{Layer, Overlay, Patch, SECTOR};
 use super::rng::Rng;
 use super::world::{Shared, claim_of, image};
 use qlog::storage::MemoryStorage;
@@ -42,7 +42,7 @@ fn small_log(end: End) -> (Vec<u8>, Oracle) {
     let mut oracle = Oracle::default();
     for owner in 1..=3_u32 {
         let (found, opened) = Found::open(Arc::clone(&storage), Guards::ALL_ON).unwrap();
-        oracle.judge(&found, Tolerance::Nothing).unwrap();
+        oracle.validate(&found, Tolerance::Nothing).unwrap();
         let log = opened.claim(claim_of(owner, u64::from(owner) + 7)).unwrap();
         oracle.settle(&found);
         for length in [10, 90, 200, 0, 33] {
@@ -74,22 +74,22 @@ fn small_log(end: End) -> (Vec<u8>, Oracle) {
 }
 
 /// Checks that a damaged image either recovers correctly (`true`) or fails to open (`false`).
-fn judge(
+fn validate(
     image: &Arc<Vec<u8>>,
     damage: Patch,
     oracle: &Oracle,
     tolerance: Tolerance,
 ) -> Result<bool, String> {
-    let over = Over {
+    let layer = Layer {
         patches: vec![damage],
         flushed: 1,
-        ..Over::default()
+        ..Layer::default()
     };
-    let storage = Overlay::new(image, 256, over, &Shared::default());
+    let storage = Overlay::new(image, 256, layer, &Shared::default());
     match Found::open(Arc::clone(&storage), Guards::ALL_ON) {
         Err(_) => Ok(false),
         Ok((found, opened)) => {
-            oracle.judge(&found, tolerance)?;
+            oracle.validate(&found, tolerance)?;
             // A log that opens can be claimed, and the next owner must find the same records.
             let next = opened.next_lsn();
             let Ok(_log) = opened.claim(claim_of(9, 99)) else {
@@ -108,19 +108,19 @@ fn judge(
 const ENDS: [End; 3] = [End::Open, End::Sealed, End::Closed];
 
 #[test]
-fn a_flipped_bit_is_mended_or_told() {
+fn flipped_bit_is_repaired_or_reported() {
     // Coprime to 8, so every bit position is covered.
     flip_bits(7);
 }
 
 #[test]
 #[ignore = "a minute: .ci/long has it"]
-fn whole_sweep_every_flipped_bit_is_mended_or_told() {
+fn whole_sweep_every_flipped_bit_is_repaired_or_reported() {
     flip_bits(1);
 }
 
 /// Flips every `stride`-th bit of the log, one at a time.
-fn flip_bits(of: usize) {
+fn flip_bits(stride: usize) {
     let layout = format().layout().unwrap();
     let ends = layout.scratch()..layout.superblock(0, 0, 1);
     let is_superblock = |offset: usize| !ends.contains(&(offset as u64));
@@ -134,8 +134,8 @@ fn flip_bits(of: usize) {
                 _ if sector.iter().all(|byte| *byte == 0) => 512, // Never written.
                 // Any flipped bit invalidates a whole superblock copy. A separate test covers that.
                 _ if is_superblock(bit / 8) => 29,
-                End::Open => of,
-                End::Sealed | End::Closed => 7 * of,
+                End::Open => stride,
+                End::Sealed | End::Closed => 7 * stride,
             };
             if bit % step != 0 {
                 continue;
@@ -144,7 +144,7 @@ fn flip_bits(of: usize) {
                 offset: bit / 8,
                 bytes: [image[bit / 8] ^ (1 << (bit % 8))].into(),
             };
-            match judge(&image, flipped, &oracle, Tolerance::Nothing) {
+            match validate(&image, flipped, &oracle, Tolerance::Nothing) {
                 Ok(served) => refused += u32::from(!served),
                 Err(why) => panic!("{end:?}, bit {} of byte {}: {why}", bit % 8, bit / 8),
             }
@@ -172,7 +172,7 @@ fn every_sector_zeroed_or_garbled_costs_the_last_frame_at_most() {
                     offset: at,
                     bytes: sector.into(),
                 };
-                if let Err(why) = judge(&image, damage, &oracle, Tolerance::LastFrame) {
+                if let Err(why) = validate(&image, damage, &oracle, Tolerance::LastFrame) {
                     panic!("{end:?}, sector at {at}, zeroed {zero}: {why}");
                 }
             }

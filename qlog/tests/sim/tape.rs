@@ -77,7 +77,7 @@ impl Tape {
 
     /// Returns the contents that would survive a power cut now, and the writes that may or may not
     /// survive it.
-    pub(crate) fn at_a_cut(&self) -> (Vec<u8>, Vec<(usize, Vec<u8>)>) {
+    pub(crate) fn power_cut_state(&self) -> (Vec<u8>, Vec<(usize, Vec<u8>)>) {
         let core = self.lock();
         (core.durable.clone(), core.pending.clone())
     }
@@ -88,7 +88,7 @@ impl Tape {
         *self.script.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(script));
     }
 
-    pub(crate) fn as_it_is(&self) {
+    pub(crate) fn clear_script(&self) {
         *self.script.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
@@ -127,7 +127,7 @@ impl Tape {
     }
 
     /// Makes the blocks in this byte range unreadable.
-    pub(crate) fn spoil(&self, range: Range<usize>) {
+    pub(crate) fn make_unreadable(&self, range: Range<usize>) {
         let block = self.block as usize;
         let blocks = range.start / block..range.end.div_ceil(block);
         self.lock().unreadable.extend(blocks);

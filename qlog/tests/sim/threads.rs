@@ -72,7 +72,7 @@ fn with_failure(k: u64, fate: Fate) -> Option<Poisoned> {
     drop(port);
     let poisoned = log.poisoned();
     if let Some(poisoned) = &poisoned {
-        let told = [
+        let results = [
             log.append(b"more").map(|_| ()),
             log.seal(),
             log.checkpoint(Lsn(0), b""),
@@ -80,7 +80,7 @@ fn with_failure(k: u64, fate: Fate) -> Option<Poisoned> {
             log.close(),
             log.park().map(|_| ()),
         ];
-        for answer in told {
+        for answer in results {
             assert_eq!(answer, Err(WriteError::Poisoned(poisoned.clone())));
         }
     }
@@ -111,7 +111,7 @@ fn with_failure(k: u64, fate: Fate) -> Option<Poisoned> {
 }
 
 #[test]
-fn a_failure_at_any_io_ends_the_handle_for_everybody() {
+fn failure_at_any_io_poisons_the_handle_for_all_threads() {
     let (done, watch) = std::sync::mpsc::channel();
     let work = std::thread::spawn(move || {
         let mut reached = 0;

@@ -26,8 +26,8 @@ pub(crate) struct Setting {
     pub(crate) real_geometry: bool,
     /// Whether to run many checkpoints, each with concurrent appends, on rings of many small
     /// segments.
-    pub(crate) beside: bool,
-    pub(crate) lives: usize,
+    pub(crate) concurrent_appends: bool,
+    pub(crate) incarnations: usize,
 }
 
 /// Power cuts and other failures that can hit a process while the disk behaves correctly.
@@ -61,8 +61,8 @@ impl Setting {
         lying: false,
         flips: false,
         real_geometry: false,
-        beside: false,
-        lives: 24,
+        concurrent_appends: false,
+        incarnations: 24,
     };
 }
 
@@ -70,7 +70,7 @@ impl Setting {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) worlds: u64,
-    pub(crate) lives: u64,
+    pub(crate) incarnations: u64,
     /// Power cuts, by the owner's phase and by whether a frame was not yet durable.
     pub(crate) cuts: BTreeMap<(Phase, bool), u64>,
     pub(crate) fates: BTreeMap<String, u64>,
@@ -83,7 +83,7 @@ pub(crate) struct Tally {
 impl Tally {
     pub(crate) fn add(&mut self, other: &Self) {
         self.worlds += other.worlds;
-        self.lives += other.lives;
+        self.incarnations += other.incarnations;
         self.refused += other.refused;
         self.records += other.records;
         self.checkpoints += other.checkpoints;
@@ -116,7 +116,7 @@ impl std::fmt::Display for Tally {
             "{} crashes in {} worlds and {} lives; {} records and {} checkpoints acknowledged; {} opens refused",
             self.crashes(),
             self.worlds,
-            self.lives,
+            self.incarnations,
             self.records,
             self.checkpoints,
             self.refused
@@ -169,14 +169,14 @@ pub(crate) fn image(format: Format) -> Vec<u8> {
 }
 
 /// Returns the byte range that frames are written to.
-pub(crate) fn frame_places(format: Format) -> std::ops::Range<usize> {
+pub(crate) fn frame_range(format: Format) -> std::ops::Range<usize> {
     let layout = format.layout().expect("it was used");
     let at = |offset: u64| usize::try_from(offset).expect("small");
     at(layout.shadow(0, 0))..at(layout.catalogue(0))
 }
 
 /// Returns the byte range of the chunks.
-pub(crate) fn chunk_places(format: Format) -> std::ops::Range<usize> {
+pub(crate) fn chunk_range(format: Format) -> std::ops::Range<usize> {
     let layout = format.layout().expect("it was used");
     let at = |offset: u64| usize::try_from(offset).expect("small");
     at(layout.chunk(0))..at(layout.chunk(format.chunks))
@@ -212,7 +212,7 @@ impl Proof for Reserved {
 }
 
 /// Like `claim_of`, but with a proof of ownership if `incarnation` is even.
-pub(crate) fn claim_by_right_of(node: u32, incarnation: u64) -> Claim {
+pub(crate) fn claim_maybe_with_proof(node: u32, incarnation: u64) -> Claim {
     let claim = claim_of(node, incarnation);
     if incarnation.is_multiple_of(2) {
         let fencing = Fencing::Proved(Arc::new(Reserved));
@@ -223,7 +223,7 @@ pub(crate) fn claim_by_right_of(node: u32, incarnation: u64) -> Claim {
 
 /// Checks that recovery reports no damage to durable data. A correct disk damages only in-flight
 /// writes, which either end the log or are ignored.
-fn nothing_is_missed(found: &Found) -> Result<(), String> {
+fn check_no_durable_damage(found: &Found) -> Result<(), String> {
     let is_missed = |note: &&Note| match note {
         Note::CoveredDamage { .. } | Note::OlderCheckpoint { .. } => true,
         // A segment header was in flight with its first frame, which may be intact.
@@ -250,7 +250,7 @@ pub(crate) struct World {
     claimed: u32,
     tally: Tally,
     /// Whether the disk has misbehaved, after which the log may refuse to open.
-    wrong: bool,
+    disk_misbehaved: bool,
     /// Disk faults since a superblock was last written and read back. Two may destroy both its
     /// copies.
     faults: u32,
@@ -261,8 +261,8 @@ pub(crate) struct World {
 pub(crate) fn run(seed: u64, setting: Setting) -> (Tally, Result<(), String>) {
     let mut world = World::new(seed, setting);
     let mut result = Ok(());
-    for _ in 0..setting.lives {
-        match world.life() {
+    for _ in 0..setting.incarnations {
+        match world.run_incarnation() {
             Ok(true) => {}
             Ok(false) => break,
             Err(error) => {
@@ -279,7 +279,7 @@ impl World {
     fn new(seed: u64, setting: Setting) -> Self {
         let mut rng = Rng::new(seed);
         let mut format = geometry(&mut rng, setting.real_geometry);
-        if setting.beside {
+        if setting.concurrent_appends {
             format.segments = rng.pick(&[5, 7, 8]);
             format.segment_bytes = 4 * u64::from(format.block_bytes);
             format.region_bytes = format.used_bytes().next_multiple_of(4096);
@@ -290,8 +290,8 @@ impl World {
             let mut core = disk.lock();
             core.lying = setting.lying;
             core.fua = rng.one_in(4);
-            core.frames = frame_places(format);
-            core.chunks = chunk_places(format);
+            core.frames = frame_range(format);
+            core.chunks = chunk_range(format);
         }
         Self {
             setting,
@@ -304,7 +304,7 @@ impl World {
                 worlds: 1,
                 ..Tally::default()
             },
-            wrong: false,
+            disk_misbehaved: false,
             faults: 0,
             tolerance: Tolerance::Nothing,
         }
@@ -312,8 +312,8 @@ impl World {
 
     /// Runs one owner: open, validate, claim, work and exit. Returns `false` if the log
     /// legitimately refuses to open.
-    fn life(&mut self) -> Result<bool, String> {
-        self.tally.lives += 1;
+    fn run_incarnation(&mut self) -> Result<bool, String> {
+        self.tally.incarnations += 1;
         self.owners += 1;
         if self.setting.flips && self.rng.one_in(2) {
             self.flip();
@@ -323,31 +323,31 @@ impl World {
         self.disk.lock().aimed = self.rng.one_in(4); // Few claim or checkpoint I/Os are frames.
         self.disk.phase(Phase::Recovery);
         let opened = Found::open(port, self.setting.guards);
-        let over = self.is_over(fate);
-        self.wrong |= self.disk.lock().late_chunk;
-        let goes_on = match opened {
+        let over = self.has_died(fate);
+        self.disk_misbehaved |= self.disk.lock().late_chunk;
+        let continues = match opened {
             _ if over => Ok(true),
             Ok((found, opened)) => {
-                let judged = self.judge(&found);
-                judged
+                let validated = self.validate(&found);
+                validated
                     .and_then(|()| self.work(found, opened))
                     .map(|()| true)
             }
             Err(_) if self.disk.lock().struck => Ok(true), // Died or hit an I/O error: reopen.
-            Err(_) if self.wrong => {
+            Err(_) if self.disk_misbehaved => {
                 self.tally.refused += 1;
                 Ok(false)
             }
             Err(error) => Err(format!("REFUSED: {error}")),
         };
         self.disk.unhook();
-        let goes_on = goes_on?;
+        let continues = continues?;
         self.end(fate);
-        Ok(goes_on)
+        Ok(continues)
     }
 
     /// Returns whether the process died before it could act on what it read.
-    fn is_over(&self, fate: Option<(u64, Fate)>) -> bool {
+    fn has_died(&self, fate: Option<(u64, Fate)>) -> bool {
         let died = matches!(fate, Some((_, Fate::Cut | Fate::Kill | Fate::Fence)));
         died && self.disk.lock().struck
     }
@@ -370,11 +370,11 @@ impl World {
             let at = rng.below(image.len());
             image[at] ^= 1 << rng.below(8);
         });
-        self.wrong = true;
+        self.disk_misbehaved = true;
         self.faults += 1;
     }
 
-    fn judge(&mut self, found: &Found) -> Result<(), String> {
+    fn validate(&mut self, found: &Found) -> Result<(), String> {
         let struck = self.disk.lock().struck;
         // Two faults can defeat any redundancy: both superblock copies, or the last frame and its
         // proof.
@@ -386,26 +386,26 @@ impl World {
         } else {
             self.tolerance
         };
-        lock(&self.oracle).judge_log(found, tolerance)?;
+        lock(&self.oracle).validate_log(found, tolerance)?;
         if !many {
-            lock(&self.oracle).judge_objects(found)?;
+            lock(&self.oracle).validate_objects(found)?;
         }
-        if self.wrong || self.disk.lock().struck {
+        if self.disk_misbehaved || self.disk.lock().struck {
             return Ok(());
         }
-        nothing_is_missed(found)?;
-        Oracle::objects_are_whole(found)
+        check_no_durable_damage(found)?;
+        Oracle::check_objects_intact(found)
     }
 
     fn work(&mut self, found: Found, opened: Recovered<Port>) -> Result<(), String> {
         self.disk.claimed(self.owners, self.claimed);
         self.claimed = self.owners;
         self.disk.phase(Phase::Claim);
-        let claim = claim_by_right_of(self.owners, self.rng.next());
+        let claim = claim_maybe_with_proof(self.owners, self.rng.next());
         let is_looked_up = matches!(claim.fencing, Fencing::Unfenced);
         let log = match opened.claim(claim) {
             Ok(log) => log,
-            Err(error @ ClaimError::NoSegment { .. }) if !self.wrong => {
+            Err(error @ ClaimError::NoSegment { .. }) if !self.disk_misbehaved => {
                 return Err(format!("REFUSED: a claim: {error}"));
             }
             Err(_) => return Ok(()), // Injected fault or another owner's late claim: reopen.
@@ -430,7 +430,7 @@ impl World {
         self.disk.phase(Phase::Append);
         let what = self.rng.below(20);
         match what {
-            11..=14 if self.setting.beside => self.checkpoint(log),
+            11..=14 if self.setting.concurrent_appends => self.checkpoint(log),
             0..=10 => self.append(log, 1),
             11..=15 => {
                 let count = 2 + self.rng.below(5);
@@ -520,7 +520,7 @@ impl World {
         let size = 16 + self.rng.below(most.max(17) - 16);
         let state = lock(&self.oracle).state(upto, size);
         let state = &state[..state.len().min(log.layout().max_object_bytes() as usize)];
-        if self.setting.beside || self.rng.one_in(2) {
+        if self.setting.concurrent_appends || self.rng.one_in(2) {
             self.append_meanwhile(log);
         }
         match log.checkpoint(qlog::Lsn(upto), state) {
@@ -539,7 +539,7 @@ impl World {
     /// Simulates another thread that appends and commits during one of a checkpoint's I/Os.
     fn append_meanwhile(&mut self, log: &Arc<Log<Port>>) {
         let (other, oracle) = (Arc::downgrade(log), Arc::clone(&self.oracle));
-        let count = if self.setting.beside {
+        let count = if self.setting.concurrent_appends {
             1 + self.rng.below(3)
         } else {
             1
@@ -583,7 +583,7 @@ impl World {
             Ok(()) => {
                 let mut oracle = lock(&self.oracle);
                 oracle.acknowledge_object(name);
-                oracle.marked();
+                oracle.superblock_written();
                 self.faults = 0;
             }
             Err(WriteError::NoChunks { .. }) => {}
@@ -605,21 +605,21 @@ impl World {
         if off || (!struck && self.rng.one_in(2)) || (struck && self.rng.one_in(4)) {
             self.disk.power_on();
         }
-        self.disk.remember();
+        self.disk.save_stale_image();
     }
 
     /// Sets how much data loss this disk fault excuses.
     fn allow(&mut self, fate: Fate, frame: bool) {
         match fate {
             Fate::Lost | Fate::StaleRead => {
-                self.wrong = true;
+                self.disk_misbehaved = true;
                 self.faults += 1;
                 if frame {
                     self.tolerance = Tolerance::LastFrame;
                 }
             }
             Fate::Misdirected => {
-                self.wrong = true;
+                self.disk_misbehaved = true;
                 self.faults += 1;
                 self.tolerance = if self.disk.lock().struck_many {
                     Tolerance::SinceSuperblock

@@ -300,7 +300,7 @@ mod tests {
     use super::{ClusterId, Epoch, Position, RequestId};
 
     #[test]
-    fn what_is_printed_is_read_again() {
+    fn ids_round_trip_through_text() {
         let known = Position {
             epoch: Epoch(7),
             place: 1_234,

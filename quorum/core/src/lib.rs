@@ -1,7 +1,7 @@
 //! The decision logic of the cluster service, as pure state machines.
 //!
-//! Every machine implements [`Machine`] and is driven the same way: handle one input, drain all
-//! outputs, then wait.
+//! Every machine is driven the same way: handle one input, drain all outputs, then wait. Some
+//! implement [`Machine`]; the others have their own methods.
 //!
 //! ```text
 //! loop {

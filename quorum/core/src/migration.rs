@@ -150,27 +150,27 @@ impl Step {
     }
 }
 
-const SOURCE_SIDE: &str = "+out";
-const TARGET_SIDE: &str = "+in";
+const SOURCE_SUFFIX: &str = "+out";
+const TARGET_SUFFIX: &str = "+in";
 
 /// Returns the name of a group's migration endpoint on the source. No real group can have such a
 /// name.
 #[must_use]
 pub fn source_side(group: &str) -> String {
-    format!("{group}{SOURCE_SIDE}")
+    format!("{group}{SOURCE_SUFFIX}")
 }
 
 /// Returns the name of a group's migration endpoint on the target.
 #[must_use]
 pub fn target_side(group: &str) -> String {
-    format!("{group}{TARGET_SIDE}")
+    format!("{group}{TARGET_SUFFIX}")
 }
 
 /// Returns the group that `name` is a migration endpoint of, if any.
 #[must_use]
 pub fn group_of_side(name: &str) -> Option<&str> {
-    name.strip_suffix(SOURCE_SIDE)
-        .or_else(|| name.strip_suffix(TARGET_SIDE))
+    name.strip_suffix(SOURCE_SUFFIX)
+        .or_else(|| name.strip_suffix(TARGET_SUFFIX))
 }
 
 /// The result of a step, reported as its resource's status text.

@@ -173,7 +173,7 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
         let place = place.ok()?;
         let leaves = Arc::make_mut(&mut self.leaves);
         let leaf = Arc::make_mut(&mut leaves[at].entries);
-        let (_, gone) = leaf.remove(place);
+        let (_, removed) = leaf.remove(place);
         self.len -= 1;
         if leaf.is_empty() {
             leaves.remove(at);
@@ -185,7 +185,7 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
             let next = leaves.remove(at + 1).entries;
             Arc::make_mut(&mut leaves[at].entries).extend(next.iter().cloned());
         }
-        Some(gone)
+        Some(removed)
     }
 }
 
@@ -212,15 +212,22 @@ impl<K: Ord, V> SharedMap<K, V> {
                 (None, Some(_)) => Ordering::Greater,
                 (Some(one), Some(other)) => one.0.cmp(&other.0),
             };
-            let came = now.entry().filter(|_| order.is_le());
-            let went = then.entry().filter(|_| order.is_ge());
-            let is_same = came.zip(went).is_some_and(|(a, b)| Arc::ptr_eq(&a.1, &b.1));
-            changed.extend(came.or(went).filter(|_| !is_same).map(|entry| &entry.0));
-            if came.is_some() {
-                now.go_on();
+            let new_entry = now.entry().filter(|_| order.is_le());
+            let old_entry = then.entry().filter(|_| order.is_ge());
+            let is_same = new_entry
+                .zip(old_entry)
+                .is_some_and(|(a, b)| Arc::ptr_eq(&a.1, &b.1));
+            changed.extend(
+                new_entry
+                    .or(old_entry)
+                    .filter(|_| !is_same)
+                    .map(|entry| &entry.0),
+            );
+            if new_entry.is_some() {
+                now.advance();
             }
-            if went.is_some() {
-                then.go_on();
+            if old_entry.is_some() {
+                then.advance();
             }
         }
     }
@@ -243,7 +250,7 @@ impl<'a, K, V> Cursor<'a, K, V> {
         self.leaves.first()?.entries.get(self.at)
     }
 
-    fn go_on(&mut self) {
+    fn advance(&mut self) {
         self.at += 1;
         if self.entry().is_none() {
             (self.leaves, self.at) = (&self.leaves[1..], 0);
@@ -390,7 +397,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_sorted_map_and_its_copies_stay_as_they_were(
+        fn map_matches_btree_map_and_clones_are_unaffected(
             steps in prop::collection::vec((any::<bool>(), 0_u16..400), 0..1500),
             look in 0_u16..400,
         ) {

@@ -8,7 +8,7 @@ use minicbor::Encode;
 /// Never: writing to a vector cannot fail, and our encoders return no errors of their own.
 #[must_use]
 pub fn to_bytes<T: Encode<()>>(value: &T) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(USUAL);
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     append(&mut bytes, value);
     bytes
 }
@@ -22,4 +22,4 @@ pub(crate) fn append<T: Encode<()>>(bytes: &mut Vec<u8>, value: &T) {
 }
 
 /// Initial buffer size in bytes, enough for most records and messages.
-const USUAL: usize = 512;
+const INITIAL_CAPACITY: usize = 512;

@@ -221,7 +221,7 @@ prop_compose! {
 
 /// Returns two variants of `demand`: one with the offending value at its limit, and one a
 /// microsecond above the limit.
-fn around(demand: Demand, why: &Unsolvable) -> Option<[Demand; 2]> {
+fn demands_at_limit(demand: Demand, why: &Unsolvable) -> Option<[Demand; 2]> {
     let us = Duration::from_micros(1);
     let (at_most, with): (Duration, &dyn Fn(Duration) -> Demand) = match why {
         Unsolvable::DiskTooSlow { at_most, .. } => (*at_most, &|round_trip| Demand {
@@ -244,7 +244,7 @@ fn around(demand: Demand, why: &Unsolvable) -> Option<[Demand; 2]> {
 
 proptest! {
     #[test]
-    fn whatever_is_solved_is_sound_within_the_target_and_as_slow_as_it_may_be(demand in demands()) {
+    fn solutions_are_sound_and_reported_limits_are_exact(demand in demands()) {
         match demand.solve() {
             Ok(times) => {
                 prop_assert!(times.is_sound(demand.mode), "{times:?}");
@@ -255,7 +255,7 @@ proptest! {
             }
             Err(why) => {
                 prop_assert!(!matches!(why, Unsolvable::Broken(_)), "{why}");
-                if let Some([enough, too_much]) = around(demand, &why) {
+                if let Some([enough, too_much]) = demands_at_limit(demand, &why) {
                     prop_assert!(enough.solve().is_ok(), "{why}, but {:?}", enough.solve());
                     prop_assert!(too_much.solve().is_err(), "{why}");
                 }
@@ -264,7 +264,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_admitted_lives_by_sound_times_and_what_is_not_does_not(
+    fn node_is_admitted_exactly_when_its_timings_are_sound(
         round_trip in 0_u64..400_000, lateness in 0_u64..400_000, spc2: bool, which in 0_usize..3
     ) {
         let mode = if spc2 { Mode::Spc2 } else { Mode::Persistent };

@@ -21,12 +21,12 @@ fn main() {
     let worlds = worlds.unwrap_or(2000);
     for guard in Guard::ALL {
         if which == "all" || which == guard.name() {
-            look_for(*guard, worlds);
+            find_seed(*guard, worlds);
         }
     }
 }
 
-fn look_for(guard: Guard, worlds: u64) {
+fn find_seed(guard: Guard, worlds: u64) {
     for seed in 1..=worlds {
         for nodes in [3, 2, NODES_MAX] {
             for mode in modes(guard) {

@@ -12,9 +12,9 @@ pub struct Clock {
     /// The reading at world time zero.
     offset: Duration,
     /// Total time spent stopped.
-    stood: Duration,
+    stopped_for: Duration,
     /// The world time at which the clock stopped, or `None` while it runs.
-    stands_since: Option<Instant>,
+    stopped_at: Option<Instant>,
 }
 
 impl Clock {
@@ -25,17 +25,17 @@ impl Clock {
         Self {
             rate_ppm,
             offset,
-            stood: Duration::ZERO,
-            stands_since: None,
+            stopped_for: Duration::ZERO,
+            stopped_at: None,
         }
     }
 
     /// Converts world time to local time.
     #[must_use]
     pub fn shows(&self, world: Instant) -> Instant {
-        let until = self.stands_since.unwrap_or(world).min(world);
-        let ran = until.elapsed_since_zero().saturating_sub(self.stood);
-        Instant::since_zero(self.offset + self.by_clock(ran))
+        let until = self.stopped_at.unwrap_or(world).min(world);
+        let ran = until.elapsed_since_zero().saturating_sub(self.stopped_for);
+        Instant::since_zero(self.offset + self.apply_drift(ran))
     }
 
     /// Returns the earliest world time at which the clock reads `shown`, assuming that it does not
@@ -44,36 +44,36 @@ impl Clock {
     pub fn when(&self, shown: Instant) -> Instant {
         let ran = shown.elapsed_since_zero().saturating_sub(self.offset);
         if self.rate_ppm == 0 {
-            return Instant::since_zero(ran + self.stood);
+            return Instant::since_zero(ran + self.stopped_for);
         }
         let parts = 1_000_000 + i128::from(self.rate_ppm);
         let nanos = (ran.as_nanos().cast_signed() * 1_000_000).div_euclid(parts);
         let mut world = Duration::from_nanos(u64::try_from(nanos).unwrap_or(0));
-        while self.by_clock(world) < ran {
+        while self.apply_drift(world) < ran {
             world += Duration::from_nanos(1);
         }
-        Instant::since_zero(world + self.stood)
+        Instant::since_zero(world + self.stopped_for)
     }
 
     /// Stops the clock.
     pub fn stop(&mut self, world: Instant) {
-        self.stands_since.get_or_insert(world);
+        self.stopped_at.get_or_insert(world);
     }
 
     /// Resumes the clock.
     pub fn go_on(&mut self, world: Instant) {
-        if let Some(since) = self.stands_since.take() {
-            self.stood += world.saturating_since(since);
+        if let Some(since) = self.stopped_at.take() {
+            self.stopped_for += world.saturating_since(since);
         }
     }
 
     /// Returns whether the clock is running.
     #[must_use]
     pub const fn runs(&self) -> bool {
-        self.stands_since.is_none()
+        self.stopped_at.is_none()
     }
 
-    fn by_clock(&self, span: Duration) -> Duration {
+    fn apply_drift(&self, span: Duration) -> Duration {
         if self.rate_ppm == 0 {
             return span;
         }
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_clock_shows_more_and_a_deadline_comes_no_earlier_than_it_shows_it() {
+    fn drifting_clock_never_fires_a_deadline_early() {
         for rate in [-10_000, -1, 0, 3, 5_000] {
             let clock = Clock::new(rate, Duration::from_secs(5));
             for millis in [0, 1, 999, 123_457] {
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_stands_shows_the_same_and_goes_on_from_there() {
+    fn stopped_clock_resumes_from_its_last_reading() {
         let mut clock = Clock::new(0, Duration::ZERO);
         clock.stop(at(100));
         assert_eq!(clock.shows(at(700)), at(100));

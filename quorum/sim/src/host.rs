@@ -22,7 +22,7 @@ pub struct Host<M: Machine> {
     pub late: Duration,
     /// Number of processes that have died on this host. Messages carry this number to identify
     /// their recipient.
-    pub(crate) life: u32,
+    pub(crate) incarnation: u32,
     /// The world time of the next timer, excluding lateness.
     pub(crate) timer: Option<Instant>,
     /// Number of pauses so far, which prevents the end of one pause from ending a later one.
@@ -39,7 +39,7 @@ impl<M: Machine> Host<M> {
             clock,
             paused: false,
             late: Duration::ZERO,
-            life: 0,
+            incarnation: 0,
             timer: None,
             pauses: 0,
             inbox: VecDeque::new(),
@@ -50,7 +50,7 @@ impl<M: Machine> Host<M> {
     pub fn die(&mut self, now: Instant) {
         self.machine = None;
         self.timer = None;
-        self.life += 1;
+        self.incarnation += 1;
         self.clock.go_on(now);
         self.paused = false;
         self.pauses += 1;
@@ -125,7 +125,7 @@ mod tests {
     /// A machine that outputs each number one second after receiving it.
     #[derive(Default)]
     struct Echo {
-        heard: VecDeque<(Instant, u8)>,
+        pending: VecDeque<(Instant, u8)>,
         now: Instant,
     }
 
@@ -136,17 +136,17 @@ mod tests {
         fn handle(&mut self, now: Instant, input: Option<u8>) {
             self.now = now;
             let due = now + Duration::from_secs(1);
-            self.heard.extend(input.map(|number| (due, number)));
+            self.pending.extend(input.map(|number| (due, number)));
         }
 
         fn poll_output(&mut self) -> Option<u8> {
-            let (due, number) = *self.heard.front()?;
-            (due <= self.now).then(|| self.heard.pop_front())?;
+            let (due, number) = *self.pending.front()?;
+            (due <= self.now).then(|| self.pending.pop_front())?;
             Some(number)
         }
 
         fn next_deadline(&self) -> Option<Instant> {
-            self.heard.front().map(|(due, _)| *due)
+            self.pending.front().map(|(due, _)| *due)
         }
     }
 
@@ -155,11 +155,11 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_to_a_host_that_stands_is_heard_later_and_its_timers_come_later() {
+    fn suspended_host_defers_its_inputs_and_timers() {
         let mut host = Host::new(Clock::default());
         host.machine = Some(Echo::default());
-        let mut said = Vec::new();
-        host.handle(at(0), Some(7), &mut said);
+        let mut emitted = Vec::new();
+        host.handle(at(0), Some(7), &mut emitted);
         assert_eq!(host.tick_at(), Some(at(1000)));
         host.stand_still(at(400));
         assert_eq!((host.tick_at(), host.runs()), (None, false));
@@ -167,20 +167,20 @@ mod tests {
         let arrived = host.go_on(at(900));
         assert_eq!(arrived, [Some(8)]);
         assert_eq!(host.tick_at(), Some(at(1500)));
-        host.handle(at(1500), None, &mut said);
-        assert_eq!(said, [7]);
+        host.handle(at(1500), None, &mut emitted);
+        assert_eq!(emitted, [7]);
     }
 
     #[test]
-    fn a_process_that_has_died_hears_and_says_nothing() {
+    fn dead_process_has_no_inputs_or_outputs() {
         let mut host = Host::new(Clock::default());
         host.machine = Some(Echo::default());
         host.pause();
         assert_eq!(host.receive(Some(1)), None);
         host.die(at(5));
         assert!(host.go_on(at(6)).is_empty());
-        let mut said = Vec::new();
-        host.handle(at(7), Some(1), &mut said);
-        assert_eq!((said.len(), host.life), (0, 1));
+        let mut emitted = Vec::new();
+        host.handle(at(7), Some(1), &mut emitted);
+        assert_eq!((emitted.len(), host.incarnation), (0, 1));
     }
 }

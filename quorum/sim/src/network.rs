@@ -71,9 +71,9 @@ impl Network {
         } else {
             1
         };
-        let longer = self.longer(from, to);
+        let longer = self.extra_latency(from, to);
         (0..copies)
-            .map(|_| now + longer + self.takes(rng))
+            .map(|_| now + longer + self.draw_latency(rng))
             .collect()
     }
 
@@ -86,10 +86,10 @@ impl Network {
             self.streams.remove(&(from, to));
             return None;
         }
-        let mut arrives = now + self.longer(from, to) + self.takes(rng);
+        let mut arrives = now + self.extra_latency(from, to) + self.draw_latency(rng);
         while rng.chance(self.chances.loss.min(LOSS_MAX)) {
             // A retransmission costs one round trip.
-            arrives = arrives + self.takes(rng) + self.takes(rng);
+            arrives = arrives + self.draw_latency(rng) + self.draw_latency(rng);
         }
         let last = self.streams.entry((from, to)).or_insert(arrives);
         *last = arrives.max(*last);
@@ -123,7 +123,7 @@ impl Network {
         self.slow.insert((from, to), longer);
     }
 
-    fn longer(&self, from: u8, to: u8) -> Duration {
+    fn extra_latency(&self, from: u8, to: u8) -> Duration {
         self.slow.get(&(from, to)).copied().unwrap_or_default()
     }
 
@@ -153,7 +153,7 @@ impl Network {
         !self.cut.contains(&(from, to))
     }
 
-    fn takes(&self, rng: &mut Rng) -> Duration {
+    fn draw_latency(&self, rng: &mut Rng) -> Duration {
         let (least, most) = if rng.chance(self.chances.late) {
             (self.delay.1, self.late_max)
         } else {
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_way_that_is_cut_lets_nothing_pass_and_the_way_back_works() {
+    fn cut_blocks_only_one_direction() {
         let (mut network, mut rng) = (network(), Rng(1));
         network.cut(1, 2);
         assert!(network.send(&mut rng, Instant::ZERO, 1, 2).is_empty());
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_are_lost_doubled_and_late_as_often_as_asked_for() {
+    fn datagram_faults_match_the_configured_rates() {
         let (mut network, mut rng) = (network(), Rng(2));
         network.chances = NetworkChances {
             loss: 100,

@@ -16,7 +16,7 @@ pub struct Schedule<T> {
 struct Entry<T> {
     at: Instant,
     number: u64,
-    what: T,
+    event: T,
 }
 
 impl<T> Default for Schedule<T> {
@@ -33,12 +33,16 @@ impl<T> Schedule<T> {
     pub fn put(&mut self, at: Instant, what: T) {
         self.count += 1;
         let number = self.count;
-        self.queue.push(Reverse(Entry { at, number, what }));
+        self.queue.push(Reverse(Entry {
+            at,
+            number,
+            event: what,
+        }));
     }
 
     /// Returns all pending events, in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.queue.iter().map(|Reverse(entry)| &entry.what)
+        self.queue.iter().map(|Reverse(entry)| &entry.event)
     }
 
     /// Returns the time of the next event.
@@ -49,7 +53,7 @@ impl<T> Schedule<T> {
 
     /// Removes and returns the next event.
     pub fn take(&mut self) -> Option<T> {
-        self.queue.pop().map(|Reverse(entry)| entry.what)
+        self.queue.pop().map(|Reverse(entry)| entry.event)
     }
 }
 
@@ -79,7 +83,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn at_one_time_what_was_put_in_first_comes_first() {
+    fn simultaneous_events_keep_their_insertion_order() {
         let at = |ms| Instant::since_zero(Duration::from_millis(ms));
         let mut schedule = Schedule::default();
         for (ms, what) in [(5, 'c'), (3, 'a'), (5, 'd'), (3, 'b')] {

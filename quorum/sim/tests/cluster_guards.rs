@@ -23,7 +23,7 @@ use std::path::Path;
 /// runs.
 const TRIES: u64 = 20;
 
-enum Witness {
+enum Detector {
     /// The cluster of this seed.
     Seed(u64),
     /// A script under `testscripts/cluster`.
@@ -32,7 +32,7 @@ enum Witness {
     Planner(&'static str),
 }
 
-use Witness::{Planner, Script, Seed};
+use Detector::{Planner, Script, Seed};
 
 /// Returns the first violation in the cluster generated from `seed`.
 fn violated(seed: u64, guards: Guards) -> Option<String> {
@@ -43,33 +43,33 @@ fn violated(seed: u64, guards: Guards) -> Option<String> {
     }
 }
 
-fn script(folder: &str, name: &str) -> String {
+fn script(directory: &str, name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join(folder)
+        .join(directory)
         .join(name);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 /// Returns the number of seeds to search for a guard that has no entry.
-fn asked() -> Option<u64> {
+fn seeds_to_search() -> Option<u64> {
     std::env::var("WORLDS").ok()?.parse().ok()
 }
 
 /// Returns a description of what needs fixing in a guard's table entry, if anything.
-fn unnoticed(name: &str, witness: Option<&Witness>, without: Guards) -> Option<String> {
-    let text = match witness {
+fn check_detected(name: &str, detector: Option<&Detector>, without: Guards) -> Option<String> {
+    let text = match detector {
         Some(Script(name)) => script("testscripts/cluster", name),
         Some(Planner(name)) => script("../core/testscripts/placement", name),
         Some(Seed(_)) | None => {
-            let (first, tries) = match witness {
+            let (first, tries) = match detector {
                 Some(Seed(first)) => (*first, TRIES),
-                _ => (0, asked().unwrap_or(0)),
+                _ => (0, seeds_to_search().unwrap_or(0)),
             };
             let misses = |seed: &u64| {
                 violated(*seed, without).is_some() && violated(*seed, Guards::default()).is_none()
             };
             return match (first..first + tries).find(misses) {
-                Some(_) if witness.is_some() => None,
+                Some(_) if detector.is_some() => None,
                 Some(seed) => Some(format!(
                     "(Guard::{name}, Seed({seed})), // {}",
                     violated(seed, without).unwrap_or_default()
@@ -78,8 +78,8 @@ fn unnoticed(name: &str, witness: Option<&Witness>, without: Guards) -> Option<S
             };
         }
     };
-    let with = whole::of_cluster(Guards::default(), &text);
-    let without = whole::of_cluster(without, &text);
+    let with = whole::run_cluster_script(Guards::default(), &text);
+    let without = whole::run_cluster_script(without, &text);
     match with {
         Err(why) => Some(format!("{name}: with all guards on: {why}")),
         Ok(_) if with == without => Some(format!("{name}: the script comes out the same")),
@@ -87,7 +87,7 @@ fn unnoticed(name: &str, witness: Option<&Witness>, without: Guards) -> Option<S
     }
 }
 
-const MEMBERSHIP: &[(membership::Guard, Witness)] = &[
+const MEMBERSHIP: &[(membership::Guard, Detector)] = &[
     (
         membership::Guard::GrantNamesLife,
         Script("a_grant_to_a_former_life_prolongs_nothing"),
@@ -230,7 +230,7 @@ const MEMBERSHIP: &[(membership::Guard, Witness)] = &[
     ),
 ];
 
-const UPDATE: &[(update::Guard, Witness)] = &[
+const UPDATE: &[(update::Guard, Detector)] = &[
     (update::Guard::OnlyDurableIsSeen, Seed(1)),
     (
         update::Guard::EndForgetsTheRest,
@@ -342,7 +342,7 @@ const UPDATE: &[(update::Guard, Witness)] = &[
     ),
 ];
 
-const PLACEMENT: &[(placement::Guard, Witness)] = &[
+const PLACEMENT: &[(placement::Guard, Detector)] = &[
     (
         placement::Guard::HoldEnds,
         Planner("a_held_cluster_touches_nothing_until_its_time_is_over"),
@@ -493,7 +493,7 @@ const PLACEMENT: &[(placement::Guard, Witness)] = &[
     ),
 ];
 
-const DISKS: &[(disks::Guard, Witness)] = &[
+const DISKS: &[(disks::Guard, Detector)] = &[
     (
         disks::Guard::ProofOfAMajority,
         Script("an_owner_with_one_disk_of_three_is_succeeded"),
@@ -570,7 +570,7 @@ const DISKS: &[(disks::Guard, Witness)] = &[
 /// A tool for script authors. Runs the scripts named in the environment with each guard, or one
 /// given guard, disabled.
 #[test]
-#[ignore = "a tool: TOLD=FILE,… [WITHOUT=GUARD] cargo test --workspace --test sim cluster_guards::notice -- --ignored --nocapture"]
+#[ignore = "a tool: TOLD=FILE,… [WITHOUT=GUARD] cargo test --workspace --test sim what_scripts_notice -- --ignored --nocapture"]
 #[expect(clippy::print_stdout, reason = "somebody reads it")]
 fn what_scripts_notice() {
     let (told, one) = (std::env::var("TOLD"), std::env::var("WITHOUT").ok());
@@ -619,14 +619,14 @@ fn what_scripts_notice() {
     all.retain(|(name, _)| is_asked(name));
     for path in told.iter().flat_map(|paths| paths.split(',')) {
         let text = std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{path}: {error}"));
-        let usual = whole::of_cluster(Guards::default(), &text);
+        let usual = whole::run_cluster_script(Guards::default(), &text);
         match &usual {
             Ok(told) => println!("=== {path}\n{told}"),
             Err(why) => println!("=== {path}, with all guards on: {why}"),
         }
         let usual = usual.unwrap_or_else(|why| why);
         for (name, guards) in &all {
-            let told = whole::of_cluster(*guards, &text).unwrap_or_else(|why| why);
+            let told = whole::run_cluster_script(*guards, &text).unwrap_or_else(|why| why);
             let violated = told.lines().find(|line| line.contains("VIOLATED"));
             let other = told
                 .lines()
@@ -655,7 +655,7 @@ macro_rules! every_guard {
                     ..Guards::default()
                 };
                 let witness = witness.map(|(_, witness)| witness);
-                wrong.extend(unnoticed(guard.name(), witness, without));
+                wrong.extend(check_detected(guard.name(), witness, without));
             }
             assert!(wrong.is_empty(), "{}", wrong.join("\n"));
         }

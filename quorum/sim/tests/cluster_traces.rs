@@ -206,23 +206,23 @@ const TRACES: &[(&str, &str)] = &[
     ),
     (
         "an older copy of the quorum disk undoes changes that every node knows",
-        "cluster/a_quorum_disk_that_was_put_back_undoes_no_change",
+        "cluster/restoring_an_old_quorum_disk_loses_no_change",
     ),
 ];
 
 #[test]
-fn every_history_is_told_by_a_script() {
+fn every_counterexample_has_a_script() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     for (what, script) in TRACES {
-        let folder = if script.starts_with("cluster/") {
+        let directory = if script.starts_with("cluster/") {
             here.join("testscripts")
         } else {
             here.join("../core/testscripts")
         };
-        let text = std::fs::read_to_string(folder.join(script));
+        let text = std::fs::read_to_string(directory.join(script));
         let text = text.unwrap_or_else(|error| panic!("{what}: {script}: {error}"));
-        let says = text.split("---\n").skip(1);
-        let says = says.filter(|part| !part.trim_start().is_empty()).count();
-        assert!(says > 0, "{what}: {script} shows nothing");
+        let outputs = text.split("---\n").skip(1);
+        let outputs = outputs.filter(|part| !part.trim_start().is_empty()).count();
+        assert!(outputs > 0, "{what}: {script} shows nothing");
     }
 }

@@ -15,22 +15,22 @@ fn number(name: &str) -> Option<usize> {
 }
 
 /// Asserts that a run has no violations, and repeats it with a timeline if it has.
-fn holds(what: &str, play: impl Fn(bool) -> Report) -> Report {
-    let report = play(false);
+fn assert_no_violations(what: &str, simulate: impl Fn(bool) -> Report) -> Report {
+    let report = simulate(false);
     if !report.violations.is_empty() {
-        let timeline = play(true).timeline.join("\n");
+        let timeline = simulate(true).timeline.join("\n");
         panic!("{timeline}\n{what}: {:?}", report.violations);
     }
     report
 }
 
 #[test]
-fn sets_keep_their_promises_and_heal() {
+fn disk_sets_keep_their_invariants_and_recover() {
     let (first, seeds) = (number("SEED").unwrap_or(0), number("SEEDS").unwrap_or(12));
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in seeds_with_sets(first as u64).take(seeds) {
-        let report = holds(&format!("seed {seed}"), |tells| {
-            run(seed, Guards::default(), tells)
+        let report = assert_no_violations(&format!("seed {seed}"), |traces| {
+            run(seed, Guards::default(), traces)
         });
         for (what, count) in report.counts {
             *counts.entry(what).or_default() += count;
@@ -52,12 +52,12 @@ fn sets_keep_their_promises_and_heal() {
 }
 
 #[test]
-fn hosted_disks_keep_their_promises_and_survive_the_loss_of_a_machine() {
+fn hosted_disks_keep_their_invariants_and_survive_a_lost_machine() {
     let (first, seeds) = (number("SEED").unwrap_or(0), number("SEEDS").unwrap_or(8));
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in seeds_with_hosted_disks(first as u64).take(seeds) {
-        let report = holds(&format!("seed {seed}"), |tells| {
-            run(seed, Guards::default(), tells)
+        let report = assert_no_violations(&format!("seed {seed}"), |traces| {
+            run(seed, Guards::default(), traces)
         });
         for (what, count) in report.counts {
             *counts.entry(what).or_default() += count;
@@ -78,10 +78,10 @@ fn hosted_disks_keep_their_promises_and_survive_the_loss_of_a_machine() {
 
 /// The last node that may contend has lost its replica, and the disk named in its seat was wiped.
 #[test]
-fn a_node_without_a_copy_looks_at_every_disk_that_it_knew() {
+fn node_without_a_replica_inspects_every_known_disk() {
     for seed in [5_000_162, 5_000_402] {
-        holds(&format!("seed {seed}"), |tells| {
-            run(seed, Guards::default(), tells)
+        assert_no_violations(&format!("seed {seed}"), |traces| {
+            run(seed, Guards::default(), traces)
         });
     }
 }
@@ -89,8 +89,8 @@ fn a_node_without_a_copy_looks_at_every_disk_that_it_knew() {
 /// The owner died when the last record of a change was only on a disk that the change removes.
 #[test]
 fn a_change_whose_end_is_only_on_a_removed_disk_is_taken_over() {
-    holds("seed 9001650", |tells| {
-        run(9_001_650, Guards::default(), tells)
+    assert_no_violations("seed 9001650", |traces| {
+        run(9_001_650, Guards::default(), traces)
     });
 }
 
@@ -98,8 +98,8 @@ fn a_change_whose_end_is_only_on_a_removed_disk_is_taken_over() {
 fn one_fault_while_the_set_changes_harms_nothing() {
     let end = lives() - lives_on_the_way();
     for life in (end - lives_with_sets()..end).step_by(number("STEP").unwrap_or(1201)) {
-        holds(&format!("life {life}"), |tells| {
-            one_fault(life, Guards::default(), tells)
+        assert_no_violations(&format!("life {life}"), |traces| {
+            one_fault(life, Guards::default(), traces)
         });
     }
 }

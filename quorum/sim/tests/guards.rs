@@ -21,16 +21,16 @@ use quorum_sim::world::Tells;
 /// Number of seeds to try, starting at the listed one.
 const TRIES: u64 = 100;
 
-enum Witness {
+enum Detector {
     /// The protocol, the maximum number of nodes, and the seed.
     Seed(Mode, u8, u64),
     Script(&'static str),
 }
 
+use Detector::{Script, Seed};
 use Mode::{Persistent, Spc2};
-use Witness::{Script, Seed};
 
-const WITNESSES: &[(Guard, Witness)] = &[
+const DETECTORS: &[(Guard, Detector)] = &[
     (Guard::ForeignRefusedAtFirstLook, Seed(Persistent, 5, 2)),
     (Guard::ForeignRefusedInChallenge, Seed(Persistent, 2, 3)),
     (Guard::NoPreemptLeavesTheHolder, Seed(Persistent, 3, 2)),
@@ -122,15 +122,15 @@ fn violated(mode: Mode, nodes: u8, seed: u64, guards: Guards) -> Option<String> 
 }
 
 #[test]
-fn every_guard_that_is_off_is_missed_by_a_checker() {
+fn every_guard_that_is_disabled_fails_a_checker() {
     let mut wrong = Vec::new();
     for guard in Guard::ALL {
         let name = guard.name();
-        let Some((_, witness)) = WITNESSES.iter().find(|(named, _)| named == guard) else {
+        let Some((_, detector)) = DETECTORS.iter().find(|(named, _)| named == guard) else {
             wrong.push(format!("{name}: no world is named"));
             continue;
         };
-        let (with, without) = match witness {
+        let (with, without) = match detector {
             Seed(mode, nodes, seed) => {
                 let missed = |seed: &u64| violated(*mode, *nodes, *seed, Guards::all_but(*guard));
                 let first = (*seed..*seed + TRIES).find(|seed| missed(seed).is_some());

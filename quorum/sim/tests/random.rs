@@ -11,7 +11,7 @@ use scsi::logical_unit::Behaviour;
 /// Number of worlds per seed in an ordinary test run.
 const RUNS: u64 = 60;
 
-fn must_hold(seed: u64, asked: Asked, runs: u64) -> Campaign {
+fn assert_campaign_passes(seed: u64, asked: Asked, runs: u64) -> Campaign {
     let mut campaign = Campaign::new(seed, asked, false);
     for _ in 0..runs {
         if let Err(outcome) = campaign.next_run() {
@@ -35,7 +35,7 @@ fn of(mode: Mode) -> Asked {
 }
 
 /// Asserts that the campaign had enough activity to be meaningful.
-fn must_have_lived(campaign: &Campaign) {
+fn assert_enough_activity(campaign: &Campaign) {
     let counts = &campaign.counts;
     let seconds = counts.simulated.as_secs();
     assert!(
@@ -53,7 +53,7 @@ fn must_have_lived(campaign: &Campaign) {
 
 /// Seeds that once violated a property, each with the bug that was fixed. Older seeds are omitted
 /// because simulator changes have altered their worlds, but their scripts remain.
-const MENDED: &[(u64, &str)] = &[
+const REGRESSION_SEEDS: &[(u64, &str)] = &[
     (
         32_225_702_789_810,
         "a settle time that was the only barrier did not begin anew when the disk had been open",
@@ -86,48 +86,48 @@ const MENDED: &[(u64, &str)] = &[
 
 #[test]
 #[expect(clippy::print_stdout, reason = "a failure must say which seed it was")]
-fn worlds_that_failed_once_hold() {
-    for (seed, mended) in MENDED {
-        println!("seed {seed}: {mended}");
-        must_hold(*seed, Asked::default(), 1);
+fn regression_seeds_pass() {
+    for (seed, bug) in REGRESSION_SEEDS {
+        println!("seed {seed}: {bug}");
+        assert_campaign_passes(*seed, Asked::default(), 1);
     }
 }
 
 #[test]
-fn persistent_mode_holds_whatever_happens() {
-    must_have_lived(&must_hold(1, of(Mode::Persistent), RUNS));
+fn persistent_mode_is_safe_under_random_faults() {
+    assert_enough_activity(&assert_campaign_passes(1, of(Mode::Persistent), RUNS));
 }
 
 #[test]
-fn scsi2_mode_holds_whatever_happens() {
-    must_have_lived(&must_hold(2, of(Mode::Spc2), RUNS));
+fn scsi2_mode_is_safe_under_random_faults() {
+    assert_enough_activity(&assert_campaign_passes(2, of(Mode::Spc2), RUNS));
 }
 
 #[test]
-fn five_nodes_hold_whatever_happens() {
+fn five_nodes_are_safe_under_random_faults() {
     let asked = Asked {
         nodes: 5,
         ..Asked::default()
     };
-    must_have_lived(&must_hold(3, asked, RUNS / 2));
+    assert_enough_activity(&assert_campaign_passes(3, asked, RUNS / 2));
 }
 
 /// A disk that falsely returns GOOD, aborts nothing and raises wrong unit attentions can neither
 /// fence old writes nor protect a live owner. Even so, two nodes must never both act as owner.
 #[test]
-fn on_a_hostile_disk_nobody_believes_wrongly() {
+fn hostile_disk_never_produces_two_owners() {
     let asked = Asked {
         behaviour: Some(Behaviour::Hostile),
         ..Asked::default()
     };
-    let campaign = must_hold(4, asked, RUNS);
+    let campaign = assert_campaign_passes(4, asked, RUNS);
     assert!(campaign.counts.owners > 100, "{:?}", campaign.counts);
 }
 
 /// `.ci/long` replaces this seed with a fresh one.
 #[test]
 fn another_seed_holds_too() {
-    must_hold(test_support::seed_or(1 << 40), Asked::default(), RUNS);
+    assert_campaign_passes(test_support::seed_or(1 << 40), Asked::default(), RUNS);
 }
 
 #[test]

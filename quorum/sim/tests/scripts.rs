@@ -5,7 +5,10 @@ use quorum_core::arbitration::Guards;
 use std::path::Path;
 
 fn run(path: &Path) {
-    let is_in = |folder| path.parent().is_some_and(|parent| parent.ends_with(folder));
+    let is_in = |directory| {
+        path.parent()
+            .is_some_and(|parent| parent.ends_with(directory))
+    };
     if is_in("copies") {
         let mut script = quorum_sim::copies::script::Script::default();
         return goldenscript::run(&mut script, path).expect("the script runs as written");
@@ -17,21 +20,21 @@ fn run(path: &Path) {
     let written = std::fs::read_to_string(path).expect("the script is there");
     let is_cluster = is_in("cluster");
     let has_guest = is_in("guests");
-    let comes_out = if has_guest {
+    let actual = if has_guest {
         let played =
             goldenscript::generate(&mut quorum_sim::cluster::GuestScript::default(), &written);
         played.map_err(|why| why.to_string())
     } else if is_cluster {
-        whole::of_cluster(quorum_core::node::Guards::default(), &written)
+        whole::run_cluster_script(quorum_core::node::Guards::default(), &written)
     } else {
         worlds::outcome(Guards::ALL_ON, &written)
     };
-    let comes_out = comes_out.unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+    let actual = actual.unwrap_or_else(|why| panic!("{}: {why}", path.display()));
     if std::env::var_os("UPDATE_GOLDENFILES").is_some_and(|one| one == "1") {
-        std::fs::write(path, comes_out).expect("the script is written");
+        std::fs::write(path, actual).expect("the script is written");
         return;
     }
-    assert_eq!(comes_out, written, "{}", path.display());
+    assert_eq!(actual, written, "{}", path.display());
 }
 
 test_each_file::test_each_path! { in "./quorum/sim/testscripts" => run }

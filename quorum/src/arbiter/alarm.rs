@@ -20,7 +20,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Alarm {
     timer: TimerFd,
-    bell: EventFd,
+    wakeup: EventFd,
 }
 
 impl Alarm {
@@ -35,13 +35,16 @@ impl Alarm {
         )?;
         let bell =
             EventFd::from_value_and_flags(0, EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        Ok(Self { timer, bell })
+        Ok(Self {
+            timer,
+            wakeup: bell,
+        })
     }
 
     /// Wakes the waiting thread, or makes its next wait return at once.
     pub(crate) fn ring(&self) {
         // EAGAIN means that the counter is full, so a wake-up is already pending.
-        let _already_rung = self.bell.write(1);
+        let _already_rung = self.wakeup.write(1);
     }
 
     /// Blocks until `until` (forever if `None`) or until woken. May return early, so the caller
@@ -54,11 +57,11 @@ impl Alarm {
         }
         let mut waited_for = [
             PollFd::new(self.timer.as_fd(), PollFlags::POLLIN),
-            PollFd::new(self.bell.as_fd(), PollFlags::POLLIN),
+            PollFd::new(self.wakeup.as_fd(), PollFlags::POLLIN),
         ];
         // EINTR is harmless, because early returns are allowed.
         let _woken = poll(&mut waited_for, PollTimeout::NONE);
-        let _rings = self.bell.read();
+        let _rings = self.wakeup.read();
     }
 
     fn set(&self, at: Duration) {
@@ -89,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_point_in_the_past_returns_at_once_and_a_near_one_is_reached() {
+    fn wait_returns_for_past_and_near_deadlines() {
         let alarm = Alarm::new().unwrap();
         alarm.wait(Some(quorum_core::Instant::ZERO));
         let until = now() + Duration::from_millis(5);

@@ -20,15 +20,15 @@
 //! * Ownership is revoked whenever the thread exits, even by a panic.
 
 use super::alarm::Alarm;
-use super::clerk::Clerk;
-use super::librarian::{Librarian, Question};
-use super::minder::{Minder, NotArmed};
+use super::log_reader::{LogQuery, LogReader};
 use super::notice::{Happening, Notices};
 use super::ownership::{Extension, Ownership};
-use super::path::{Done, Path};
-use super::self_stop::Tenure;
+use super::path::{Completion, Path};
+use super::self_stop::SharedTerm;
+use super::serial_worker::SerialWorker;
 use super::serials::Block;
 use super::stall::StallWatch;
+use super::watchdog_feeder::{NotArmed, WatchdogFeeder};
 use crate::host::now;
 use quorum_core::arbitration::{Arbitration, Event, Input, KeyMarks, Output, Status, Stopped};
 use quorum_core::times::Times;
@@ -43,7 +43,7 @@ use std::time::Duration;
 
 /// Non-blocking requests from the service to the driver.
 #[derive(Debug, Default)]
-pub(super) struct Wishes {
+pub(super) struct Requests {
     /// When the arbiter was last fed, in nanoseconds on its clock.
     fed_at: AtomicU64,
     pub(super) release: AtomicBool,
@@ -62,7 +62,7 @@ pub(super) struct Wishes {
     pub(super) abandon: AtomicBool,
 }
 
-impl Wishes {
+impl Requests {
     /// Records that the service was healthy at `at`.
     pub(super) fn fed(&self, at: Instant) {
         let at = u64::try_from(at.elapsed_since_zero().as_nanos());
@@ -77,30 +77,30 @@ impl Wishes {
 
 /// The channels on which helper threads return results before they wake the driver.
 pub(super) struct Inbox {
-    pub(super) done: Receiver<Done>,
+    pub(super) done: Receiver<Completion>,
     pub(super) serials: Receiver<io::Result<Block>>,
     /// The log reader's results.
-    pub(super) looked: Receiver<Input>,
+    pub(super) log_replies: Receiver<Input>,
 }
 
 pub(super) struct Driver {
     pub(super) machine: Arbitration,
     pub(super) times: Times,
     pub(super) paths: Vec<Path>,
-    pub(super) clerk: Clerk,
-    pub(super) librarian: Option<Librarian>,
+    pub(super) serial_worker: SerialWorker,
+    pub(super) log_reader: Option<LogReader>,
     pub(super) inbox: Inbox,
     pub(super) alarm: Arc<Alarm>,
-    pub(super) wishes: Arc<Wishes>,
-    pub(super) tenure: Arc<Tenure>,
+    pub(super) requests: Arc<Requests>,
+    pub(super) term: Arc<SharedTerm>,
     pub(super) notices: Notices,
-    pub(super) watchdog: Option<Minder>,
+    pub(super) watchdog: Option<WatchdogFeeder>,
     pub(super) stalls: StallWatch,
     pub(super) state: State,
 }
 
 /// Minimum interval between two reports of a slow disk.
-const SLOW_TOLD_EVERY: Duration = Duration::from_secs(60);
+const SLOW_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The driver's state between inputs.
 #[derive(Default)]
@@ -108,7 +108,7 @@ pub(super) struct State {
     /// The inputs that are ready for the machine, in order.
     pub(super) ready: VecDeque<Input>,
     proved_until: Instant,
-    slow_told_at: Option<Instant>,
+    slow_reported_at: Option<Instant>,
     /// When a stall was detected, if ownership has not been proved since.
     stalled_at: Option<Instant>,
     terms: u64,
@@ -118,40 +118,40 @@ pub(super) struct State {
 impl Driver {
     /// Runs until the machine stops, and returns the reason.
     pub(super) fn run(mut self) -> Option<Stopped> {
-        let _however_it_ends = EndOfTenure(Arc::clone(&self.tenure), self.notices.clone());
+        let _exit_guard = ExitGuard(Arc::clone(&self.term), self.notices.clone());
         // The machine requests serials only after reading the registrations, so a stale high-water
         // mark is detected before any serial is used.
-        self.bring(Input::Start { serials: (0, 0) });
-        while self.state.ended.is_none() && !self.wishes.abandon.load(Ordering::Acquire) {
-            if self.wishes.disk_was_reset.swap(false, Ordering::AcqRel) {
+        self.handle_input(Input::Start { serials: (0, 0) });
+        while self.state.ended.is_none() && !self.requests.abandon.load(Ordering::Acquire) {
+            if self.requests.disk_was_reset.swap(false, Ordering::AcqRel) {
                 self.drive(|machine| machine.disk_was_reset(now()));
             }
-            if self.wishes.may_take.swap(false, Ordering::AcqRel) {
+            if self.requests.may_take.swap(false, Ordering::AcqRel) {
                 self.drive(|machine| machine.may_take(now()));
             }
-            if self.wishes.permit.swap(false, Ordering::AcqRel) {
+            if self.requests.permit.swap(false, Ordering::AcqRel) {
                 self.drive(|machine| machine.permit(now()));
             }
-            if self.wishes.is_reached.swap(false, Ordering::AcqRel) {
+            if self.requests.is_reached.swap(false, Ordering::AcqRel) {
                 self.machine.is_reached(true);
             }
-            if self.wishes.is_unreached.swap(false, Ordering::AcqRel) {
+            if self.requests.is_unreached.swap(false, Ordering::AcqRel) {
                 self.machine.is_reached(false);
             }
-            if self.wishes.has_marks.load(Ordering::Acquire) {
-                let bits = self.wishes.marks.load(Ordering::Acquire);
+            if self.requests.has_marks.load(Ordering::Acquire) {
+                let bits = self.requests.marks.load(Ordering::Acquire);
                 self.machine.set_marks(KeyMarks::from_bits(bits));
             }
-            self.machine.fed(self.wishes.fed_at());
+            self.machine.fed(self.requests.fed_at());
             match self.next_input() {
                 Some(input) => {
-                    self.bring(input);
-                    self.look_at_the_clocks(None);
+                    self.handle_input(input);
+                    self.check_for_stall(None);
                 }
                 None => {
                     let due = self.next_deadline();
                     self.alarm.wait(due);
-                    self.look_at_the_clocks(due.or(Some(now())));
+                    self.check_for_stall(due.or(Some(now())));
                 }
             }
         }
@@ -166,8 +166,8 @@ impl Driver {
                 return Some(input);
             }
             if let Ok(done) = self.inbox.done.try_recv() {
-                self.clerk.saw(done.exchange());
-                self.tell_slow(&done);
+                self.serial_worker.observe(done.exchange());
+                self.report_if_slow(&done);
                 let path = &mut self.paths[usize::from(done.path().0)];
                 self.state.ready.extend(path.done(done, &self.notices));
                 continue;
@@ -176,7 +176,9 @@ impl Driver {
         }
         let at = now();
         for path in &mut self.paths {
-            self.state.ready.extend(path.give_up(at, &self.notices));
+            self.state
+                .ready
+                .extend(path.check_timeout(at, &self.notices));
         }
         if let Some(input) = self.state.ready.pop_front() {
             return Some(input);
@@ -184,16 +186,16 @@ impl Driver {
         if self.machine.next_deadline().is_some_and(|due| due <= at) {
             return Some(Input::Tick);
         }
-        if let Ok(found) = self.inbox.looked.try_recv() {
+        if let Ok(found) = self.inbox.log_replies.try_recv() {
             return Some(found);
         }
-        if self.wishes.park.swap(false, Ordering::AcqRel) {
+        if self.requests.park.swap(false, Ordering::AcqRel) {
             return Some(Input::Park);
         }
-        if self.wishes.handed_over.swap(false, Ordering::AcqRel) {
+        if self.requests.handed_over.swap(false, Ordering::AcqRel) {
             return Some(Input::HandedOver);
         }
-        if self.wishes.release.swap(false, Ordering::AcqRel) {
+        if self.requests.release.swap(false, Ordering::AcqRel) {
             return Some(Input::Release);
         }
         self.serials_input()
@@ -201,17 +203,18 @@ impl Driver {
 
     /// Reports a response that took longer than the allowed round trip plus this host's allowed
     /// lateness. Reports are rate-limited.
-    fn tell_slow(&mut self, done: &Done) {
+    fn report_if_slow(&mut self, done: &Completion) {
         let allowed = self.times.round_trip + self.times.lateness;
         let Some(took) = done.took().filter(|took| *took > allowed) else {
             return;
         };
         let at = now();
-        let told_lately = |told: Instant| at.saturating_since(told) < SLOW_TOLD_EVERY;
-        if !self.state.slow_told_at.is_some_and(told_lately) {
-            self.state.slow_told_at = Some(at);
+        let is_recent =
+            |reported_at: Instant| at.saturating_since(reported_at) < SLOW_REPORT_INTERVAL;
+        if !self.state.slow_reported_at.is_some_and(is_recent) {
+            self.state.slow_reported_at = Some(at);
             let path = done.path();
-            self.notices.tell(Happening::Slow {
+            self.notices.emit(Happening::Slow {
                 path,
                 took,
                 allowed,
@@ -221,10 +224,10 @@ impl Driver {
 
     /// Checks whether the host has stalled since the last check. If so, writes wait for a new proof
     /// of ownership.
-    fn look_at_the_clocks(&mut self, due: Option<Instant>) {
+    fn check_for_stall(&mut self, due: Option<Instant>) {
         let mut stalled = false;
-        for stall in self.stalls.look(due) {
-            self.notices.tell(Happening::Stalled(stall));
+        for stall in self.stalls.check(due) {
+            self.notices.emit(Happening::Stalled(stall));
             stalled = true;
         }
         if stalled {
@@ -232,7 +235,7 @@ impl Driver {
             self.state.ready.push_front(Input::Stalled);
         }
         // If this check was overdue, writers have been waiting for it.
-        self.with_present(|ownership| ownership.looked(now(), stalled));
+        self.with_ownership(|ownership| ownership.record_clock_check(now(), stalled));
     }
 
     fn serials_input(&mut self) -> Option<Input> {
@@ -246,14 +249,14 @@ impl Driver {
 
     fn next_deadline(&self) -> Option<Instant> {
         let machine = self.machine.next_deadline();
-        let paths = self.paths.iter().filter_map(Path::given_up_at);
+        let paths = self.paths.iter().filter_map(Path::deadline);
         machine.into_iter().chain(paths).min()
     }
 
-    fn bring(&mut self, input: Input) {
+    fn handle_input(&mut self, input: Input) {
         // Revoke here too, because a term may have begun since the request was made.
         if matches!(input, Input::Release | Input::Park) {
-            self.with_present(Ownership::revoke);
+            self.with_ownership(Ownership::revoke);
         }
         self.drive(|machine| machine.handle(now(), input));
     }
@@ -269,10 +272,12 @@ impl Driver {
         }
         let status = self.machine.status();
         let succession = self.machine.succession();
-        self.with_present(|ownership| match status {
+        self.with_ownership(|ownership| match status {
             Status::Held | Status::Owner => {
                 ownership.set_retaking(false);
-                succession.into_iter().for_each(|it| ownership.succeeds(it));
+                succession
+                    .into_iter()
+                    .for_each(|it| ownership.set_succession(it));
             }
             Status::Retaking => ownership.set_retaking(true),
             // The term is over, even if leaving takes more time.
@@ -293,23 +298,23 @@ impl Driver {
                 let path = &mut self.paths[usize::from(path.0)];
                 self.state.ready.extend(path.perform(id, verb, bound));
             }
-            Output::NeedSerials => self.clerk.ask(),
+            Output::NeedSerials => self.serial_worker.request_block(),
             Output::ProvedUntil(until) => self.proved(until),
-            Output::Event(event) => self.happened(event),
-            Output::ReadMark { id } => self.look(Question::Mark(id)),
-            Output::ReadEpoch { id } => self.look(Question::Epoch(id)),
+            Output::Event(event) => self.handle_event(event),
+            Output::ReadMark { id } => self.query_log(LogQuery::Mark(id)),
+            Output::ReadEpoch { id } => self.query_log(LogQuery::Epoch(id)),
         }
     }
 
     /// Sends a query to the log reader. If the reader is stuck, replies at once as if there were no
     /// mark.
-    fn look(&mut self, question: Question) {
-        let librarian = self.librarian.as_ref();
-        let librarian = librarian.expect("a machine without a log asks for nothing in it");
-        if !librarian.ask(question) {
+    fn query_log(&mut self, question: LogQuery) {
+        let log_reader = self.log_reader.as_ref();
+        let log_reader = log_reader.expect("a machine without a log asks for nothing in it");
+        if !log_reader.try_query(question) {
             self.state.ready.push_back(match question {
-                Question::Mark(id) => Input::Mark { id, mark: None },
-                Question::Epoch(id) => Input::Epoch {
+                LogQuery::Mark(id) => Input::Mark { id, mark: None },
+                LogQuery::Epoch(id) => Input::Epoch {
                     id,
                     still_ours: false,
                 },
@@ -325,7 +330,7 @@ impl Driver {
         if after_stall {
             self.state.stalled_at = None;
         }
-        let Some(ownership) = self.tenure.present().filter(|_| self.state.terms > 0) else {
+        let Some(ownership) = self.term.present().filter(|_| self.state.terms > 0) else {
             return;
         };
         match ownership.extend(until) {
@@ -333,24 +338,24 @@ impl Driver {
                 if self.state.stalled_at.is_none() {
                     ownership.proved_again();
                 }
-                self.tenure.changed();
+                self.term.changed();
                 self.pet_watchdog();
             }
             // The disk is being released, so keep the watchdog fed until that completes.
             Extension::GivenUp => self.pet_watchdog(),
-            Extension::TooLate => self.lost_to_the_timer(&ownership),
+            Extension::TooLate => self.stop_after_timer(&ownership),
         }
     }
 
-    fn happened(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match &event {
             Event::Held { key, .. } => self.begin_term(*key),
-            Event::Owner { .. } => self.with_present(Ownership::set_owner),
-            Event::Retaken { key } => self.with_present(|ownership| ownership.set_key(*key)),
+            Event::Owner { .. } => self.with_ownership(Ownership::set_owner),
+            Event::Retaken { key } => self.with_ownership(|ownership| ownership.set_key(*key)),
             Event::Stopped(why) => {
-                self.tenure.end();
+                self.term.end();
                 if matches!(why, Stopped::Released { .. } | Stopped::Parked) {
-                    self.watchdog.iter().for_each(Minder::disarm);
+                    self.watchdog.iter().for_each(WatchdogFeeder::disarm);
                 }
                 // If the timer has already set a reason, keep it.
                 self.state.ended.get_or_insert_with(|| why.clone());
@@ -378,11 +383,11 @@ impl Driver {
             | Event::Exposed { .. }
             | Event::Path { .. } => {}
         }
-        self.notices.tell(Happening::Arbitration(event));
+        self.notices.emit(Happening::Arbitration(event));
     }
 
-    fn with_present(&self, act: impl FnOnce(&Ownership)) {
-        if let Some(ownership) = self.tenure.present() {
+    fn with_ownership(&self, act: impl FnOnce(&Ownership)) {
+        if let Some(ownership) = self.term.present() {
             act(&ownership);
         }
     }
@@ -390,27 +395,27 @@ impl Driver {
     fn begin_term(&mut self, key: Option<Key>) {
         self.state.terms += 1;
         // A longer gap between clock checks means that a round started late.
-        let look_within = self.times.defend_interval + self.times.lateness;
+        let check_interval = self.times.defend_interval + self.times.lateness;
         let ownership = Ownership::new(self.state.terms, key, self.state.proved_until)
-            .stopping_after(self.times.self_stop)
-            .looked_at_every(look_within);
+            .with_self_stop(self.times.self_stop)
+            .with_check_interval(check_interval);
         if let Some(succession) = self.machine.succession() {
-            ownership.succeeds(succession);
+            ownership.set_succession(succession);
         }
         // The win may be based on commands sent before the stall.
-        ownership.looked(now(), self.state.stalled_at.is_some());
-        self.tenure.begin(ownership);
+        ownership.record_clock_check(now(), self.state.stalled_at.is_some());
+        self.term.begin(ownership);
         self.arm_watchdog();
     }
 
     /// Stops the driver after the self-stop timer has fired. The machine does not know that yet,
     /// and must not keep defending the disk.
-    fn lost_to_the_timer(&mut self, ownership: &Ownership) {
+    fn stop_after_timer(&mut self, ownership: &Ownership) {
         let age = now().saturating_since(ownership.proved_until()) + self.times.self_stop;
         let why = Stopped::SelfStop { age };
         self.state.ended = Some(why.clone());
         self.notices
-            .tell(Happening::Arbitration(Event::Stopped(why)));
+            .emit(Happening::Arbitration(Event::Stopped(why)));
     }
 
     fn arm_watchdog(&mut self) {
@@ -432,9 +437,9 @@ impl Driver {
 
 /// A guard that ends the term and closes the notice stream when the driver's thread exits, even by
 /// a panic.
-struct EndOfTenure(Arc<Tenure>, Notices);
+struct ExitGuard(Arc<SharedTerm>, Notices);
 
-impl Drop for EndOfTenure {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.end();
         self.1.close();

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nexus_stays_locked_until_the_last_descriptor_that_was_handed_out_is_closed() {
+    fn nexus_stays_locked_until_the_last_descriptor_is_closed() {
         let dir = TestDir::new("handed");
         let lock = NexusLock::take(dir.path(), "naa.1", "a").unwrap();
         let handed_to_a_child = lock.descriptor().unwrap();

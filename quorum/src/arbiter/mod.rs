@@ -22,14 +22,14 @@
 //!   [`Arbiter::release`] to stop cleanly.
 //!
 //! ```no_run
-//! use quorum::arbiter::{Arbiter, Settings};
+//! use quorum::arbiter::{Arbiter, Settings, StartError};
 //! use scsi::reservations::Reservations;
 //!
-//! fn run(path: Box<dyn Reservations>, settings: Settings) -> Result<(), quorum::arbiter::StartError> {
+//! fn run(path: Box<dyn Reservations>, settings: Settings) -> Result<(), StartError> {
 //!     let arbiter = Arbiter::start(vec![path], settings)?;
 //!     let notices = arbiter.notices();
 //!     while let Some(notice) = notices.next() {
-//!         arbiter.feed(); // in life: from what proves that the service is well
+//!         arbiter.feed(); // in production, only after the service's health check
 //!         if let Some(ownership) = arbiter.ownership()
 //!             && ownership.check().is_ok()
 //!         {
@@ -42,26 +42,26 @@
 //! ```
 
 mod alarm;
-mod clerk;
 mod driver;
-mod librarian;
 mod lock;
-mod minder;
+mod log_reader;
 mod names;
 mod notice;
 mod ownership;
 mod path;
 mod self_stop;
+mod serial_worker;
 mod serials;
 mod stall;
 #[cfg(test)]
 mod test_dir;
 mod uevents;
 mod urgent;
+mod watchdog_feeder;
 
 pub use crate::host::{WatchdogError, WatchdogOptions, now, runtime_dir, state_dir};
-pub use librarian::QuorumLog;
 pub use lock::LockError;
+pub use log_reader::QuorumLog;
 pub use notice::{Happening, Notice, Notices};
 pub use ownership::{Fenced, Ownership, Stage};
 pub use serials::SerialNotice;
@@ -71,15 +71,14 @@ pub use urgent::make_thread_urgent;
 use crate::host::realtime::STACK_BYTES;
 use crate::host::{realtime, watchdog};
 use alarm::Alarm;
-use clerk::Clerk;
-use driver::{Driver, Inbox, State, Wishes};
-use librarian::{Claimed, Librarian};
+use driver::{Driver, Inbox, Requests, State};
 use lock::NexusLock;
-use minder::Minder;
+use log_reader::{Claimed, LogReader};
 use path::Path;
 use quorum_core::arbitration::{Arbitration, Config, KeyMarks, PathId, Stopped};
 use scsi::reservations::{Companion, Reservations};
-use self_stop::Tenure;
+use self_stop::SharedTerm;
+use serial_worker::SerialWorker;
 use serials::Serials;
 use stall::StallWatch;
 use std::collections::BTreeSet;
@@ -89,6 +88,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
+use watchdog_feeder::WatchdogFeeder;
 
 /// The configuration of an arbiter.
 #[derive(Clone, Debug)]
@@ -126,11 +126,11 @@ pub enum StartError {
 /// A running arbiter.
 #[derive(Debug)]
 pub struct Arbiter {
-    wishes: Arc<Wishes>,
+    requests: Arc<Requests>,
     alarm: Arc<Alarm>,
-    tenure: Arc<Tenure>,
+    term: Arc<SharedTerm>,
     notices: Notices,
-    watchdog: Option<Minder>,
+    watchdog: Option<WatchdogFeeder>,
     claimed: Claimed,
     locks: Arc<Vec<NexusLock>>,
     driver: Option<JoinHandle<Option<Stopped>>>,
@@ -139,7 +139,7 @@ pub struct Arbiter {
 
 /// Options for how a cluster's arbiter contends.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Manner {
+pub(crate) struct ContendOptions {
     /// Whether to wait once for [`Arbiter::may_take`] before contending.
     pub(crate) in_line: bool,
     /// Whether to wait for [`Arbiter::permit`] before every take, because the disk belongs to a
@@ -164,7 +164,7 @@ impl Arbiter {
         paths: Vec<Box<dyn Reservations>>,
         settings: Settings,
     ) -> Result<Self, StartError> {
-        Self::start_over(paths, None, settings, Manner::default())
+        Self::start_with_options(paths, None, settings, ContendOptions::default())
     }
 
     /// Like [`Self::start`], but with a quorum log. A disk that the log marks as parked
@@ -181,7 +181,7 @@ impl Arbiter {
         log: Box<dyn QuorumLog>,
         settings: Settings,
     ) -> Result<Self, StartError> {
-        Self::start_over(paths, Some(log), settings, Manner::default())
+        Self::start_with_options(paths, Some(log), settings, ContendOptions::default())
     }
 
     /// Like [`Self::start_with_log`], but only registers, and does not take the disk until
@@ -197,18 +197,18 @@ impl Arbiter {
         log: Box<dyn QuorumLog>,
         settings: Settings,
     ) -> Result<Self, StartError> {
-        let manner = Manner {
+        let contend = ContendOptions {
             in_line: true,
-            ..Manner::default()
+            ..ContendOptions::default()
         };
-        Self::start_over(paths, Some(log), settings, manner)
+        Self::start_with_options(paths, Some(log), settings, contend)
     }
 
-    pub(crate) fn start_over(
+    pub(crate) fn start_with_options(
         paths: Vec<Box<dyn Reservations>>,
         log: Option<Box<dyn QuorumLog>>,
         settings: Settings,
-        manner: Manner,
+        contend: ContendOptions,
     ) -> Result<Self, StartError> {
         let mut config = settings.config;
         config.policy.has_log = log.is_some();
@@ -220,7 +220,7 @@ impl Arbiter {
         let (node, cluster) = (config.node, config.cluster);
         let times = config.times;
         if settings.watchdog.is_some() {
-            watchdog::has_room(&times)?;
+            watchdog::check_timeout_fits(&times)?;
         }
         // Every path's thread holds all locks, so a nexus is free only after its last command has
         // returned. Paths may share a nexus, as all of a host's paths to an NVMe namespace do, so
@@ -235,14 +235,14 @@ impl Arbiter {
 
         let notices = Notices::new();
         let alarm = Arc::new(Alarm::new()?);
-        let tenure = Arc::new(Tenure::new()?);
-        let wishes = Arc::new(Wishes::default());
+        let term = Arc::new(SharedTerm::new()?);
+        let requests = Arc::new(Requests::default());
         let watchdog = settings
             .watchdog
-            .map(|options| Minder::start(options, times, notices.clone()))
+            .map(|options| WatchdogFeeder::start(options, times, notices.clone()))
             .transpose()?;
         let memory = realtime::lock_memory().map_err(urgent::notice_of);
-        memory.unwrap_or_else(|refused| notices.tell(refused));
+        memory.unwrap_or_else(|refused| notices.emit(refused));
 
         let (done_in, done) = channel();
         let (serials_in, serials) = channel();
@@ -255,7 +255,7 @@ impl Arbiter {
             })
             .collect::<Result<Vec<_>, _>>()?;
         let store = Serials::new(&settings.state_dir, cluster, node, &settings.wwid);
-        let clerk = Clerk::start(
+        let serial_worker = SerialWorker::start(
             store,
             (cluster, node),
             serials_in,
@@ -263,44 +263,51 @@ impl Arbiter {
             Arc::clone(&alarm),
         )?;
         let claimed = Claimed::default();
-        let (looked_in, looked) = channel();
-        let librarian = log
-            .map(|log| Librarian::start(log, Arc::clone(&claimed), looked_in, Arc::clone(&alarm)))
+        let (log_replies_in, log_replies) = channel();
+        let log_reader = log
+            .map(|log| {
+                LogReader::start(
+                    log,
+                    Arc::clone(&claimed),
+                    log_replies_in,
+                    Arc::clone(&alarm),
+                )
+            })
             .transpose()?;
-        let timer = self_stop::start(Arc::clone(&tenure), notices.clone(), Arc::clone(&alarm))?;
+        let timer = self_stop::start(Arc::clone(&term), notices.clone(), Arc::clone(&alarm))?;
         let mut machine = Arbitration::new(config);
-        if manner.in_line {
+        if contend.in_line {
             machine.stand_in_line();
         }
-        if manner.asks_first {
+        if contend.asks_first {
             machine.ask_first();
         }
-        if let Some(marks) = manner.marks {
+        if let Some(marks) = contend.marks {
             machine.set_marks(marks);
         }
         let driver = Driver {
             machine,
             times,
             paths,
-            clerk,
-            librarian,
+            serial_worker,
+            log_reader,
             inbox: Inbox {
                 done,
                 serials,
-                looked,
+                log_replies,
             },
             alarm: Arc::clone(&alarm),
-            wishes: Arc::clone(&wishes),
-            tenure: Arc::clone(&tenure),
+            requests: Arc::clone(&requests),
+            term: Arc::clone(&term),
             notices: notices.clone(),
             watchdog: watchdog.clone(),
             stalls: StallWatch::new(times.lateness),
             state: State::default(),
         };
         let mut arbiter = Self {
-            wishes,
+            requests,
             alarm,
-            tenure,
+            term,
             notices,
             watchdog,
             claimed,
@@ -322,13 +329,13 @@ impl Arbiter {
     /// before the first term.
     #[must_use]
     pub fn ownership(&self) -> Option<Ownership> {
-        self.tenure.present()
+        self.term.present()
     }
 
     /// Signals that the service is healthy and the arbiter should keep defending. Never blocks or
     /// wakes a thread, because the next round reads the timestamp.
     pub fn feed(&self) {
-        self.wishes.fed(now());
+        self.requests.fed(now());
     }
 
     /// Releases the disk and unregisters, or stops contending. Never blocks; a notice reports
@@ -336,10 +343,10 @@ impl Arbiter {
     ///
     /// All writers must have stopped first, because this call revokes ownership immediately.
     pub fn release(&self) {
-        if let Some(ownership) = self.tenure.present() {
+        if let Some(ownership) = self.term.present() {
             ownership.revoke();
         }
-        self.wishes.release.store(true, Ordering::Release);
+        self.requests.release.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
@@ -353,29 +360,29 @@ impl Arbiter {
     /// Makes a contender check for the parked mark now instead of at its next turn, because another
     /// node reported parking. Only the mark counts, so a false report is harmless. Never blocks.
     pub fn handed_over(&self) {
-        self.wishes.handed_over.store(true, Ordering::Release);
+        self.requests.handed_over.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
     /// Lets an arbiter created by [`Self::start_in_line`] start contending. Never blocks.
     pub fn may_take(&self) {
-        self.wishes.may_take.store(true, Ordering::Release);
+        self.requests.may_take.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
     /// Allows an arbiter that [is ready](quorum_core::arbitration::Event::is_ready) to take the
     /// disk. Never blocks.
     pub fn permit(&self) {
-        self.wishes.permit.store(true, Ordering::Release);
+        self.requests.permit.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
     /// Sets whether this node's future keys mark it as connected to a network. Never blocks.
     pub fn is_reached(&self, is_reached: bool) {
         let (now, no_more) = if is_reached {
-            (&self.wishes.is_reached, &self.wishes.is_unreached)
+            (&self.requests.is_reached, &self.requests.is_unreached)
         } else {
-            (&self.wishes.is_unreached, &self.wishes.is_reached)
+            (&self.requests.is_unreached, &self.requests.is_reached)
         };
         no_more.store(false, Ordering::Release);
         now.store(true, Ordering::Release);
@@ -383,8 +390,8 @@ impl Arbiter {
 
     /// Sets the marks of this node's future keys. Never blocks.
     pub fn set_marks(&self, marks: KeyMarks) {
-        let before = self.wishes.marks.swap(marks.to_bits(), Ordering::AcqRel);
-        self.wishes.has_marks.store(true, Ordering::Release);
+        let before = self.requests.marks.swap(marks.to_bits(), Ordering::AcqRel);
+        self.requests.has_marks.store(true, Ordering::Release);
         if before != marks.to_bits() {
             self.alarm.ring();
         }
@@ -393,7 +400,7 @@ impl Arbiter {
     /// Reports that the kernel saw a reset of the disk. In SCSI-2 mode, an owner reserves the disk
     /// again at once. Never blocks.
     pub fn disk_was_reset(&self) {
-        self.wishes.disk_was_reset.store(true, Ordering::Release);
+        self.requests.disk_was_reset.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
@@ -408,7 +415,7 @@ impl Arbiter {
     pub fn hear_of_resets(&self, device: &str) -> std::io::Result<()> {
         uevents::listen(
             device,
-            Arc::downgrade(&self.wishes),
+            Arc::downgrade(&self.requests),
             Arc::clone(&self.alarm),
         )
     }
@@ -417,17 +424,17 @@ impl Arbiter {
     /// whatever the outcome. The arbiter stops and leaves the disk reserved for the node that reads
     /// the mark. Never blocks; a notice reports completion.
     pub fn park(&self) {
-        if let Some(ownership) = self.tenure.present() {
+        if let Some(ownership) = self.term.present() {
             ownership.revoke();
         }
-        self.wishes.park.store(true, Ordering::Release);
+        self.requests.park.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
     /// Disarms the watchdog after a loss of the disk. Call this only once the guarded workload has
     /// stopped.
     pub fn disarm_watchdog(&self) {
-        self.watchdog.iter().for_each(Minder::disarm);
+        self.watchdog.iter().for_each(WatchdogFeeder::disarm);
     }
 
     /// Returns descriptors of the nexus locks, to pass to processes that run because this node owns
@@ -462,13 +469,13 @@ impl Arbiter {
 /// Behaves like a crash: stops defending at once and leaves the disk as it is.
 impl Drop for Arbiter {
     fn drop(&mut self) {
-        self.wishes.abandon.store(true, Ordering::Release);
+        self.requests.abandon.store(true, Ordering::Release);
         self.alarm.ring();
         if let Some(driver) = self.driver.take() {
             // The thread has exited, whether or not it panicked.
             let _ended = driver.join();
         }
-        self.tenure.end();
+        self.term.end();
         if let Some(timer) = self.timer.take() {
             let _ended = timer.join();
         }
@@ -481,7 +488,7 @@ fn spawn(driver: Driver) -> std::io::Result<JoinHandle<Option<Stopped>>> {
         .stack_size(STACK_BYTES)
         .spawn(move || {
             let urgent = make_thread_urgent();
-            urgent.unwrap_or_else(|refused| driver.notices.tell(refused));
+            urgent.unwrap_or_else(|refused| driver.notices.emit(refused));
             driver.run()
         })
 }

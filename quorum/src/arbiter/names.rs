@@ -5,28 +5,28 @@
 
 /// Maximum length of a file name before it is truncated and hashed. NAME_MAX is 255, and a suffix
 /// may follow.
-const SPELLED_MAX: usize = 180;
+const FILE_NAME_MAX: usize = 180;
 
 /// Joins `kind` and `names`, escaping all bytes of the names except letters, digits, `-` and `_` as
 /// `%xx`.
 pub(super) fn file_name(kind: &str, names: &[&str]) -> String {
-    let mut spelled = String::from(kind);
+    let mut escaped = String::from(kind);
     for name in names {
-        spelled.push('+');
+        escaped.push('+');
         for byte in name.bytes() {
             if byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_' {
-                spelled.push(char::from(byte));
+                escaped.push(char::from(byte));
             } else {
-                spelled.push_str(&format!("%{byte:02x}"));
+                escaped.push_str(&format!("%{byte:02x}"));
             }
         }
     }
-    if spelled.len() <= SPELLED_MAX {
-        return spelled;
+    if escaped.len() <= FILE_NAME_MAX {
+        return escaped;
     }
-    let hash = fnv1a(spelled.as_bytes());
-    spelled.truncate(SPELLED_MAX - 17);
-    format!("{spelled}~{hash:016x}")
+    let hash = fnv1a(escaped.as_bytes());
+    escaped.truncate(FILE_NAME_MAX - 17);
+    format!("{escaped}~{hash:016x}")
 }
 
 /// Computes 64-bit FNV-1a, which is stable across hosts and versions.
@@ -41,14 +41,14 @@ mod tests {
     use super::file_name;
 
     #[test]
-    fn names_stay_readable_and_apart() {
+    fn names_stay_readable_and_distinct() {
         assert_eq!(file_name("lock", &["naa.50", "a/b"]), "lock+naa%2e50+a%2fb");
         assert_ne!(file_name("k", &["a", "bc"]), file_name("k", &["ab", "c"]));
         assert_ne!(file_name("k", &["a+b"]), file_name("k", &["a", "b"]));
     }
 
     #[test]
-    fn long_names_are_cut_and_stay_apart() {
+    fn long_names_are_truncated_and_stay_distinct() {
         let long = "x".repeat(300);
         let one = file_name("k", &[&long, "1"]);
         let two = file_name("k", &[&long, "2"]);

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// Queue capacity: about half an hour of defence rounds in the default profile, far more than any
 /// listener lags.
-const KEPT_MAX: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 
 /// An event with its timestamp.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -110,7 +110,7 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Queue {
-    kept: VecDeque<Notice>,
+    notices: VecDeque<Notice>,
     missed: u64,
     without_rounds: bool,
     closed: bool,
@@ -134,7 +134,7 @@ impl Notices {
                     what: Happening::Missed(missed),
                 });
             }
-            if let Some(notice) = queue.kept.pop_front() {
+            if let Some(notice) = queue.notices.pop_front() {
                 return Some(notice);
             }
             if queue.closed {
@@ -151,16 +151,16 @@ impl Notices {
         self.lock().without_rounds = true;
     }
 
-    pub(super) fn tell(&self, what: Happening) {
+    pub(super) fn emit(&self, what: Happening) {
         let mut queue = self.lock();
         if queue.without_rounds && matches!(what, Happening::Arbitration(Event::Defended { .. })) {
             return;
         }
-        if queue.kept.len() == KEPT_MAX {
-            queue.kept.pop_front();
+        if queue.notices.len() == QUEUE_CAPACITY {
+            queue.notices.pop_front();
             queue.missed += 1;
         }
-        queue.kept.push_back(Notice { at: now(), what });
+        queue.notices.push_back(Notice { at: now(), what });
         self.0.grown.notify_all();
     }
 
@@ -176,19 +176,19 @@ impl Notices {
 
 #[cfg(test)]
 mod tests {
-    use super::{Happening, KEPT_MAX, Notices};
+    use super::{Happening, Notices, QUEUE_CAPACITY};
 
     #[test]
     fn the_oldest_notices_go_first_and_are_counted() {
         let notices = Notices::new();
-        for _ in 0..KEPT_MAX + 3 {
-            notices.tell(Happening::WatchdogDisarmed);
+        for _ in 0..QUEUE_CAPACITY + 3 {
+            notices.emit(Happening::WatchdogDisarmed);
         }
         notices.close();
-        let told: Vec<Happening> = std::iter::from_fn(|| notices.next())
+        let received: Vec<Happening> = std::iter::from_fn(|| notices.next())
             .map(|n| n.what)
             .collect();
-        assert_eq!(told.len(), KEPT_MAX + 1);
-        assert_eq!(told[0], Happening::Missed(3));
+        assert_eq!(received.len(), QUEUE_CAPACITY + 1);
+        assert_eq!(received[0], Happening::Missed(3));
     }
 }

@@ -69,9 +69,9 @@ struct State {
     /// Whether the host has stalled since the last proof.
     stalled: bool,
     /// When the arbiter last checked its clocks for a stall.
-    looked_at: Instant,
+    checked_at: Instant,
     /// Longest interval between two clock checks on a host that is not stalled.
-    look_within: Duration,
+    check_interval: Duration,
 }
 
 impl State {
@@ -79,7 +79,7 @@ impl State {
         self.fenced.is_some() || at >= self.proved_until
     }
 
-    fn why(&self, at: Instant) -> Fenced {
+    fn fenced_error(&self, at: Instant) -> Fenced {
         Fenced {
             proved_until: self.proved_until,
             retaking: !self.is_fenced(at),
@@ -91,9 +91,9 @@ impl State {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FencedBy {
     /// The arbiter lost the disk, or the service released it.
-    Word,
+    Revocation,
     /// The proof was not renewed in time.
-    Age,
+    Expiry,
 }
 
 /// The result of extending a proof.
@@ -121,8 +121,8 @@ impl Ownership {
             fenced: None,
             retaking: false,
             stalled: false,
-            looked_at: at,
-            look_within: Duration::MAX,
+            checked_at: at,
+            check_interval: Duration::MAX,
         };
         let shared = Shared {
             state: Mutex::new(state),
@@ -143,7 +143,7 @@ impl Ownership {
     pub fn check(&self) -> Result<(), Fenced> {
         let (state, at) = (self.lock(), now());
         if state.retaking || state.is_fenced(at) {
-            return Err(state.why(at));
+            return Err(state.fenced_error(at));
         }
         Ok(())
     }
@@ -158,11 +158,11 @@ impl Ownership {
         loop {
             let at = now();
             if state.retaking || state.is_fenced(at) {
-                return Err(state.why(at));
+                return Err(state.fenced_error(at));
             }
             // If the clock check is overdue, the arbiter may not have run yet since a stall ended.
-            let unseen = at.saturating_since(state.looked_at) > state.look_within;
-            if !state.stalled && !unseen {
+            let is_overdue = at.saturating_since(state.checked_at) > state.check_interval;
+            if !state.stalled && !is_overdue {
                 return Ok(());
             }
             let left = state.proved_until.saturating_since(at);
@@ -242,7 +242,7 @@ impl Ownership {
         loop {
             let at = now();
             if state.is_fenced(at) {
-                return Err(state.why(at));
+                return Err(state.fenced_error(at));
             }
             if state.proved_until > seen {
                 return Ok(state.proved_until);
@@ -260,12 +260,12 @@ impl Ownership {
     /// Extends the proof to `until`, unless ownership is already fenced.
     pub(super) fn extend(&self, until: Instant) -> Extension {
         let mut state = self.lock();
-        if state.fenced == Some(FencedBy::Word) {
+        if state.fenced == Some(FencedBy::Revocation) {
             return Extension::GivenUp;
         }
         let at = now();
         if state.is_fenced(at) {
-            state.fenced = Some(FencedBy::Age);
+            state.fenced = Some(FencedBy::Expiry);
             return Extension::TooLate;
         }
         state.round = Some(at.saturating_since(until - state.self_stop));
@@ -275,31 +275,31 @@ impl Ownership {
     }
 
     /// Sets the age of the last clean round at which the owner stops itself.
-    pub(super) fn stopping_after(self, self_stop: Duration) -> Self {
+    pub(super) fn with_self_stop(self, self_stop: Duration) -> Self {
         self.lock().self_stop = self_stop;
         self
     }
 
     /// Records what is known about earlier owners.
-    pub(super) fn succeeds(&self, succession: Succession) {
+    pub(super) fn set_succession(&self, succession: Succession) {
         let mut state = self.lock();
         state.earlier_owner_until = succession.earlier_owner_until;
         state.handed_over = succession.handed_over;
     }
 
     /// Sets the longest expected interval between the arbiter's clock checks.
-    pub(super) fn looked_at_every(self, span: Duration) -> Self {
-        self.lock().look_within = span;
+    pub(super) fn with_check_interval(self, span: Duration) -> Self {
+        self.lock().check_interval = span;
         self
     }
 
     /// Records a clock check, and whether it found a stall.
-    pub(super) fn looked(&self, at: Instant, stalled: bool) {
+    pub(super) fn record_clock_check(&self, at: Instant, stalled: bool) {
         let mut state = self.lock();
-        let unseen = at.saturating_since(state.looked_at) > state.look_within;
-        state.looked_at = at;
+        let is_overdue = at.saturating_since(state.checked_at) > state.check_interval;
+        state.checked_at = at;
         state.stalled |= stalled;
-        if unseen {
+        if is_overdue {
             self.shared.changed.notify_all();
         }
     }
@@ -333,7 +333,7 @@ impl Ownership {
     pub(super) fn revoke(&self) {
         let mut state = self.lock();
         if state.fenced.is_none() {
-            state.fenced = Some(FencedBy::Word);
+            state.fenced = Some(FencedBy::Revocation);
             self.shared.changed.notify_all();
         }
     }
@@ -345,7 +345,7 @@ impl Ownership {
         if state.fenced.is_some() || !state.is_fenced(at) {
             return false;
         }
-        state.fenced = Some(FencedBy::Age);
+        state.fenced = Some(FencedBy::Expiry);
         self.shared.changed.notify_all();
         true
     }
@@ -378,7 +378,7 @@ mod tests {
     const FAR: Duration = Duration::from_secs(3600);
 
     #[test]
-    fn is_good_while_the_proof_lasts_and_moves_on_with_it() {
+    fn ownership_is_valid_until_its_extended_proof_expires() {
         let far = now() + FAR;
         let ownership = Ownership::new(1, Key::new(7), far);
         assert_eq!(ownership.check(), Ok(()));
@@ -390,10 +390,10 @@ mod tests {
     }
 
     #[test]
-    fn the_last_proof_is_as_old_as_it_is_also_when_it_has_run_out() {
+    fn last_proof_is_unchanged_after_revocation() {
         let proved_at = now();
         let age = Duration::from_millis(1);
-        let ownership = Ownership::new(1, None, proved_at + age).stopping_after(age);
+        let ownership = Ownership::new(1, None, proved_at + age).with_self_stop(age);
         assert_eq!(ownership.last_proof(), proved_at);
         ownership.revoke();
         assert_eq!(ownership.extend(now() + FAR), Extension::GivenUp);
@@ -401,7 +401,7 @@ mod tests {
     }
 
     /// Calls `check_before_write` on another thread, and returns a channel for the result.
-    fn about_to_write(ownership: &Ownership) -> Receiver<Result<(), Fenced>> {
+    fn spawn_write_check(ownership: &Ownership) -> Receiver<Result<(), Fenced>> {
         let (answer_in, answer) = channel();
         let ownership = ownership.clone();
         std::thread::spawn(move || answer_in.send(ownership.check_before_write()));
@@ -412,35 +412,35 @@ mod tests {
     fn after_a_stall_a_write_waits_for_a_further_proof() {
         let ownership = Ownership::new(1, None, now() + FAR);
         assert_eq!(ownership.check_before_write(), Ok(()));
-        ownership.looked(now(), true);
-        let answer = about_to_write(&ownership);
+        ownership.record_clock_check(now(), true);
+        let answer = spawn_write_check(&ownership);
         // A clock check without a stall is not a proof.
-        ownership.looked(now(), false);
+        ownership.record_clock_check(now(), false);
         assert_eq!(answer.try_recv(), Err(TryRecvError::Empty));
         ownership.proved_again();
         assert_eq!(answer.recv(), Ok(Ok(())));
     }
 
     #[test]
-    fn before_the_arbiter_has_looked_at_its_clocks_a_write_waits_for_that() {
-        let ownership = Ownership::new(1, None, now() + FAR).looked_at_every(Duration::ZERO);
-        ownership.looked(Instant::ZERO, false);
-        let answer = about_to_write(&ownership);
+    fn write_waits_for_an_overdue_clock_check() {
+        let ownership = Ownership::new(1, None, now() + FAR).with_check_interval(Duration::ZERO);
+        ownership.record_clock_check(Instant::ZERO, false);
+        let answer = spawn_write_check(&ownership);
         assert_eq!(answer.try_recv(), Err(TryRecvError::Empty));
-        ownership.looked(now() + FAR, false);
+        ownership.record_clock_check(now() + FAR, false);
         assert_eq!(answer.recv(), Ok(Ok(())));
     }
 
     #[test]
     fn a_write_waits_no_longer_than_the_proof_lasts() {
         let ownership = Ownership::new(1, None, now() + Duration::from_millis(20));
-        ownership.looked(now(), true);
-        let answer = about_to_write(&ownership).recv().unwrap();
+        ownership.record_clock_check(now(), true);
+        let answer = spawn_write_check(&ownership).recv().unwrap();
         assert!(answer.is_err(), "{answer:?}");
     }
 
     #[test]
-    fn the_clock_alone_fences_it() {
+    fn ownership_expires_by_the_clock_alone() {
         let ownership = Ownership::new(1, None, now());
         assert!(ownership.check().is_err());
         assert_eq!(ownership.extend(now() + FAR), Extension::TooLate);
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn revoked_is_revoked_for_every_clone_and_wakes_who_waits() {
+    fn revocation_affects_all_clones_and_wakes_waiters() {
         let far = now() + FAR;
         let ownership = Ownership::new(1, None, far);
         let bearer = ownership.clone();
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn the_timer_expires_only_what_has_run_out() {
+    fn timer_fences_only_an_expired_proof() {
         let ownership = Ownership::new(1, None, now() + FAR);
         assert!(!ownership.expire(now()));
         assert!(ownership.check().is_ok());
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn while_the_disk_is_taken_again_nobody_acts_and_afterwards_it_goes_on() {
+    fn ownership_is_suspended_during_a_retake() {
         let far = now() + FAR;
         let ownership = Ownership::new(1, None, far);
         ownership.set_retaking(true);

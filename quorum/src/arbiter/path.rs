@@ -38,11 +38,11 @@ const QUEUED_MAX: usize = 16;
 struct QueuedVerb {
     id: CommandId,
     verb: Verb,
-    bound: Duration,
+    timeout: Duration,
 }
 
 /// A command that has returned from the device.
-pub(super) struct Done {
+pub(super) struct Completion {
     path: PathId,
     id: CommandId,
     sent_at: Instant,
@@ -85,7 +85,7 @@ impl Path {
         id: PathId,
         reservations: Box<dyn Reservations>,
         locks: Arc<Vec<NexusLock>>,
-        done: Sender<Done>,
+        done: Sender<Completion>,
         alarm: Arc<Alarm>,
     ) -> io::Result<Self> {
         let (orders, orders_in) = sync_channel(1);
@@ -106,7 +106,12 @@ impl Path {
     }
 
     /// Queues a command. Returns an input for the machine if the command fails immediately.
-    pub(super) fn perform(&mut self, id: CommandId, verb: Verb, bound: Duration) -> Option<Input> {
+    pub(super) fn perform(
+        &mut self,
+        id: CommandId,
+        verb: Verb,
+        timeout: Duration,
+    ) -> Option<Input> {
         match self.state {
             State::Hung { .. } => return Some(not_sent(id, Unsent::Busy)),
             State::Idle | State::Working { .. } => {}
@@ -115,19 +120,19 @@ impl Path {
             self.waiting.len() < QUEUED_MAX,
             "a machine waits for its answers"
         );
-        self.waiting.push_back(QueuedVerb { id, verb, bound });
-        self.hand_over();
+        self.waiting.push_back(QueuedVerb { id, verb, timeout });
+        self.dispatch_next();
         None
     }
 
     /// Handles a returned command. Returns an input for the machine, unless the command had already
     /// timed out.
-    pub(super) fn done(&mut self, done: Done, notices: &Notices) -> Option<Input> {
-        let answered_for = match self.state {
+    pub(super) fn done(&mut self, done: Completion, notices: &Notices) -> Option<Input> {
+        let had_timed_out = match self.state {
             State::Working { id, .. } if id == done.id => false,
             State::Hung { id, given_up_at } if id == done.id => {
                 let late_by = now().saturating_since(given_up_at);
-                notices.tell(Happening::PathBack {
+                notices.emit(Happening::PathBack {
                     path: self.id,
                     late_by,
                 });
@@ -138,8 +143,8 @@ impl Path {
             }
         };
         self.state = State::Idle;
-        self.hand_over();
-        (!answered_for).then_some(Input::Answer {
+        self.dispatch_next();
+        (!had_timed_out).then_some(Input::Answer {
             id: done.id,
             sent_at: done.sent_at,
             exchange: done.exchange,
@@ -147,7 +152,7 @@ impl Path {
     }
 
     /// Returns when the command in flight times out.
-    pub(super) fn given_up_at(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         match self.state {
             State::Working { given_up_at, .. } => Some(given_up_at),
             State::Idle | State::Hung { .. } => None,
@@ -155,7 +160,7 @@ impl Path {
     }
 
     /// Fails the command in flight and all queued ones, if its deadline has passed.
-    pub(super) fn give_up(&mut self, at: Instant, notices: &Notices) -> Vec<Input> {
+    pub(super) fn check_timeout(&mut self, at: Instant, notices: &Notices) -> Vec<Input> {
         let State::Working {
             id,
             verb,
@@ -168,7 +173,7 @@ impl Path {
         if at < given_up_at {
             return Vec::new();
         }
-        notices.tell(Happening::PathHung {
+        notices.emit(Happening::PathHung {
             path: self.id,
             verb,
         });
@@ -187,7 +192,7 @@ impl Path {
         answers
     }
 
-    fn hand_over(&mut self) {
+    fn dispatch_next(&mut self) {
         if !matches!(self.state, State::Idle) {
             return;
         }
@@ -198,7 +203,7 @@ impl Path {
         self.state = State::Working {
             id: order.id,
             verb: order.verb.name(),
-            given_up_at: handed_at + order.bound + GRACE,
+            given_up_at: handed_at + order.timeout + GRACE,
             handed_at,
         };
         let sent = self.orders.try_send(order);
@@ -223,7 +228,7 @@ pub(super) fn companion(locks: &Arc<Vec<NexusLock>>) -> Companion {
     let locks = Arc::clone(locks);
     Arc::new(move || {
         // The driver thread reports a failure on behalf of all threads.
-        let _said_by_the_driver = make_thread_urgent();
+        let _reported_by_driver = make_thread_urgent();
         Box::new(Arc::clone(&locks))
     })
 }
@@ -234,16 +239,16 @@ fn work(
     mut reservations: Box<dyn Reservations>,
     locks: &Arc<Vec<NexusLock>>,
     orders: &Receiver<QueuedVerb>,
-    done: &Sender<Done>,
+    done: &Sender<Completion>,
     alarm: &Alarm,
 ) {
     // The driver thread reports a failure on behalf of all threads.
-    let _said_by_the_driver = make_thread_urgent();
+    let _reported_by_driver = make_thread_urgent();
     reservations.accompany(companion(locks));
     while let Ok(order) = orders.recv() {
         let sent_at = now();
-        let exchange = reservations.perform(&order.verb, order.bound);
-        let back = Done {
+        let exchange = reservations.perform(&order.verb, order.timeout);
+        let back = Completion {
             path,
             id: order.id,
             sent_at,
@@ -258,7 +263,7 @@ fn work(
     }
 }
 
-impl Done {
+impl Completion {
     /// Returns the path that executed the command.
     pub(super) const fn path(&self) -> PathId {
         self.path
@@ -278,7 +283,7 @@ impl Done {
 
 #[cfg(test)]
 mod tests {
-    use super::{Done, Path};
+    use super::{Completion, Path};
     use crate::arbiter::alarm::Alarm;
     use crate::arbiter::notice::{Happening, Notices};
     use quorum_core::arbitration::{CommandId, Input, PathId};
@@ -289,9 +294,9 @@ mod tests {
     use std::time::Duration;
 
     /// A device that responds only when the test signals it, ignoring the timeout.
-    struct Held(Receiver<()>);
+    struct GatedDevice(Receiver<()>);
 
-    impl Reservations for Held {
+    impl Reservations for GatedDevice {
         fn capabilities(&self) -> Capabilities {
             Capabilities::default()
         }
@@ -302,27 +307,27 @@ mod tests {
         }
     }
 
-    struct Bench {
+    struct Fixture {
         path: Path,
         answer: Sender<()>,
-        done: Receiver<Done>,
+        done: Receiver<Completion>,
         alarm: Arc<Alarm>,
         notices: Notices,
     }
 
-    fn bench() -> Bench {
+    fn fixture() -> Fixture {
         let (answer, held) = channel();
         let (done_in, done) = channel();
         let alarm = Arc::new(Alarm::new().unwrap());
         let locks = Arc::default();
         let path = Path::start(
             PathId(0),
-            Box::new(Held(held)),
+            Box::new(GatedDevice(held)),
             locks,
             done_in,
             Arc::clone(&alarm),
         );
-        Bench {
+        Fixture {
             path: path.unwrap(),
             answer,
             done,
@@ -331,23 +336,24 @@ mod tests {
         }
     }
 
-    impl Bench {
+    impl Fixture {
         fn perform(&mut self, id: u64) -> Option<Input> {
-            let bound = Duration::from_millis(1);
-            self.path.perform(CommandId(id), Verb::TestUnitReady, bound)
+            let timeout = Duration::from_millis(1);
+            self.path
+                .perform(CommandId(id), Verb::TestUnitReady, timeout)
         }
 
-        fn comes_back(&mut self) -> Option<Input> {
+        fn complete_command(&mut self) -> Option<Input> {
             self.answer.send(()).unwrap();
             let done = self.done.recv().unwrap();
             self.path.done(done, &self.notices)
         }
 
-        fn wait_for_the_bound(&mut self) -> Vec<Input> {
-            let given_up_at = self.path.given_up_at().unwrap();
+        fn wait_for_timeout(&mut self) -> Vec<Input> {
+            let given_up_at = self.path.deadline().unwrap();
             loop {
                 self.alarm.wait(Some(given_up_at));
-                let answers = self.path.give_up(crate::host::now(), &self.notices);
+                let answers = self.path.check_timeout(crate::host::now(), &self.notices);
                 if !answers.is_empty() {
                     return answers;
                 }
@@ -364,34 +370,34 @@ mod tests {
 
     #[test]
     fn commands_are_performed_one_after_the_other() {
-        let mut bench = bench();
+        let mut bench = fixture();
         assert_eq!(bench.perform(1), None);
         assert_eq!(bench.perform(2), None);
         let good = Answer::Done(Reply::Good);
-        assert_eq!(answer(&bench.comes_back().unwrap()), (1, &good));
-        assert_eq!(answer(&bench.comes_back().unwrap()), (2, &good));
-        assert_eq!(bench.path.given_up_at(), None);
+        assert_eq!(answer(&bench.complete_command().unwrap()), (1, &good));
+        assert_eq!(answer(&bench.complete_command().unwrap()), (2, &good));
+        assert_eq!(bench.path.deadline(), None);
     }
 
     #[test]
-    fn a_hung_command_is_answered_for_and_its_path_is_busy_until_it_comes_back() {
-        let mut bench = bench();
+    fn hung_command_times_out_and_keeps_its_path_busy_until_it_returns() {
+        let mut bench = fixture();
         bench.perform(1);
         bench.perform(2);
-        let answers = bench.wait_for_the_bound();
+        let answers = bench.wait_for_timeout();
         let unknown = Answer::OutcomeUnknown(Uncertainty::TimedOut);
         let busy = Answer::NotSent(Unsent::Busy);
         let answers: Vec<_> = answers.iter().map(answer).collect();
         assert_eq!(answers, [(1, &unknown), (2, &busy)]);
         assert_eq!(answer(&bench.perform(3).unwrap()), (3, &busy));
 
-        assert_eq!(bench.comes_back(), None, "it had been answered for");
+        assert_eq!(bench.complete_command(), None, "it had been answered for");
         assert_eq!(bench.perform(4), None);
-        assert!(bench.comes_back().is_some());
+        assert!(bench.complete_command().is_some());
 
         bench.notices.close();
-        let told: Vec<_> = std::iter::from_fn(|| bench.notices.next()).collect();
-        assert!(matches!(told[0].what, Happening::PathHung { .. }));
-        assert!(matches!(told[1].what, Happening::PathBack { .. }));
+        let received: Vec<_> = std::iter::from_fn(|| bench.notices.next()).collect();
+        assert!(matches!(received[0].what, Happening::PathHung { .. }));
+        assert!(matches!(received[1].what, Happening::PathBack { .. }));
     }
 }

@@ -15,7 +15,7 @@ use std::thread::JoinHandle;
 
 /// The current term, shared by the defender, the timer and the service.
 #[derive(Debug)]
-pub(super) struct Tenure {
+pub(super) struct SharedTerm {
     slot: Mutex<Slot>,
     alarm: Alarm,
 }
@@ -26,7 +26,7 @@ struct Slot {
     ended: bool,
 }
 
-impl Tenure {
+impl SharedTerm {
     pub(super) fn new() -> io::Result<Self> {
         Ok(Self {
             slot: Mutex::default(),
@@ -72,7 +72,7 @@ impl Tenure {
 /// # Errors
 /// Fails if the thread cannot be spawned.
 pub(super) fn start(
-    tenure: Arc<Tenure>,
+    term: Arc<SharedTerm>,
     notices: Notices,
     defender: Arc<Alarm>,
 ) -> io::Result<JoinHandle<()>> {
@@ -81,28 +81,28 @@ pub(super) fn start(
         .stack_size(STACK_BYTES)
         .spawn(move || {
             // The driver thread reports a failure on behalf of all threads.
-            let _said_by_the_driver = make_thread_urgent();
-            guard(&tenure, &notices, &defender);
+            let _reported_by_driver = make_thread_urgent();
+            run_timer(&term, &notices, &defender);
         })
 }
 
-fn guard(tenure: &Tenure, notices: &Notices, defender: &Alarm) {
+fn run_timer(term: &SharedTerm, notices: &Notices, defender: &Alarm) {
     loop {
         let (present, ended) = {
-            let slot = tenure.lock();
+            let slot = term.lock();
             (slot.present.clone(), slot.ended)
         };
         if ended {
             return;
         }
         let deadline = present.as_ref().and_then(Ownership::deadline);
-        tenure.alarm.wait(deadline);
+        term.alarm.wait(deadline);
         let at = now();
         if let (Some(present), Some(deadline)) = (present, deadline)
             && present.expire(at)
         {
             let late_by = at.saturating_since(deadline);
-            notices.tell(Happening::SelfStopTimer { late_by });
+            notices.emit(Happening::SelfStopTimer { late_by });
             defender.ring();
         }
     }
@@ -110,7 +110,7 @@ fn guard(tenure: &Tenure, notices: &Notices, defender: &Alarm) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Tenure, start};
+    use super::{SharedTerm, start};
     use crate::arbiter::alarm::Alarm;
     use crate::arbiter::notice::{Happening, Notices};
     use crate::arbiter::ownership::Ownership;
@@ -119,30 +119,33 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn fences_a_term_whose_defender_says_nothing_more() {
-        let tenure = Arc::new(Tenure::new().unwrap());
+    fn timer_fences_a_term_whose_proof_is_not_renewed() {
+        let term = Arc::new(SharedTerm::new().unwrap());
         let notices = Notices::new();
         let defender = Arc::new(Alarm::new().unwrap());
-        let timer = start(Arc::clone(&tenure), notices.clone(), Arc::clone(&defender)).unwrap();
+        let timer = start(Arc::clone(&term), notices.clone(), Arc::clone(&defender)).unwrap();
         let ownership = Ownership::new(1, None, now() + Duration::from_millis(20));
-        tenure.begin(ownership.clone());
-        let told = notices.next().unwrap().what;
-        assert!(matches!(told, Happening::SelfStopTimer { .. }), "{told:?}");
+        term.begin(ownership.clone());
+        let event = notices.next().unwrap().what;
+        assert!(
+            matches!(event, Happening::SelfStopTimer { .. }),
+            "{event:?}"
+        );
         assert!(ownership.check().is_err());
         defender.wait(None);
-        tenure.end();
+        term.end();
         timer.join().unwrap();
     }
 
     #[test]
-    fn the_end_of_the_arbiter_fences_what_is_left() {
-        let tenure = Arc::new(Tenure::new().unwrap());
+    fn stopping_the_arbiter_revokes_ownership() {
+        let term = Arc::new(SharedTerm::new().unwrap());
         let notices = Notices::new();
         let defender = Arc::new(Alarm::new().unwrap());
-        let timer = start(Arc::clone(&tenure), notices, defender).unwrap();
+        let timer = start(Arc::clone(&term), notices, defender).unwrap();
         let ownership = Ownership::new(1, None, now() + Duration::from_secs(3600));
-        tenure.begin(ownership.clone());
-        tenure.end();
+        term.begin(ownership.clone());
+        term.end();
         assert!(ownership.check().is_err());
         timer.join().unwrap();
     }

@@ -82,7 +82,7 @@ pub(super) struct Serials {
     name: String,
     /// The end of the last block that this process allocated. Acts as the mark if none can be
     /// saved.
-    next_here: Option<u32>,
+    next_in_process: Option<u32>,
 }
 
 /// A block of serials: first and count.
@@ -95,7 +95,7 @@ impl Serials {
         Self {
             dir: dir.to_owned(),
             name,
-            next_here: None,
+            next_in_process: None,
         }
     }
 
@@ -113,12 +113,12 @@ impl Serials {
             Ok(block) => Ok((block, notices)),
             Err(SaveError::Random(error)) => Err(error),
             Err(SaveError::File(error)) => {
-                let first = match self.next_here {
+                let first = match self.next_in_process {
                     Some(next) if next + BLOCK <= SERIAL_MAX => next,
                     Some(_) | None => random_serial().map_err(SaveError::into_io)?,
                 };
                 // Without a mark, the registered serial is the only record of earlier use.
-                let first = above(first, registered).unwrap_or(first);
+                let first = block_start_above(first, registered).unwrap_or(first);
                 notices.push(SerialNotice::NotSaved {
                     path: self.path(),
                     why: error.to_string(),
@@ -138,20 +138,20 @@ impl Serials {
         // Two arbiters of one node on different nexuses share the mark, so serialize them.
         let _turn = self.lock()?;
         let mut first = self.mark(notices)?;
-        if let Some(next) = self.next_here {
+        if let Some(next) = self.next_in_process {
             first = first.max(next);
         }
         // A process that has already wrapped around stays below a serial registered at the end of
         // the range.
         let is_above = |next: u32| registered.is_some_and(|registered| registered >= next);
         if let (Some(registered), true) = (registered, is_above(first)) {
-            match above(first, Some(registered)) {
+            match block_start_above(first, Some(registered)) {
                 Some(next) => {
                     let mark = first;
                     notices.push(SerialNotice::Behind { registered, mark });
                     first = next;
                 }
-                None if self.next_here.is_some() => {}
+                None if self.next_in_process.is_some() => {}
                 None => first = SERIAL_MAX,
             }
         }
@@ -206,7 +206,7 @@ impl Serials {
             (1..=SERIAL_MAX - BLOCK).contains(&first),
             "the block fits into 24 bits"
         );
-        self.next_here = Some(first + BLOCK);
+        self.next_in_process = Some(first + BLOCK);
         (first, BLOCK)
     }
 
@@ -247,7 +247,7 @@ impl SaveError {
 
 /// Returns the greater of `first` and the serial after `registered`, or `None` if a whole block
 /// does not fit there.
-fn above(first: u32, registered: Option<u32>) -> Option<u32> {
+fn block_start_above(first: u32, registered: Option<u32>) -> Option<u32> {
     let wanted = registered.map_or(first, |registered| first.max(registered + 1));
     (wanted + BLOCK <= SERIAL_MAX).then_some(wanted)
 }
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_go_on_where_the_last_process_ended() {
+    fn allocation_resumes_after_the_previous_process() {
         let dir = TestDir::new("serials");
         let ((first, count), notices) = store(&dir).take(None).unwrap();
         assert!(matches!(notices[..], [SerialNotice::BegunAtRandom { .. }]));
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_serial_registered_at_the_end_of_the_range_never_makes_a_block_come_twice() {
+    fn serial_at_the_end_of_the_range_never_repeats_a_block() {
         let dir = TestDir::new("end");
         std::fs::write(store(&dir).path(), mark_text(100)).unwrap();
         // The registration may be foreign and never go away, so each process picks a random start

@@ -22,7 +22,7 @@ const SUSPEND_MIN: Duration = Duration::from_millis(5);
 
 /// Smallest jump that counts as setting the clock. Slewing, at 0.05 %, stays below this between any
 /// two checks.
-const SET_MIN: Duration = Duration::from_millis(100);
+const CLOCK_JUMP_MIN: Duration = Duration::from_millis(100);
 
 /// A host stall or a change of the wall clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,16 +83,16 @@ impl StallWatch {
 
     /// Returns the stalls since the last check. `due` is when the thread intended to wake, or
     /// `None` if it did not intend to sleep.
-    pub(super) fn look(&mut self, due: Option<Instant>) -> impl Iterator<Item = Stall> + use<> {
+    pub(super) fn check(&mut self, due: Option<Instant>) -> impl Iterator<Item = Stall> + use<> {
         let at = Clocks::read();
         let before = std::mem::replace(&mut self.seen, at);
-        between(before, at, due, self.lateness)
+        stalls_between(before, at, due, self.lateness)
             .into_iter()
             .flatten()
     }
 }
 
-fn between(
+fn stalls_between(
     before: Clocks,
     at: Clocks,
     due: Option<Instant>,
@@ -114,13 +114,13 @@ fn between(
     } else {
         (expected - at.wall, false)
     };
-    let set = (by >= SET_MIN).then_some(Stall::ClockSet { by, forward });
+    let set = (by >= CLOCK_JUMP_MIN).then_some(Stall::ClockSet { by, forward });
     [suspended, late, set]
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Clocks, Stall, StallWatch, between};
+    use super::{Clocks, Stall, StallWatch, stalls_between};
     use quorum_core::Instant;
     use std::time::Duration;
 
@@ -138,26 +138,26 @@ mod tests {
         }
     }
 
-    fn told(at: Clocks, due: Option<u64>) -> Vec<Stall> {
+    fn detected(at: Clocks, due: Option<u64>) -> Vec<Stall> {
         let due = due.map(|due| Instant::since_zero(ms(due)));
-        let found = between(clocks(1000, 900, 5000), at, due, LATENESS);
+        let found = stalls_between(clocks(1000, 900, 5000), at, due, LATENESS);
         found.into_iter().flatten().collect()
     }
 
     #[test]
     fn a_wake_up_in_time_is_no_stall() {
-        assert_eq!(told(clocks(1300, 1200, 5300), Some(1290)), []);
+        assert_eq!(detected(clocks(1300, 1200, 5300), Some(1290)), []);
         // The thread is woken early by a response.
-        assert_eq!(told(clocks(1100, 1000, 5100), Some(1290)), []);
-        assert_eq!(told(clocks(1001, 901, 5001), None), []);
+        assert_eq!(detected(clocks(1100, 1000, 5100), Some(1290)), []);
+        assert_eq!(detected(clocks(1001, 901, 5001), None), []);
     }
 
     #[test]
-    fn a_late_timer_a_suspend_and_a_clock_that_was_set_are_told_apart() {
+    fn late_timer_suspend_and_clock_jump_are_distinguished() {
         let late = Stall::Late { by: ms(210) };
-        assert_eq!(told(clocks(1500, 1400, 5500), Some(1290)), [late]);
+        assert_eq!(detected(clocks(1500, 1400, 5500), Some(1290)), [late]);
         assert_eq!(
-            told(clocks(4300, 1200, 8300), Some(1290)),
+            detected(clocks(4300, 1200, 8300), Some(1290)),
             [Stall::Suspended { span: ms(3000) }]
         );
         for (wall, forward) in [(6300, true), (4300, false)] {
@@ -165,22 +165,26 @@ mod tests {
                 by: ms(1000),
                 forward,
             };
-            assert_eq!(told(clocks(1300, 1200, wall), Some(1290)), [set]);
+            assert_eq!(detected(clocks(1300, 1200, wall), Some(1290)), [set]);
         }
     }
 
     #[test]
-    fn a_thread_that_did_not_run_though_it_did_not_sleep_stood_still() {
+    fn delay_without_a_sleep_is_a_stall() {
         let late = Stall::Late { by: ms(300) };
-        assert_eq!(told(clocks(1300, 1200, 5300), None), [late]);
+        assert_eq!(detected(clocks(1300, 1200, 5300), None), [late]);
         // A deadline before the last check was already reported then.
-        assert_eq!(told(clocks(1010, 910, 5010), Some(400)), []);
+        assert_eq!(detected(clocks(1010, 910, 5010), Some(400)), []);
     }
 
     #[test]
-    fn a_watch_that_has_just_begun_has_nothing_to_tell() {
+    fn new_detector_reports_no_lateness() {
         let mut watch = StallWatch::new(Duration::from_secs(3600));
-        let told: Vec<Stall> = watch.look(None).collect();
-        assert!(!told.iter().any(|stall| matches!(stall, Stall::Late { .. })));
+        let stalls: Vec<Stall> = watch.check(None).collect();
+        assert!(
+            !stalls
+                .iter()
+                .any(|stall| matches!(stall, Stall::Late { .. }))
+        );
     }
 }

@@ -4,9 +4,9 @@
 //! layer also broadcasts each one as a device change (`SDEV_UA=POWER_ON_RESET_OCCURRED`).
 
 use super::alarm::Alarm;
-use super::driver::Wishes;
+use super::driver::Requests;
 use crate::host::netlink;
-use crate::host::realtime::{STACK_BYTES, make_thread_urgent, rest_if_long_at_work};
+use crate::host::realtime::{STACK_BYTES, make_thread_urgent, throttle_if_busy};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{NetlinkAddr, SockProtocol, recvfrom};
@@ -20,14 +20,14 @@ const KERNEL_GROUP: u32 = 1;
 /// Receive buffer size in bytes, which exceeds any message: the kernel allows 2 KiB of variables.
 const MESSAGE_MAX: usize = 8192;
 /// Interval at which the thread checks whether its arbiter still exists, in milliseconds.
-const LOOK_EVERY: u16 = 1000;
+const POLL_TIMEOUT_MS: u16 = 1000;
 
 /// Starts a thread that notifies the driver of each reset of `device` (`HOST:CHANNEL:TARGET:LUN`),
 /// for the arbiter's lifetime.
 ///
 /// # Errors
 /// Fails if the socket or the thread cannot be created.
-pub(super) fn listen(device: &str, wishes: Weak<Wishes>, alarm: Arc<Alarm>) -> io::Result<()> {
+pub(super) fn listen(device: &str, requests: Weak<Requests>, alarm: Arc<Alarm>) -> io::Result<()> {
     let socket = netlink::listen(SockProtocol::NetlinkKObjectUEvent, KERNEL_GROUP)?;
     let device = device.to_owned();
     std::thread::Builder::new()
@@ -35,29 +35,29 @@ pub(super) fn listen(device: &str, wishes: Weak<Wishes>, alarm: Arc<Alarm>) -> i
         .stack_size(STACK_BYTES)
         .spawn(move || {
             // The driver thread reports a failure on behalf of all threads.
-            let _said_by_the_driver = make_thread_urgent();
-            while let Some(wishes) = wishes.upgrade() {
-                if hears_of_reset(&socket, &device) {
-                    wishes.disk_was_reset.store(true, Ordering::Release);
+            let _reported_by_driver = make_thread_urgent();
+            while let Some(requests) = requests.upgrade() {
+                if poll_for_reset(&socket, &device) {
+                    requests.disk_was_reset.store(true, Ordering::Release);
                     alarm.ring();
                 }
                 // A device rescan can produce ten thousand messages at once.
-                rest_if_long_at_work();
+                throttle_if_busy();
             }
         })?;
     Ok(())
 }
 
 /// Waits briefly for a message, and returns whether it may indicate a reset of `device`.
-fn hears_of_reset(socket: &OwnedFd, device: &str) -> bool {
+fn poll_for_reset(socket: &OwnedFd, device: &str) -> bool {
     let mut waited_for = [PollFd::new(socket.as_fd(), PollFlags::POLLIN)];
     // After a signal or a timeout, the caller retries.
-    let _come = poll(&mut waited_for, PollTimeout::from(LOOK_EVERY));
+    let _ready = poll(&mut waited_for, PollTimeout::from(POLL_TIMEOUT_MS));
     let mut message = [0; MESSAGE_MAX];
     match recvfrom::<NetlinkAddr>(socket.as_raw_fd(), &mut message) {
         // Only the kernel has this address.
         Ok((length, Some(sender))) if sender.pid() == 0 => {
-            tells_of_reset(&message[..length], device)
+            is_reset_event(&message[..length], device)
         }
         // Messages were lost, and one of them may have been a reset.
         Err(Errno::ENOBUFS) => true,
@@ -67,7 +67,7 @@ fn hears_of_reset(socket: &OwnedFd, device: &str) -> bool {
 
 /// Returns whether a uevent reports a reset of `device`. A uevent is a header followed by
 /// NUL-terminated `NAME=VALUE` variables.
-fn tells_of_reset(message: &[u8], device: &str) -> bool {
+fn is_reset_event(message: &[u8], device: &str) -> bool {
     let mut variables = message.split(|byte| *byte == 0);
     let is_device = |path: &[u8]| {
         let name = path.rsplit(|byte| *byte == b'/').next();
@@ -80,10 +80,10 @@ fn tells_of_reset(message: &[u8], device: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::tells_of_reset;
+    use super::is_reset_event;
 
     #[test]
-    fn a_reset_is_told_from_other_changes_and_of_this_device_alone() {
+    fn only_a_reset_of_the_given_device_matches() {
         let message = |path: &str, what: &str| {
             let text = format!(
                 "change@{path}\0ACTION=change\0DEVPATH={path}\0SUBSYSTEM=scsi\0{what}\0SEQNUM=7\0"
@@ -92,11 +92,11 @@ mod tests {
         };
         let path = "/devices/pci0000:00/host2/target2:0:0/2:0:0:1";
         let reset = "SDEV_UA=POWER_ON_RESET_OCCURRED";
-        assert!(tells_of_reset(&message(path, reset), "2:0:0:1"));
-        assert!(!tells_of_reset(&message(path, reset), "2:0:0:0"));
-        assert!(!tells_of_reset(&message(path, reset), "0:0:1"));
+        assert!(is_reset_event(&message(path, reset), "2:0:0:1"));
+        assert!(!is_reset_event(&message(path, reset), "2:0:0:0"));
+        assert!(!is_reset_event(&message(path, reset), "0:0:1"));
         let other = "SDEV_UA=INQUIRY_DATA_HAS_CHANGED";
-        assert!(!tells_of_reset(&message(path, other), "2:0:0:1"));
-        assert!(!tells_of_reset(b"", "2:0:0:1"));
+        assert!(!is_reset_event(&message(path, other), "2:0:0:1"));
+        assert!(!is_reset_event(b"", "2:0:0:1"));
     }
 }

@@ -96,7 +96,7 @@ const TAIL_SIGNATURES: [Signature; 5] = [
 
 /// The md superblocks near the end of a disk, as (description, alignment, minimum distance from the
 /// end).
-const MD_AT_THE_END: [(&str, u64, u64); 2] = [
+const MD_TAIL_SUPERBLOCKS: [(&str, u64, u64); 2] = [
     ("an md member (1.0)", 4096, 8192),
     ("an md member (0.90)", 65_536, 65_536),
 ];
@@ -140,7 +140,7 @@ pub fn recognise(head: &[u8]) -> Vec<&'static str> {
 /// ends.
 fn recognise_tail(tail: &[u8], disk_bytes: u64) -> Vec<&'static str> {
     let mut found = matching(&TAIL_SIGNATURES, tail, |back| tail.len().checked_sub(back));
-    for (what, multiple, back) in MD_AT_THE_END {
+    for (what, multiple, back) in MD_TAIL_SUPERBLOCKS {
         let from_the_end = back + disk_bytes % multiple;
         let start = usize::try_from(from_the_end)
             .ok()
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn md_stands_on_a_round_place_whatever_the_size_of_the_disk() {
+    fn md_superblock_is_found_on_a_disk_of_unaligned_size() {
         let disk_bytes = (64 << 20) + 7 * 512;
         let mut tail = vec![0; 200_000];
         let at = tail.len() - 8192 - 7 * 512;

@@ -23,13 +23,13 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 /// Interval between two probes. Another process's probe also claims the device briefly.
-const BETWEEN: Duration = Duration::from_millis(100);
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum number of users listed in a message.
-const NAMED_MAX: usize = 4;
+const LISTED_MAX: usize = 4;
 
 /// Timeout for searching `/proc`, which can hang on a file system whose server is gone.
-const SEARCH_MAX: Duration = Duration::from_secs(2);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Describes what has claimed the device, or returns `None` if it is free. The device counts as
 /// claimed only if all `looks` probes find it busy.
@@ -37,12 +37,12 @@ const SEARCH_MAX: Duration = Duration::from_secs(2);
 /// # Errors
 /// Fails if the device cannot be opened for another reason, in which case its state is unknown.
 pub fn claimed(device: &Path, looks: u32) -> io::Result<Option<String>> {
-    for look in 1..=looks.max(1) {
+    for attempt in 1..=looks.max(1) {
         if !is_claimed(device)? {
             return Ok(None);
         }
-        if look < looks {
-            std::thread::sleep(BETWEEN);
+        if attempt < looks {
+            std::thread::sleep(PROBE_INTERVAL);
         }
     }
     let device_words = device.display();
@@ -75,12 +75,12 @@ pub fn keepers(device: &Path) -> String {
     std::thread::spawn(move || {
         let _nobody_waits_any_more = found_in.send(search(&device));
     });
-    let mut keepers = found.recv_timeout(SEARCH_MAX).unwrap_or_default();
+    let mut keepers = found.recv_timeout(SEARCH_TIMEOUT).unwrap_or_default();
     if keepers.is_empty() {
         return "by what, /proc does not show".to_owned();
     }
-    let more = keepers.len().saturating_sub(NAMED_MAX);
-    keepers.truncate(NAMED_MAX);
+    let more = keepers.len().saturating_sub(LISTED_MAX);
+    keepers.truncate(LISTED_MAX);
     let mut words = keepers.join(", ");
     if more > 0 {
         words.push_str(&format!(", and {more} more"));
@@ -96,7 +96,7 @@ pub fn processes(device: &Path) -> Vec<Pid> {
     };
     let mut numbers = vec![number];
     let table = Table::own().unwrap_or_default();
-    numbers.extend(mounted_at(&table, number).filter_map(|mount| own_number(&mount.at)));
+    numbers.extend(mounted_at(&table, number).filter_map(|mount| mounted_device_number(&mount.at)));
     let own = std::process::id();
     let uses = |pid: u32| {
         let of = |number: &u64| matches!(use_by(pid, *number), Use::Of(_));
@@ -111,7 +111,7 @@ pub fn processes(device: &Path) -> Vec<Pid> {
 /// Returns the device number of the files under a mount point, which on btrfs differs from the
 /// block device's. Returns `None` if nothing is mounted there, because the number would be that of
 /// the parent file system.
-fn own_number(at: &Path) -> Option<u64> {
+fn mounted_device_number(at: &Path) -> Option<u64> {
     let around = fs::metadata(at.parent()?).ok()?.dev();
     let inside = fs::metadata(at).ok()?.dev();
     (inside != around).then_some(inside)
@@ -143,18 +143,25 @@ fn search(device: &Path) -> Vec<String> {
     let mut keepers = mounts(number, &pids);
     keepers.extend(holders(number));
     // A file system that was shut down may fail to report its device number.
-    let mut silent = Vec::new();
+    let mut unconfirmed = Vec::new();
     for pid in pids {
         match use_by(pid, number) {
-            Use::Of(what) => keepers.push(format!("process {} has {what} in it", named(pid))),
-            Use::Unreadable(what) => silent.push(format!(
+            Use::Of(what) => keepers.push(format!(
+                "process {} has {what} in it",
+                describe_process(pid)
+            )),
+            Use::Unreadable(what) => unconfirmed.push(format!(
                 "perhaps process {}: {what} cannot be read",
-                named(pid)
+                describe_process(pid)
             )),
             Use::None => {}
         }
     }
-    if keepers.is_empty() { silent } else { keepers }
+    if keepers.is_empty() {
+        unconfirmed
+    } else {
+        keepers
+    }
 }
 
 pub(crate) fn pids() -> Vec<u32> {
@@ -167,7 +174,7 @@ pub(crate) fn pids() -> Vec<u32> {
 }
 
 /// Formats a process as `4711 (sleep)`.
-pub(crate) fn named(pid: u32) -> String {
+pub(crate) fn describe_process(pid: u32) -> String {
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     format!("{pid} ({})", name.trim())
 }
@@ -182,7 +189,7 @@ fn mounts(number: u64, pids: &[u32]) -> Vec<String> {
             format!(
                 "mounted on {} in the mount namespace of process {}",
                 mount.at.display(),
-                named(pid)
+                describe_process(pid)
             )
         }));
     }
@@ -198,8 +205,8 @@ fn major_minor(number: u64) -> String {
 }
 
 fn holders(number: u64) -> Vec<String> {
-    let folder = format!("/sys/dev/block/{}/holders", major_minor(number));
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let directory = format!("/sys/dev/block/{}/holders", major_minor(number));
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries
         .map(|entry| format!("held by /dev/{}", entry.file_name().display()))
         .collect()
@@ -238,12 +245,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_number_around_a_mount_is_not_its_own() {
-        assert_eq!(own_number(Path::new("/proc/self")), None);
+    fn plain_directory_has_no_mounted_device_number() {
+        assert_eq!(mounted_device_number(Path::new("/proc/self")), None);
     }
 
     #[test]
-    fn what_nobody_has_claimed_is_free_and_what_is_not_there_is_an_error() {
+    fn unclaimed_device_is_free_and_missing_device_is_an_error() {
         assert_eq!(claimed(Path::new("/proc/self/stat"), 1).unwrap(), None);
         assert!(claimed(Path::new("/nonexistent/device"), 3).is_err());
     }

@@ -195,7 +195,7 @@ a - b
     }
 
     #[test]
-    fn what_stands_on_a_mount_goes_before_it() {
+    fn child_mounts_are_listed_before_their_parent() {
         let table = Table::parse(TABLE);
         let number = libc::makedev(8, 17);
         let found = table.with_all_on(|mount| mount.is_on(number));

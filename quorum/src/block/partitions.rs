@@ -21,7 +21,7 @@ use std::process::{Command, Stdio};
 const ALIGN: u64 = 1 << 20;
 
 /// Minimum size of the data partition, in bytes. Less space than this is left to the log.
-const REST_MIN: u64 = 16 << 20;
+const DATA_BYTES_MIN: u64 = 16 << 20;
 
 /// Number of table entries. All tools expect 128 entries of 128 bytes.
 const ENTRIES: u32 = 128;
@@ -30,7 +30,7 @@ const TABLE_BYTES: usize = (ENTRIES * ENTRY_BYTES) as usize;
 const HEADER_BYTES: u32 = 92;
 
 /// The number of the data partition, which follows the log.
-const REST: u32 = 2;
+const DATA_PARTITION: u32 = 2;
 
 /// The "reserved" partition type, which no tool touches (8da63339-0007-60c0-c436-083ac8230908).
 const RESERVED: u128 = 0x0809_23c8_3a08_36c4_60c0_0007_8da6_3339;
@@ -63,7 +63,7 @@ pub fn lay_out(id: u128, disk_bytes: u64, block_bytes: u32, log_bytes: u64) -> O
     let log = ALIGN..ALIGN + log_bytes.next_multiple_of(ALIGN);
     let end = (blocks * block).checked_sub(ALIGN)? / ALIGN * ALIGN;
     let rest = log.end..end;
-    if rest.end < rest.start.checked_add(REST_MIN)? {
+    if rest.end < rest.start.checked_add(DATA_BYTES_MIN)? {
         return None;
     }
     let mut entries = vec![0; TABLE_BYTES];
@@ -78,7 +78,7 @@ pub fn lay_out(id: u128, disk_bytes: u64, block_bytes: u32, log_bytes: u64) -> O
         entry[16..32].copy_from_slice(&(id ^ number).to_le_bytes());
         entry[32..40].copy_from_slice(&(range.start / block).to_le_bytes());
         entry[40..48].copy_from_slice(&(range.end / block - 1).to_le_bytes());
-        let name = letters(name);
+        let name = utf16_le(name);
         entry[56..56 + name.len()].copy_from_slice(&name);
     }
     let entries_blocks = (TABLE_BYTES as u64).div_ceil(block);
@@ -103,7 +103,7 @@ pub fn lay_out(id: u128, disk_bytes: u64, block_bytes: u32, log_bytes: u64) -> O
         header.resize(block_bytes as usize, 0);
         header
     };
-    let mut head = protective(blocks, block_bytes as usize);
+    let mut head = protective_mbr(blocks, block_bytes as usize);
     head.extend(header(1, last, 2));
     head.extend(&entries);
     head.resize(head.len().next_multiple_of(block_bytes as usize), 0);
@@ -116,7 +116,7 @@ pub fn lay_out(id: u128, disk_bytes: u64, block_bytes: u32, log_bytes: u64) -> O
     Some(Layout { log, rest, table })
 }
 
-fn letters(name: &str) -> Vec<u8> {
+fn utf16_le(name: &str) -> Vec<u8> {
     name.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
@@ -137,7 +137,7 @@ pub fn log_of(disk: &dyn Storage) -> io::Result<Option<Range<u64>>> {
             let bytes = entry[at..at + 8].try_into().unwrap_or_default();
             u64::from_le_bytes(bytes)
         };
-        let name = letters(LOG_NAME);
+        let name = utf16_le(LOG_NAME);
         let is_ours = head[block..].starts_with(b"EFI PART")
             && entry.starts_with(&RESERVED.to_le_bytes())
             && entry[56..].starts_with(&name)
@@ -152,7 +152,7 @@ pub fn log_of(disk: &dyn Storage) -> io::Result<Option<Range<u64>>> {
 
 /// Builds the protective MBR, which shows tools without GPT support one partition that covers the
 /// disk.
-fn protective(blocks: u64, block_bytes: usize) -> Vec<u8> {
+fn protective_mbr(blocks: u64, block_bytes: usize) -> Vec<u8> {
     let mut first = vec![0; block_bytes];
     let covered = u32::try_from(blocks - 1).unwrap_or(u32::MAX);
     first[446..454].copy_from_slice(&[0, 0, 2, 0, 0xee, 0xff, 0xff, 0xff]);
@@ -170,18 +170,18 @@ fn protective(blocks: u64, block_bytes: usize) -> Vec<u8> {
 /// # Errors
 /// Fails if the disk does not exist.
 pub fn rest_of(disk: &Path) -> io::Result<Option<PathBuf>> {
-    if let Some(found) = find_rest(disk)? {
+    if let Some(found) = find_data_partition(disk)? {
         return Ok(Some(found));
     }
     // Unlike the kernel's own rescan, `partx` tolerates busy partitions and needs no GPT support in
     // the kernel.
-    let mut look = Command::new("partx");
-    look.arg("--update").arg(disk).process_group(0);
-    let _as_it_is = look.stdin(Stdio::null()).output()?;
-    find_rest(disk)
+    let mut rescan = Command::new("partx");
+    rescan.arg("--update").arg(disk).process_group(0);
+    let _as_it_is = rescan.stdin(Stdio::null()).output()?;
+    find_data_partition(disk)
 }
 
-fn find_rest(disk: &Path) -> io::Result<Option<PathBuf>> {
+fn find_data_partition(disk: &Path) -> io::Result<Option<PathBuf>> {
     let node = disk.canonicalize()?;
     let name = node.file_name().unwrap_or_default();
     let disk = Path::new("/sys/class/block").join(name);
@@ -194,9 +194,9 @@ fn find_rest(disk: &Path) -> io::Result<Option<PathBuf>> {
         };
         read("partition").or_else(mapped)?.trim().parse().ok()
     };
-    let entries = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = |directory: PathBuf| std::fs::read_dir(directory).into_iter().flatten().flatten();
     let mut found = entries(disk.clone()).chain(entries(disk.join("holders")));
-    let found = found.find(|entry| number(&entry.path()) == Some(REST));
+    let found = found.find(|entry| number(&entry.path()) == Some(DATA_PARTITION));
     Ok(found.map(|entry| Path::new("/dev").join(entry.file_name())))
 }
 
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn other_tools_read_the_table_as_it_was_meant() {
+    fn partx_reads_the_expected_partitions() {
         for block in [512, 4096] {
             let bytes = 100 * MIB + 4096;
             let layout = lay_out(7, bytes, block, 64 * MIB).unwrap();
@@ -240,13 +240,13 @@ mod tests {
             let mut partx = Command::new("partx");
             partx.args(["--raw", "--noheadings", "--output=START,SECTORS,NAME,TYPE"]);
             partx.args(["--sector-size", &block.to_string()]);
-            let said = partx.arg(&file).output();
+            let output = partx.arg(&file).output();
             std::fs::remove_file(&file).unwrap();
-            let said = String::from_utf8(said.unwrap().stdout).unwrap();
+            let output = String::from_utf8(output.unwrap().stdout).unwrap();
             // In units of 512 bytes.
             let expected = "2048 131072 cluster\\x20log 8da63339-0007-60c0-c436-083ac8230908\n\
                 133120 69632 cluster\\x20data 0fc63daf-8483-4772-8e79-3d69d8477de4\n";
-            assert_eq!(said, expected);
+            assert_eq!(output, expected);
         }
     }
 }

@@ -30,7 +30,7 @@ mod tests {
     use super::now;
 
     #[test]
-    fn never_goes_back() {
+    fn clock_is_monotonic() {
         let first = now();
         assert!(now() >= first);
     }

@@ -6,23 +6,23 @@
 //! from a crash.
 
 /// Installs a panic hook that aborts the whole process. Use it only in a dedicated process.
-pub(crate) fn end_with_any_thread() {
-    let tell = std::panic::take_hook();
+pub(crate) fn abort_on_panic() {
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tell(panic);
+        previous_hook(panic);
         std::process::abort();
     }));
 }
 
 #[cfg(test)]
 mod tests {
-    use super::end_with_any_thread;
+    use super::abort_on_panic;
     use nix::sys::signal::Signal;
     use std::os::unix::process::ExitStatusExt;
     use std::process::Command;
 
     #[test]
-    fn a_thread_takes_its_process_along() {
+    fn panicking_thread_aborts_the_process() {
         let ended = Command::new("/proc/self/exe")
             .args([
                 "--exact",
@@ -37,7 +37,7 @@ mod tests {
     #[test]
     #[ignore = "the test above starts it"]
     fn a_process_of_its_own() {
-        end_with_any_thread();
+        abort_on_panic();
         let thread = std::thread::spawn(|| panic!("on purpose"));
         assert!(thread.join().is_err());
     }

@@ -41,15 +41,15 @@ pub(crate) const HOST_FILES: &str = "QCTL_HOST_FILES";
 /// and runtime directories, so that one machine can simulate several hosts.
 #[must_use]
 pub fn host_files() -> Option<PathBuf> {
-    let folder = std::env::var_os(HOST_FILES)?;
-    (!folder.is_empty()).then(|| folder.into())
+    let root = std::env::var_os(HOST_FILES)?;
+    (!root.is_empty()).then(|| root.into())
 }
 
 /// Returns the `run` directory in [`host_files`], or else [`runtime_dir`]. Do not use it for the
 /// lock of an arbiter on a real disk, which must not depend on the environment.
 #[must_use]
 pub fn confined_runtime_dir() -> PathBuf {
-    host_files().map_or_else(runtime_dir, |folder| folder.join("run"))
+    host_files().map_or_else(runtime_dir, |root| root.join("run"))
 }
 
 fn reaches_disks() -> bool {
@@ -92,7 +92,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn who_can_reach_a_disk_has_one_place_whatever_the_environment_says() {
+    fn privileged_process_ignores_the_environment() {
         let elsewhere = |_: &str| Some("/elsewhere".into());
         assert_eq!(runtime_dir_of(true, &elsewhere), Path::new("/run/qctl"));
         assert_eq!(state_dir_of(true, &elsewhere), Path::new("/var/lib/qctl"));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relative_directory_in_the_environment_is_none() {
+    fn relative_directory_in_the_environment_is_ignored() {
         let relative = |_: &str| Some("here".into());
         assert!(runtime_dir_of(false, &relative).starts_with("/tmp"));
     }

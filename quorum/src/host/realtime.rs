@@ -126,35 +126,35 @@ pub(crate) fn make_thread_preferred() -> nix::Result<()> {
 }
 
 /// The window over which a real-time thread's processor use is measured.
-const STINT: Duration = Duration::from_millis(3);
+const BUSY_WINDOW: Duration = Duration::from_millis(3);
 
 /// How long a real-time thread sleeps after a busy window, so that ordinary threads can run.
-const REST: Duration = Duration::from_millis(1);
+const THROTTLE_SLEEP: Duration = Duration::from_millis(1);
 
 thread_local! {
     /// The start of this thread's current window, and its processor time at that point.
-    static STINT_BEGAN: Cell<(Instant, Duration)> = Cell::new((Instant::now(), worked()));
+    static STINT_BEGAN: Cell<(Instant, Duration)> = Cell::new((Instant::now(), thread_cpu_time()));
 }
 
 /// Sleeps briefly if the calling thread has hardly slept recently, and returns whether it did. Call
 /// this from real-time threads that may get unlimited work.
-pub(crate) fn rest_if_long_at_work() -> bool {
+pub(crate) fn throttle_if_busy() -> bool {
     let (began, worked_before) = STINT_BEGAN.get();
     let lasts = began.elapsed();
-    if lasts < STINT {
+    if lasts < BUSY_WINDOW {
         return false;
     }
-    let worked = worked();
+    let worked = thread_cpu_time();
     let is_long = worked.saturating_sub(worked_before) > lasts * 3 / 4;
     if is_long {
-        std::thread::sleep(REST);
+        std::thread::sleep(THROTTLE_SLEEP);
     }
     STINT_BEGAN.set((Instant::now(), worked));
     is_long
 }
 
 /// Returns the processor time used by this thread.
-fn worked() -> Duration {
+fn thread_cpu_time() -> Duration {
     // Every kernel has this clock. Without it, the thread is simply never throttled.
     let clock = ClockId::CLOCK_THREAD_CPUTIME_ID;
     clock.now().map(Duration::from).unwrap_or_default()
@@ -185,13 +185,13 @@ fn set_nice() -> nix::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::{
-        STINT, Unprivileged, has_capability, make_thread_preferred, make_thread_urgent,
-        rest_if_long_at_work, worked,
+        BUSY_WINDOW, Unprivileged, has_capability, make_thread_preferred, make_thread_urgent,
+        thread_cpu_time, throttle_if_busy,
     };
     use std::process::Command;
 
     #[test]
-    fn an_urgent_thread_is_urgent_or_the_refusal_names_what_it_takes() {
+    fn denied_real_time_priority_names_the_needed_capability() {
         let refused = std::thread::spawn(make_thread_urgent).join().unwrap();
         if let Err(Unprivileged { why, .. }) = refused {
             assert!(why.contains("CAP_SYS_NICE"), "{why}");
@@ -199,34 +199,34 @@ mod tests {
     }
 
     #[test]
-    fn a_capability_that_does_not_exist_is_not_had() {
+    fn unknown_capability_is_absent() {
         assert!(!has_capability(63));
     }
 
     #[test]
-    fn a_thread_that_always_has_work_rests_all_the_same() {
+    fn busy_thread_is_throttled() {
         let works = || {
             let mut rests = 0;
             while rests < 3 {
-                rests += usize::from(rest_if_long_at_work());
-                assert!(worked() < 3000 * STINT, "it does not rest");
+                rests += usize::from(throttle_if_busy());
+                assert!(thread_cpu_time() < 3000 * BUSY_WINDOW, "it does not rest");
             }
         };
         std::thread::spawn(works).join().unwrap();
     }
 
     #[test]
-    fn a_thread_that_sleeps_by_itself_does_not_rest() {
+    fn sleeping_thread_is_not_throttled() {
         let sleeps = || {
-            rest_if_long_at_work();
-            std::thread::sleep(2 * STINT);
-            rest_if_long_at_work()
+            throttle_if_busy();
+            std::thread::sleep(2 * BUSY_WINDOW);
+            throttle_if_busy()
         };
         assert!(!std::thread::spawn(sleeps).join().unwrap());
     }
 
     #[test]
-    fn what_a_preferred_thread_starts_is_ordinary() {
+    fn child_of_a_preferred_thread_has_normal_priority() {
         let starts = || {
             let _refused = make_thread_preferred();
             Command::new("nice").output().unwrap().stdout

@@ -126,7 +126,7 @@ impl Watchdog {
             timeout: Duration::ZERO,
             no_way_out,
         };
-        if let Err(error) = watchdog.support().and_then(must_outlive_a_crash) {
+        if let Err(error) = watchdog.support().and_then(require_magic_close) {
             watchdog.disarm()?;
             return Err(error);
         }
@@ -160,7 +160,9 @@ impl Watchdog {
 
     /// Restarts the watchdog's timer.
     pub(crate) fn pet(&mut self) -> Result<(), WatchdogError> {
-        self.device.write_all(b"1").map_err(device("petting it"))
+        self.device
+            .write_all(b"1")
+            .map_err(device_error("petting it"))
     }
 
     /// Returns whether the watchdog, if petted at `at`, would still fire before another node may
@@ -173,7 +175,9 @@ impl Watchdog {
 
     /// Disarms the watchdog with the magic close, which has no effect under nowayout.
     pub(crate) fn disarm(mut self) -> Result<(), WatchdogError> {
-        self.device.write_all(b"V").map_err(device("disarming it"))
+        self.device
+            .write_all(b"V")
+            .map_err(device_error("disarming it"))
     }
 
     /// Returns the driver's capability flags.
@@ -181,7 +185,7 @@ impl Watchdog {
         let mut info = ioctl::Info::default();
         // SAFETY: the descriptor is open, and the kernel writes one `Info` to this live address.
         unsafe { ioctl::get_support(self.device.as_raw_fd(), &raw mut info) }
-            .map_err(|errno| device("asking what it can do")(errno.into()))?;
+            .map_err(|errno| device_error("asking what it can do")(errno.into()))?;
         Ok(info.options)
     }
 
@@ -191,24 +195,24 @@ impl Watchdog {
         // SAFETY: the descriptor is open, and the kernel reads and writes one int at this live
         // address.
         unsafe { ioctl::set_timeout(fd, &raw mut set) }
-            .map_err(|errno| device("setting its timeout")(errno.into()))?;
+            .map_err(|errno| device_error("setting its timeout")(errno.into()))?;
         let mut took = 0;
         // SAFETY: the descriptor is open, and the kernel writes one int to this live address.
         unsafe { ioctl::get_timeout(fd, &raw mut took) }
-            .map_err(|errno| device("reading its timeout back")(errno.into()))?;
+            .map_err(|errno| device_error("reading its timeout back")(errno.into()))?;
         Ok(took)
     }
 }
 
-fn must_outlive_a_crash(options: u32) -> Result<(), WatchdogError> {
+fn require_magic_close(options: u32) -> Result<(), WatchdogError> {
     if options & MAGIC_CLOSE != 0 {
         return Ok(());
     }
     let why = "its driver stops the timer when the device is closed, and so when qctl crashes (no WDIOF_MAGICCLOSE)";
-    Err(device("using it")(std::io::Error::other(why)))
+    Err(device_error("using it")(std::io::Error::other(why)))
 }
 
-fn device(doing: &'static str) -> impl Fn(std::io::Error) -> WatchdogError {
+fn device_error(doing: &'static str) -> impl Fn(std::io::Error) -> WatchdogError {
     move |source| WatchdogError::Device { doing, source }
 }
 
@@ -218,7 +222,7 @@ fn open(path: &Path) -> Result<File, WatchdogError> {
             let who = "systemd (RuntimeWatchdogSec=), watchdogd, wdmd, sbd or another arbiter";
             WatchdogError::Busy { who }
         } else {
-            device("opening it")(source)
+            device_error("opening it")(source)
         }
     })
 }
@@ -227,7 +231,7 @@ fn open(path: &Path) -> Result<File, WatchdogError> {
 ///
 /// # Errors
 /// Returns [`WatchdogError::NoRoom`] if none is.
-pub(crate) fn has_room(times: &Times) -> Result<(), WatchdogError> {
+pub(crate) fn check_timeout_fits(times: &Times) -> Result<(), WatchdogError> {
     timeout_seconds(times).map(drop)
 }
 
@@ -287,7 +291,7 @@ fn has_no_way_out(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{
-        Watchdog, WatchdogError, WatchdogOptions, budget, fits, longest_gap, must_outlive_a_crash,
+        Watchdog, WatchdogError, WatchdogOptions, budget, fits, longest_gap, require_magic_close,
         timeout_seconds,
     };
     use crate::host::now;
@@ -314,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn fires_before_another_may_own_the_disk_and_not_on_a_healthy_defender() {
+    fn timeout_lies_between_the_pet_interval_and_the_budget() {
         let times = times(2000, 1500);
         let seconds = timeout_seconds(&times).unwrap();
         assert_eq!(seconds, 3);
@@ -325,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pet_that_would_outlive_the_proof_and_the_stop_time_is_left_out() {
+    fn pet_is_skipped_if_the_watchdog_would_fire_too_late() {
         let watchdog = Watchdog {
             device: File::open("/dev/null").unwrap(),
             timeout: Duration::from_secs(3),
@@ -341,8 +345,8 @@ mod tests {
     #[test]
     fn a_driver_that_a_crash_disarms_is_refused() {
         // The flags of softdog: settable timeout, keep-alive and magic close.
-        assert!(must_outlive_a_crash(0x8180).is_ok());
-        let refused = must_outlive_a_crash(0x8080).unwrap_err();
+        assert!(require_magic_close(0x8180).is_ok());
+        let refused = require_magic_close(0x8080).unwrap_err();
         assert!(
             refused.to_string().contains("WDIOF_MAGICCLOSE"),
             "{refused}"
@@ -350,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_does_not_say_what_it_can_do_is_not_armed() {
+    fn device_that_reports_no_capabilities_is_not_armed() {
         let options = WatchdogOptions {
             path: "/dev/null".into(),
             accept_no_way_out: false,

@@ -67,7 +67,7 @@ impl Cgroup {
     }
 
     /// Opens `cgroup.procs`, to which a process writes `0` to join this cgroup.
-    pub(crate) fn entrance(&self) -> io::Result<File> {
+    pub(crate) fn open_procs_file(&self) -> io::Result<File> {
         OpenOptions::new()
             .write(true)
             .open(self.file("cgroup.procs"))
@@ -83,7 +83,7 @@ impl Cgroup {
 
     /// Returns whether a freeze has been requested. Returns false if the cgroup no longer exists.
     #[cfg(feature = "cluster")]
-    pub(crate) fn is_to_be_frozen(&self) -> bool {
+    pub(crate) fn is_freeze_requested(&self) -> bool {
         read_to_string(self.file("cgroup.freeze")).is_ok_and(|text| text.trim() == "1")
     }
 
@@ -101,7 +101,7 @@ impl Cgroup {
 
     /// Moves process `pid` into this cgroup.
     #[cfg(feature = "cluster")]
-    pub(crate) fn take_in(&self, pid: Pid) -> io::Result<()> {
+    pub(crate) fn add_process(&self, pid: Pid) -> io::Result<()> {
         self.write("cgroup.procs", &pid.to_string())
     }
 
@@ -115,7 +115,7 @@ impl Cgroup {
     /// Returns the processes in this cgroup and all its descendants.
     pub(crate) fn processes(&self) -> Vec<Pid> {
         let mut found = self.own_processes();
-        for below in self.below() {
+        for below in self.children() {
             found.extend(below.processes());
         }
         found
@@ -126,14 +126,14 @@ impl Cgroup {
     /// # Errors
     /// Fails if a process remains or the cgroup does not exist.
     pub fn remove(&self) -> io::Result<()> {
-        for below in self.below() {
+        for below in self.children() {
             below.remove()?;
         }
         remove_dir(&self.directory)
     }
 
     /// Returns the direct child cgroups.
-    pub(crate) fn below(&self) -> impl Iterator<Item = Self> {
+    pub(crate) fn children(&self) -> impl Iterator<Item = Self> {
         let entries = read_dir(&self.directory).into_iter().flatten().flatten();
         let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         directories.map(|entry| Self::at(entry.path()))

@@ -16,7 +16,7 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 /// Maximum number of read attempts. A write takes far less time than this many reads.
-const LOOKS_MAX: usize = 100;
+const READ_ATTEMPTS_MAX: usize = 100;
 
 /// A handle to the shared memory that holds the deadline.
 #[derive(Debug)]
@@ -35,14 +35,17 @@ impl Deadline {
     }
 
     /// Opens the deadline that another process of the same user holds as descriptor `number`.
-    pub(crate) fn of(process: i32, number: std::os::fd::RawFd) -> std::io::Result<Self> {
+    pub(crate) fn open_in_process(
+        process: i32,
+        number: std::os::fd::RawFd,
+    ) -> std::io::Result<Self> {
         let path = format!("/proc/{process}/fd/{number}");
         let file = File::options().read(true).write(true).open(path)?;
         Ok(Self(file))
     }
 
     /// Returns the descriptor number by which other processes open the deadline.
-    pub(crate) fn number(&self) -> std::os::fd::RawFd {
+    pub(crate) fn raw_fd(&self) -> std::os::fd::RawFd {
         std::os::fd::AsRawFd::as_raw_fd(&self.0)
     }
 
@@ -70,10 +73,10 @@ impl Deadline {
     /// Returns the current deadline, or `None` if the memory holds no valid value.
     pub(crate) fn get(&self) -> Option<Instant> {
         let mut bytes = [[0; 8]; 2];
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..READ_ATTEMPTS_MAX {
             self.0.read_exact_at(bytes.as_flattened_mut(), 0).ok()?;
-            let [point, turned] = bytes.map(u64::from_be_bytes);
-            if point == !turned {
+            let [point, inverted] = bytes.map(u64::from_be_bytes);
+            if point == !inverted {
                 return Some(Instant::since_zero(Duration::from_nanos(point)));
             }
         }
@@ -95,9 +98,10 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn every_process_sees_the_last_point_and_none_that_was_written_in_part() {
+    fn readers_see_the_latest_deadline_and_reject_torn_writes() {
         let ours = Deadline::new().unwrap();
-        let theirs = Deadline::of(nix::unistd::getpid().as_raw(), ours.number()).unwrap();
+        let theirs =
+            Deadline::open_in_process(nix::unistd::getpid().as_raw(), ours.raw_fd()).unwrap();
         assert_eq!(theirs.get(), Some(Instant::ZERO));
         let point = Instant::since_zero(Duration::from_nanos(1_234_567_890_123));
         theirs.prolong(point).unwrap();

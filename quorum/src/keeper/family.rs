@@ -10,7 +10,7 @@
 //! Waiting for blocked threads would make the most important stop depend on a broken disk.
 
 use super::cgroup::Cgroup;
-use super::processes::{Doing, below, threads, walk};
+use super::processes::{ThreadState, descendants, threads, walk};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
@@ -24,23 +24,23 @@ pub(crate) struct Family {
 
 /// Number of consecutive scans that must find the family quiescent. A process that is forked while
 /// /proc is read can be missed once, but not twice.
-const LOOKS: u32 = 2;
+const QUIESCENT_SCANS: u32 = 2;
 
 /// The progress of a freeze.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Freezing {
-    silent_looks: u32,
+    quiescent_scans: u32,
 }
 
 impl Freezing {
     /// Makes one freezing pass over all members, and returns whether the family is quiescent.
-    pub(crate) fn go_on(&mut self, family: &Family) -> bool {
-        self.silent_looks = if family.freeze() {
-            self.silent_looks + 1
+    pub(crate) fn advance(&mut self, family: &Family) -> bool {
+        self.quiescent_scans = if family.freeze() {
+            self.quiescent_scans + 1
         } else {
             0
         };
-        self.silent_looks >= LOOKS
+        self.quiescent_scans >= QUIESCENT_SCANS
     }
 }
 
@@ -52,7 +52,7 @@ impl Family {
     /// Returns the current members.
     pub(crate) fn members(&self) -> BTreeSet<Pid> {
         let mut members = self.in_cgroup();
-        members.extend(self.keeper.map(below).unwrap_or_default());
+        members.extend(self.keeper.map(descendants).unwrap_or_default());
         members
     }
 
@@ -65,23 +65,25 @@ impl Family {
         });
         let inside = self.in_cgroup();
         // Freezing a cgroup wakes its sleeping threads, which then sleep again in the freezer.
-        let runs = |pid: &Pid| threads(*pid).contains(&Doing::Runs);
-        let mut silent = frozen || !inside.iter().any(runs);
+        let runs = |pid: &Pid| threads(*pid).contains(&ThreadState::Running);
+        let mut quiescent = frozen || !inside.iter().any(runs);
         // A stopped process cannot fork, so stop each one before listing its children.
-        self.walk_below(|pid| {
-            let stands = |doing: &Doing| !matches!(doing, Doing::Runs | Doing::Sleeps);
-            if !inside.contains(&pid) && !threads(pid).iter().all(stands) {
-                silent = false;
+        self.walk_descendants(|pid| {
+            let is_halted = |state: &ThreadState| {
+                !matches!(state, ThreadState::Running | ThreadState::Sleeping)
+            };
+            if !inside.contains(&pid) && !threads(pid).iter().all(is_halted) {
+                quiescent = false;
                 let _gone = kill(pid, Signal::SIGSTOP);
             }
         });
-        silent
+        quiescent
     }
 
     /// Resumes every member.
     pub(crate) fn thaw(&self) {
         let inside = self.in_cgroup();
-        self.walk_below(|pid| {
+        self.walk_descendants(|pid| {
             if !inside.contains(&pid) {
                 let _gone = kill(pid, Signal::SIGCONT);
             }
@@ -106,7 +108,7 @@ impl Family {
     }
 
     /// Kills every member, and removes the cgroup if none was left. Returns whether none was left.
-    pub(crate) fn end(&self) -> bool {
+    pub(crate) fn destroy(&self) -> bool {
         let nobody_left = self.kill() == 0;
         if let Some(cgroup) = self.cgroup.as_ref().filter(|_| nobody_left) {
             // Even if the removal fails, the next user of this name finds the cgroup empty.
@@ -117,13 +119,13 @@ impl Family {
 
     /// Like `destroy`, for a keeper that has no descendants: kills only the processes in the
     /// cgroup.
-    pub(crate) fn end_childless(&self) -> bool {
-        Self::new(None, self.cgroup.clone()).end()
+    pub(crate) fn destroy_cgroup(&self) -> bool {
+        Self::new(None, self.cgroup.clone()).destroy()
     }
 
-    fn walk_below(&self, show: impl FnMut(Pid)) {
+    fn walk_descendants(&self, visit: impl FnMut(Pid)) {
         if let Some(keeper) = self.keeper {
-            walk(keeper, show);
+            walk(keeper, visit);
         }
     }
 

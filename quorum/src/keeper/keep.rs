@@ -24,10 +24,10 @@
 use super::cgroup::Cgroup;
 use super::deadline::Deadline;
 use super::family::{Family, Freezing};
-use super::leash::{
-    be_born_in, begin_in, default_sigchld, die_with_parent, inherited, unblock_signals,
-};
 use super::message::{KeeperOrder, Report, UNPROVED};
+use super::pre_exec::{
+    default_sigchld, die_with_parent, enter_cgroup, inherited, spawn_in_cgroup, unblock_signals,
+};
 use super::terminal::Terminal;
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
@@ -57,15 +57,15 @@ const READS_MAX: usize = 4096;
 
 /// Initial interval between SIGKILL passes. It starts short to catch newly forked processes, and
 /// then backs off for processes that are blocked in the kernel.
-const KILL_AGAIN: Duration = Duration::from_millis(2);
-const KILL_AGAIN_MAX: Duration = Duration::from_secs(1);
+const KILL_INTERVAL: Duration = Duration::from_millis(2);
+const KILL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Interval between checks of whether a freeze has completed.
-const FREEZE_AGAIN: Duration = Duration::from_millis(1);
+const FREEZE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Interval between checks that a frozen command is still frozen. Other processes can resume it
 /// with a signal or a write to its cgroup.
-const FROZEN_LOOK: Duration = Duration::from_secs(1);
+const FROZEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to wait for the freeze that precedes a kill. After that the command is killed anyway.
 const FREEZE_MAX: Duration = Duration::from_millis(100);
@@ -116,7 +116,7 @@ struct Keeper {
     channel: UnixStream,
     received: Vec<u8>,
     /// Whether the program has died, so that no more orders will arrive.
-    is_alone: bool,
+    is_orphaned: bool,
     timer: TimerFd,
     children: SignalFd,
     until: Duration,
@@ -126,15 +126,15 @@ struct Keeper {
     /// The command's PID, once started. The command leads its own process group.
     command: Option<Pid>,
     family: Family,
-    ending: Ending,
-    frost: Frost,
+    termination: Termination,
+    freeze_state: FreezeState,
 }
 
 /// The progress of terminating the command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Ending {
+enum Termination {
     /// Termination has not begun.
-    Not,
+    NotRequested,
     /// SIGTERM was sent, and SIGKILL follows at `kill_at`.
     Terminating { kill_at: Duration },
     /// The command is being frozen. It is killed once frozen, or at `kill_at` at the latest.
@@ -148,25 +148,25 @@ enum Ending {
 
 /// Whether the command is frozen.
 #[derive(Clone, Copy, Debug)]
-enum Frost {
+enum FreezeState {
     /// The command may run.
-    Not,
+    Thawed,
     /// The command's processes are being frozen.
-    Coming {
+    InProgress {
         freezing: Freezing,
         again_at: Duration,
     },
     /// All processes are frozen, and are checked again at `check_at`.
-    There { look_at: Duration },
+    Frozen { check_at: Duration },
 }
 
 /// The result of a non-blocking wait for children.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reaped {
     /// A child exited with the given status (128 + n after signal n).
-    One(Pid, u8),
+    Exited(Pid, u8),
     /// A child was stopped by a signal.
-    Stood(Pid),
+    Stopped(Pid),
     /// There are children, but none has exited.
     NoneYet,
     /// No children are left, and therefore no descendants.
@@ -206,7 +206,7 @@ impl Keeper {
         Ok(Self {
             channel,
             received: Vec::new(),
-            is_alone: false,
+            is_orphaned: false,
             timer: TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?,
             children: SignalFd::with_flags(&child, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?,
             until: charge.until,
@@ -215,8 +215,8 @@ impl Keeper {
             terminal,
             command: None,
             family: Family::new(Some(Pid::this()), cgroup),
-            ending: Ending::Not,
-            frost: Frost::Not,
+            termination: Termination::NotRequested,
+            freeze_state: FreezeState::Thawed,
         })
     }
 
@@ -229,7 +229,7 @@ impl Keeper {
             Ok(pid) => pid,
             Err(error) => {
                 let errno = error.raw_os_error().unwrap_or(0);
-                self.family.end_childless();
+                self.family.destroy_cgroup();
                 self.report(Report::NotStarted { errno });
                 return Ok(());
             }
@@ -242,23 +242,25 @@ impl Keeper {
         if self.at_the_end == AtTheEnd::Freeze {
             // Raise the priority (best effort) to meet the deadline on a busy host. The command
             // keeps its normal priority.
-            let _as_it_is = make_thread_preferred();
+            let _best_effort = make_thread_preferred();
         }
         let status = self.keep(pid)?;
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
         }
-        self.family.end_childless();
+        self.family.destroy_cgroup();
         self.report(Report::Ended { status });
         Ok(())
     }
 
     /// Returns whether the deadline is still ahead and no stop has been requested.
     fn may_start(&mut self) -> bool {
-        self.hear();
+        self.read_orders();
         let at = clock();
-        self.look_at_deadline(at);
-        self.ending == Ending::Not && matches!(self.frost, Frost::Not) && at < self.until
+        self.refresh_deadline(at);
+        self.termination == Termination::NotRequested
+            && matches!(self.freeze_state, FreezeState::Thawed)
+            && at < self.until
     }
 
     /// Supervises the command until no descendant is left, and returns its exit status.
@@ -266,14 +268,17 @@ impl Keeper {
         let mut status = None;
         loop {
             match reap() {
-                Reaped::One(ended, with) => {
+                Reaped::Exited(ended, with) => {
                     if ended == pid {
                         status = Some(with);
                     }
                     continue;
                 }
-                Reaped::Stood(stopped) => {
-                    if stopped == pid && self.ending == Ending::Not && self.terminal.is_some() {
+                Reaped::Stopped(stopped) => {
+                    if stopped == pid
+                        && self.termination == Termination::NotRequested
+                        && self.terminal.is_some()
+                    {
                         // Stopped by ^Z, or by reading before it owned the terminal. No other
                         // process would resume it.
                         let _gone = killpg(pid, Signal::SIGCONT);
@@ -286,20 +291,20 @@ impl Keeper {
                 Reaped::NoneYet => {}
             }
             // An extension that arrived in time counts, however late this process is scheduled.
-            self.hear();
+            self.read_orders();
             let at = clock();
-            self.look_at_deadline(at);
-            if !matches!(self.ending, Ending::Killing { .. }) {
-                self.see_to_frost(at);
+            self.refresh_deadline(at);
+            if !matches!(self.termination, Termination::Killing { .. }) {
+                self.poll_freeze(at);
             }
-            self.act_on_time(at);
+            self.handle_timers(at);
             self.wait(at)?;
         }
     }
 
     /// Rereads the shared deadline once the known one has expired. Extending the shared deadline
     /// wakes no keeper.
-    fn look_at_deadline(&mut self, at: Duration) {
+    fn refresh_deadline(&mut self, at: Duration) {
         if at >= self.until
             && let Some(until) = self.deadline.as_ref().and_then(Deadline::get)
         {
@@ -307,50 +312,54 @@ impl Keeper {
         }
     }
 
-    fn act_on_time(&mut self, at: Duration) {
-        match self.ending {
-            Ending::Not if at >= self.until => self.fence(true),
-            Ending::Terminating { kill_at } if at >= kill_at => self.kill(),
-            Ending::Terminating { kill_at } if at >= self.until => match self.at_the_end {
+    fn handle_timers(&mut self, at: Duration) {
+        match self.termination {
+            Termination::NotRequested if at >= self.until => self.fence(true),
+            Termination::Terminating { kill_at } if at >= kill_at => self.kill(),
+            Termination::Terminating { kill_at } if at >= self.until => match self.at_the_end {
                 AtTheEnd::Stop { grace } => {
                     let sooner = kill_at.min(self.until + grace);
-                    self.ending = Ending::Terminating { kill_at: sooner };
+                    self.termination = Termination::Terminating { kill_at: sooner };
                 }
                 // The deadline also cuts a clean stop short.
                 AtTheEnd::Freeze => self.kill(),
             },
-            Ending::Freezing { kill_at } if at >= kill_at => self.kill_now(),
-            Ending::Killing { again_at, interval } if at >= again_at => {
+            Termination::Freezing { kill_at } if at >= kill_at => self.kill_now(),
+            Termination::Killing { again_at, interval } if at >= again_at => {
                 self.family.kill();
-                let interval = (interval * 2).min(KILL_AGAIN_MAX);
-                self.ending = Ending::Killing {
+                let interval = (interval * 2).min(KILL_INTERVAL_MAX);
+                self.termination = Termination::Killing {
                     again_at: at + interval,
                     interval,
                 };
             }
-            Ending::Not
-            | Ending::Terminating { .. }
-            | Ending::Freezing { .. }
-            | Ending::Killing { .. } => {}
+            Termination::NotRequested
+            | Termination::Terminating { .. }
+            | Termination::Freezing { .. }
+            | Termination::Killing { .. } => {}
         }
     }
 
     /// Returns when the next timer is due.
     fn due(&self, at: Duration) -> Duration {
-        let frost = match self.frost {
-            Frost::Not => None,
-            Frost::Coming { again_at, .. } => Some(again_at),
-            Frost::There { look_at } => Some(look_at),
+        let freeze_due = match self.freeze_state {
+            FreezeState::Thawed => None,
+            FreezeState::InProgress { again_at, .. } => Some(again_at),
+            FreezeState::Frozen { check_at } => Some(check_at),
         };
-        let ending = match self.ending {
+        let ending = match self.termination {
             // A frozen command has no deadline to wait for.
-            Ending::Not => frost.is_none().then_some(self.until),
-            Ending::Terminating { kill_at } if self.until > at => Some(kill_at.min(self.until)),
-            Ending::Terminating { kill_at } | Ending::Freezing { kill_at } => Some(kill_at),
-            Ending::Killing { again_at, .. } => return again_at,
+            Termination::NotRequested => freeze_due.is_none().then_some(self.until),
+            Termination::Terminating { kill_at } if self.until > at => {
+                Some(kill_at.min(self.until))
+            }
+            Termination::Terminating { kill_at } | Termination::Freezing { kill_at } => {
+                Some(kill_at)
+            }
+            Termination::Killing { again_at, .. } => return again_at,
         };
-        let due = frost.into_iter().chain(ending).min();
-        due.unwrap_or(at + FROZEN_LOOK)
+        let due = freeze_due.into_iter().chain(ending).min();
+        due.unwrap_or(at + FROZEN_CHECK_INTERVAL)
     }
 
     /// Blocks until a child exits, an order arrives or a timer is due.
@@ -363,7 +372,7 @@ impl Keeper {
             PollFd::new(self.children.as_fd(), PollFlags::POLLIN),
         ];
         // A dead program's socket stays readable forever, so stop polling it.
-        if !self.is_alone && !matches!(self.ending, Ending::Killing { .. }) {
+        if !self.is_orphaned && !matches!(self.termination, Termination::Killing { .. }) {
             waited_for.push(PollFd::new(self.channel.as_fd(), PollFlags::POLLIN));
         }
         match poll(&mut waited_for, PollTimeout::NONE) {
@@ -375,30 +384,30 @@ impl Keeper {
     }
 
     /// Reads and executes all pending orders.
-    fn hear(&mut self) {
+    fn read_orders(&mut self) {
         let mut bytes = [0; LINE_MAX];
         for _ in 0..READS_MAX {
             match self.channel.read(&mut bytes) {
-                Ok(0) => return self.be_alone(),
+                Ok(0) => return self.handle_parent_death(),
                 Ok(count) => self.received.extend_from_slice(&bytes[..count]),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => return self.be_alone(),
+                Err(_) => return self.handle_parent_death(),
             }
-            self.obey_received();
+            self.handle_buffered_orders();
         }
     }
 
-    fn be_alone(&mut self) {
-        self.is_alone = true;
+    fn handle_parent_death(&mut self) {
+        self.is_orphaned = true;
         self.kill();
     }
 
-    fn obey_received(&mut self) {
+    fn handle_buffered_orders(&mut self) {
         while let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = self.received.drain(..=end).collect();
             match std::str::from_utf8(&line).ok().and_then(KeeperOrder::parse) {
-                Some(order) => self.obey(order),
+                Some(order) => self.handle_order(order),
                 // The peer is broken or is not our program, so no deadline can be trusted.
                 None => self.kill(),
             }
@@ -408,12 +417,14 @@ impl Keeper {
         }
     }
 
-    fn obey(&mut self, order: KeeperOrder) {
+    fn handle_order(&mut self, order: KeeperOrder) {
         match order {
             KeeperOrder::Until(at) => self.until = self.until.max(at),
             KeeperOrder::Fence => self.fence(false),
             KeeperOrder::Thaw(until) => self.thaw(until),
-            KeeperOrder::Stop(_) if !matches!(self.frost, Frost::Not) => self.kill(),
+            KeeperOrder::Stop(_) if !matches!(self.freeze_state, FreezeState::Thawed) => {
+                self.kill();
+            }
             KeeperOrder::Stop(grace) => self.terminate(grace, false),
             KeeperOrder::Kill => self.kill(),
         }
@@ -429,9 +440,9 @@ impl Keeper {
 
     fn terminate(&mut self, grace: Duration, unproved: bool) {
         let kill_at = clock() + grace;
-        match self.ending {
-            Ending::Not => {
-                self.ending = Ending::Terminating { kill_at };
+        match self.termination {
+            Termination::NotRequested => {
+                self.termination = Termination::Terminating { kill_at };
                 if let Some(pid) = self.command {
                     // SIGCONT follows because a stopped command cannot handle SIGTERM.
                     let _gone = killpg(pid, Signal::SIGTERM);
@@ -439,65 +450,65 @@ impl Keeper {
                     self.report(Report::Terminating { unproved });
                 }
             }
-            Ending::Terminating { kill_at: before } => {
+            Termination::Terminating { kill_at: before } => {
                 let kill_at = kill_at.min(before);
-                self.ending = Ending::Terminating { kill_at };
+                self.termination = Termination::Terminating { kill_at };
             }
-            Ending::Freezing { .. } | Ending::Killing { .. } => {}
+            Termination::Freezing { .. } | Termination::Killing { .. } => {}
         }
     }
 
     /// Starts freezing all processes of the command.
     fn freeze(&mut self) {
-        if matches!(self.frost, Frost::Not) {
+        if matches!(self.freeze_state, FreezeState::Thawed) {
             let at = clock();
-            self.frost = Frost::Coming {
+            self.freeze_state = FreezeState::InProgress {
                 freezing: Freezing::default(),
                 again_at: at,
             };
-            self.see_to_frost(at);
+            self.poll_freeze(at);
         }
     }
 
     /// Advances a freeze in progress, or checks that a frozen command is still frozen.
-    fn see_to_frost(&mut self, at: Duration) {
-        match self.frost {
-            Frost::Coming { freezing, again_at } if at >= again_at => {
+    fn poll_freeze(&mut self, at: Duration) {
+        match self.freeze_state {
+            FreezeState::InProgress { freezing, again_at } if at >= again_at => {
                 self.freeze_more(freezing, at);
             }
-            Frost::There { look_at } if at >= look_at => {
+            FreezeState::Frozen { check_at } if at >= check_at => {
                 if self.family.freeze() {
-                    let look_at = at + FROZEN_LOOK;
-                    self.frost = Frost::There { look_at };
+                    let check_at = at + FROZEN_CHECK_INTERVAL;
+                    self.freeze_state = FreezeState::Frozen { check_at };
                 } else {
                     self.freeze_more(Freezing::default(), at);
                 }
             }
-            Frost::Not | Frost::Coming { .. } | Frost::There { .. } => {}
+            FreezeState::Thawed | FreezeState::InProgress { .. } | FreezeState::Frozen { .. } => {}
         }
     }
 
     fn freeze_more(&mut self, mut freezing: Freezing, at: Duration) {
-        if !freezing.go_on(&self.family) {
+        if !freezing.advance(&self.family) {
             // The processes need CPU time to freeze, so pause at least as long as this scan took.
             let done = clock();
-            let again_at = done + FREEZE_AGAIN.max(done.saturating_sub(at));
-            self.frost = Frost::Coming { freezing, again_at };
+            let again_at = done + FREEZE_POLL_INTERVAL.max(done.saturating_sub(at));
+            self.freeze_state = FreezeState::InProgress { freezing, again_at };
             return;
         }
-        let look_at = at + FROZEN_LOOK;
-        self.frost = Frost::There { look_at };
+        let check_at = at + FROZEN_CHECK_INTERVAL;
+        self.freeze_state = FreezeState::Frozen { check_at };
         self.report(Report::Frozen);
-        if matches!(self.ending, Ending::Freezing { .. }) {
+        if matches!(self.termination, Termination::Freezing { .. }) {
             self.kill_now();
         }
     }
 
     fn thaw(&mut self, until: Duration) {
         self.until = self.until.max(until);
-        if self.ending == Ending::Not && clock() < self.until {
+        if self.termination == Termination::NotRequested && clock() < self.until {
             // Thaw in any case: the parent may have frozen the command itself.
-            self.frost = Frost::Not;
+            self.freeze_state = FreezeState::Thawed;
             self.family.thaw();
             self.report(Report::Thawed);
         }
@@ -506,21 +517,21 @@ impl Keeper {
     /// Kills the command. In freeze mode the command is frozen first, because a large process takes
     /// long to die and must do no harm in the meantime.
     fn kill(&mut self) {
-        match (self.at_the_end, self.frost, self.ending) {
-            (_, _, Ending::Freezing { .. } | Ending::Killing { .. }) => {}
-            (AtTheEnd::Stop { .. }, _, _) | (_, Frost::There { .. }, _) => self.kill_now(),
-            (AtTheEnd::Freeze, Frost::Not | Frost::Coming { .. }, _) => {
+        match (self.at_the_end, self.freeze_state, self.termination) {
+            (_, _, Termination::Freezing { .. } | Termination::Killing { .. }) => {}
+            (AtTheEnd::Stop { .. }, _, _) | (_, FreezeState::Frozen { .. }, _) => self.kill_now(),
+            (AtTheEnd::Freeze, FreezeState::Thawed | FreezeState::InProgress { .. }, _) => {
                 let kill_at = clock() + FREEZE_MAX;
-                self.ending = Ending::Freezing { kill_at };
+                self.termination = Termination::Freezing { kill_at };
                 self.freeze();
             }
         }
     }
 
     fn kill_now(&mut self) {
-        self.ending = Ending::Killing {
-            again_at: clock() + KILL_AGAIN,
-            interval: KILL_AGAIN,
+        self.termination = Termination::Killing {
+            again_at: clock() + KILL_INTERVAL,
+            interval: KILL_INTERVAL,
         };
         let processes = self.family.kill();
         if processes > 0 {
@@ -531,7 +542,7 @@ impl Keeper {
     /// Sends a report, ignoring errors: the command must terminate even if the program is dead or
     /// stopped.
     fn report(&mut self, report: Report) {
-        let _unheard = self.channel.write(report.line().as_bytes());
+        let _ignored = self.channel.write(report.line().as_bytes());
     }
 }
 
@@ -557,12 +568,12 @@ fn start(charge: &Charge) -> io::Result<Pid> {
             return Err(Errno::EBUSY.into());
         }
         cgroup.thaw()?;
-        if let Some(pid) = be_born_in(&mut child, &File::open(cgroup.directory())?)? {
+        if let Some(pid) = spawn_in_cgroup(&mut child, &File::open(cgroup.directory())?)? {
             return Ok(pid);
         }
         // This hook must run last: the cgroup may be frozen from outside, and a child that freezes
         // there must still die with the keeper.
-        begin_in(&mut child, cgroup.entrance()?);
+        enter_cgroup(&mut child, cgroup.open_procs_file()?);
     }
     let child = child.spawn()?;
     let pid = i32::try_from(child.id()).map_err(io::Error::other)?;
@@ -575,12 +586,12 @@ fn reap() -> Reaped {
     loop {
         match waitpid(None, Some(WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED)) {
             Ok(WaitStatus::Exited(pid, code)) => {
-                return Reaped::One(pid, u8::try_from(code & 0xff).unwrap_or(u8::MAX));
+                return Reaped::Exited(pid, u8::try_from(code & 0xff).unwrap_or(u8::MAX));
             }
             Ok(WaitStatus::Signaled(pid, signal, _)) => {
-                return Reaped::One(pid, 128 + u8::try_from(signal as i32).unwrap_or(0));
+                return Reaped::Exited(pid, 128 + u8::try_from(signal as i32).unwrap_or(0));
             }
-            Ok(WaitStatus::Stopped(pid, _)) => return Reaped::Stood(pid),
+            Ok(WaitStatus::Stopped(pid, _)) => return Reaped::Stopped(pid),
             Ok(WaitStatus::StillAlive) => return Reaped::NoneYet,
             Ok(
                 WaitStatus::Continued(_)

@@ -5,9 +5,9 @@ use super::ROLE;
 use super::cgroup::Cgroup;
 use super::family::{Family, Freezing};
 use super::keep::AtTheEnd;
-use super::leash::hand_down;
 use super::message::{KeeperOrder, Report, nanoseconds};
-use super::own::{Own, end_orphans, until_ended};
+use super::pre_exec::pass_descriptors;
+use super::spawned::{Own, kill_orphans, wait_for_exit};
 use crate::arbiter::Ownership;
 use nix::unistd::Pid;
 use quorum_core::Instant;
@@ -22,10 +22,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Write timeout, so that a stopped or overloaded keeper cannot block the sender.
-const SEND_MAX: Duration = Duration::from_millis(10);
+const SEND_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Interval between attempts to kill the processes that a dead keeper left behind.
-const KILL_AGAIN: Duration = Duration::from_millis(10);
+const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What to run, and for how long.
 #[derive(Debug)]
@@ -94,14 +94,14 @@ impl Job {
 
     /// Redirects the command's standard output and standard error, which are otherwise inherited.
     #[cfg(feature = "cluster")]
-    pub(crate) fn printing_to(mut self, output: Option<OwnedFd>) -> Self {
+    pub(crate) fn with_output(mut self, output: Option<OwnedFd>) -> Self {
         self.output = output;
         self
     }
 
     /// Sets the shared memory through which the deadline can also be extended.
     #[cfg(feature = "cluster")]
-    pub(crate) fn heeding(mut self, deadline: OwnedFd) -> Self {
+    pub(crate) fn with_shared_deadline(mut self, deadline: OwnedFd) -> Self {
         self.deadline = Some(deadline);
         self
     }
@@ -134,7 +134,7 @@ impl Kept {
     ///
     /// # Errors
     /// Fails if the keeper cannot be started.
-    pub fn start(job: Job, tell: impl FnMut(Fate) + Send + 'static) -> io::Result<Self> {
+    pub fn start(job: Job, notify: impl FnMut(Fate) + Send + 'static) -> io::Result<Self> {
         nix::sys::prctl::set_child_subreaper(true)?;
         let (ours, theirs) = UnixStream::pair()?;
         let mut keeper = Command::new("/proc/self/exe");
@@ -180,12 +180,12 @@ impl Kept {
         let mut handed = job.locks;
         handed.push(theirs.into());
         handed.extend(job.deadline);
-        hand_down(&mut keeper, handed);
+        pass_descriptors(&mut keeper, handed);
         let process = Own::start(&mut keeper)?;
         // The `Command` owns the descriptors passed to the child. Only our end of the socket may
         // stay open here.
         drop(keeper);
-        ours.set_write_timeout(Some(SEND_MAX))?;
+        ours.set_write_timeout(Some(SEND_TIMEOUT))?;
         let channel = Arc::new(ours);
         let keeper = Arc::new(Mutex::new(process));
         let kept = Self {
@@ -194,7 +194,7 @@ impl Kept {
             cgroup: job.cgroup.clone(),
         };
         let left = Family::new(None, job.cgroup);
-        std::thread::spawn(move || listen(&channel, &keeper, &left, tell));
+        std::thread::spawn(move || listen(&channel, &keeper, &left, notify));
         Ok(kept)
     }
 
@@ -238,7 +238,7 @@ impl Kept {
     /// Freezes the command from this process, in case the keeper hangs. Makes one pass over the
     /// command's processes, and returns whether all are frozen.
     pub fn freeze_from_here(&self, freezing: &mut Freezing) -> bool {
-        self.with_family(|family| freezing.go_on(family))
+        self.with_family(|family| freezing.advance(family))
     }
 
     /// Returns the PIDs of the command's current processes.
@@ -250,7 +250,7 @@ impl Kept {
 
     fn with_family<T>(&self, act: impl FnOnce(&Family) -> T) -> T {
         let keeper = lock(&self.keeper);
-        act(&Family::new(keeper.surely(), self.cgroup.clone()))
+        act(&Family::new(keeper.unreaped_pid(), self.cgroup.clone()))
     }
 
     fn send(&self, order: KeeperOrder) {
@@ -278,37 +278,37 @@ fn relay(channel: &UnixStream, ownership: &Ownership) {
 
 fn send(mut channel: &UnixStream, order: KeeperOrder) {
     // A keeper that misses an order still acts at its last known deadline.
-    let _unheard = channel.write(order.line().as_bytes());
+    let _ignored = channel.write(order.line().as_bytes());
 }
 
 fn lock(keeper: &Mutex<Own>) -> MutexGuard<'_, Own> {
     keeper.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn listen(channel: &UnixStream, keeper: &Mutex<Own>, left: &Family, mut tell: impl FnMut(Fate)) {
-    let mut last_word = None;
+fn listen(channel: &UnixStream, keeper: &Mutex<Own>, left: &Family, mut notify: impl FnMut(Fate)) {
+    let mut final_report = None;
     for line in BufReader::new(channel).lines() {
         let Some(report) = line.ok().as_deref().and_then(Report::parse) else {
             break;
         };
         if matches!(report, Report::Ended { .. } | Report::NotStarted { .. }) {
-            last_word = Some(report);
+            final_report = Some(report);
             break;
         }
-        tell(Fate::Told(report));
+        notify(Fate::Told(report));
     }
     // The keeper has finished or violated the protocol. Kill it; this process must clean up any
     // descendants.
     let pid = lock(keeper).pid();
     lock(keeper).kill();
-    until_ended(pid);
+    wait_for_exit(pid);
     let _status = lock(keeper).wait();
     // Report only now, when everything that the keeper held has been released.
-    if let Some(report) = last_word {
-        return tell(Fate::Told(report));
+    if let Some(report) = final_report {
+        return notify(Fate::Told(report));
     }
-    while !(end_orphans() & left.end()) {
-        std::thread::sleep(KILL_AGAIN);
+    while !(kill_orphans() & left.destroy()) {
+        std::thread::sleep(KILL_INTERVAL);
     }
-    tell(Fate::KeeperDied);
+    notify(Fate::KeeperDied);
 }

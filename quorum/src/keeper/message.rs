@@ -132,7 +132,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn every_message_reads_as_it_was_written() {
+    fn messages_round_trip() {
         let span = Duration::from_nanos(1_234_567_890);
         for order in [
             KeeperOrder::Until(span),

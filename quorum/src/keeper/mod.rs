@@ -29,10 +29,10 @@ pub(crate) mod deadline;
 pub(crate) mod family;
 mod keep;
 mod kept;
-pub(crate) mod leash;
 mod message;
-mod own;
+pub(crate) mod pre_exec;
 mod processes;
+mod spawned;
 mod terminal;
 
 // Keeps the released path of `monitor` working.
@@ -45,11 +45,11 @@ pub(crate) use family::Family;
 pub use family::Freezing;
 pub use keep::{AtTheEnd, Charge, keep};
 pub use kept::{Fate, Job, Kept};
-pub use leash::{begin_session, default_sigchld, die_with_parent, hear_term, unblock_signals};
 pub use message::{Report, UNPROVED};
-pub use own::Own;
+pub use pre_exec::{begin_session, default_sigchld, die_with_parent, hear_term, unblock_signals};
 #[cfg(feature = "cluster")]
-pub(crate) use processes::{below, children};
+pub(crate) use processes::{children, descendants};
+pub use spawned::Own;
 
 /// The hidden first argument that makes a program run as a keeper.
 pub const ROLE: &str = "keep-command";

@@ -10,14 +10,14 @@ use std::sync::OnceLock;
 ///
 /// The cost depends only on the number of descendants, not on the host's other processes. When a
 /// lease expires, many keepers call this at once, and the processes being frozen need CPU time too.
-pub(crate) fn below(root: Pid) -> Vec<Pid> {
+pub(crate) fn descendants(root: Pid) -> Vec<Pid> {
     let mut found = Vec::new();
     walk(root, |pid| found.push(pid));
     found
 }
 
 /// Visits each descendant of `root` before listing that descendant's children.
-pub(super) fn walk(root: Pid, mut show: impl FnMut(Pid)) {
+pub(super) fn walk(root: Pid, mut visit: impl FnMut(Pid)) {
     let host = (!lists_children()).then(Parents::now);
     let children = |parent| match &host {
         Some(host) => host.children(parent),
@@ -28,7 +28,7 @@ pub(super) fn walk(root: Pid, mut show: impl FnMut(Pid)) {
         for child in children(parent) {
             // A PID may have been reused in the meantime.
             if seen.insert(child) {
-                show(child);
+                visit(child);
                 next.push(child);
             }
         }
@@ -91,26 +91,26 @@ impl Parents {
 
 /// A thread's scheduler state, simplified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Doing {
+pub(super) enum ThreadState {
     /// Running or runnable.
-    Runs,
+    Running,
     /// In interruptible sleep.
-    Sleeps,
+    Sleeping,
     /// Stopped by a signal.
-    Stands,
+    Stopped,
     /// Waiting in the kernel for a device. Signals are delivered only afterwards.
-    Hangs,
+    Uninterruptible,
     /// Dead or a zombie.
-    Ended,
+    Exited,
 }
 
 /// Returns the state of each thread of a process, or nothing if the process is gone.
-pub(super) fn threads(pid: Pid) -> Vec<Doing> {
+pub(super) fn threads(pid: Pid) -> Vec<ThreadState> {
     let task = format!("/proc/{pid}/task");
     numbers_in(&task)
         .filter_map(|thread| {
             let stat = read_to_string(format!("{task}/{thread}/stat")).ok()?;
-            Some(Stat::parse(&stat)?.doing)
+            Some(Stat::parse(&stat)?.state)
         })
         .collect()
 }
@@ -123,7 +123,7 @@ fn numbers_in(directory: &str) -> impl Iterator<Item = i32> {
 /// A line of /proc/PID/stat: `PID (NAME) STATE PARENT …`; the name may hold anything.
 #[derive(PartialEq, Eq, Debug)]
 struct Stat {
-    doing: Doing,
+    state: ThreadState,
     parent: i32,
 }
 
@@ -131,21 +131,21 @@ impl Stat {
     fn parse(line: &str) -> Option<Self> {
         let (_, after_name) = line.rsplit_once(") ")?;
         let mut fields = after_name.split(' ');
-        let doing = match fields.next()? {
-            "R" => Doing::Runs,
-            "T" | "t" => Doing::Stands,
-            "D" => Doing::Hangs,
-            "Z" | "X" | "x" => Doing::Ended,
-            _ => Doing::Sleeps,
+        let state = match fields.next()? {
+            "R" => ThreadState::Running,
+            "T" | "t" => ThreadState::Stopped,
+            "D" => ThreadState::Uninterruptible,
+            "Z" | "X" | "x" => ThreadState::Exited,
+            _ => ThreadState::Sleeping,
         };
         let parent = fields.next()?.parse().ok()?;
-        Some(Self { doing, parent })
+        Some(Self { state, parent })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Doing, Parents, Stat, below, children, threads};
+    use super::{Parents, Stat, ThreadState, children, descendants, threads};
     use nix::unistd::{Pid, getppid};
     use std::process::Command;
 
@@ -158,13 +158,13 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_below_its_parent_and_runs() {
-        assert!(below(getppid()).contains(&Pid::this()));
-        assert!(threads(Pid::this()).contains(&Doing::Runs));
+    fn this_process_is_a_running_descendant_of_its_parent() {
+        assert!(descendants(getppid()).contains(&Pid::this()));
+        assert!(threads(Pid::this()).contains(&ThreadState::Running));
     }
 
     #[test]
-    fn a_look_at_few_processes_reads_nothing_of_the_others() {
+    fn listing_descendants_does_not_read_unrelated_processes() {
         let start = |command: &str| {
             let child = Command::new("sh").args(["-c", command]).spawn();
             child.unwrap()
@@ -172,7 +172,7 @@ mod tests {
         let mut others: Vec<_> = (0..50).map(|_| start("exec sleep 1000")).collect();
         others.push(start("sleep 1000 & wait"));
         let root = Pid::from_raw(others[50].id().cast_signed());
-        while below(root).is_empty() {
+        while descendants(root).is_empty() {
             std::thread::yield_now();
         }
         let reads = || {
@@ -181,7 +181,7 @@ mod tests {
             reads.unwrap().parse::<u32>().unwrap()
         };
         let before = reads();
-        let found = below(root);
+        let found = descendants(root);
         let took = reads() - before;
         for mut other in others {
             other.kill().unwrap();
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_is_found_whichever_thread_has_started_it_and_on_every_kernel() {
+    fn both_methods_find_a_child_spawned_by_another_thread() {
         let start = || Command::new("sleep").arg("1000").spawn().unwrap();
         let mut child = std::thread::spawn(start).join().unwrap();
         let pid = Pid::from_raw(child.id().cast_signed());

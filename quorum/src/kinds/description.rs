@@ -1,6 +1,6 @@
 //! The self-description of a third-party resource type: its parameters and timeouts.
 
-use super::errand::PROGRAMS;
+use super::subprocess::SEARCH_PATH;
 use super::{Outcome, Trouble};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -101,9 +101,9 @@ impl Need {
         if self.file.contains('/') {
             return Path::new(&self.file).exists();
         }
-        PROGRAMS
+        SEARCH_PATH
             .split(':')
-            .any(|folder| Path::new(folder).join(&self.file).exists())
+            .any(|directory| Path::new(directory).join(&self.file).exists())
     }
 }
 

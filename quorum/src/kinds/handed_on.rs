@@ -149,7 +149,7 @@ fn own_unit(name: &str) -> String {
 }
 
 /// Words that can precede a command in a script.
-const BEFORE: &[&str] = &[
+const COMMAND_PREFIXES: &[&str] = &[
     "if", "then", "else", "elif", "while", "until", "do", "!", "exec", "sudo", "nohup", "ocf_run",
     "-q",
 ];
@@ -203,8 +203,8 @@ pub fn script_of(kind: &str, parameters: &BTreeMap<String, String>) -> Option<Pa
     }
     let (provider, agent) = kind.strip_prefix("ocf:")?.split_once(':')?;
     let is_other = provider != "heartbeat" && !kind.contains('/');
-    let folder = Path::new(ocf::ROOT).join("resource.d").join(provider);
-    is_other.then(|| folder.join(agent))
+    let directory = Path::new(ocf::ROOT).join("resource.d").join(provider);
+    is_other.then(|| directory.join(agent))
 }
 
 fn by_sap(kind: &str, parameters: &BTreeMap<String, String>) -> Option<HandedOn> {
@@ -264,7 +264,9 @@ fn by_text(script: &str) -> Option<HandedOn> {
     let mut commands = lines.flat_map(|line| line.split([';', '&', '|', '(', ')', '{', '}', '`']));
     commands.find_map(|command| {
         let words: Vec<&str> = command.split_whitespace().collect();
-        let begins = words.iter().position(|word| !BEFORE.contains(word))?;
+        let begins = words
+            .iter()
+            .position(|word| !COMMAND_PREFIXES.contains(word))?;
         by_words(&words[begins..])
     })
 }
@@ -294,7 +296,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn a_script_that_has_systemd_do_the_work_is_known_by_that() {
+    fn script_that_delegates_to_systemd_is_detected() {
         let unit = |text| by_text(text).map(|handed| handed.instead);
         for script in [
             "start) systemctl start behind;;",
@@ -316,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_that_has_an_agent_of_others_knows_what_it_starts() {
+    fn third_party_agents_must_be_inspected_on_the_node() {
         let script = |kind, command: &str| {
             let parameters = BTreeMap::from([("command".to_owned(), command.to_owned())]);
             script_of(kind, &parameters).map(|script| script.display().to_string())
@@ -336,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_to_take_instead_is_named() {
+    fn refusal_suggests_an_alternative() {
         let instead = |kind, name: &str, value: &str| {
             let parameters = BTreeMap::from([(name.to_owned(), value.to_owned())]);
             by_settings(kind, &parameters).map(|handed| handed.instead)

@@ -28,10 +28,9 @@ pub mod vm;
 pub mod worker;
 
 pub use table::{About, COMMAND, Detail, about, argv, check, kinds, notifies, open};
-pub(crate) use table::{Turn, turn};
+pub(crate) use table::{RestoreStage, restore_stage};
 pub mod address;
 pub mod description;
-mod errand;
 pub mod handed_on;
 pub mod mirror;
 mod note;
@@ -40,6 +39,7 @@ pub mod postgresql;
 pub mod probe;
 pub mod program;
 pub(crate) mod standby;
+mod subprocess;
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -102,7 +102,7 @@ pub trait Kind: Send {
     }
 
     /// Brings the resource online, and blocks until it is. `report` receives progress messages.
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome;
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome;
 
     /// Checks that the resource is online. A thorough check queries the service itself and may take
     /// longer.
@@ -123,7 +123,7 @@ pub trait Kind: Send {
     }
 
     /// Takes the resource offline cleanly.
-    fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome;
+    fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome;
 
     /// Hides the resource from clients within milliseconds, for as long as its group is frozen.
     fn silence(&mut self) -> Outcome {

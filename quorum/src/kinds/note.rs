@@ -18,19 +18,19 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
     /// The start has changed nothing on this host.
-    Looks,
+    Inspecting,
     /// The start may have added the object.
-    Acts,
+    Applied,
     /// Like `Applied`, but the object must currently be absent.
     Hidden,
 }
 
 /// The keyword for each stage, stored after the owner. Earlier versions wrote no keyword, and wrote
 /// notes only for objects that they had added.
-const WORDS: [(Stage, &str); 4] = [
-    (Stage::Acts, "acts"),
-    (Stage::Acts, ""),
-    (Stage::Looks, "looks"),
+const STAGE_KEYWORDS: [(Stage, &str); 4] = [
+    (Stage::Applied, "acts"),
+    (Stage::Applied, ""),
+    (Stage::Inspecting, "looks"),
     (Stage::Hidden, "hidden"),
 ];
 
@@ -44,28 +44,28 @@ pub(super) struct Note {
 impl Note {
     /// Returns the note for an object that only one resource on this host can have. `directory`
     /// holds the notes of one type.
-    pub(super) fn of_one(folder: &str, thing: &str, place: &Place) -> Self {
-        Self::named(folder, thing, thing, place)
+    pub(super) fn exclusive(directory: &str, thing: &str, place: &Place) -> Self {
+        Self::named(directory, thing, thing, place)
     }
 
     /// Returns the note for an object for which other resources may have notes too.
-    pub(super) fn of_many(folder: &str, thing: &str, place: &Place) -> Self {
+    pub(super) fn per_resource(directory: &str, thing: &str, place: &Place) -> Self {
         let name = format!("{thing}\n{}", owner(place));
-        Self::named(folder, &name, thing, place)
+        Self::named(directory, &name, thing, place)
     }
 
-    fn named(folder: &str, name: &str, thing: &str, place: &Place) -> Self {
+    fn named(directory: &str, name: &str, thing: &str, place: &Place) -> Self {
         let name = format!("{:08x}", crc32fast::hash(name.as_bytes()));
         Self {
-            path: folder_of(folder).join(name),
+            path: notes_directory(directory).join(name),
             text: format!("{thing}\n{}\n", owner(place)),
         }
     }
 
     /// Reads the note of the last start, unless it has been cleaned up.
-    fn read(&self) -> Option<Noted> {
+    fn read(&self) -> Option<NoteContents> {
         let text = read_to_string(&self.path).ok()?;
-        Noted::parse(text.strip_prefix(&self.text).and(Some(&text))?)
+        NoteContents::parse(text.strip_prefix(&self.text).and(Some(&text))?)
     }
 
     pub(super) fn stage(&self) -> Option<Stage> {
@@ -79,12 +79,12 @@ impl Note {
 
     /// Returns whether a start may have added the object.
     pub(super) fn has_acted(&self) -> bool {
-        matches!(self.stage(), Some(Stage::Acts | Stage::Hidden))
+        matches!(self.stage(), Some(Stage::Applied | Stage::Hidden))
     }
 
     /// Returns whether the last start ended before it changed anything.
-    pub(super) fn has_only_looked(&self) -> bool {
-        self.stage() == Some(Stage::Looks)
+    pub(super) fn has_only_inspected(&self) -> bool {
+        self.stage() == Some(Stage::Inspecting)
     }
 
     /// Records the beginning of a start, keeping any record of an earlier start's changes.
@@ -92,16 +92,16 @@ impl Note {
         if self.has_acted() {
             return Ok(());
         }
-        self.put(Stage::Looks, "")
+        self.put(Stage::Inspecting, "")
     }
 
     /// Replaces the note atomically.
     pub(super) fn put(&self, stage: Stage, detail: &str) -> Outcome {
-        let word = WORDS.iter().find(|(known, _)| *known == stage);
+        let word = STAGE_KEYWORDS.iter().find(|(known, _)| *known == stage);
         let word = word.map_or("", |(_, word)| word);
         let new = self.path.with_extension(std::process::id().to_string());
-        let folder = self.path.parent().map_or(Ok(()), create_dir_all);
-        folder
+        let directory = self.path.parent().map_or(Ok(()), create_dir_all);
+        directory
             .and_then(|()| write(&new, format!("{}{word} {detail}\n", self.text)))
             .and_then(|()| rename(&new, &self.path))
             .map_err(|error| Trouble(format!("{}: {error}", self.path.display())))
@@ -115,14 +115,14 @@ impl Note {
 
 /// The contents of a note.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Noted {
+pub(super) struct NoteContents {
     pub(super) thing: String,
     pub(super) owner: String,
     pub(super) stage: Stage,
     pub(super) detail: String,
 }
 
-impl Noted {
+impl NoteContents {
     fn parse(text: &str) -> Option<Self> {
         let (thing, rest) = text.split_once('\n')?;
         let (owner, rest) = rest.split_once('\n')?;
@@ -130,7 +130,7 @@ impl Noted {
             .trim_end()
             .split_once(' ')
             .unwrap_or((rest.trim_end(), ""));
-        let (stage, _) = WORDS.iter().find(|(_, known)| *known == word)?;
+        let (stage, _) = STAGE_KEYWORDS.iter().find(|(_, known)| *known == word)?;
         Some(Self {
             thing: thing.to_owned(),
             owner: owner.to_owned(),
@@ -141,23 +141,28 @@ impl Noted {
 }
 
 /// Reads the notes of all resources of one type.
-pub(super) fn all(folder: &str) -> Vec<Noted> {
-    let entries = read_dir(folder_of(folder)).into_iter().flatten().flatten();
+pub(super) fn all(directory: &str) -> Vec<NoteContents> {
+    let entries = read_dir(notes_directory(directory))
+        .into_iter()
+        .flatten()
+        .flatten();
     let texts = entries.filter_map(|entry| read_to_string(entry.path()).ok());
-    texts.filter_map(|text| Noted::parse(&text)).collect()
+    texts
+        .filter_map(|text| NoteContents::parse(&text))
+        .collect()
 }
 
 /// Returns the note of the resource that added `thing`, if any.
-pub(super) fn who_brought(folder: &str, thing: &str) -> Option<Noted> {
-    let mut all = all(folder).into_iter();
-    all.find(|noted| noted.thing == thing && noted.stage != Stage::Looks)
+pub(super) fn find_owner(directory: &str, thing: &str) -> Option<NoteContents> {
+    let mut all = all(directory).into_iter();
+    all.find(|noted| noted.thing == thing && noted.stage != Stage::Inspecting)
 }
 
 /// Opens a lock file next to the notes, for serializing starts.
-pub(super) fn lock(folder: &str, name: &str) -> io::Result<File> {
-    let folder = folder_of(folder);
-    create_dir_all(&folder)?;
-    File::create(folder.join(format!("{name}.lock")))
+pub(super) fn lock(directory: &str, name: &str) -> io::Result<File> {
+    let directory = notes_directory(directory);
+    create_dir_all(&directory)?;
+    File::create(directory.join(format!("{name}.lock")))
 }
 
 /// Formats a note's owner as `cluster/node/group/resource`.
@@ -176,28 +181,28 @@ pub(super) fn group(place: &Place) -> String {
     format!("{cluster}/{node}/{group}")
 }
 
-fn folder_of(folder: &str) -> PathBuf {
-    confined_runtime_dir().join(Path::new(folder))
+fn notes_directory(directory: &str) -> PathBuf {
+    confined_runtime_dir().join(Path::new(directory))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Note, Stage, who_brought};
+    use super::{Note, Stage, find_owner};
     use crate::kinds::Place;
 
     #[test]
-    fn a_start_that_only_looked_has_brought_nothing() {
+    fn start_that_only_inspected_owns_nothing() {
         let place = Place {
             group: format!("test-{}", std::process::id()),
             ..Place::default()
         };
-        let note = Note::of_one("test-notes", &place.group, &place);
+        let note = Note::exclusive("test-notes", &place.group, &place);
         assert_eq!(note.stage(), None);
         note.begin().unwrap();
-        assert!(note.has_only_looked() && !note.has_acted());
-        let noted = || who_brought("test-notes", &place.group).map(|noted| noted.detail);
+        assert!(note.has_only_inspected() && !note.has_acted());
+        let noted = || find_owner("test-notes", &place.group).map(|noted| noted.detail);
         assert_eq!(noted(), None);
-        note.put(Stage::Acts, "36 7:0").unwrap();
+        note.put(Stage::Applied, "36 7:0").unwrap();
         assert_eq!(noted().as_deref(), Some("36 7:0"));
         note.begin().unwrap();
         assert_eq!((note.has_acted(), note.detail().as_str()), (true, "36 7:0"));
@@ -206,12 +211,12 @@ mod tests {
             ..place.clone()
         };
         assert_eq!(
-            Note::of_one("test-notes", &place.group, &other).stage(),
+            Note::exclusive("test-notes", &place.group, &other).stage(),
             None
         );
         // The format of earlier versions.
         std::fs::write(&note.path, &note.text).unwrap();
-        assert_eq!(note.stage(), Some(Stage::Acts));
+        assert_eq!(note.stage(), Some(Stage::Applied));
         note.remove();
         assert_eq!(note.stage(), None);
     }

@@ -9,9 +9,9 @@ mod standby;
 pub(super) use standby::standby;
 
 use super::description::{Description, Need, Parameter};
-use super::errand::{Errand, Heard, Lines, Sign, last_line};
 use super::handed_on::{HandedOn, by_program};
 use super::note::{Note, Stage};
+use super::subprocess::{Activity, Lines, Subprocess, TimeoutAction, last_line};
 use super::{Kind, Outcome, Place, Trouble};
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
@@ -26,10 +26,10 @@ const VERSION: u32 = 1;
 
 /// Timeout of an action, from its start or its last progress report, unless the description sets
 /// one.
-const TIME: Duration = Duration::from_secs(60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Upper limit of timeouts. A program that reports nothing for a day is considered hung.
-const TIME_MAX: Duration = Duration::from_hours(24);
+const TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
 /// The parameter that names the program and its first arguments. All others are the program's.
 const COMMAND: &str = "command";
@@ -73,7 +73,7 @@ pub fn describe(command: &str) -> Result<Description, Trouble> {
 /// Returns an error that quotes the type's description of its parameters.
 pub fn check(place: Place) -> Outcome {
     let mut program = Program::new(place)?;
-    if !program.is_here() {
+    if !program.is_installed() {
         return Ok(());
     }
     let given = program.place.parameters.clone();
@@ -88,7 +88,7 @@ struct Program {
     /// The cached description of the type.
     description: Option<Description>,
     /// Whether the last start showed that the resource cannot run on this node.
-    lacks_something: bool,
+    lacks_prerequisite: bool,
     handed_on: Option<HandedOn>,
     /// Whether the resource is replicated, and thus promoted before its start and demoted after its
     /// stop.
@@ -115,13 +115,13 @@ impl Program {
             return Err(wants("it begins with the whole path of a program"));
         }
         Ok(Self {
-            has_standbys: super::standby::take_choice(&mut place.parameters),
+            has_standbys: super::standby::take_standbys_flag(&mut place.parameters),
             more: serde_json::Map::new(),
-            note: Note::of_many("programs", &command.join(" "), &place),
+            note: Note::per_resource("programs", &command.join(" "), &place),
             command,
             place,
             description: None,
-            lacks_something: false,
+            lacks_prerequisite: false,
             handed_on: None,
         })
     }
@@ -176,7 +176,7 @@ struct DescribedParameter {
 }
 
 /// The result of one action.
-struct Answer {
+struct ActionResult {
     status: i32,
     outcome: Option<String>,
     description: Option<Described>,
@@ -189,8 +189,8 @@ impl Program {
         &self,
         action: &str,
         thorough: bool,
-        say: &mut dyn FnMut(&str),
-    ) -> Result<Answer, Trouble> {
+        report: &mut dyn FnMut(&str),
+    ) -> Result<ActionResult, Trouble> {
         let of = |why: String| Trouble(format!("{} {action}: {why}", self.command.join(" ")));
         let call = Call {
             version: VERSION,
@@ -204,48 +204,49 @@ impl Program {
         let time = known.and_then(|known| known.times.get(action)).copied();
         let mut parts = self.command.iter().map(OsStr::new);
         let program = parts.next().unwrap_or_default();
-        let mut errand = Errand::new(program, &self.place, time.unwrap_or(TIME)).reading(input);
-        errand.command().args(parts).arg(action);
+        let mut subprocess = Subprocess::new(program, &self.place, time.unwrap_or(DEFAULT_TIMEOUT))
+            .with_input(input);
+        subprocess.command().args(parts).arg(action);
         let mut lines = Lines::default();
-        let mut answer = Answer {
+        let mut result = ActionResult {
             status: 0,
             outcome: None,
             description: None,
             copy: None,
         };
-        let heard = Cell::new(Heard::Words);
+        let timeout_action = Cell::new(TimeoutAction::Keep);
         // Both the line parser and the observer report progress.
-        let say = RefCell::new(say);
+        let report = RefCell::new(report);
         let mut take = |line: &[u8]| {
             let line = parse(line)?;
             if let Some(progress) = line.progress {
-                heard.set(Heard::Progress);
-                (*say.borrow_mut())(&progress);
+                timeout_action.set(TimeoutAction::Restart);
+                (*report.borrow_mut())(&progress);
             }
-            answer.outcome = line.outcome.or(answer.outcome.take());
-            answer.description = line.description.or(answer.description.take());
-            answer.copy = line.copy.or(answer.copy.take());
+            result.outcome = line.outcome.or(result.outcome.take());
+            result.description = line.description.or(result.description.take());
+            result.copy = line.copy.or(result.copy.take());
             Ok(())
         };
-        let ended = errand.run(&mut |sign| {
-            let words = match sign {
-                Sign::Words(words) => words,
-                Sign::Works(span) => {
-                    (*say.borrow_mut())(&format!("{action} has taken {} s", span.as_secs()));
-                    return Ok(Heard::Words);
+        let ended = subprocess.run(&mut |activity| {
+            let bytes = match activity {
+                Activity::Output(bytes) => bytes,
+                Activity::StillRunning(span) => {
+                    (*report.borrow_mut())(&format!("{action} has taken {} s", span.as_secs()));
+                    return Ok(TimeoutAction::Keep);
                 }
             };
-            let taken = lines.take(words, &mut take);
+            let taken = lines.take(bytes, &mut take);
             taken.map_err(|Trouble(why)| of(why))?;
-            Ok(heard.replace(Heard::Words))
+            Ok(timeout_action.replace(TimeoutAction::Keep))
         })?;
         let last = lines.end(&mut take);
         last.map_err(|Trouble(why)| of(why))?;
-        answer.status = ended.status;
-        answer.outcome = answer
+        result.status = ended.status;
+        result.outcome = result
             .outcome
             .or_else(|| last_line(&ended.errors).map(str::to_owned));
-        Ok(answer)
+        Ok(result)
     }
 
     /// Returns the type's description. A program that does not implement `describe` accepts any
@@ -253,14 +254,14 @@ impl Program {
     fn description(&mut self) -> Result<&Description, Trouble> {
         let description = match self.description.take() {
             Some(known) => known,
-            None => self.ask_description()?,
+            None => self.load_description()?,
         };
         Ok(self.description.insert(description))
     }
 
-    fn ask_description(&self) -> Result<Description, Trouble> {
-        let answer = self.call("describe", false, &mut |_progress| {})?;
-        if answer.status == status::UNKNOWN_ACTION {
+    fn load_description(&self) -> Result<Description, Trouble> {
+        let result = self.call("describe", false, &mut |_progress| {})?;
+        if result.status == status::UNKNOWN_ACTION {
             let parameters = self.place.parameters.keys().map(|name| Parameter {
                 name: name.clone(),
                 ..Parameter::default()
@@ -270,7 +271,7 @@ impl Program {
                 ..Description::default()
             });
         }
-        let described = self.done("describe", answer)?.description;
+        let described = self.require_success("describe", result)?.description;
         let described = described.ok_or_else(|| {
             let program = self.command.join(" ");
             Trouble(format!(
@@ -280,22 +281,22 @@ impl Program {
         Ok(described.into())
     }
 
-    fn is_here(&self) -> bool {
+    fn is_installed(&self) -> bool {
         let program = self.command.first().map(Path::new);
         program.is_some_and(Path::exists)
     }
 
-    fn act(&mut self, action: &str, thorough: bool, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn act(&mut self, action: &str, thorough: bool, report: &mut dyn FnMut(&str)) -> Outcome {
         // Load the description, which has the action's timeout.
         self.description()?;
-        let answer = self.call(action, thorough, say)?;
-        self.done(action, answer).map(drop)
+        let result = self.call(action, thorough, report)?;
+        self.require_success(action, result).map(drop)
     }
 
     /// Returns an error unless the action succeeded.
-    fn done(&self, action: &str, answer: Answer) -> Result<Answer, Trouble> {
-        let meaning = match answer.status {
-            status::DONE => return Ok(answer),
+    fn require_success(&self, action: &str, result: ActionResult) -> Result<ActionResult, Trouble> {
+        let meaning = match result.status {
+            status::DONE => return Ok(result),
             1 => "it failed".to_owned(),
             status::WRONG_PARAMETERS => "its parameters are wrong".to_owned(),
             status::UNKNOWN_ACTION => "it does not know this action".to_owned(),
@@ -303,7 +304,7 @@ impl Program {
             status::NOT_ONLINE => "it is not online".to_owned(),
             status => format!("it ended with status {status}"),
         };
-        let why = answer.outcome.map(|why| format!(": {why}"));
+        let why = result.outcome.map(|why| format!(": {why}"));
         let program = self.command.join(" ");
         Err(Trouble(format!(
             "{program} {action}: {meaning}{}",
@@ -335,8 +336,8 @@ impl From<Described> for Description {
             choice: one.choice,
         });
         let times = described.seconds.into_iter().map(|(action, seconds)| {
-            let time = Duration::try_from_secs_f64(seconds).unwrap_or(TIME_MAX);
-            (action, time.min(TIME_MAX))
+            let time = Duration::try_from_secs_f64(seconds).unwrap_or(TIMEOUT_MAX);
+            (action, time.min(TIMEOUT_MAX))
         });
         let needs = described.needs.into_iter().map(|need| Need {
             file: need.file,
@@ -363,20 +364,20 @@ impl Kind for Program {
         outcome.map_err(|Trouble(why)| Trouble(format!("{program}: {why}")))
     }
 
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         self.note.begin()?;
         let checked = self.fits();
-        self.lacks_something = checked.is_err();
+        self.lacks_prerequisite = checked.is_err();
         checked?;
-        self.note.put(Stage::Acts, "")?;
+        self.note.put(Stage::Applied, "")?;
         self.handed_on = by_program(Path::new(&self.command[0]));
         if self.has_standbys {
-            self.act("promote", false, say)?;
+            self.act("promote", false, report)?;
         }
-        let answer = self.call("start", false, say)?;
+        let result = self.call("start", false, report)?;
         let lasting = [status::WRONG_PARAMETERS, status::CANNOT_RUN_HERE];
-        self.lacks_something = lasting.contains(&answer.status);
-        self.done("start", answer).map(drop)
+        self.lacks_prerequisite = lasting.contains(&result.status);
+        self.require_success("start", result).map(drop)
     }
 
     fn remark(&self) -> Option<String> {
@@ -384,17 +385,17 @@ impl Kind for Program {
     }
 
     fn cannot_run_here(&self) -> bool {
-        self.lacks_something
+        self.lacks_prerequisite
     }
 
     fn check(&mut self, thorough: bool) -> Outcome {
         self.act("check", thorough, &mut |_progress| {})
     }
 
-    fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        self.act("stop", false, say)?;
+    fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        self.act("stop", false, report)?;
         if self.has_standbys {
-            self.act("demote", false, say)?;
+            self.act("demote", false, report)?;
         }
         self.note.remove();
         Ok(())
@@ -403,10 +404,10 @@ impl Kind for Program {
     /// Runs `clear`, which is optional for a program that leaves only processes behind.
     fn clear(&mut self) -> Outcome {
         // A program that is not installed cannot have started anything.
-        if self.is_here() && !self.note.has_only_looked() {
-            let answer = self.call("clear", false, &mut |_progress| {})?;
-            if answer.status != status::UNKNOWN_ACTION {
-                self.done("clear", answer)?;
+        if self.is_installed() && !self.note.has_only_inspected() {
+            let result = self.call("clear", false, &mut |_progress| {})?;
+            if result.status != status::UNKNOWN_ACTION {
+                self.require_success("clear", result)?;
             }
             if self.has_standbys {
                 self.act("demote", false, &mut |_progress| {})?;

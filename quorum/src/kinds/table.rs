@@ -15,10 +15,10 @@ pub struct About {
     /// The type's parameters.
     pub parameters: &'static [Detail],
     /// The constructor, or `None` for a command, which the monitor starts directly.
-    new: Option<New>,
+    new: Option<Constructor>,
 }
 
-type New = fn(Place) -> Result<Box<dyn Kind>, Trouble>;
+type Constructor = fn(Place) -> Result<Box<dyn Kind>, Trouble>;
 
 /// One parameter of a type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -268,7 +268,7 @@ const KINDS: &[About] = &[
 
 /// The order in which the resources of a frozen group are restored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Turn {
+pub(crate) enum RestoreStage {
     /// First the disks, which another node may have taken in the meantime.
     Disks,
     /// Then the resources that clients connect to.
@@ -278,11 +278,11 @@ pub(crate) enum Turn {
 }
 
 /// Returns the stage in which resources of this type are restored.
-pub(crate) fn turn(kind: &str) -> Turn {
+pub(crate) fn restore_stage(kind: &str) -> RestoreStage {
     match kind {
-        "filesystem" => Turn::Disks,
-        "unit" | "vm" => Turn::Code,
-        _ => Turn::Clients,
+        "filesystem" => RestoreStage::Disks,
+        "unit" | "vm" => RestoreStage::Code,
+        _ => RestoreStage::Clients,
     }
 }
 
@@ -379,20 +379,20 @@ mod tests {
     use quorum_core::change::COMMAND_PARAMETERS;
     use std::collections::BTreeMap;
 
-    fn wrong(kind: &str, parameters: &[(&str, &str)]) -> String {
+    fn error_text(kind: &str, parameters: &[(&str, &str)]) -> String {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let parameters: BTreeMap<String, String> = parameters.iter().map(owned).collect();
         check(kind, &parameters).map_or_else(|why| why.0, |()| String::new())
     }
 
     #[test]
-    fn what_a_type_cannot_be_is_told() {
-        assert_eq!(wrong("command", &[("command", "sleep 1")]), "");
+    fn invalid_types_and_parameters_are_reported() {
+        assert_eq!(error_text("command", &[("command", "sleep 1")]), "");
         let odd = [("command", "sleep 1"), ("notify", "perhaps")];
-        assert!(wrong("command", &odd).contains("yes or no"));
-        assert!(wrong("command", &[("command", "'")]).contains("taken apart"));
-        assert!(wrong("command", &[]).contains("no parameter"));
-        assert!(wrong("teapot", &[]).contains("it knows command"));
+        assert!(error_text("command", &odd).contains("yes or no"));
+        assert!(error_text("command", &[("command", "'")]).contains("taken apart"));
+        assert!(error_text("command", &[]).contains("no parameter"));
+        assert!(error_text("teapot", &[]).contains("it knows command"));
     }
 
     #[test]
@@ -403,10 +403,10 @@ mod tests {
     }
 
     #[test]
-    fn a_type_that_needs_something_refuses_to_be_without_it() {
+    fn every_type_rejects_missing_required_parameters() {
         for about in kinds() {
             if about.parameters.iter().any(|one| one.is_needed) {
-                assert_ne!(wrong(about.name, &[]), "", "{}", about.name);
+                assert_ne!(error_text(about.name, &[]), "", "{}", about.name);
             }
         }
     }

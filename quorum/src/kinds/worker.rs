@@ -32,10 +32,10 @@ pub(crate) const CHARGE: &str = "QCTL_CHARGE";
 
 /// The environment variable with the path of the monitor's notify socket. It differs from that of
 /// sd_notify, so that a daemon started by the resource cannot report on its behalf.
-pub(crate) const EAR: &str = "QCTL_EAR";
+pub(crate) const NOTIFY_PATH_VAR: &str = "QCTL_EAR";
 
 /// The prefix of a failure reason, an extension of the sd_notify format.
-pub(crate) const WHY: &str = "X_QCTL_WHY=";
+pub(crate) const REASON_PREFIX: &str = "X_QCTL_WHY=";
 
 /// Maximum length of a status text, in characters.
 pub(crate) const TEXT_MAX: usize = 400;
@@ -63,25 +63,25 @@ pub(crate) struct Charge {
 /// # Errors
 /// Returns the failure, which has already been reported to the monitor.
 pub fn work(clear: bool) -> Outcome {
-    let ear = std::env::var_os(EAR).map(PathBuf::from);
-    let mouth = Mouth { ear };
+    let path = std::env::var_os(NOTIFY_PATH_VAR).map(PathBuf::from);
+    let notifier = Notifier { path };
     let done = charge().and_then(|charge| {
-        let (signs_in, signs) = channel();
+        let (event_sender, events) = channel();
         let patience = Duration::from_millis(charge.patience_ms);
-        let guard = mouth.clone();
-        std::thread::spawn(move || watch(&signs, patience, &guard));
+        let guard = notifier.clone();
+        std::thread::spawn(move || run_watchdog(&events, patience, &guard));
         let worker = Worker {
-            mouth: mouth.clone(),
-            signs: signs_in,
+            notifier: notifier.clone(),
+            watchdog: event_sender,
         };
         if clear {
-            worker.busy(|_| open(charge.place.clone())?.clear())
+            worker.with_watchdog(|_| open(charge.place.clone())?.clear())
         } else {
             worker.run(&charge)
         }
     });
     if let Err(Trouble(why)) = &done {
-        mouth.tell(WHY, why);
+        notifier.send(REASON_PREFIX, why);
     }
     done
 }
@@ -101,19 +101,19 @@ fn charge() -> Result<Charge, Trouble> {
 }
 
 struct Worker {
-    mouth: Mouth,
-    signs: Sender<Sign>,
+    notifier: Notifier,
+    watchdog: Sender<WatchdogEvent>,
 }
 
 impl Worker {
     fn run(&self, charge: &Charge) -> Outcome {
         let no_signals = |why| Trouble(format!("no signals: {why}"));
-        let mut calls = Calls::new().map_err(no_signals)?;
+        let mut wakeups = Wakeups::new().map_err(no_signals)?;
         let mut kind = open(charge.place.clone())?;
-        kind.listen(calls.ring().map_err(no_signals)?);
-        if let Err(why) = self.busy(|say| kind.start(say)) {
+        kind.listen(wakeups.ring().map_err(no_signals)?);
+        if let Err(why) = self.with_watchdog(|report| kind.start(report)) {
             if kind.cannot_run_here() {
-                self.mouth.tell(WHY, &why.0);
+                self.notifier.send(REASON_PREFIX, &why.0);
                 std::process::exit(CANNOT_RUN_HERE.into());
             }
             return Err(why);
@@ -121,75 +121,79 @@ impl Worker {
         // Replace the last progress message, which is now obsolete.
         let mut remark = kind.remark();
         let text = remark.as_deref().unwrap_or_default();
-        self.mouth.tell("STATUS=", text);
-        self.mouth.tell("READY=1", "");
+        self.notifier.send("STATUS=", text);
+        self.notifier.send("READY=1", "");
         let [quick, thorough] = [charge.quick_ms, charge.thorough_ms].map(Duration::from_millis);
-        let mut looked = Instant::now();
-        let mut looked_well = looked;
-        while !calls.end_by((looked + quick).min(looked_well + thorough)) {
-            let is_thorough = looked_well.elapsed() >= thorough;
+        let mut checked_at = Instant::now();
+        let mut thoroughly_checked_at = checked_at;
+        while !wakeups.wait_for_stop((checked_at + quick).min(thoroughly_checked_at + thorough)) {
+            let is_thorough = thoroughly_checked_at.elapsed() >= thorough;
             let is_held = charge.held.as_ref().is_some_and(|file| file.exists());
             if !is_held {
-                self.busy(|_| kind.check(is_thorough))?;
+                self.with_watchdog(|_| kind.check(is_thorough))?;
             }
             let new = kind.remark();
             if new != remark {
-                self.mouth
-                    .tell("STATUS=", new.as_deref().unwrap_or_default());
+                self.notifier
+                    .send("STATUS=", new.as_deref().unwrap_or_default());
                 remark = new;
             }
-            looked = Instant::now();
+            checked_at = Instant::now();
             if is_thorough {
-                looked_well = looked;
+                thoroughly_checked_at = checked_at;
             }
         }
-        self.busy(|say| kind.stop(say))
+        self.with_watchdog(|report| kind.stop(report))
     }
 
     /// Runs an operation that may hang, under the watchdog.
-    fn busy(&self, act: impl FnOnce(&mut dyn FnMut(&str)) -> Outcome) -> Outcome {
+    fn with_watchdog(&self, act: impl FnOnce(&mut dyn FnMut(&str)) -> Outcome) -> Outcome {
         // The receiver lives as long as this process.
-        let sign = |sign| drop(self.signs.send(sign));
-        sign(Sign::Busy);
+        let event = |event| drop(self.watchdog.send(event));
+        event(WatchdogEvent::Busy);
         let outcome = act(&mut |text| {
-            sign(Sign::Busy);
-            self.mouth.tell("STATUS=", text);
+            event(WatchdogEvent::Busy);
+            self.notifier.send("STATUS=", text);
         });
-        sign(Sign::Idle);
+        event(WatchdogEvent::Idle);
         outcome
     }
 }
 
 /// The sockets that wake a sleeping worker.
-struct Calls {
+struct Wakeups {
     /// Readable when the worker must stop.
     term: UnixStream,
     /// Readable when the resource requests an immediate check.
-    bell: UnixStream,
-    rope: UnixStream,
+    wake_reader: UnixStream,
+    wake_writer: UnixStream,
 }
 
-impl Calls {
+impl Wakeups {
     fn new() -> io::Result<Self> {
-        let (bell, rope) = UnixStream::pair()?;
-        bell.set_nonblocking(true)?;
-        rope.set_nonblocking(true)?;
+        let (wake_reader, wake_writer) = UnixStream::pair()?;
+        wake_reader.set_nonblocking(true)?;
+        wake_writer.set_nonblocking(true)?;
         let term = hear_term()?;
         // `hear_term` succeeds only once in a process.
         let _first = TERM.set(term.try_clone()?);
-        Ok(Self { term, bell, rope })
+        Ok(Self {
+            term,
+            wake_reader,
+            wake_writer,
+        })
     }
 
     fn ring(&self) -> io::Result<Ring> {
-        let rope = self.rope.try_clone()?;
+        let wake_writer = self.wake_writer.try_clone()?;
         Ok(Arc::new(move || {
             // If the socket is full, a wake-up is already pending.
-            let _full = (&rope).write(&[0]);
+            let _full = (&wake_writer).write(&[0]);
         }))
     }
 
     /// Waits until `until`, a check request or SIGTERM. Returns whether the worker must stop.
-    fn end_by(&mut self, until: Instant) -> bool {
+    fn wait_for_stop(&mut self, until: Instant) -> bool {
         loop {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -197,7 +201,7 @@ impl Calls {
             }
             // Round up, because a zero timeout would spin.
             let left = PollTimeout::try_from(left + Duration::from_millis(1));
-            let mut polled = [&self.term, &self.bell].map(|call| {
+            let mut polled = [&self.term, &self.wake_reader].map(|call| {
                 let events = PollFlags::POLLIN;
                 PollFd::new(call.as_fd(), events)
             });
@@ -206,9 +210,12 @@ impl Calls {
                 Ok(_) => {}
                 Err(_) => return true,
             }
-            let [term, _bell] = polled.map(|call| call.any() == Some(true));
+            let [term, _wake] = polled.map(|call| call.any() == Some(true));
             if !term {
-                while (&self.bell).read(&mut [0; 64]).is_ok_and(|read| read > 0) {}
+                while (&self.wake_reader)
+                    .read(&mut [0; 64])
+                    .is_ok_and(|read| read > 0)
+                {}
             }
             return term;
         }
@@ -216,27 +223,27 @@ impl Calls {
 }
 
 /// A message to the watchdog thread.
-enum Sign {
+enum WatchdogEvent {
     /// The worker has begun an operation, or has made progress.
     Busy,
     Idle,
 }
 
 /// Terminates this process if an operation hangs.
-fn watch(signs: &Receiver<Sign>, patience: Duration, mouth: &Mouth) {
+fn run_watchdog(events: &Receiver<WatchdogEvent>, patience: Duration, notifier: &Notifier) {
     let mut is_busy = false;
     loop {
-        let sign = if is_busy {
-            signs.recv_timeout(patience)
+        let event = if is_busy {
+            events.recv_timeout(patience)
         } else {
-            signs.recv().map_err(|_| RecvTimeoutError::Disconnected)
+            events.recv().map_err(|_| RecvTimeoutError::Disconnected)
         };
-        match sign {
-            Ok(Sign::Busy) => is_busy = true,
-            Ok(Sign::Idle) => is_busy = false,
+        match event {
+            Ok(WatchdogEvent::Busy) => is_busy = true,
+            Ok(WatchdogEvent::Idle) => is_busy = false,
             Err(RecvTimeoutError::Timeout) => {
                 let why = format!("it has made no progress for {patience:?}");
-                mouth.tell(WHY, &why);
+                notifier.send(REASON_PREFIX, &why);
                 std::process::exit(1);
             }
             Err(RecvTimeoutError::Disconnected) => return,
@@ -246,21 +253,21 @@ fn watch(signs: &Receiver<Sign>, patience: Duration, mouth: &Mouth) {
 
 /// Sends messages to the monitor's notify socket.
 #[derive(Clone, Debug)]
-struct Mouth {
-    ear: Option<PathBuf>,
+struct Notifier {
+    path: Option<PathBuf>,
 }
 
-impl Mouth {
-    fn tell(&self, word: &str, text: &str) {
+impl Notifier {
+    fn send(&self, word: &str, text: &str) {
         let plain = |c: char| if c.is_control() { ' ' } else { c };
         let text: String = text.chars().map(plain).take(TEXT_MAX).collect();
-        let told = self.ear.as_ref().map(|ear| {
+        let sent = self.path.as_ref().map(|path| {
             let socket = UnixDatagram::unbound()?;
             // A hung monitor must not block the worker.
             socket.set_nonblocking(true)?;
-            socket.send_to(format!("{word}{text}").as_bytes(), ear)
+            socket.send_to(format!("{word}{text}").as_bytes(), path)
         });
         // If the monitor is gone, the keeper terminates this process.
-        let _unheard = told;
+        let _ignored = sent;
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 const BYTES_MIN: usize = 16 << 10;
 
 /// A size that has timed out is tried again only after this many commands.
-const CALM_COMMANDS: u32 = 256;
+const COOLDOWN_COMMANDS: u32 = 256;
 
 /// The transfer size for one direction of one unit. All sizes are powers of two.
 #[derive(Clone, Copy, Debug)]
@@ -19,19 +19,19 @@ pub(super) struct Pace {
     bytes_min: usize,
     bytes_max: usize,
     /// The timeout of an arbitration command.
-    bound: Duration,
+    timeout: Duration,
     fastest: Duration,
     /// The size that has timed out last, and for how many more commands it is avoided.
     avoided: (usize, u32),
 }
 
 impl Pace {
-    pub(super) fn new(first: usize, bytes_max: usize, block: usize, bound: Duration) -> Self {
+    pub(super) fn new(first: usize, bytes_max: usize, block: usize, timeout: Duration) -> Self {
         Self {
             bytes: first.max(block),
             bytes_min: BYTES_MIN.max(block),
             bytes_max,
-            bound,
+            timeout,
             fastest: Duration::MAX,
             avoided: (0, 0),
         }
@@ -42,19 +42,19 @@ impl Pace {
     }
 
     #[cfg(feature = "cluster")]
-    pub(super) const fn set_bound(&mut self, bound: Duration) {
-        self.bound = bound;
+    pub(super) const fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
     }
 
     /// Records that a command transferred `moved` bytes in `time`.
-    pub(super) fn took(&mut self, moved: usize, time: Duration) {
+    pub(super) fn record_transfer(&mut self, moved: usize, time: Duration) {
         self.fastest = self.fastest.min(time);
         let excess = time - self.fastest;
         self.avoided.1 = self.avoided.1.saturating_sub(1);
         let may_grow = self.avoided.1 == 0 || self.bytes * 2 < self.avoided.0;
-        if excess > self.bound / 2 {
+        if excess > self.timeout / 2 {
             self.shrink(moved, 2);
-        } else if excess < self.bound / 4 && moved == self.bytes && may_grow {
+        } else if excess < self.timeout / 4 && moved == self.bytes && may_grow {
             self.bytes = (self.bytes * 2).min(self.bytes_max);
         }
     }
@@ -63,7 +63,7 @@ impl Pace {
     pub(super) fn timed_out(&mut self, asked: usize) -> bool {
         let is_smaller = self.shrink(asked, 4);
         if is_smaller {
-            self.avoided = (asked, CALM_COMMANDS);
+            self.avoided = (asked, COOLDOWN_COMMANDS);
         }
         is_smaller
     }
@@ -94,27 +94,27 @@ impl Pace {
 mod tests {
     use super::*;
 
-    const BOUND: Duration = Duration::from_millis(155);
+    const TIMEOUT: Duration = Duration::from_millis(155);
 
     /// Returns the size in KiB after many commands over a link with this round trip and rate.
     fn settles_at(round_trip_ms: u64, megabits: u64) -> usize {
-        let mut pace = Pace::new(4 << 20, 4 << 20, 512, BOUND);
+        let mut pace = Pace::new(4 << 20, 4 << 20, 512, TIMEOUT);
         let time = |bytes: usize| {
             Duration::from_millis(round_trip_ms)
                 + Duration::from_micros(bytes as u64 * 8 / megabits)
         };
-        pace.took(4096, time(4096));
+        pace.record_transfer(4096, time(4096));
         for _ in 0..20 {
             match pace.bytes() {
-                bytes if time(bytes) > BOUND => drop(pace.timed_out(bytes)),
-                bytes => pace.took(bytes, time(bytes)),
+                bytes if time(bytes) > TIMEOUT => drop(pace.timed_out(bytes)),
+                bytes => pace.record_transfer(bytes, time(bytes)),
             }
         }
         pace.bytes() >> 10
     }
 
     #[test]
-    fn the_size_follows_the_bandwidth_and_not_the_distance() {
+    fn size_depends_on_bandwidth_and_not_on_latency() {
         assert_eq!(settles_at(0, 10_000), 4096);
         assert_eq!(settles_at(100, 10_000), 4096);
         assert_eq!(settles_at(50, 10), 64);
@@ -122,14 +122,14 @@ mod tests {
     }
 
     #[test]
-    fn it_grows_again_up_to_what_the_unit_takes() {
-        let mut pace = Pace::new(4 << 20, 4 << 20, 512, BOUND);
+    fn size_recovers_up_to_the_limit_of_the_unit() {
+        let mut pace = Pace::new(4 << 20, 4 << 20, 512, TIMEOUT);
         assert!(pace.refused(4 << 20, 256 << 10));
         while pace.timed_out(pace.bytes()) {}
         assert_eq!(pace.bytes(), BYTES_MIN);
-        for (commands, bytes) in [(20, 32 << 10), (CALM_COMMANDS, 1 << 20)] {
+        for (commands, bytes) in [(20, 32 << 10), (COOLDOWN_COMMANDS, 1 << 20)] {
             for _ in 0..commands {
-                pace.took(pace.bytes(), Duration::ZERO);
+                pace.record_transfer(pace.bytes(), Duration::ZERO);
             }
             assert_eq!(pace.bytes(), bytes);
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const REGION: u64 = 4 << 20;
 
 /// Receives the byte range of a read, and may return a failure in place of the unit.
@@ -25,7 +25,7 @@ impl Device for Faulty {
         &mut self,
         cdb: &Cdb,
         data: Data<'_>,
-        bound: Duration,
+        timeout: Duration,
     ) -> Result<Completion, DeviceError> {
         if let Ok(Command::Read { range, .. }) = Command::parse(cdb.as_bytes())
             && self.1.load(Ordering::Relaxed)
@@ -38,27 +38,30 @@ impl Device for Faulty {
                 transferred: 0,
             });
         }
-        self.0.execute(cdb, data, bound)
+        self.0.execute(cdb, data, timeout)
     }
 
     fn reset(
         &mut self,
         scope: ResetScope,
         escalate: bool,
-        bound: Duration,
+        timeout: Duration,
     ) -> Result<(), ResetError> {
-        self.0.reset(scope, escalate, bound)
+        self.0.reset(scope, escalate, timeout)
     }
 }
 
 /// Writes a log of one record, and opens it as an owner does while the unit has this fault.
 fn open_with(name: &str, fault: Fault) -> Result<(Lsn, Vec<Note>), qlog::OpenError> {
-    let folder = std::env::temp_dir().join(format!("qctl-lun-{}-{name}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
-    let name = format!("emu:{}?nexus=a", folder.join("disk").display());
-    let unit = Box::new(scsi::emulated::open(&name, BOUND).unwrap());
+    let directory = std::env::temp_dir().join(format!("qctl-lun-{}-{name}", std::process::id()));
+    std::fs::create_dir_all(&directory).unwrap();
+    let name = format!("emu:{}?nexus=a", directory.join("disk").display());
+    let unit = Box::new(scsi::emulated::open(&name, TIMEOUT).unwrap());
     let is_faulty = Arc::new(AtomicBool::new(false));
-    let lun = Lun::open(Box::new(Faulty(unit, Arc::clone(&is_faulty), fault)), BOUND);
+    let lun = Lun::open(
+        Box::new(Faulty(unit, Arc::clone(&is_faulty), fault)),
+        TIMEOUT,
+    );
     let lun = lun.unwrap().part(0..REGION).unwrap();
     let format = Format::for_region(REGION, 512).unwrap();
     qlog::create(&lun.unfenced(), format, Cluster::default(), &mut |_| {}).unwrap();
@@ -67,7 +70,7 @@ fn open_with(name: &str, fault: Fault) -> Result<(Lsn, Vec<Note>), qlog::OpenErr
     log.unwrap().append_durable(b"acknowledged").unwrap();
     is_faulty.store(true, Ordering::Relaxed);
     let found = qlog::open(lun.unfenced(), &mut ());
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(directory).unwrap();
     found.map(|found| (found.next_lsn(), found.notes().to_vec()))
 }
 

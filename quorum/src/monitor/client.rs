@@ -23,14 +23,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Write timeout, so that a stopped monitor cannot block the sender.
-const SEND_MAX: Duration = Duration::from_millis(10);
+const SEND_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Time after which the monitor is considered stopped or gone. It normally replies within
 /// milliseconds.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Number of unanswered pings after which requests no longer wait for a reply.
-const SILENT_AFTER: u32 = 2;
+const UNRESPONSIVE_AFTER: u32 = 2;
 
 /// Time after which a monitor that has not greeted a new connection is considered hung.
 const GREETING_MAX: Duration = Duration::from_secs(5);
@@ -39,10 +39,10 @@ const GREETING_MAX: Duration = Duration::from_secs(5);
 const LAUNCH_MAX: Duration = Duration::from_secs(5);
 
 /// Interval between connection attempts.
-const CONNECT_AGAIN: Duration = Duration::from_millis(5);
+const CONNECT_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Maximum length of a line from the monitor, in bytes. The longest is the list of all groups.
-const ANSWER_LINE_MAX: u64 = 64 * 1024 * 1024;
+const REPLY_LINE_MAX: u64 = 64 * 1024 * 1024;
 
 /// An unsolicited update from a monitor.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -96,10 +96,10 @@ impl Client {
     /// Returns [`ClientError::Unreachable`] if there is no monitor, or it uses another protocol.
     pub fn connect(
         socket: &Path,
-        tell: impl FnMut(News) + Send + 'static,
+        notify: impl FnMut(News) + Send + 'static,
     ) -> Result<Self, ClientError> {
         let stream = UnixStream::connect(socket).map_err(ClientError::Unreachable)?;
-        Self::greet(stream, ANSWER_MAX, tell).map_err(ClientError::Unreachable)
+        Self::greet(stream, REPLY_TIMEOUT, notify).map_err(ClientError::Unreachable)
     }
 
     /// Connects to the monitor at `socket`, or starts one in its own session, so that it outlives
@@ -113,7 +113,7 @@ impl Client {
     pub fn launch(
         program: &Path,
         socket: &Path,
-        tell: impl FnMut(News) + Send + 'static,
+        notify: impl FnMut(News) + Send + 'static,
     ) -> Result<Self, ClientError> {
         let began = crate::host::now();
         let mut launched = false;
@@ -127,11 +127,11 @@ impl Client {
                 Err(error) if crate::host::now() >= began + LAUNCH_MAX => {
                     return Err(ClientError::Unreachable(error));
                 }
-                Err(_) => std::thread::sleep(CONNECT_AGAIN),
+                Err(_) => std::thread::sleep(CONNECT_INTERVAL),
             }
         };
         let monitor = peer(&stream);
-        Self::greet(stream, GREETING_MAX, tell).map_err(|error| match (error.kind(), monitor) {
+        Self::greet(stream, GREETING_MAX, notify).map_err(|error| match (error.kind(), monitor) {
             (io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut, Some(monitor)) => {
                 end(monitor);
                 ClientError::Hung
@@ -143,12 +143,12 @@ impl Client {
     fn greet(
         stream: UnixStream,
         within: Duration,
-        tell: impl FnMut(News) + Send + 'static,
+        notify: impl FnMut(News) + Send + 'static,
     ) -> io::Result<Self> {
-        stream.set_write_timeout(Some(SEND_MAX))?;
+        stream.set_write_timeout(Some(SEND_TIMEOUT))?;
         stream.set_read_timeout(Some(within))?;
         let mut lines = BufReader::new(stream.try_clone()?);
-        let hello = hear(&mut lines)?;
+        let hello = read_message(&mut lines)?;
         let Message::Hello {
             version: VERSION,
             freezer: has_freezer,
@@ -162,11 +162,12 @@ impl Client {
         // as messages instead.
         let monitor = peer(&stream);
         let deadline = monitor.zip(deadline);
-        let deadline = deadline.and_then(|(pid, number)| Deadline::of(pid.as_raw(), number).ok());
+        let deadline =
+            deadline.and_then(|(pid, number)| Deadline::open_in_process(pid.as_raw(), number).ok());
         let waiting = Arc::new(Waiting::default());
         let unanswered = Arc::default();
         let for_listener = (Arc::clone(&waiting), Arc::clone(&unanswered));
-        std::thread::spawn(move || listen(lines, &for_listener.0, &for_listener.1, tell));
+        std::thread::spawn(move || listen(lines, &for_listener.0, &for_listener.1, notify));
         Ok(Self {
             monitor,
             stream: Mutex::new(stream),
@@ -213,12 +214,12 @@ impl Client {
     /// Returns [`Refusal::IsThere`] while any process of an earlier group with that name is alive.
     pub fn start(&self, start: &Start) -> Result<(), ClientError> {
         start.check()?;
-        let order = if start.is_more() {
+        let order = if start.has_worker() {
             MonitorOrder::StartResource(start.clone())
         } else {
             MonitorOrder::Start(start.clone())
         };
-        self.ask(order).map(drop)
+        self.request(order).map(drop)
     }
 
     /// Extends the group's deadline to `until`. A frozen group stays frozen. There is no reply; the
@@ -254,7 +255,7 @@ impl Client {
     /// [`Refusal::NotThere`].
     pub fn freeze(&self, group: &str) -> Result<(), ClientError> {
         let group = group.to_owned();
-        self.ask(MonitorOrder::Freeze { group }).map(drop)
+        self.request(MonitorOrder::Freeze { group }).map(drop)
     }
 
     /// Orders a freeze without waiting for the monitor's reply.
@@ -270,7 +271,8 @@ impl Client {
     /// [`Refusal::NotThere`], also if the group is being killed; [`Refusal::Late`].
     pub fn thaw(&self, group: &str, until: Instant) -> Result<(), ClientError> {
         let (group, until_ns) = (group.to_owned(), nanoseconds(until));
-        self.ask(MonitorOrder::Thaw { group, until_ns }).map(drop)
+        self.request(MonitorOrder::Thaw { group, until_ns })
+            .map(drop)
     }
 
     /// Sends SIGTERM to the group, and freezes and kills it after the grace period or at its
@@ -281,7 +283,8 @@ impl Client {
     pub fn stop(&self, group: &str, grace: Duration) -> Result<(), ClientError> {
         let grace_ns = nanoseconds(Instant::since_zero(grace));
         let group = group.to_owned();
-        self.ask(MonitorOrder::Stop { group, grace_ns }).map(drop)
+        self.request(MonitorOrder::Stop { group, grace_ns })
+            .map(drop)
     }
 
     /// Freezes the group and then kills it.
@@ -290,7 +293,7 @@ impl Client {
     /// [`Refusal::NotThere`].
     pub fn kill(&self, group: &str) -> Result<(), ClientError> {
         let group = group.to_owned();
-        self.ask(MonitorOrder::Kill { group }).map(drop)
+        self.request(MonitorOrder::Kill { group }).map(drop)
     }
 
     /// Lists all groups, including those that have exited and those left by an earlier monitor.
@@ -298,7 +301,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub fn list(&self) -> Result<Vec<Status>, ClientError> {
-        let Message::Groups { groups, .. } = self.ask(MonitorOrder::List)? else {
+        let Message::Groups { groups, .. } = self.request(MonitorOrder::List)? else {
             return Err(ClientError::Silent);
         };
         Ok(groups)
@@ -309,7 +312,7 @@ impl Client {
     /// # Errors
     /// Returns [`Refusal::IsThere`] while any group is alive.
     pub fn end(&self) -> Result<(), ClientError> {
-        self.ask(MonitorOrder::End).map(drop)
+        self.request(MonitorOrder::End).map(drop)
     }
 
     /// Stops all groups, beginning with those that run programs, and then the monitor exits
@@ -320,30 +323,30 @@ impl Client {
     /// Returns [`Refusal::Malformed`] from an older monitor that does not know this order.
     pub fn end_all(&self, grace: Duration) -> Result<(), ClientError> {
         let grace_ns = nanoseconds(Instant::since_zero(grace));
-        self.ask(MonitorOrder::EndAll { grace_ns }).map(drop)
+        self.request(MonitorOrder::EndAll { grace_ns }).map(drop)
     }
 
-    fn ask(&self, order: MonitorOrder) -> Result<Message, ClientError> {
+    fn request(&self, order: MonitorOrder) -> Result<Message, ClientError> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let (answer_in, answer) = sync_channel(1);
-        lock(&self.waiting).insert(id, answer_in);
+        let (reply_sender, reply) = sync_channel(1);
+        lock(&self.waiting).insert(id, reply_sender);
         let sent = self.send(&Request {
             id: Some(id),
             order,
         });
         // Do not block the caller on a hung monitor. If it ever resumes, it still finds the
         // request.
-        let is_silent = self.unanswered.load(Ordering::Relaxed) >= SILENT_AFTER;
-        let within = if is_silent {
+        let is_unresponsive = self.unanswered.load(Ordering::Relaxed) >= UNRESPONSIVE_AFTER;
+        let within = if is_unresponsive {
             Duration::ZERO
         } else {
-            ANSWER_MAX
+            REPLY_TIMEOUT
         };
-        let answer = sent.map(|()| answer.recv_timeout(within));
+        let reply = sent.map(|()| reply.recv_timeout(within));
         lock(&self.waiting).remove(&id);
-        match answer? {
+        match reply? {
             Ok(Message::Refused { why, .. }) => Err(ClientError::Refused(why)),
-            Ok(answer) => Ok(answer),
+            Ok(reply) => Ok(reply),
             Err(RecvTimeoutError::Timeout) => Err(ClientError::Silent),
             Err(RecvTimeoutError::Disconnected) => {
                 Err(ClientError::Unreachable(io::ErrorKind::BrokenPipe.into()))
@@ -406,28 +409,28 @@ fn listen(
     mut lines: BufReader<UnixStream>,
     waiting: &Waiting,
     unanswered: &AtomicU32,
-    mut tell: impl FnMut(News),
+    mut notify: impl FnMut(News),
 ) {
-    while let Ok(message) = hear(&mut lines) {
+    while let Ok(message) = read_message(&mut lines) {
         unanswered.store(0, Ordering::Relaxed);
         match message {
             Message::Done { id } | Message::Refused { id, .. } | Message::Groups { id, .. } => {
-                if let Some(answer) = lock(waiting).remove(&id) {
-                    let _too_late = answer.send(message);
+                if let Some(reply) = lock(waiting).remove(&id) {
+                    let _too_late = reply.send(message);
                 }
             }
-            Message::Changed(status) => tell(News::Changed(status)),
+            Message::Changed(status) => notify(News::Changed(status)),
             Message::Hello { .. } | Message::Other => {}
         }
     }
     // Wake all callers that are waiting for a reply.
     lock(waiting).clear();
-    tell(News::Gone);
+    notify(News::Gone);
 }
 
-fn hear(lines: &mut BufReader<UnixStream>) -> io::Result<Message> {
+fn read_message(lines: &mut BufReader<UnixStream>) -> io::Result<Message> {
     let mut line = Vec::new();
-    lines.take(ANSWER_LINE_MAX).read_until(b'\n', &mut line)?;
+    lines.take(REPLY_LINE_MAX).read_until(b'\n', &mut line)?;
     if line.is_empty() {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }

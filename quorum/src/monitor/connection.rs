@@ -17,7 +17,7 @@ pub(super) struct Connection {
     received: Vec<u8>,
     to_send: Vec<u8>,
     /// Whether the client has disconnected or violated the protocol.
-    pub(super) is_over: bool,
+    pub(super) is_closed: bool,
 }
 
 impl Connection {
@@ -27,7 +27,7 @@ impl Connection {
             stream,
             received: Vec::new(),
             to_send: Vec::new(),
-            is_over: false,
+            is_closed: false,
         })
     }
 
@@ -35,47 +35,47 @@ impl Connection {
     pub(super) fn receive(&mut self) -> Vec<Vec<u8>> {
         let mut chunk = vec![0; CHUNK];
         match self.stream.read(&mut chunk) {
-            Ok(0) => self.is_over = true,
+            Ok(0) => self.is_closed = true,
             Ok(count) => self.received.extend_from_slice(&chunk[..count]),
-            Err(error) => self.judge(&error),
+            Err(error) => self.handle_error(&error),
         }
         let mut lines = Vec::new();
         while let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
             lines.push(self.received.drain(..=end).collect());
         }
-        self.is_over |= self.received.len() > LINE_MAX;
+        self.is_closed |= self.received.len() > LINE_MAX;
         lines
     }
 
     /// Sends a message, buffering it if the client is not reading.
-    pub(super) fn say(&mut self, message: &Message) {
+    pub(super) fn send(&mut self, message: &Message) {
         if let Ok(line) = serde_json::to_string(message) {
             self.to_send.extend_from_slice(line.as_bytes());
             self.to_send.push(b'\n');
         }
         self.flush();
-        self.is_over |= self.to_send.len() > OUT_MAX;
+        self.is_closed |= self.to_send.len() > OUT_MAX;
     }
 
     pub(super) fn flush(&mut self) {
-        while !self.to_send.is_empty() && !self.is_over {
+        while !self.to_send.is_empty() && !self.is_closed {
             match self.stream.write(&self.to_send) {
-                Ok(0) => self.is_over = true,
+                Ok(0) => self.is_closed = true,
                 Ok(count) => drop(self.to_send.drain(..count)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                Err(error) => self.judge(&error),
+                Err(error) => self.handle_error(&error),
             }
         }
     }
 
     /// Returns whether any output is still buffered.
-    pub(super) fn is_behind(&self) -> bool {
+    pub(super) fn has_pending_output(&self) -> bool {
         !self.to_send.is_empty()
     }
 
-    fn judge(&mut self, error: &io::Error) {
-        let goes_on = [io::ErrorKind::WouldBlock, io::ErrorKind::Interrupted];
-        self.is_over |= !goes_on.contains(&error.kind());
+    fn handle_error(&mut self, error: &io::Error) {
+        let transient = [io::ErrorKind::WouldBlock, io::ErrorKind::Interrupted];
+        self.is_closed |= !transient.contains(&error.kind());
     }
 }
 

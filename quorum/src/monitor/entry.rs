@@ -1,16 +1,16 @@
 //! The monitor's entry for one group: its state, its keeper, and the runner of its resource's
 //! hooks.
 
-use super::attendant::{Attendant, Tell};
-use super::care::{Care, Wish};
-use super::ear::{Ear, Said};
+use super::hook_runner::{HookCallback, HookRunner};
+use super::hook_schedule::{Hook, HookSchedule};
+use super::notify_socket::{Notification, NotifySocket};
 use super::output::Capture;
 use super::places::{Note, Places};
 use super::protocol::{Refusal, Start, State, Status, instant, nanoseconds};
 use super::supervised::{Act, Supervised};
 use crate::keeper::{AtTheEnd, Fate, Freezing, Job, Kept};
-use crate::kinds::worker::EAR;
-use crate::kinds::{COMMAND, Outcome, Place, Turn, turn};
+use crate::kinds::worker::NOTIFY_PATH_VAR;
+use crate::kinds::{COMMAND, Outcome, Place, RestoreStage, restore_stage};
 use quorum_core::Instant;
 use std::ffi::OsString;
 use std::io;
@@ -18,7 +18,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 /// Minimum interval between reports of a group's status text.
-const TOLD_AGAIN: Duration = Duration::from_millis(250);
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct Entry {
     pub(super) group: Supervised,
@@ -30,19 +30,19 @@ pub(super) struct Entry {
     capture: Option<Capture>,
     freezing: Freezing,
     place: Option<Place>,
-    pub(super) ear: Option<Ear>,
-    attendant: Option<Attendant>,
+    pub(super) notify_socket: Option<NotifySocket>,
+    hook_runner: Option<HookRunner>,
     /// The deadline of a pending thaw, which waits until all resources of the cluster group are
     /// restored.
     thaw_until: Option<Instant>,
     is_ready: bool,
     /// Whether the group has been stopped for the monitor's shutdown.
-    is_to_end: bool,
-    said: Option<String>,
+    is_shutting_down: bool,
+    status_text: Option<String>,
     why: Option<String>,
     /// When to report a changed status.
-    tell_at: Option<Instant>,
-    told_at: Instant,
+    report_at: Option<Instant>,
+    reported_at: Instant,
 }
 
 impl Entry {
@@ -52,55 +52,78 @@ impl Entry {
         number: u64,
         places: &Places,
         deadline: OwnedFd,
-        hear: impl FnMut(Fate) + Send + 'static,
-        cared: Tell,
+        on_fate: impl FnMut(Fate) + Send + 'static,
+        on_hook_done: HookCallback,
     ) -> Result<Self, Refusal> {
         let until = instant(start.until_ns);
-        let is_more = start.is_more();
+        let has_worker = start.has_worker();
         let note = Note {
             assignment: start.assignment.clone(),
             place: start.place.clone(),
         };
-        let (cgroup, lock) = places.room(&start.group, &note)?;
-        let ear = (start.notifies || is_more).then(|| places.ear(number));
-        let ear = ear.transpose().map_err(|error| refused(&error))?;
+        let (cgroup, lock) = places.allocate(&start.group, &note)?;
+        let notify_socket =
+            (start.notifies || has_worker).then(|| places.open_notify_socket(number));
+        let notify_socket = notify_socket.transpose().map_err(|error| refused(&error))?;
         let command: Vec<OsString> = start.argv.into_iter().map(OsString::from).collect();
         let directory = start.directory.unwrap_or_else(|| String::from("/"));
-        let name = if is_more { EAR } else { "NOTIFY_SOCKET" };
-        let ear_path = ear.as_ref().map(|ear| ear.path().to_owned());
-        let file = start.place.as_ref().filter(|_| !is_more);
+        let name = if has_worker {
+            NOTIFY_PATH_VAR
+        } else {
+            "NOTIFY_SOCKET"
+        };
+        let notify_path = notify_socket
+            .as_ref()
+            .map(|notify_socket| notify_socket.path().to_owned());
+        let file = start.place.as_ref().filter(|_| !has_worker);
         let file = file.and_then(|place| places.output(&place.group, &place.resource));
         // Without a pipe or a thread the command prints straight to the monitor's output.
         let (capture, output) = file.and_then(|file| Capture::start(file).ok()).unzip();
         let job = Job::new(command, until, AtTheEnd::Freeze)
-            .printing_to(output)
+            .with_output(output)
             .with(start.environment)
-            .with(ear_path.iter().map(|path| (name, path)))
+            .with(notify_path.iter().map(|path| (name, path)))
             .begin_in(Some(directory.into()))
             .in_cgroup(cgroup)
             .holding(vec![lock.into()])
-            .heeding(deadline);
-        let mut entry = Self::new(number, start.assignment, until, start.place, ear, cared)?;
+            .with_shared_deadline(deadline);
+        let mut entry = Self::new(
+            number,
+            start.assignment,
+            until,
+            start.place,
+            notify_socket,
+            on_hook_done,
+        )?;
         entry.is_ready = !start.notifies;
-        let kept = Kept::start(job, hear).map_err(|error| refused(&error))?;
+        let kept = Kept::start(job, on_fate).map_err(|error| refused(&error))?;
         (entry.kept, entry.capture) = (Some(kept), capture);
         Ok(entry)
     }
 
     /// Creates an entry for a group left by an earlier monitor.
-    pub(super) fn left(
+    pub(super) fn leftover(
         note: Note,
         number: u64,
         at: Instant,
         places: &Places,
-        cared: Tell,
+        on_hook_done: HookCallback,
     ) -> Result<Self, Refusal> {
-        let ear = places.ear(number).map_err(|error| refused(&error))?;
-        let mut entry = Self::new(number, note.assignment, at, note.place, Some(ear), cared)?;
+        let notify_socket = places
+            .open_notify_socket(number)
+            .map_err(|error| refused(&error))?;
+        let mut entry = Self::new(
+            number,
+            note.assignment,
+            at,
+            note.place,
+            Some(notify_socket),
+            on_hook_done,
+        )?;
         let Supervised {
-            assignment, care, ..
+            assignment, hooks, ..
         } = entry.group;
-        entry.group = Supervised::left(assignment, at, care);
+        entry.group = Supervised::leftover(assignment, at, hooks);
         Ok(entry)
     }
 
@@ -109,35 +132,38 @@ impl Entry {
         assignment: String,
         until: Instant,
         place: Option<Place>,
-        ear: Option<Ear>,
-        cared: Tell,
+        notify_socket: Option<NotifySocket>,
+        on_hook_done: HookCallback,
     ) -> Result<Self, Refusal> {
-        let more = place.clone().filter(|place| place.kind != COMMAND);
-        let ear_path = ear.as_ref().map(|ear| ear.path().to_owned());
-        let attendant = more.map(|place| Attendant::start(place, ear_path, cared));
-        let attendant = attendant.transpose().map_err(|error| refused(&error))?;
-        let care = attendant.as_ref().map(|_| Care::new());
+        let worker_place = place.clone().filter(|place| place.kind != COMMAND);
+        let notify_path = notify_socket
+            .as_ref()
+            .map(|notify_socket| notify_socket.path().to_owned());
+        let hook_runner =
+            worker_place.map(|place| HookRunner::start(place, notify_path, on_hook_done));
+        let hook_runner = hook_runner.transpose().map_err(|error| refused(&error))?;
+        let hooks = hook_runner.as_ref().map(|_| HookSchedule::new());
         Ok(Self {
-            group: Supervised::new(assignment, until, care),
+            group: Supervised::new(assignment, until, hooks),
             number,
             kept: None,
             capture: None,
             freezing: Freezing::default(),
             place,
-            ear,
-            attendant,
+            notify_socket,
+            hook_runner,
             thaw_until: None,
             is_ready: false,
-            is_to_end: false,
-            said: None,
+            is_shutting_down: false,
+            status_text: None,
             why: None,
-            tell_at: None,
-            told_at: Instant::ZERO,
+            report_at: None,
+            reported_at: Instant::ZERO,
         })
     }
 
     /// Returns whether both entries belong to the same cluster group and assignment.
-    pub(super) fn is_beside(&self, other: &Self) -> bool {
+    pub(super) fn is_sibling_of(&self, other: &Self) -> bool {
         let places = self.place.as_ref().zip(other.place.as_ref());
         places.is_some_and(|(one, other)| {
             one.group == other.group && one.assignment == other.assignment
@@ -169,8 +195,12 @@ impl Entry {
     }
 
     /// Stops the group for the monitor's shutdown. Later calls do nothing.
-    pub(super) fn say_farewell(&mut self, at: Instant, grace: Duration) -> Result<(), Refusal> {
-        if std::mem::replace(&mut self.is_to_end, true) {
+    pub(super) fn stop_for_shutdown(
+        &mut self,
+        at: Instant,
+        grace: Duration,
+    ) -> Result<(), Refusal> {
+        if std::mem::replace(&mut self.is_shutting_down, true) {
             return Ok(());
         }
         self.stop(at, grace)
@@ -192,7 +222,7 @@ impl Entry {
 
     /// Returns the stop order for a shutdown that no node directs: programs first, then addresses,
     /// and disks last.
-    pub(super) fn ends_in_turn(&self) -> u8 {
+    pub(super) fn shutdown_order(&self) -> u8 {
         let kind = self.place.as_ref().map(|place| place.kind.as_str());
         match kind {
             Some("filesystem") => 2,
@@ -202,16 +232,16 @@ impl Entry {
     }
 
     /// Returns when the resource is restored, relative to the others of its group.
-    pub(super) fn turn(&self) -> Turn {
+    pub(super) fn restore_stage(&self) -> RestoreStage {
         self.place
             .as_ref()
-            .map_or(Turn::Clients, |place| turn(&place.kind))
+            .map_or(RestoreStage::Clients, |place| restore_stage(&place.kind))
     }
 
     /// Postpones the restore while other resources of the group are restored first.
-    pub(super) fn wait_to_come_back(&mut self, at: Instant, until: Instant) {
-        self.wait(until);
-        self.group.waits_to_come_back(at);
+    pub(super) fn postpone_restore(&mut self, at: Instant, until: Instant) {
+        self.postpone_hook(until);
+        self.group.extend_restore_timeout(at);
     }
 
     /// Returns whether the deadline has passed, so that it is too late to restore.
@@ -220,20 +250,20 @@ impl Entry {
     }
 
     /// Cancels the thaw, so that the group stays frozen until the next one.
-    pub(super) fn stay(&mut self, at: Instant) {
+    pub(super) fn stay_frozen(&mut self, at: Instant) {
         self.thaw_until = None;
-        self.group.stays(at);
-        self.tell_at = Some(at);
+        self.group.stay_frozen(at);
+        self.report_at = Some(at);
     }
 
     /// Kills the frozen group because a sibling resource cannot be restored, for the reason `why`.
-    pub(super) fn end_with(&mut self, at: Instant, why: &str) -> Result<(), Refusal> {
+    pub(super) fn kill_with_reason(&mut self, at: Instant, why: &str) -> Result<(), Refusal> {
         self.why.get_or_insert_with(|| why.to_owned());
         self.kill(at)
     }
 
     /// Returns the reason to give the siblings when this resource cannot be restored.
-    pub(super) fn why_not_back(&self) -> String {
+    pub(super) fn restore_failure_text(&self) -> String {
         let resource = self.place.as_ref().map(|place| place.resource.as_str());
         let why = self.why.as_deref().unwrap_or_default();
         format!(
@@ -243,7 +273,7 @@ impl Entry {
     }
 
     /// Carries out the pending thaw, if any, once all siblings are restored.
-    pub(super) fn go_on(&mut self) {
+    pub(super) fn finish_thaw(&mut self) {
         if let Some(until) = self.thaw_until.take() {
             self.with_keeper(|kept| kept.thaw(until));
         }
@@ -273,76 +303,82 @@ impl Entry {
                 }
                 let kept = self.kept.as_ref();
                 if kept.is_some_and(|kept| kept.freeze_from_here(&mut self.freezing)) {
-                    self.group.stands(at);
+                    self.group.handle_frozen(at);
                 }
             }
             Some(Act::Kill) => self.with_keeper(Kept::kill),
             Some(Act::KillKeeper) => self.with_keeper(Kept::kill_keeper),
-            Some(Act::Bury) => self.group.buried(at, places.bury(name)),
+            Some(Act::KillLeftovers) => self
+                .group
+                .handle_leftover_kill(at, places.kill_leftovers(name)),
             None => {}
         }
     }
 
     /// Returns the resource's hook that is due now.
-    pub(super) fn wish(&self, at: Instant) -> Option<Wish> {
-        self.group.care.as_ref()?.next(at)
+    pub(super) fn due_hook(&self, at: Instant) -> Option<Hook> {
+        self.group.hooks.as_ref()?.next(at)
     }
 
     /// Postpones the pending hook, to wait for other resources.
-    pub(super) fn wait(&mut self, until: Instant) {
-        if let Some(care) = &mut self.group.care {
-            care.wait(until);
+    pub(super) fn postpone_hook(&mut self, until: Instant) {
+        if let Some(hooks) = &mut self.group.hooks {
+            hooks.postpone(until);
         }
     }
 
     /// Starts a hook.
-    pub(super) fn begin(&mut self, wish: Wish) {
-        if let (Some(care), Some(attendant)) = (&mut self.group.care, &self.attendant) {
-            care.begin();
-            attendant.begin(wish);
+    pub(super) fn start_hook(&mut self, hook: Hook) {
+        if let (Some(hooks), Some(hook_runner)) = (&mut self.group.hooks, &self.hook_runner) {
+            hooks.begin();
+            hook_runner.begin(hook);
         }
     }
 
     /// Records a hook's outcome. Returns `true` if the resource cannot be restored.
-    pub(super) fn cared(&mut self, at: Instant, wish: Wish, outcome: Outcome) -> bool {
-        self.hear(at);
-        let works = outcome.is_ok();
+    pub(super) fn complete_hook(&mut self, at: Instant, hook: Hook, outcome: Outcome) -> bool {
+        self.read_notifications(at);
+        let succeeded = outcome.is_ok();
         match outcome {
             Err(why) if !why.0.is_empty() => self.why = Some(why.0),
             // Keep any earlier failure reason, which is reported when the group has ended.
             Ok(()) | Err(_) => {}
         }
-        self.group.cared(at, wish, works)
+        self.group.handle_hook_result(at, hook, succeeded)
     }
 
     /// Processes the group's pending notifications.
-    pub(super) fn hear(&mut self, at: Instant) {
-        let heard = self.ear.as_ref().map(Ear::hear).unwrap_or_default();
-        for said in heard {
-            match said {
-                Said::Ready => self.is_ready = true,
-                Said::Status(text) => {
-                    self.said = Some(text);
-                    self.tell_at
-                        .get_or_insert(at.max(self.told_at + TOLD_AGAIN));
+    pub(super) fn read_notifications(&mut self, at: Instant) {
+        let notifications = self
+            .notify_socket
+            .as_ref()
+            .map(NotifySocket::receive)
+            .unwrap_or_default();
+        for notification in notifications {
+            match notification {
+                Notification::Ready => self.is_ready = true,
+                Notification::Status(text) => {
+                    self.status_text = Some(text);
+                    self.report_at
+                        .get_or_insert(at.max(self.reported_at + STATUS_INTERVAL));
                 }
-                Said::Why(text) => self.why = Some(text),
+                Notification::Failure(text) => self.why = Some(text),
             }
         }
     }
 
     /// Returns when the next action is due.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        let care = self.group.care.as_ref().and_then(Care::due);
-        let dues = [self.group.next_deadline(), care, self.tell_at];
+        let hooks = self.group.hooks.as_ref().and_then(HookSchedule::due);
+        let dues = [self.group.next_deadline(), hooks, self.report_at];
         dues.into_iter().flatten().min()
     }
 
     /// Returns whether a status report is due, and if so marks it as sent.
-    pub(super) fn has_more_to_tell(&mut self, at: Instant) -> bool {
-        let is_due = self.tell_at.is_some_and(|due| at >= due);
+    pub(super) fn take_due_report(&mut self, at: Instant) -> bool {
+        let is_due = self.report_at.is_some_and(|due| at >= due);
         if is_due {
-            (self.tell_at, self.told_at) = (None, at);
+            (self.report_at, self.reported_at) = (None, at);
         }
         is_due
     }
@@ -358,7 +394,7 @@ impl Entry {
             processes: Vec::new(),
             is_ready: Some(self.is_ready),
             is_silent: Some(group.is_silent()),
-            said: self.said.clone(),
+            said: self.status_text.clone(),
             why: self.why.clone(),
         }
     }

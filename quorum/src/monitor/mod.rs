@@ -29,28 +29,28 @@
 //!   remains;
 //! * all input from the socket is bounded, and a newer service can control an older monitor.
 
-mod attendant;
-mod care;
 mod client;
 mod connection;
-mod ear;
 mod entry;
-mod farewell;
+mod hook_runner;
+mod hook_schedule;
+mod notify_socket;
 pub(crate) mod output;
 pub(crate) mod outside;
 mod places;
 mod program;
 mod protocol;
 mod serve;
+mod shutdown;
 mod siblings;
 mod supervised;
 
 pub use client::{Client, ClientError, News};
-pub use farewell::end_everything;
 pub use places::has_home;
 pub use program::Program;
 pub use protocol::{Refusal, Start, State, Status};
 pub use serve::{Monitor, Settings};
+pub use shutdown::end_everything;
 pub use siblings::siblings;
 
 /// The hidden first argument that makes a program run as a monitor.

@@ -26,14 +26,14 @@ pub(crate) const TAIL_BYTES: usize = 4096;
 const STACK_BYTES: usize = 128 * 1024;
 
 /// Returns the output directory, which all monitors with sockets in the same directory share.
-pub(crate) fn folder(socket: &Path) -> PathBuf {
+pub(crate) fn directory(socket: &Path) -> PathBuf {
     socket.with_file_name("output")
 }
 
 /// Returns a resource's output file, or `None` for names that could escape the directory.
-pub(crate) fn file(folder: &Path, group: &str, resource: &str) -> Option<PathBuf> {
+pub(crate) fn file(directory: &Path, group: &str, resource: &str) -> Option<PathBuf> {
     let is_plain = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains('/');
-    (is_plain(group) && is_plain(resource)).then(|| folder.join(group).join(resource))
+    (is_plain(group) && is_plain(resource)).then(|| directory.join(group).join(resource))
 }
 
 /// The output of one running command.
@@ -95,8 +95,8 @@ fn save(file: &Path, tail: &[u8]) -> io::Result<()> {
     let (Some(group), Some(resource)) = (file.parent(), file.file_name()) else {
         return Ok(());
     };
-    let mut folders = DirBuilder::new();
-    folders.recursive(true).mode(0o700).create(group)?;
+    let mut builder = DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(group)?;
     let new = group.join(format!(".{}", resource.display()));
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
@@ -110,7 +110,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn everything_is_passed_on_and_only_the_end_is_kept() {
+    fn relay_forwards_everything_and_keeps_the_tail() {
         let printed: Vec<u8> = (0..=u8::MAX).cycle().take(100_001).collect();
         let mut passed = Vec::new();
         let tail = relay(&printed[..], |bytes| passed.extend_from_slice(bytes));
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_leads_out_of_the_folder() {
+    fn names_cannot_escape_the_directory() {
         for (group, resource) in [("..", "x"), ("web", "a/b"), ("", "x"), ("web", ".x")] {
             assert_eq!(file(Path::new("/run"), group, resource), None);
         }

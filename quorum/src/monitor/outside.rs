@@ -32,19 +32,19 @@ pub(crate) struct Found {
 
 /// Lists the resources of the monitor at `socket`.
 pub(crate) fn names(socket: &Path) -> Vec<String> {
-    let notes = places::notes(&places::groups_folder(socket));
+    let notes = places::notes(&places::groups_directory(socket));
     notes.into_iter().map(|(name, _)| name).collect()
 }
 
 /// Finds the monitor's resources that have one of these names.
 pub(crate) fn find(socket: &Path, names: &BTreeSet<String>) -> Vec<Found> {
-    let folder = places::groups_folder(socket);
-    let mut notes = places::notes(&folder);
+    let directory = places::groups_directory(socket);
+    let mut notes = places::notes(&directory);
     notes.retain(|(name, _)| names.contains(name));
     if notes.is_empty() {
         return Vec::new();
     }
-    let keepers = listener(socket).map(|monitor| keepers(monitor, &folder));
+    let keepers = listener(socket).map(|monitor| keepers(monitor, &directory));
     let keepers = keepers.unwrap_or_default();
     let cgroups = places::groups_cgroups(socket);
     let found = notes.into_iter().map(|(name, note)| {
@@ -60,13 +60,13 @@ pub(crate) fn find(socket: &Path, names: &BTreeSet<String>) -> Vec<Found> {
 /// order.
 pub(crate) fn freeze(resources: &[Found]) -> Vec<Outcome> {
     let until = now() + FREEZE_MAX;
-    let mut moving: Vec<_> = resources
+    let mut unfrozen: Vec<_> = resources
         .iter()
         .map(|one| (one, Freezing::default()))
         .collect();
     loop {
-        moving.retain_mut(|(one, freezing)| !freezing.go_on(&one.family));
-        if moving.is_empty() || now() >= until {
+        unfrozen.retain_mut(|(one, freezing)| !freezing.advance(&one.family));
+        if unfrozen.is_empty() || now() >= until {
             break;
         }
         std::thread::sleep(FREEZE_AGAIN);
@@ -83,8 +83,8 @@ pub(crate) fn freeze(resources: &[Found]) -> Vec<Outcome> {
                 Some(outcome) => outcome?,
                 None => one.silence()?,
             }
-            let moves = moving.iter().any(|(other, _)| other.name == one.name);
-            if moves && !one.family.freeze() {
+            let is_unfrozen = unfrozen.iter().any(|(other, _)| other.name == one.name);
+            if is_unfrozen && !one.family.freeze() {
                 return Err(Trouble("some of its processes are still running".into()));
             }
             Ok(())
@@ -121,12 +121,14 @@ fn listener(path: &Path) -> Option<Pid> {
 }
 
 /// Returns the monitor's children that have a file in `directory` open, keyed by file name.
-fn keepers(monitor: Pid, folder: &Path) -> BTreeMap<String, Pid> {
-    let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+fn keepers(monitor: Pid, directory: &Path) -> BTreeMap<String, Pid> {
+    let directory = directory
+        .canonicalize()
+        .unwrap_or_else(|_| directory.to_owned());
     let lock_of = |child: Pid| {
         let files = read_dir(format!("/proc/{child}/fd")).ok()?.flatten();
         let mut files = files.filter_map(|file| read_link(file.path()).ok());
-        let lock = files.find(|file: &PathBuf| file.parent() == Some(&folder))?;
+        let lock = files.find(|file: &PathBuf| file.parent() == Some(&directory))?;
         Some((lock.file_name()?.to_str()?.to_owned(), child))
     };
     children(monitor).into_iter().filter_map(lock_of).collect()

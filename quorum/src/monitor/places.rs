@@ -15,7 +15,7 @@
 //!
 //! The locks belong to open files, so they are released however their holders exit.
 
-use super::ear::Ear;
+use super::notify_socket::NotifySocket;
 use super::protocol::Refusal;
 use crate::keeper::Cgroup;
 use crate::keeper::family::Family;
@@ -51,7 +51,7 @@ pub(super) struct Note {
 pub(super) struct Places {
     socket: PathBuf,
     groups: PathBuf,
-    ears: PathBuf,
+    notify_directory: PathBuf,
     /// The parent of the groups' cgroups, if the host allows cgroups.
     pub(super) cgroup: Option<Cgroup>,
     /// The cgroups that earlier monitors on this socket may have used.
@@ -66,22 +66,25 @@ impl Places {
     /// # Errors
     /// Returns `ResourceBusy` if another monitor is running.
     pub(super) fn take(socket: &Path, with_cgroup: bool) -> io::Result<(Self, UnixListener)> {
-        let lock = locked(&beside(socket, "lock")).map_err(|why| match why {
+        let lock = locked(&with_suffix(socket, "lock")).map_err(|why| match why {
             TryLockError::WouldBlock => io::Error::new(
                 io::ErrorKind::ResourceBusy,
                 "another monitor has this socket",
             ),
             TryLockError::Error(error) => error,
         })?;
-        let [groups, ears] = [groups_folder(socket), beside(socket, "ears")];
-        for folder in [&groups, &ears] {
-            match DirBuilder::new().mode(0o700).create(folder) {
+        let [groups, notify_directory] = [groups_directory(socket), with_suffix(socket, "ears")];
+        for directory in [&groups, &notify_directory] {
+            match DirBuilder::new().mode(0o700).create(directory) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
                 Ok(()) | Err(_) => {}
             }
         }
         let possible = possible_cgroups(socket);
-        let settled = possible.iter().filter(|_| with_cgroup).find_map(settle_in);
+        let settled = possible
+            .iter()
+            .filter(|_| with_cgroup)
+            .find_map(enter_own_cgroup);
         match remove_file(socket) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
@@ -95,7 +98,7 @@ impl Places {
         let places = Self {
             socket: socket.to_owned(),
             groups,
-            ears,
+            notify_directory,
             cgroup: settled,
             earlier: possible,
             _lock: lock,
@@ -105,7 +108,11 @@ impl Places {
 
     /// Creates the cgroup and lock for a group. Fails if anything of its previous incarnation
     /// remains.
-    pub(super) fn room(&self, group: &str, note: &Note) -> Result<(Option<Cgroup>, File), Refusal> {
+    pub(super) fn allocate(
+        &self,
+        group: &str,
+        note: &Note,
+    ) -> Result<(Option<Cgroup>, File), Refusal> {
         let refused = |error: io::Error| Refusal::System {
             errno: error.raw_os_error().unwrap_or(libc::EIO),
         };
@@ -129,28 +136,28 @@ impl Places {
     }
 
     /// Opens a group's notify socket, under a name that no earlier monitor has used.
-    pub(super) fn ear(&self, number: u64) -> io::Result<Ear> {
+    pub(super) fn open_notify_socket(&self, number: u64) -> io::Result<NotifySocket> {
         let name = format!("{}.{number}", std::process::id());
-        Ear::open(self.ears.join(name))
+        NotifySocket::open(self.notify_directory.join(name))
     }
 
     /// Returns the file for a failed resource's last output.
     pub(super) fn output(&self, group: &str, resource: &str) -> Option<PathBuf> {
-        super::output::file(&super::output::folder(&self.socket), group, resource)
+        super::output::file(&super::output::directory(&self.socket), group, resource)
     }
 
     /// Returns the groups that earlier monitors started and did not clean up.
-    pub(super) fn left(&self) -> Vec<(String, Note)> {
+    pub(super) fn leftovers(&self) -> Vec<(String, Note)> {
         notes(&self.groups)
     }
 
     /// Kills the known processes of an earlier monitor's group, as its keeper does if still alive.
     /// Returns whether none is left.
-    pub(super) fn bury(&self, group: &str) -> bool {
+    pub(super) fn kill_leftovers(&self, group: &str) -> bool {
         let mut is_empty = true;
         for ours in &self.earlier {
             let cgroup = Cgroup::at(ours.directory().join(GROUPS).join(group));
-            is_empty &= Family::new(None, Some(cgroup)).end();
+            is_empty &= Family::new(None, Some(cgroup)).destroy();
         }
         let lock = locked(&self.groups.join(group));
         is_empty && !matches!(lock, Err(TryLockError::WouldBlock))
@@ -163,22 +170,22 @@ impl Places {
     }
 
     /// Removes the socket, directories and cgroups of a monitor that has no groups left.
-    pub(super) fn leave(&self) {
+    pub(super) fn clean_up(&self) {
         let _gone = remove_file(&self.socket);
         let _gone = remove_dir_all(&self.groups);
-        let _gone = remove_dir_all(&self.ears);
+        let _gone = remove_dir_all(&self.notify_directory);
         let groups = self.cgroup.as_ref().map(Cgroup::directory);
         let ours = groups.and_then(Path::parent);
         if let (Some(ours), Some(above)) = (ours, ours.and_then(Path::parent)) {
             let left = Cgroup::at(above.to_owned()).enter();
-            let _as_it_is = left.and_then(|()| Cgroup::at(ours.to_owned()).remove());
+            let _best_effort = left.and_then(|()| Cgroup::at(ours.to_owned()).remove());
         }
     }
 }
 
 /// Returns the directory of the group files of the monitor at `socket`.
-pub(super) fn groups_folder(socket: &Path) -> PathBuf {
-    beside(socket, "groups")
+pub(super) fn groups_directory(socket: &Path) -> PathBuf {
+    with_suffix(socket, "groups")
 }
 
 /// Returns the possible parent directories of the groups' cgroups, in order of preference.
@@ -188,12 +195,12 @@ pub(super) fn groups_cgroups(socket: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the name and contents of each group file in `directory`.
-pub(super) fn notes(folder: &Path) -> Vec<(String, Note)> {
-    let entries = read_dir(folder).into_iter().flatten().flatten();
+pub(super) fn notes(directory: &Path) -> Vec<(String, Note)> {
+    let entries = read_dir(directory).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let noted = |name: String| {
         let mut text = Vec::new();
-        let file = File::open(folder.join(&name)).ok()?;
+        let file = File::open(directory.join(&name)).ok()?;
         let read = file.take(NOTE_MAX).read_to_end(&mut text);
         let note = read.ok().and_then(|_| serde_json::from_slice(&text).ok());
         Some((name, note.unwrap_or_default()))
@@ -202,7 +209,7 @@ pub(super) fn notes(folder: &Path) -> Vec<(String, Note)> {
 }
 
 /// Returns the socket's path with a suffix.
-fn beside(socket: &Path, what: &str) -> PathBuf {
+fn with_suffix(socket: &Path, what: &str) -> PathBuf {
     let mut name = socket.as_os_str().to_owned();
     name.push(".");
     name.push(what);
@@ -242,7 +249,7 @@ fn possible_cgroups(socket: &Path) -> Vec<Cgroup> {
 /// Moves this process out of its parent's cgroup, so that it is not killed with the parent, and
 /// returns the sibling cgroup for the groups. Returns `None` if that is not allowed; groups are
 /// then frozen by signals.
-fn settle_in(ours: &Cgroup) -> Option<Cgroup> {
+fn enter_own_cgroup(ours: &Cgroup) -> Option<Cgroup> {
     ours.child("monitor").ok()?.enter().ok()?;
     ours.child(GROUPS).ok()
 }

@@ -121,7 +121,7 @@ impl Start {
     }
 
     /// Returns whether this is a resource with a worker, rather than a plain command.
-    pub(super) fn is_more(&self) -> bool {
+    pub(super) fn has_worker(&self) -> bool {
         let place = self.place.as_ref();
         place.is_some_and(|place| place.kind != COMMAND)
     }
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_and_a_message_read_as_they_were_written() {
+    fn requests_and_messages_round_trip() {
         let request = Request {
             id: Some(1),
             order: MonitorOrder::Start(start()),
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_version_says_is_read_as_far_as_it_is_known() {
+    fn unknown_fields_and_variants_are_tolerated() {
         let state = r#"{"is":"hibernating","since":5}"#;
         assert_eq!(from_str::<State>(state).unwrap(), State::Other);
         let message = r#"{"say":"weather","degrees":[1,2]}"#;

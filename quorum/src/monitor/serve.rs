@@ -1,16 +1,16 @@
 //! The monitor's process: one thread that waits for clients, keepers and deadlines.
 
-use super::attendant::Tell;
-use super::care::Wish;
 use super::connection::Connection;
 use super::entry::{Entry, refused};
+use super::hook_runner::HookCallback;
+use super::hook_schedule::Hook;
 use super::places::Places;
 use super::protocol::{Message, MonitorOrder, Refusal, Request, Start, Status, VERSION, instant};
 use crate::host::now;
-use crate::host::panics::end_with_any_thread;
+use crate::host::panics::abort_on_panic;
 use crate::host::realtime::make_thread_preferred;
 use crate::keeper::deadline::Deadline;
-use crate::keeper::leash::open_many_files;
+use crate::keeper::pre_exec::raise_file_limit;
 use crate::keeper::{Fate, hear_term};
 use crate::kinds::Outcome;
 use nix::errno::Errno;
@@ -39,10 +39,10 @@ const GROUPS_MAX: usize = 1024;
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// How long silencing a resource waits for the rest of its cluster group to freeze.
-const OTHERS_MAX: Duration = Duration::from_millis(50);
+const SIBLING_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// Interval at which a waiting hook rechecks the sibling resources.
-const OTHERS_AGAIN: Duration = Duration::from_millis(1);
+const SIBLING_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Grace period for stopping all groups after SIGTERM. A machine that shuts down waits no longer.
 const TERM_GRACE: Duration = Duration::from_secs(20);
@@ -84,25 +84,25 @@ pub struct Monitor {
     groups: BTreeMap<String, Entry>,
     /// The number of entries created so far.
     count: u64,
-    fates: Receiver<(u64, Heard)>,
-    fates_in: Sender<(u64, Heard)>,
+    events: Receiver<(u64, GroupEvent)>,
+    event_sender: Sender<(u64, GroupEvent)>,
     /// Readable when a thread has sent an event.
-    bell: UnixStream,
-    bell_in: UnixStream,
+    wake_socket: UnixStream,
+    wake_writer: UnixStream,
     idle_since: Option<Instant>,
     /// The earliest time at which a timer may wake the loop.
-    rests_until: Instant,
+    timers_paused_until: Instant,
     /// Readable once SIGTERM has arrived.
     term: UnixStream,
     /// The shutdown in progress, if any.
-    farewell: Option<Farewell>,
+    shutdown: Option<Shutdown>,
     /// Whether the main loop must exit.
-    is_over: bool,
+    should_exit: bool,
 }
 
 /// A shutdown of all groups.
 #[derive(Clone, Copy)]
-struct Farewell {
+struct Shutdown {
     /// How long each group has to stop cleanly.
     grace: Duration,
     /// When the monitor exits at the latest.
@@ -110,9 +110,9 @@ struct Farewell {
 }
 
 /// An event about a group from another thread.
-enum Heard {
+enum GroupEvent {
     Fate(Fate),
-    Cared(Wish, Outcome),
+    HookDone(Hook, Outcome),
 }
 
 impl Monitor {
@@ -124,16 +124,16 @@ impl Monitor {
     pub fn new(settings: &Settings) -> io::Result<Self> {
         nix::sys::prctl::set_name(c"grp-monitor")?;
         // Each group needs four descriptors.
-        open_many_files();
+        raise_file_limit();
         let (places, listener) = Places::take(&settings.socket, settings.with_cgroups)?;
         let term = hear_term()?;
         term.set_nonblocking(true)?;
         // The parent may have blocked SIGTERM.
         SigSet::from(Signal::SIGTERM).thread_unblock()?;
-        let (bell, bell_in) = UnixStream::pair()?;
-        bell.set_nonblocking(true)?;
-        bell_in.set_nonblocking(true)?;
-        let (fates_in, fates) = channel();
+        let (wake_socket, wake_writer) = UnixStream::pair()?;
+        wake_socket.set_nonblocking(true)?;
+        wake_writer.set_nonblocking(true)?;
+        let (event_sender, event_channel) = channel();
         let mut monitor = Self {
             places,
             listener,
@@ -142,15 +142,15 @@ impl Monitor {
             clients: Vec::new(),
             groups: BTreeMap::new(),
             count: 0,
-            fates,
-            fates_in,
-            bell,
-            bell_in,
+            events: event_channel,
+            event_sender,
+            wake_socket,
+            wake_writer,
             idle_since: None,
-            rests_until: Instant::ZERO,
+            timers_paused_until: Instant::ZERO,
             term,
-            farewell: None,
-            is_over: false,
+            shutdown: None,
+            should_exit: false,
         };
         monitor.take_over()?;
         Ok(monitor)
@@ -158,29 +158,30 @@ impl Monitor {
 
     /// Adds entries for the leftovers of an earlier monitor, so that they are killed.
     fn take_over(&mut self) -> io::Result<()> {
-        for (name, note) in self.places.left() {
+        for (name, note) in self.places.leftovers() {
             self.count += 1;
-            let cared = self.cared(self.count)?;
-            let entry = Entry::left(note, self.count, now(), &self.places, cared);
+            let on_hook_done = self.hook_callback(self.count)?;
+            let entry = Entry::leftover(note, self.count, now(), &self.places, on_hook_done);
             self.groups.insert(name, entry.map_err(io::Error::other)?);
         }
         Ok(())
     }
 
     /// Returns the callback with which threads report events for entry `number`.
-    fn tell(&self, number: u64) -> io::Result<impl Fn(Heard) + Send + Sync + use<>> {
-        let (fates, bell) = (self.fates_in.clone(), self.bell_in.try_clone()?);
-        Ok(move |heard| {
-            let _monitor_is_over = fates.send((number, heard));
+    fn event_callback(&self, number: u64) -> io::Result<impl Fn(GroupEvent) + Send + Sync + use<>> {
+        let (event_channel, wake_socket) =
+            (self.event_sender.clone(), self.wake_writer.try_clone()?);
+        Ok(move |event| {
+            let _monitor_is_over = event_channel.send((number, event));
             // If the socket is full, a wake-up is already pending.
-            let _full = (&bell).write(&[0]);
+            let _full = (&wake_socket).write(&[0]);
         })
     }
 
-    fn cared(&self, number: u64) -> io::Result<Tell> {
-        let tell = self.tell(number)?;
-        Ok(Arc::new(move |wish, outcome| {
-            tell(Heard::Cared(wish, outcome));
+    fn hook_callback(&self, number: u64) -> io::Result<HookCallback> {
+        let send_event = self.event_callback(number)?;
+        Ok(Arc::new(move |hook, outcome| {
+            send_event(GroupEvent::HookDone(hook, outcome));
         }))
     }
 
@@ -189,31 +190,31 @@ impl Monitor {
     /// # Errors
     /// Fails if waiting fails. The keepers then terminate their groups.
     pub fn run(mut self) -> io::Result<()> {
-        end_with_any_thread();
+        abort_on_panic();
         // Raise the priority (best effort). If the monitor is late, the keepers still freeze their
         // groups.
-        let _as_it_is = make_thread_preferred();
-        while !self.is_over && !self.is_idle(now()) {
+        let _best_effort = make_thread_preferred();
+        while !self.should_exit && !self.is_idle(now()) {
             self.wait()?;
-            self.look_at_deadline();
+            self.refresh_deadline();
             // An extension that arrived in time counts, however late this process is scheduled.
-            self.hear_clients();
-            self.hear_threads();
+            self.poll_clients();
+            self.poll_events();
             let at = now();
-            self.act_on_time(at);
-            self.care(now());
-            self.say_farewell(now());
+            self.handle_timers(at);
+            self.start_due_hooks(now());
+            self.poll_shutdown(now());
             // Processes need CPU time to freeze, so pause at least as long as this pass took.
             let done = now();
-            self.rests_until = done + done.saturating_since(at);
+            self.timers_paused_until = done + done.saturating_since(at);
         }
-        self.places.leave();
+        self.places.clean_up();
         Ok(())
     }
 
     /// Applies the shared deadline, whose extension wakes no process. The keepers read it
     /// themselves.
-    fn look_at_deadline(&mut self) {
+    fn refresh_deadline(&mut self) {
         if let Some(until) = self.deadline.get() {
             for entry in self.groups.values_mut() {
                 entry.group.prolong(until);
@@ -233,9 +234,9 @@ impl Monitor {
     fn wait(&self) -> io::Result<()> {
         let deadlines = self.groups.values().filter_map(Entry::next_deadline);
         let idle = self.idle_since.map(|since| since + IDLE_MAX);
-        let end = self.farewell.map(|farewell| farewell.until);
+        let end = self.shutdown.map(|shutdown| shutdown.until);
         let due = deadlines.chain(idle).chain(end).min();
-        let due = due.map(|due| due.max(self.rests_until));
+        let due = due.map(|due| due.max(self.timers_paused_until));
         let due = due.map(|due| due.elapsed_since_zero().max(Duration::from_nanos(1)));
         match due {
             Some(due) => {
@@ -246,7 +247,7 @@ impl Monitor {
         }
         let mut waited_for = vec![
             PollFd::new(self.timer.as_fd(), PollFlags::POLLIN),
-            PollFd::new(self.bell.as_fd(), PollFlags::POLLIN),
+            PollFd::new(self.wake_socket.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.term.as_fd(), PollFlags::POLLIN),
         ];
         if self.clients.len() < CLIENTS_MAX {
@@ -254,27 +255,31 @@ impl Monitor {
         }
         for client in &self.clients {
             let mut events = PollFlags::POLLIN;
-            events.set(PollFlags::POLLOUT, client.is_behind());
+            events.set(PollFlags::POLLOUT, client.has_pending_output());
             waited_for.push(PollFd::new(client.as_fd(), events));
         }
-        let ears = self.groups.values().filter_map(|entry| entry.ear.as_ref());
-        waited_for.extend(ears.map(|ear| PollFd::new(ear.as_fd(), PollFlags::POLLIN)));
+        let notify_sockets = self
+            .groups
+            .values()
+            .filter_map(|entry| entry.notify_socket.as_ref());
+        waited_for
+            .extend(notify_sockets.map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)));
         match poll(&mut waited_for, PollTimeout::NONE) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(errno) => Err(errno.into()),
         }
     }
 
-    fn hear_clients(&mut self) {
+    fn poll_clients(&mut self) {
         while self.clients.len() < CLIENTS_MAX {
             let Ok((stream, _)) = self.listener.accept() else {
                 break;
             };
             if let Ok(mut client) = Connection::new(stream) {
-                client.say(&Message::Hello {
+                client.send(&Message::Hello {
                     version: VERSION,
                     freezer: self.places.cgroup.is_some(),
-                    deadline: Some(self.deadline.number()),
+                    deadline: Some(self.deadline.raw_fd()),
                 });
                 self.clients.push(client);
             }
@@ -282,18 +287,18 @@ impl Monitor {
         for index in 0..self.clients.len() {
             self.clients[index].flush();
             for line in self.clients[index].receive() {
-                match self.answer(&line) {
+                match self.handle_request(&line) {
                     Ok(None) => {}
-                    Ok(Some(answer)) => self.clients[index].say(&answer),
+                    Ok(Some(reply)) => self.clients[index].send(&reply),
                     // The client is broken, or is not our service.
-                    Err(_) => self.clients[index].is_over = true,
+                    Err(_) => self.clients[index].is_closed = true,
                 }
             }
         }
-        self.clients.retain(|client| !client.is_over);
+        self.clients.retain(|client| !client.is_closed);
     }
 
-    fn answer(&mut self, line: &[u8]) -> Result<Option<Message>, serde_json::Error> {
+    fn handle_request(&mut self, line: &[u8]) -> Result<Option<Message>, serde_json::Error> {
         let request: Request = match serde_json::from_slice(line) {
             Ok(request) => request,
             Err(error) => {
@@ -308,14 +313,14 @@ impl Monitor {
             let groups = self.list();
             return Ok(request.id.map(|id| Message::Groups { id, groups }));
         }
-        let result = self.obey(request.order);
+        let result = self.handle_order(request.order);
         Ok(request.id.map(|id| match result {
             Ok(()) => Message::Done { id },
             Err(why) => Message::Refused { id, why },
         }))
     }
 
-    fn obey(&mut self, order: MonitorOrder) -> Result<(), Refusal> {
+    fn handle_order(&mut self, order: MonitorOrder) -> Result<(), Refusal> {
         let at = now();
         match order {
             MonitorOrder::Start(start) | MonitorOrder::StartResource(start) => {
@@ -334,7 +339,7 @@ impl Monitor {
             MonitorOrder::Thaw { group, until_ns } => {
                 let until = instant(until_ns);
                 self.change(&group, |entry, _| entry.thaw(at, until))?;
-                self.go_on(&group);
+                self.finish_thaws(&group);
                 Ok(())
             }
             MonitorOrder::Stop { group, grace_ns } => {
@@ -343,19 +348,19 @@ impl Monitor {
             }
             MonitorOrder::Kill { group } => self.change(&group, |entry, _| entry.kill(at)),
             MonitorOrder::End => {
-                let mut there = self
+                let mut alive = self
                     .groups
                     .values()
                     .filter(|entry| entry.group.state.is_there());
-                if let Some(entry) = there.next() {
+                if let Some(entry) = alive.next() {
                     let assignment = Some(entry.group.assignment.clone());
                     return Err(Refusal::IsThere { assignment });
                 }
-                self.is_over = true;
+                self.should_exit = true;
                 Ok(())
             }
             MonitorOrder::EndAll { grace_ns } => {
-                self.end_all(at, Duration::from_nanos(grace_ns));
+                self.begin_shutdown(at, Duration::from_nanos(grace_ns));
                 Ok(())
             }
             // `List` has been handled by the caller, and `Knock` needs only a reply.
@@ -371,7 +376,7 @@ impl Monitor {
             let assignment = Some(entry.group.assignment.clone());
             return Err(Refusal::IsThere { assignment });
         }
-        if until <= at || self.farewell.is_some() {
+        if until <= at || self.shutdown.is_some() {
             return Err(Refusal::Late);
         }
         if before.is_none() && self.groups.len() >= GROUPS_MAX && !self.forget_one() {
@@ -379,43 +384,49 @@ impl Monitor {
         }
         self.count += 1;
         let number = self.count;
-        let tell = self.tell(number).map_err(|error| refused(&error))?;
-        let cared = self.cared(number).map_err(|error| refused(&error))?;
+        let send_event = self
+            .event_callback(number)
+            .map_err(|error| refused(&error))?;
+        let on_hook_done = self
+            .hook_callback(number)
+            .map_err(|error| refused(&error))?;
         let name = start.group.clone();
-        let hear = move |fate| tell(Heard::Fate(fate));
+        let on_fate = move |fate| send_event(GroupEvent::Fate(fate));
         let deadline = self.deadline.share().map_err(|error| refused(&error))?;
-        let entry = Entry::start(start, number, &self.places, deadline, hear, cared)?;
+        let entry = Entry::start(start, number, &self.places, deadline, on_fate, on_hook_done)?;
         self.groups.insert(name, entry);
         Ok(())
     }
 
     /// Begins the shutdown. The first request determines the grace period.
-    fn end_all(&mut self, at: Instant, grace: Duration) {
+    fn begin_shutdown(&mut self, at: Instant, grace: Duration) {
         let until = at + grace + KILLED_WITHIN;
-        self.farewell.get_or_insert(Farewell { grace, until });
+        self.shutdown.get_or_insert(Shutdown { grace, until });
     }
 
     /// During a shutdown, stops the next groups in order, and ends the loop when none is left.
-    fn say_farewell(&mut self, at: Instant) {
+    fn poll_shutdown(&mut self, at: Instant) {
         if (&self.term).read(&mut [0]).is_ok() {
-            self.end_all(at, TERM_GRACE);
+            self.begin_shutdown(at, TERM_GRACE);
         }
-        let Some(farewell) = self.farewell else {
+        let Some(shutdown) = self.shutdown else {
             return;
         };
         let entries = self.groups.iter();
-        let there = entries.filter(|(_, entry)| entry.group.state.is_there());
+        let alive = entries.filter(|(_, entry)| entry.group.state.is_there());
         let has_turn = |one: &Entry| {
-            let mut others = there.clone();
-            !others
-                .any(|(_, other)| other.ends_in_turn() < one.ends_in_turn() && other.is_beside(one))
+            let mut others = alive.clone();
+            !others.any(|(_, other)| {
+                other.shutdown_order() < one.shutdown_order() && other.is_sibling_of(one)
+            })
         };
-        let next = there.clone().filter(|(_, entry)| has_turn(entry));
+        let next = alive.clone().filter(|(_, entry)| has_turn(entry));
         let next: Vec<String> = next.map(|(name, _)| name.clone()).collect();
-        self.is_over |= next.is_empty() || at >= farewell.until;
+        self.should_exit |= next.is_empty() || at >= shutdown.until;
         for name in next {
-            let _ends_already =
-                self.change(&name, |entry, _| entry.say_farewell(at, farewell.grace));
+            let _ends_already = self.change(&name, |entry, _| {
+                entry.stop_for_shutdown(at, shutdown.grace)
+            });
         }
     }
 
@@ -440,58 +451,61 @@ impl Monitor {
         let result = act(entry, &self.places);
         if was_there && !entry.group.state.is_there() {
             self.places.forget(name);
-            entry.ear = None;
+            entry.notify_socket = None;
         }
-        if entry.stage() != before || entry.has_more_to_tell(now()) {
+        if entry.stage() != before || entry.take_due_report(now()) {
             let changed = Message::Changed(entry.status(name));
             for client in &mut self.clients {
-                client.say(&changed);
+                client.send(&changed);
             }
         }
         result
     }
 
     /// Carries out the pending thaws of this group and its siblings, once all are restored.
-    fn go_on(&mut self, name: &str) {
+    fn finish_thaws(&mut self, name: &str) {
         let Some(one) = self.groups.get(name) else {
             return;
         };
         let entries = self.groups.iter();
-        let beside = entries.filter(|(other, entry)| *other == name || entry.is_beside(one));
-        if beside.clone().any(|(_, entry)| entry.group.is_away()) {
+        let siblings = entries.filter(|(other, entry)| *other == name || entry.is_sibling_of(one));
+        if siblings
+            .clone()
+            .any(|(_, entry)| entry.group.awaits_restore())
+        {
             return;
         }
-        let names: Vec<String> = beside.map(|(name, _)| name.clone()).collect();
+        let names: Vec<String> = siblings.map(|(name, _)| name.clone()).collect();
         for name in names {
             if let Some(entry) = self.groups.get_mut(&name) {
-                entry.go_on();
+                entry.finish_thaw();
             }
         }
     }
 
     /// Starts the resource hooks that are due.
-    fn care(&mut self, at: Instant) {
+    fn start_due_hooks(&mut self, at: Instant) {
         let names: Vec<String> = self.groups.keys().cloned().collect();
         for name in names {
-            let Some(wish) = self.groups[&name].wish(at) else {
+            let Some(hook) = self.groups[&name].due_hook(at) else {
                 continue;
             };
-            let waits = match wish {
-                Wish::Silence => self.waits_for_others(at, &name),
-                Wish::Restore => self.comes_back_later(&name),
-                Wish::Clear => false,
+            let waits = match hook {
+                Hook::Silence => self.waits_for_others(at, &name),
+                Hook::Restore => self.must_restore_later(&name),
+                Hook::Clear => false,
             };
             let _there = self.change(&name, |entry, _| {
-                let comes_back = wish == Wish::Restore;
-                if comes_back && entry.is_late(at) {
+                let is_restore = hook == Hook::Restore;
+                if is_restore && entry.is_late(at) {
                     // The next grant that thaws the group starts the restore again.
-                    entry.stay(at);
-                } else if comes_back && waits {
-                    entry.wait_to_come_back(at, at + OTHERS_AGAIN);
+                    entry.stay_frozen(at);
+                } else if is_restore && waits {
+                    entry.postpone_restore(at, at + SIBLING_POLL_INTERVAL);
                 } else if waits {
-                    entry.wait(at + OTHERS_AGAIN);
+                    entry.postpone_hook(at + SIBLING_POLL_INTERVAL);
                 } else {
-                    entry.begin(wish);
+                    entry.start_hook(hook);
                 }
                 Ok(())
             });
@@ -500,22 +514,28 @@ impl Monitor {
 
     /// Returns whether a sibling must be restored first. A resource that runs as soon as it is
     /// restored needs its disk.
-    fn comes_back_later(&self, name: &str) -> bool {
+    fn must_restore_later(&self, name: &str) -> bool {
         let one = &self.groups[name];
         let mut others = self.groups.values();
-        others
-            .any(|other| other.turn() < one.turn() && other.group.is_away() && other.is_beside(one))
+        others.any(|other| {
+            other.restore_stage() < one.restore_stage()
+                && other.group.awaits_restore()
+                && other.is_sibling_of(one)
+        })
     }
 
     /// Kills all resources of a frozen cluster group because `name` cannot be restored.
-    fn end_those_beside(&mut self, at: Instant, name: &str) {
+    fn kill_siblings(&mut self, at: Instant, name: &str) {
         let one = &self.groups[name];
-        let why = one.why_not_back();
-        let beside = self.groups.iter().filter(|(_, entry)| entry.is_beside(one));
-        let beside: Vec<String> = beside.map(|(name, _)| name.clone()).collect();
-        for name in beside {
+        let why = one.restore_failure_text();
+        let siblings = self
+            .groups
+            .iter()
+            .filter(|(_, entry)| entry.is_sibling_of(one));
+        let siblings: Vec<String> = siblings.map(|(name, _)| name.clone()).collect();
+        for name in siblings {
             // The sibling may have exited already.
-            let _not_there = self.change(&name, |entry, _| entry.end_with(at, &why));
+            let _not_there = self.change(&name, |entry, _| entry.kill_with_reason(at, &why));
         }
     }
 
@@ -524,18 +544,18 @@ impl Monitor {
     fn waits_for_others(&self, at: Instant, name: &str) -> bool {
         let one = &self.groups[name];
         let mut others = self.groups.values();
-        one.group.stood_for(at) < OTHERS_MAX
-            && others.any(|other| other.group.moves() && other.is_beside(one))
+        one.group.frozen_for(at) < SIBLING_WAIT_MAX
+            && others.any(|other| other.group.may_be_running() && other.is_sibling_of(one))
     }
 
-    fn hear_threads(&mut self) {
-        let mut rung = [0; 256];
-        while (&self.bell)
-            .read(&mut rung)
-            .is_ok_and(|count| count == rung.len())
+    fn poll_events(&mut self) {
+        let mut buffer = [0; 256];
+        while (&self.wake_socket)
+            .read(&mut buffer)
+            .is_ok_and(|count| count == buffer.len())
         {}
         let at = now();
-        while let Ok((number, heard)) = self.fates.try_recv() {
+        while let Ok((number, event)) = self.events.try_recv() {
             let mut groups = self.groups.iter();
             let name = groups.find(|(_, entry)| entry.number == number);
             let Some(name) = name.map(|(name, _)| name.clone()) else {
@@ -543,28 +563,30 @@ impl Monitor {
             };
             let mut is_lost = false;
             let _gone = self.change(&name, |entry, _| {
-                match heard {
-                    Heard::Fate(fate) => {
+                match event {
+                    GroupEvent::Fate(fate) => {
                         // Process the group's last notifications before its exit.
-                        entry.hear(at);
-                        entry.group.hear(at, fate);
+                        entry.read_notifications(at);
+                        entry.group.handle_fate(at, fate);
                     }
-                    Heard::Cared(wish, outcome) => is_lost = entry.cared(at, wish, outcome),
+                    GroupEvent::HookDone(hook, outcome) => {
+                        is_lost = entry.complete_hook(at, hook, outcome);
+                    }
                 }
                 Ok(())
             });
             if is_lost {
-                self.end_those_beside(at, &name);
+                self.kill_siblings(at, &name);
             }
-            self.go_on(&name);
+            self.finish_thaws(&name);
         }
     }
 
-    fn act_on_time(&mut self, at: Instant) {
+    fn handle_timers(&mut self, at: Instant) {
         let names: Vec<String> = self.groups.keys().cloned().collect();
         for name in names {
             let _gone = self.change(&name, |entry, places| {
-                entry.hear(at);
+                entry.read_notifications(at);
                 entry.act(at, &name, places);
                 Ok(())
             });

@@ -14,7 +14,7 @@
 //! address. A resource that cannot be silenced in time is killed. If one cannot be restored, all
 //! that were frozen with it are killed without being thawed.
 
-use super::care::{Care, Wish};
+use super::hook_schedule::{Hook, HookSchedule};
 use super::protocol::{Refusal, State};
 use crate::keeper::{Fate, Report};
 use quorum_core::Instant;
@@ -24,23 +24,23 @@ use std::time::Duration;
 const FROZEN_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// A keeper that does not respond to a kill order within this time is killed itself.
-const KEEPER_LATE: Duration = Duration::from_secs(1);
+const KEEPER_KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the monitor waits for the keeper to report a freeze before it checks again itself.
-const KEEPER_FREEZES: Duration = Duration::from_millis(10);
+const KEEPER_FREEZE_WAIT: Duration = Duration::from_millis(10);
 
 /// Interval between the monitor's later freezing passes.
-const FREEZE_AGAIN: Duration = Duration::from_millis(1);
+const FREEZE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Timeout for silencing or restoring a resource, which normally takes milliseconds.
-const CARE_MAX: Duration = Duration::from_secs(1);
+const HOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time after the last process's exit at which an uncleared resource counts as left over. Until
 /// then, its siblings may still be using it.
 const CLEAR_MAX: Duration = Duration::from_secs(2);
 
 /// Interval between attempts to kill the leftovers of an earlier monitor.
-const BURY_AGAIN: Duration = Duration::from_millis(10);
+const LEFTOVER_KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The status of a command that was killed.
 const KILLED: u8 = 128 + 9;
@@ -54,11 +54,11 @@ pub(super) struct Supervised {
     /// When the next action is due, apart from the deadline.
     due: Option<Instant>,
     /// All processes are frozen, but the resource has not been silenced yet.
-    is_still: bool,
+    awaits_silence: bool,
     /// The monitor itself has begun freezing the processes.
-    is_told: bool,
+    has_begun_freeze: bool,
     /// The hooks of a resource that is more than its processes.
-    pub(super) care: Option<Care>,
+    pub(super) hooks: Option<HookSchedule>,
     /// The command's exit status, once it has exited.
     status: Option<u8>,
 }
@@ -73,44 +73,44 @@ pub(super) enum Act {
     /// Kill the keeper, and the processes with it.
     KillKeeper,
     /// Kill the leftovers of an earlier monitor.
-    Bury,
+    KillLeftovers,
 }
 
 impl Supervised {
     /// Creates the state of a group that is being started.
-    pub(super) fn new(assignment: String, until: Instant, care: Option<Care>) -> Self {
+    pub(super) fn new(assignment: String, until: Instant, hooks: Option<HookSchedule>) -> Self {
         Self {
             assignment,
             until,
             state: State::Starting,
             due: None,
-            is_still: false,
-            is_told: false,
-            care,
+            awaits_silence: false,
+            has_begun_freeze: false,
+            hooks,
             status: None,
         }
     }
 
     /// Creates the state of a group left by an earlier monitor.
-    pub(super) fn left(assignment: String, at: Instant, care: Option<Care>) -> Self {
+    pub(super) fn leftover(assignment: String, at: Instant, hooks: Option<HookSchedule>) -> Self {
         Self {
             state: State::LeftOver,
             due: Some(at),
-            ..Self::new(assignment, at, care)
+            ..Self::new(assignment, at, hooks)
         }
     }
 
     /// Extends the deadline of a running group, and returns whether it did. A frozen group is not
     /// affected.
     pub(super) fn prolong(&mut self, until: Instant) -> bool {
-        let moves = matches!(
+        let is_running = matches!(
             self.state,
             State::Starting | State::Running | State::Stopping
         );
-        if moves {
+        if is_running {
             self.until = self.until.max(until);
         }
-        moves
+        is_running
     }
 
     /// Requests a freeze.
@@ -144,9 +144,9 @@ impl Supervised {
                 // Stop freezing from the monitor; only the keeper acts on the processes now.
                 self.state = State::Frozen;
                 self.due = Some(at + FROZEN_MAX);
-                if let Some(care) = &mut self.care {
-                    care.want(at, Wish::Restore);
-                    self.due = Some(at + CARE_MAX);
+                if let Some(hooks) = &mut self.hooks {
+                    hooks.request(at, Hook::Restore);
+                    self.due = Some(at + HOOK_TIMEOUT);
                 }
                 Ok(())
             }
@@ -190,26 +190,26 @@ impl Supervised {
             State::Killing | State::Clearing { .. } | State::LeftOver
         );
         if !dies {
-            if let Some(care) = &mut self.care {
-                care.stay_hidden();
+            if let Some(hooks) = &mut self.hooks {
+                hooks.stay_hidden();
             }
             self.state = State::Killing;
-            self.due = Some(at + KEEPER_LATE);
+            self.due = Some(at + KEEPER_KILL_TIMEOUT);
         }
         Ok(())
     }
 
     /// Handles a report from the keeper, or its death. Returns whether the state changed.
-    pub(super) fn hear(&mut self, at: Instant, fate: Fate) -> bool {
+    pub(super) fn handle_fate(&mut self, at: Instant, fate: Fate) -> bool {
         let before = self.state;
         match fate {
             Fate::Told(Report::Started { .. }) if before == State::Starting => {
                 self.state = State::Running;
             }
-            Fate::Told(Report::Frozen) if !self.is_still => self.stands(at),
+            Fate::Told(Report::Frozen) if !self.awaits_silence => self.handle_frozen(at),
             Fate::Told(Report::Thawed) if matches!(before, State::Freezing | State::Frozen) => {
                 self.state = State::Running;
-                self.is_told = false;
+                self.has_begun_freeze = false;
                 self.due = None;
             }
             // The keeper is responsive. A process that survives is stuck in the kernel, and killing
@@ -219,24 +219,24 @@ impl Supervised {
                 self.due = None;
                 self.hide(at);
             }
-            Fate::Told(Report::Ended { status }) => self.is_dead(at, status),
-            Fate::Told(Report::NotStarted { errno }) => self.is_over(State::NotStarted { errno }),
+            Fate::Told(Report::Ended { status }) => self.handle_exit(at, status),
+            Fate::Told(Report::NotStarted { errno }) => self.finish(State::NotStarted { errno }),
             // The kernel killed the command together with its keeper.
-            Fate::KeeperDied => self.is_dead(at, KILLED),
+            Fate::KeeperDied => self.handle_exit(at, KILLED),
             Fate::Told(_) => {}
         }
         self.state != before
     }
 
     /// Records that the keeper or the monitor has found all processes frozen.
-    pub(super) fn stands(&mut self, at: Instant) {
+    pub(super) fn handle_frozen(&mut self, at: Instant) {
         if matches!(
             self.state,
             State::Starting | State::Running | State::Stopping | State::Freezing
         ) {
-            self.is_still = self.hide(at);
-            let (state, within) = if self.is_still {
-                (State::Freezing, CARE_MAX)
+            self.awaits_silence = self.hide(at);
+            let (state, within) = if self.awaits_silence {
+                (State::Freezing, HOOK_TIMEOUT)
             } else {
                 (State::Frozen, FROZEN_MAX)
             };
@@ -246,51 +246,53 @@ impl Supervised {
 
     /// Requests that the resource be silenced. Returns whether that was necessary.
     fn hide(&mut self, at: Instant) -> bool {
-        let reached = self.care.as_mut().filter(|care| !care.is_hidden);
-        reached.map(|care| care.want(at, Wish::Silence)).is_some()
+        let reached = self.hooks.as_mut().filter(|hooks| !hooks.is_hidden);
+        reached
+            .map(|hooks| hooks.request(at, Hook::Silence))
+            .is_some()
     }
 
     /// Returns whether any of the group's code may be running.
-    pub(super) fn moves(&self) -> bool {
-        let moves = matches!(
+    pub(super) fn may_be_running(&self) -> bool {
+        let is_running = matches!(
             self.state,
             State::Starting | State::Running | State::Stopping | State::Freezing
         );
-        moves && !self.is_still
+        is_running && !self.awaits_silence
     }
 
     /// Returns how long the group has been frozen without being silenced.
-    pub(super) fn stood_for(&self, at: Instant) -> Duration {
-        let left = self.due.filter(|_| self.is_still);
-        CARE_MAX.saturating_sub(left.map_or(Duration::ZERO, |due| due.saturating_since(at)))
+    pub(super) fn frozen_for(&self, at: Instant) -> Duration {
+        let left = self.due.filter(|_| self.awaits_silence);
+        HOOK_TIMEOUT.saturating_sub(left.map_or(Duration::ZERO, |due| due.saturating_since(at)))
     }
 
     /// Returns whether none of the group's code runs and no client can reach it.
     pub(super) fn is_silent(&self) -> bool {
-        let reached = self.care.as_ref().is_some_and(|care| !care.is_hidden);
-        !self.state.is_there() || !self.moves() && !reached
+        let reached = self.hooks.as_ref().is_some_and(|hooks| !hooks.is_hidden);
+        !self.state.is_there() || !self.may_be_running() && !reached
     }
 
     /// Restarts the restore timeout while siblings are restored first.
-    pub(super) fn waits_to_come_back(&mut self, at: Instant) {
-        self.due = Some(at + CARE_MAX);
+    pub(super) fn extend_restore_timeout(&mut self, at: Instant) {
+        self.due = Some(at + HOOK_TIMEOUT);
     }
 
     /// Cancels a restore that had not begun by the thaw's deadline.
-    pub(super) fn stays(&mut self, at: Instant) {
-        if let Some(care) = &mut self.care {
-            care.stay_hidden();
+    pub(super) fn stay_frozen(&mut self, at: Instant) {
+        if let Some(hooks) = &mut self.hooks {
+            hooks.stay_hidden();
         }
         self.due = Some(at + FROZEN_MAX);
     }
 
     /// Returns whether the resource is freezing, or frozen and not yet restored, so that its
     /// cluster group is not fully reachable.
-    pub(super) fn is_away(&self) -> bool {
-        let care = self.care.as_ref();
-        care.is_some_and(|care| match self.state {
+    pub(super) fn awaits_restore(&self) -> bool {
+        let hooks = self.hooks.as_ref();
+        hooks.is_some_and(|hooks| match self.state {
             State::Freezing => true,
-            State::Frozen => !care.is_back(),
+            State::Frozen => !hooks.is_restored(),
             State::Starting
             | State::Running
             | State::Stopping
@@ -304,43 +306,43 @@ impl Supervised {
     }
 
     /// Handles a hook's result. Returns `true` if the resource cannot be restored.
-    pub(super) fn cared(&mut self, at: Instant, wish: Wish, works: bool) -> bool {
-        let care = self.care.as_mut();
-        if !care.is_some_and(|care| care.hear(at, wish, works)) {
+    pub(super) fn handle_hook_result(&mut self, at: Instant, hook: Hook, succeeded: bool) -> bool {
+        let hooks = self.hooks.as_mut();
+        if !hooks.is_some_and(|hooks| hooks.complete(at, hook, succeeded)) {
             return false;
         }
-        match wish {
-            Wish::Silence if works && self.is_still => {
-                self.is_still = false;
+        match hook {
+            Hook::Silence if succeeded && self.awaits_silence => {
+                self.awaits_silence = false;
                 self.state = State::Frozen;
                 self.due = Some(at + FROZEN_MAX);
             }
             // If the thaw reaches the keeper too late, the resource is silenced again at the
             // deadline.
-            Wish::Restore if works => self.due = Some(self.until),
-            Wish::Restore => self.due = Some(at),
-            Wish::Clear if works => {
+            Hook::Restore if succeeded => self.due = Some(self.until),
+            Hook::Restore => self.due = Some(at),
+            Hook::Clear if succeeded => {
                 let status = self.status.unwrap_or(KILLED);
-                self.is_over(State::Ended { status });
+                self.finish(State::Ended { status });
             }
-            Wish::Silence if self.status.is_some() => self.clear(at),
-            Wish::Silence | Wish::Clear => {}
+            Hook::Silence if self.status.is_some() => self.clear(at),
+            Hook::Silence | Hook::Clear => {}
         }
-        wish == Wish::Restore && !works && self.state == State::Frozen
+        hook == Hook::Restore && !succeeded && self.state == State::Frozen
     }
 
     fn clear(&mut self, at: Instant) {
-        if let Some(care) = &mut self.care {
-            care.want(at, Wish::Clear);
+        if let Some(hooks) = &mut self.hooks {
+            hooks.request(at, Hook::Clear);
         }
     }
 
     /// Handles the exit of the group's last process.
-    fn is_dead(&mut self, at: Instant, status: u8) {
-        self.is_still = false;
+    fn handle_exit(&mut self, at: Instant, status: u8) {
+        self.awaits_silence = false;
         self.status = Some(status);
-        if self.care.is_none() {
-            return self.is_over(State::Ended { status });
+        if self.hooks.is_none() {
+            return self.finish(State::Ended { status });
         }
         // Silence first, so that clients cannot reach the resource during a slow clean-up.
         if !self.hide(at) {
@@ -353,15 +355,15 @@ impl Supervised {
     }
 
     /// Handles the result of an attempt to kill an earlier monitor's group.
-    pub(super) fn buried(&mut self, at: Instant, is_dead: bool) {
+    pub(super) fn handle_leftover_kill(&mut self, at: Instant, is_dead: bool) {
         if is_dead {
-            self.is_dead(at, KILLED);
+            self.handle_exit(at, KILLED);
         } else {
-            self.due = Some(at + BURY_AGAIN);
+            self.due = Some(at + LEFTOVER_KILL_INTERVAL);
         }
     }
 
-    fn is_over(&mut self, state: State) {
+    fn finish(&mut self, state: State) {
         self.state = state;
         self.due = None;
     }
@@ -377,22 +379,22 @@ impl Supervised {
                 self.due = None;
                 Some(Act::KillKeeper)
             }
-            State::Running | State::Stopping | State::Freezing if !self.is_still => {
+            State::Running | State::Stopping | State::Freezing if !self.awaits_silence => {
                 self.state = State::Freezing;
-                let is_first = !std::mem::replace(&mut self.is_told, true);
+                let is_first = !std::mem::replace(&mut self.has_begun_freeze, true);
                 let pause = if is_first {
-                    KEEPER_FREEZES
+                    KEEPER_FREEZE_WAIT
                 } else {
-                    FREEZE_AGAIN
+                    FREEZE_POLL_INTERVAL
                 };
                 self.due = Some(at + pause);
                 Some(Act::Freeze)
             }
             State::Frozen if !self.is_silent() => {
                 // The thaw came too late.
-                self.is_still = self.hide(at);
+                self.awaits_silence = self.hide(at);
                 self.state = State::Freezing;
-                self.due = Some(at + CARE_MAX);
+                self.due = Some(at + HOOK_TIMEOUT);
                 None
             }
             State::Running | State::Stopping | State::Freezing | State::Frozen => {
@@ -404,7 +406,7 @@ impl Supervised {
                 Some(Act::KillKeeper)
             }
             State::Clearing { .. } => {
-                self.is_over(State::LeftOver);
+                self.finish(State::LeftOver);
                 if !self.is_silent() {
                     self.clear(at);
                 }
@@ -412,7 +414,7 @@ impl Supervised {
             }
             State::LeftOver => {
                 self.due = None;
-                Some(Act::Bury)
+                Some(Act::KillLeftovers)
             }
             State::Ended { .. } | State::NotStarted { .. } | State::Other => None,
         }
@@ -436,8 +438,8 @@ impl Supervised {
 
 #[cfg(test)]
 mod tests {
-    use super::{Act, CLEAR_MAX, Care, FROZEN_MAX, Fate, KEEPER_LATE, Supervised};
-    use super::{Refusal, Report, State, Wish};
+    use super::{Act, CLEAR_MAX, FROZEN_MAX, Fate, HookSchedule, KEEPER_KILL_TIMEOUT, Supervised};
+    use super::{Hook, Refusal, Report, State};
     use quorum_core::Instant;
     use std::time::Duration;
 
@@ -445,9 +447,9 @@ mod tests {
         Instant::since_zero(Duration::from_millis(ms))
     }
 
-    fn running_with(care: Option<Care>) -> Supervised {
-        let mut group = Supervised::new("1.1".into(), at(100), care);
-        assert!(group.hear(at(0), Fate::Told(Report::Started { pid: 1 })));
+    fn running_with(hooks: Option<HookSchedule>) -> Supervised {
+        let mut group = Supervised::new("1.1".into(), at(100), hooks);
+        assert!(group.handle_fate(at(0), Fate::Told(Report::Started { pid: 1 })));
         group
     }
 
@@ -456,15 +458,15 @@ mod tests {
     }
 
     /// Completes the hook that is due with the given result, and returns it.
-    fn care(group: &mut Supervised, now: u64, works: bool) -> Option<Wish> {
-        let wish = group.care.as_ref()?.next(at(now))?;
-        group.care.as_mut()?.begin();
-        group.cared(at(now), wish, works);
-        Some(wish)
+    fn run_hook(group: &mut Supervised, now: u64, succeeded: bool) -> Option<Hook> {
+        let hook = group.hooks.as_ref()?.next(at(now))?;
+        group.hooks.as_mut()?.begin();
+        group.handle_hook_result(at(now), hook, succeeded);
+        Some(hook)
     }
 
     #[test]
-    fn at_its_deadline_it_is_frozen_until_all_stand_still() {
+    fn freeze_begins_at_the_deadline_and_repeats_until_complete() {
         let mut group = running();
         assert_eq!(group.act(at(99)), None);
         assert!(group.prolong(at(200)));
@@ -473,17 +475,17 @@ mod tests {
         assert_eq!(group.act(at(209)), None, "its keeper does the rest");
         assert_eq!(group.act(at(210)), Some(Act::Freeze), "it has not");
         assert_eq!(group.act(at(211)), Some(Act::Freeze));
-        assert!(group.hear(at(212), Fate::Told(Report::Frozen)));
+        assert!(group.handle_fate(at(212), Fate::Told(Report::Frozen)));
         assert_eq!(group.act(at(213)), None);
     }
 
     #[test]
-    fn what_has_not_begun_by_its_deadline_is_killed_with_its_keeper() {
+    fn group_not_started_by_its_deadline_is_killed_with_its_keeper() {
         let starting = || Supervised::new("1.1".into(), at(100), None);
         let mut late = starting();
         assert_eq!(late.act(at(99)), None);
         assert_eq!(late.act(at(100)), Some(Act::KillKeeper));
-        assert!(late.hear(at(101), Fate::KeeperDied));
+        assert!(late.handle_fate(at(101), Fate::KeeperDied));
         assert_eq!(late.state, State::Ended { status: 137 });
         let mut fenced = starting();
         assert_eq!(fenced.freeze(at(50)), Ok(()));
@@ -492,14 +494,14 @@ mod tests {
     }
 
     #[test]
-    fn a_prolongation_does_not_move_what_stands_still_and_a_thaw_does() {
+    fn frozen_group_resumes_on_thaw_but_not_on_extension() {
         let mut group = running();
-        group.stands(at(100));
+        group.handle_frozen(at(100));
         assert!(!group.prolong(at(900)));
         assert_eq!(group.thaw(at(300), at(300)), Err(Refusal::Late));
         assert_eq!(group.thaw(at(300), at(400)), Ok(()));
         assert_eq!(group.state, State::Frozen, "its keeper has not said so yet");
-        assert!(group.hear(at(301), Fate::Told(Report::Thawed)));
+        assert!(group.handle_fate(at(301), Fate::Told(Report::Thawed)));
         assert_eq!(
             (group.state, group.next_deadline()),
             (State::Running, Some(at(400)))
@@ -507,100 +509,100 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_decides_about_is_killed_and_a_keeper_that_hangs_with_it() {
+    fn abandoned_frozen_group_is_killed_and_so_is_a_hung_keeper() {
         let mut group = running();
-        group.stands(at(100));
+        group.handle_frozen(at(100));
         let end = at(100) + FROZEN_MAX;
         assert_eq!(group.act(end), Some(Act::Kill));
         assert_eq!(group.act(end), None);
-        assert_eq!(group.act(end + KEEPER_LATE), Some(Act::KillKeeper));
-        assert!(group.hear(end + KEEPER_LATE, Fate::KeeperDied));
+        assert_eq!(group.act(end + KEEPER_KILL_TIMEOUT), Some(Act::KillKeeper));
+        assert!(group.handle_fate(end + KEEPER_KILL_TIMEOUT, Fate::KeeperDied));
         assert_eq!(group.state, State::Ended { status: 137 });
         assert_eq!(group.kill(end), Err(Refusal::NotThere));
     }
 
     #[test]
-    fn a_resource_is_hidden_while_it_is_frozen_and_reached_again_before_it_goes_on() {
-        let mut group = running_with(Some(Care::new()));
-        group.stands(at(100));
+    fn resource_is_hidden_while_frozen_and_restored_before_it_resumes() {
+        let mut group = running_with(Some(HookSchedule::new()));
+        group.handle_frozen(at(100));
         assert_eq!(group.state, State::Freezing, "clients reach it still");
-        assert_eq!(care(&mut group, 100, false), Some(Wish::Silence));
-        assert_eq!(care(&mut group, 105, true), None, "a moment later");
-        assert_eq!(care(&mut group, 110, true), Some(Wish::Silence));
+        assert_eq!(run_hook(&mut group, 100, false), Some(Hook::Silence));
+        assert_eq!(run_hook(&mut group, 105, true), None, "a moment later");
+        assert_eq!(run_hook(&mut group, 110, true), Some(Hook::Silence));
         assert_eq!((group.state, group.is_silent()), (State::Frozen, true));
         assert_eq!(group.thaw(at(300), at(400)), Ok(()));
-        assert_eq!(care(&mut group, 300, true), Some(Wish::Restore));
+        assert_eq!(run_hook(&mut group, 300, true), Some(Hook::Restore));
         // The thaw reaches the keeper too late, so it reports nothing.
         assert_eq!(group.act(at(400)), None);
-        assert_eq!(care(&mut group, 400, true), Some(Wish::Silence));
+        assert_eq!(run_hook(&mut group, 400, true), Some(Hook::Silence));
         assert_eq!((group.state, group.is_silent()), (State::Frozen, true));
     }
 
     #[test]
     fn a_resource_that_cannot_be_silenced_or_restored_is_ended() {
-        let mut group = running_with(Some(Care::new()));
-        group.stands(at(100));
+        let mut group = running_with(Some(HookSchedule::new()));
+        group.handle_frozen(at(100));
         assert_eq!(group.act(at(1099)), None);
         assert_eq!(group.act(at(1100)), Some(Act::Kill));
-        let mut group = running_with(Some(Care::new()));
-        group.stands(at(100));
-        care(&mut group, 100, true);
+        let mut group = running_with(Some(HookSchedule::new()));
+        group.handle_frozen(at(100));
+        run_hook(&mut group, 100, true);
         assert_eq!(group.thaw(at(300), at(900)), Ok(()));
-        assert_eq!(care(&mut group, 300, false), Some(Wish::Restore));
+        assert_eq!(run_hook(&mut group, 300, false), Some(Hook::Restore));
         assert_eq!(group.act(at(300)), Some(Act::Kill));
     }
 
     #[test]
-    fn what_is_killed_before_it_comes_back_stays_hidden() {
-        let mut group = running_with(Some(Care::new()));
-        group.stands(at(100));
-        care(&mut group, 100, true);
+    fn resource_killed_before_its_restore_stays_hidden() {
+        let mut group = running_with(Some(HookSchedule::new()));
+        group.handle_frozen(at(100));
+        run_hook(&mut group, 100, true);
         assert_eq!(group.thaw(at(300), at(900)), Ok(()));
-        assert!(group.is_away(), "others of its group wait for it");
+        assert!(group.awaits_restore(), "others of its group wait for it");
         assert_eq!(group.kill(at(301)), Ok(()));
-        assert_eq!(care(&mut group, 301, true), None);
+        assert_eq!(run_hook(&mut group, 301, true), None);
     }
 
     #[test]
-    fn what_comes_back_too_late_stands_still_until_it_is_thawed_again() {
-        let mut group = running_with(Some(Care::new()));
-        group.stands(at(100));
-        care(&mut group, 100, true);
+    fn late_restore_leaves_the_group_frozen_until_the_next_thaw() {
+        let mut group = running_with(Some(HookSchedule::new()));
+        group.handle_frozen(at(100));
+        run_hook(&mut group, 100, true);
         assert_eq!(group.thaw(at(300), at(400)), Ok(()));
-        group.waits_to_come_back(at(399));
-        group.stays(at(400));
-        assert_eq!(care(&mut group, 400, true), None);
+        group.extend_restore_timeout(at(399));
+        group.stay_frozen(at(400));
+        assert_eq!(run_hook(&mut group, 400, true), None);
         assert_eq!((group.act(at(2000)), group.state), (None, State::Frozen));
         assert_eq!(group.thaw(at(2000), at(3000)), Ok(()));
-        assert_eq!(care(&mut group, 2000, true), Some(Wish::Restore));
-        assert!(!group.is_away());
+        assert_eq!(run_hook(&mut group, 2000, true), Some(Hook::Restore));
+        assert!(!group.awaits_restore());
     }
 
     #[test]
-    fn what_is_left_of_a_resource_keeps_it_there_until_it_is_gone() {
-        let mut group = running_with(Some(Care::new()));
-        assert!(group.hear(at(50), Fate::Told(Report::Ended { status: 1 })));
+    fn resource_stays_left_over_until_it_is_cleared() {
+        let mut group = running_with(Some(HookSchedule::new()));
+        assert!(group.handle_fate(at(50), Fate::Told(Report::Ended { status: 1 })));
         assert_eq!(group.state, State::Clearing { status: 1 });
-        assert_eq!(care(&mut group, 50, true), Some(Wish::Silence));
-        assert_eq!(care(&mut group, 50, false), Some(Wish::Clear));
+        assert_eq!(run_hook(&mut group, 50, true), Some(Hook::Silence));
+        assert_eq!(run_hook(&mut group, 50, false), Some(Hook::Clear));
         assert_eq!(group.act(at(50) + CLEAR_MAX), None);
         assert_eq!(group.state, State::LeftOver);
         assert_eq!(group.kill(at(3000)), Ok(()));
-        assert_eq!(care(&mut group, 3000, true), Some(Wish::Clear));
+        assert_eq!(run_hook(&mut group, 3000, true), Some(Hook::Clear));
         assert_eq!(group.state, State::Ended { status: 1 });
     }
 
     #[test]
-    fn what_an_earlier_monitor_has_left_is_killed_before_it_is_cleared() {
-        let mut group = Supervised::left("1.1".into(), at(5), Some(Care::new()));
-        assert_eq!(group.act(at(5)), Some(Act::Bury));
-        group.buried(at(5), false);
-        assert_eq!(group.act(at(15)), Some(Act::Bury));
-        assert_eq!(care(&mut group, 15, true), None);
-        group.buried(at(15), true);
+    fn leftover_of_an_earlier_monitor_is_killed_and_then_cleared() {
+        let mut group = Supervised::leftover("1.1".into(), at(5), Some(HookSchedule::new()));
+        assert_eq!(group.act(at(5)), Some(Act::KillLeftovers));
+        group.handle_leftover_kill(at(5), false);
+        assert_eq!(group.act(at(15)), Some(Act::KillLeftovers));
+        assert_eq!(run_hook(&mut group, 15, true), None);
+        group.handle_leftover_kill(at(15), true);
         assert_eq!(group.act(at(9000)), None);
-        assert_eq!(care(&mut group, 9000, false), Some(Wish::Silence));
-        assert_eq!(care(&mut group, 9000, true), Some(Wish::Clear));
+        assert_eq!(run_hook(&mut group, 9000, false), Some(Hook::Silence));
+        assert_eq!(run_hook(&mut group, 9000, true), Some(Hook::Clear));
         assert_eq!(group.state, State::Ended { status: 137 });
     }
 }

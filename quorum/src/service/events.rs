@@ -48,7 +48,7 @@ const LINE_BYTES_MAX: usize = 16 * 1024;
 
 impl Event {
     /// [`Self::time`] in microseconds since 1970.
-    pub(super) fn us(&self) -> Option<i128> {
+    pub(super) fn unix_micros(&self) -> Option<i128> {
         let number = |part: std::ops::Range<usize>| self.time.get(part)?.parse::<u16>().ok();
         let part = |part| u8::try_from(number(part)?).ok();
         let month = time::Month::try_from(part(5..7)?).ok()?;
@@ -78,14 +78,14 @@ pub struct Happening {
 #[derive(Clone, Debug)]
 pub struct Journal {
     shared: Arc<Shared>,
-    _clerk: Arc<Clerk>,
+    _writer: Arc<WriterGuard>,
 }
 
 #[derive(Debug)]
 struct Shared {
-    folder: PathBuf,
+    dir: PathBuf,
     state: Mutex<State>,
-    news: Condvar,
+    changed: Condvar,
 }
 
 #[derive(Debug, Default)]
@@ -93,13 +93,13 @@ struct State {
     recent: VecDeque<Arc<Event>>,
     last: u64,
     written: u64,
-    has_ended: bool,
-    trouble: Option<String>,
+    is_closed: bool,
+    write_error: Option<String>,
 }
 
 impl State {
     /// Drops old events from memory, starting with those already written to the files.
-    fn forget(&mut self) {
+    fn trim(&mut self) {
         while self.recent.len() > RECENT_MAX {
             let is_written = |event: &Arc<Event>| event.number <= self.written;
             if self.recent.len() <= UNWRITTEN_MAX && !self.recent.front().is_some_and(is_written) {
@@ -116,32 +116,32 @@ impl Journal {
     /// # Errors
     /// When the thread cannot be spawned. An unreadable journal is not an error: its file is set
     /// aside and a new one is started.
-    pub fn open(folder: &Path) -> io::Result<Self> {
-        let (last, trouble) = match prepare(folder) {
+    pub fn open(dir: &Path) -> io::Result<Self> {
+        let (last, trouble) = match prepare(dir) {
             Ok(last) => (last, None),
             Err(error) => (0, Some(error.to_string())),
         };
         let shared = Arc::new(Shared {
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             state: Mutex::new(State {
                 last,
                 written: last,
-                trouble,
+                write_error: trouble,
                 ..State::default()
             }),
-            news: Condvar::new(),
+            changed: Condvar::new(),
         });
-        let of_thread = shared.clone();
+        let for_thread = shared.clone();
         let thread = std::thread::Builder::new()
             .name("qctl-events".to_owned())
-            .spawn(move || of_thread.write(last))?;
-        let clerk = Clerk {
+            .spawn(move || for_thread.write(last))?;
+        let writer = WriterGuard {
             shared: shared.clone(),
             thread: Some(thread),
         };
         Ok(Self {
             shared,
-            _clerk: Arc::new(clerk),
+            _writer: Arc::new(writer),
         })
     }
 
@@ -152,16 +152,16 @@ impl Journal {
         let number = state.last;
         let event = Event {
             number,
-            time: text_of(OffsetDateTime::now_utc()),
+            time: format_time(OffsetDateTime::now_utc()),
             kind: happening.kind.to_owned(),
             of: happening.of,
             text: happening.text,
             details: happening.details,
         };
         state.recent.push_back(Arc::new(event));
-        state.forget();
+        state.trim();
         drop(state);
-        self.shared.news.notify_all();
+        self.shared.changed.notify_all();
         number
     }
 
@@ -193,21 +193,21 @@ impl Journal {
     /// Returns the error that currently keeps recent events from being written to disk, if any.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
-        self.shared.state().trouble.clone()
+        self.shared.state().write_error.clone()
     }
 }
 
 /// Stops the writer thread when the last handle is dropped.
 #[derive(Debug)]
-struct Clerk {
+struct WriterGuard {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Drop for Clerk {
+impl Drop for WriterGuard {
     fn drop(&mut self) {
-        self.shared.state().has_ended = true;
-        self.shared.news.notify_all();
+        self.shared.state().is_closed = true;
+        self.shared.changed.notify_all();
         if let Some(thread) = self.thread.take() {
             // A panic has already been printed, and there is nowhere else to report it.
             drop(thread.join());
@@ -250,10 +250,10 @@ impl Reader {
                 return Some(event);
             }
             let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() || state.has_ended {
+            if left.is_zero() || state.is_closed {
                 return None;
             }
-            let waited = self.shared.news.wait_timeout(state, left);
+            let waited = self.shared.changed.wait_timeout(state, left);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
             drop(state);
         }
@@ -263,8 +263,8 @@ impl Reader {
     fn read_files(&mut self, first: u64) {
         // The newer file comes first, so that a rotation between the two reads hides no event. An
         // unreadable file shows as a gap in the numbers.
-        let newer = read(&self.shared.folder.join(FILE)).unwrap_or_default();
-        let mut older = read(&last(&self.shared.folder)).unwrap_or_default();
+        let newer = read(&self.shared.dir.join(FILE)).unwrap_or_default();
+        let mut older = read(&last(&self.shared.dir)).unwrap_or_default();
         older.retain(|event| newer.first().is_none_or(|next| event.number < next.number));
         let wanted = self.after + 1..first;
         let events = older.into_iter().chain(newer);
@@ -286,9 +286,9 @@ impl Shared {
         let mut file = None;
         loop {
             let mut state = self.state();
-            while state.last == written && !state.has_ended {
+            while state.last == written && !state.is_closed {
                 state = self
-                    .news
+                    .changed
                     .wait(state)
                     .unwrap_or_else(PoisonError::into_inner);
             }
@@ -298,32 +298,32 @@ impl Shared {
             let is_new = |event: &&Arc<Event>| event.number > written;
             let events = state.recent.iter().filter(is_new).take(BATCH_MAX);
             let events: Vec<_> = events.cloned().collect();
-            let has_ended = state.has_ended;
+            let has_ended = state.is_closed;
             drop(state);
-            let result = append(&self.folder, &mut file, &events);
+            let result = append(&self.dir, &mut file, &events);
             let failed = result.is_err();
             let mut state = self.state();
-            state.trouble = result.err().map(|error| error.to_string());
+            state.write_error = result.err().map(|error| error.to_string());
             if !failed {
                 written = events.last().map_or(written, |event| event.number);
                 state.written = written;
-                state.forget();
+                state.trim();
             } else if has_ended {
                 return;
             } else {
                 file = None;
                 // Retry on the next event; retrying sooner would only waste CPU time.
                 let seen = state.last;
-                let no_news = |state: &mut State| state.last == seen && !state.has_ended;
-                drop(self.news.wait_while(state, no_news));
+                let is_idle = |state: &mut State| state.last == seen && !state.is_closed;
+                drop(self.changed.wait_while(state, is_idle));
             }
         }
     }
 }
 
 /// Appends a line for each event.
-fn append(folder: &Path, open: &mut Option<File>, events: &[Arc<Event>]) -> io::Result<()> {
-    let path = folder.join(FILE);
+fn append(dir: &Path, open: &mut Option<File>, events: &[Arc<Event>]) -> io::Result<()> {
+    let path = dir.join(FILE);
     let file = match open {
         Some(file) => file,
         None => open.insert(OpenOptions::new().append(true).create(true).open(&path)?),
@@ -340,7 +340,7 @@ fn append(folder: &Path, open: &mut Option<File>, events: &[Arc<Event>]) -> io::
     }
     if before + lines.len() as u64 > FILE_BYTES {
         *open = None;
-        std::fs::rename(&path, last(folder))?;
+        std::fs::rename(&path, last(dir))?;
     }
     Ok(())
 }
@@ -361,14 +361,14 @@ fn line(event: &Event) -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-fn last(folder: &Path) -> PathBuf {
-    files::beside(&folder.join(FILE), "last")
+fn last(dir: &Path) -> PathBuf {
+    files::with_suffix(&dir.join(FILE), "last")
 }
 
 /// Prepares the directory and the file for appending, and returns the last event number.
-fn prepare(folder: &Path) -> io::Result<u64> {
-    std::fs::create_dir_all(folder)?;
-    let path = folder.join(FILE);
+fn prepare(dir: &Path) -> io::Result<u64> {
+    std::fs::create_dir_all(dir)?;
+    let path = dir.join(FILE);
     let newest = match read(&path) {
         Ok(events) => events.last().map(|event| event.number),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -388,7 +388,7 @@ fn prepare(folder: &Path) -> io::Result<u64> {
     }
     match newest {
         Some(number) => Ok(number),
-        None => Ok(read(&last(folder))?.last().map_or(0, |event| event.number)),
+        None => Ok(read(&last(dir))?.last().map_or(0, |event| event.number)),
     }
 }
 
@@ -405,11 +405,11 @@ fn read(path: &Path) -> io::Result<Vec<Event>> {
 /// Formats milliseconds since 1970 like `format_time`.
 pub(super) fn time_text(ms: u64) -> String {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
-    time.map(text_of).unwrap_or_default()
+    time.map(format_time).unwrap_or_default()
 }
 
 /// Formats a time as RFC 3339 in UTC with milliseconds.
-fn text_of(time: OffsetDateTime) -> String {
+fn format_time(time: OffsetDateTime) -> String {
     let format =
         format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
     time.format(format).unwrap_or_default()

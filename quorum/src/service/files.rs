@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 /// Creates a file. If it already exists, leaves it unchanged and returns `false`.
 pub(super) fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<bool> {
     // A random suffix gives each concurrent creator its own temporary file.
-    let new = beside(
+    let new = with_suffix(
         path,
         &format!("{:08x}", u32::from_be_bytes(random::bytes()?)),
     );
     let linked = write_new(&new, mode, bytes).and_then(|()| fs::hard_link(&new, path));
     drop(fs::remove_file(&new));
     match linked {
-        Ok(()) => sync_folder(path).map(|()| true),
+        Ok(()) => sync_parent_dir(path).map(|()| true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(error),
     }
@@ -24,10 +24,10 @@ pub(super) fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<bool> {
 
 /// Replaces a file atomically. After a power loss, either the old or the new file exists.
 pub(super) fn replace(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
-    let new = beside(path, "new");
+    let new = with_suffix(path, "new");
     write_new(&new, mode, bytes)?;
     fs::rename(&new, path)?;
-    sync_folder(path)
+    sync_parent_dir(path)
 }
 
 /// Renames a file so that nothing reads it any more, and nothing is lost: `NAME.WHY`, or
@@ -38,7 +38,7 @@ pub(super) fn set_aside(path: &Path, why: &str) -> io::Result<PathBuf> {
             1 => why.to_owned(),
             number => format!("{why}-{number}"),
         };
-        let aside = beside(path, &name);
+        let aside = with_suffix(path, &name);
         if !aside.try_exists()? {
             fs::rename(path, &aside)?;
             return Ok(aside);
@@ -64,10 +64,10 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// Returns the path with an additional extension.
-pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }
 
@@ -89,9 +89,9 @@ pub(super) fn write_new(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> 
 }
 
 /// Syncs the parent directory, to make the file's name durable.
-pub(super) fn sync_folder(path: &Path) -> io::Result<()> {
+pub(super) fn sync_parent_dir(path: &Path) -> io::Result<()> {
     match path.parent() {
-        Some(folder) => File::open(folder)?.sync_all(),
+        Some(dir) => File::open(dir)?.sync_all(),
         None => Ok(()),
     }
 }

@@ -128,21 +128,21 @@ impl Identity {
     ///
     /// # Errors
     /// [`IdentityError`]; an existing key is left unchanged.
-    pub fn open_or_make(folder: &Path) -> Result<Self, IdentityError> {
-        if let Some(identity) = Self::open(folder)? {
+    pub fn open_or_make(dir: &Path) -> Result<Self, IdentityError> {
+        if let Some(identity) = Self::open(dir)? {
             return Ok(identity);
         }
-        let path = folder.join(FILE);
+        let path = dir.join(FILE);
         let failed = |source| IdentityError::File {
             path: path.clone(),
             source,
         };
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
             .map_err(|error| IdentityError::Key(error.to_string()))?;
-        std::fs::create_dir_all(folder).map_err(failed)?;
+        std::fs::create_dir_all(dir).map_err(failed)?;
         files::create(&path, 0o600, pem(key.serialized_der()).as_bytes()).map_err(failed)?;
         // Read the key back: if another process created one first, that key wins.
-        let made = Self::open(folder)?;
+        let made = Self::open(dir)?;
         made.ok_or_else(|| failed(io::ErrorKind::NotFound.into()))
     }
 
@@ -150,8 +150,8 @@ impl Identity {
     ///
     /// # Errors
     /// [`IdentityError`].
-    pub fn open(folder: &Path) -> Result<Option<Self>, IdentityError> {
-        let path = folder.join(FILE);
+    pub fn open(dir: &Path) -> Result<Option<Self>, IdentityError> {
+        let path = dir.join(FILE);
         let failed = |source| IdentityError::File {
             path: path.clone(),
             source,

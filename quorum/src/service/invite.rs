@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The prefix of every token of this version.
-const MARK: &str = "qctl1_";
+const PREFIX: &str = "qctl1_";
 
 /// Maximum number of addresses in a token.
 const ADDRESSES_MAX: usize = 16;
@@ -40,11 +40,11 @@ const TOKEN_BYTES_MAX: usize = 2048;
 const SECRETS_MAX: usize = 64;
 
 /// Maximum validity of an invitation, so that a token found in an old file a week later is useless.
-const OPEN_FOR_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+const VALIDITY_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// How long an invitation is remembered after it expires, to distinguish "used" and "too old" from
 /// "unknown".
-const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
+const RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 /// The secret that a joining node presents.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl fmt::Debug for Token {
 #[non_exhaustive]
 pub enum TokenError {
     /// The token prefix is missing.
-    #[error("this is no invitation: one begins with {MARK}, and `qctl cluster invite` prints it")]
+    #[error("this is no invitation: one begins with {PREFIX}, and `qctl cluster invite` prints it")]
     NotAToken,
     /// The token is truncated.
     #[error("the invitation was cut short: copy the whole line")]
@@ -125,7 +125,7 @@ impl fmt::Display for Token {
         let mut bytes = length.to_be_bytes().to_vec();
         bytes.extend(&fields);
         bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
-        write!(f, "{MARK}{}", BASE64URL_NOPAD.encode(&bytes))
+        write!(f, "{PREFIX}{}", BASE64URL_NOPAD.encode(&bytes))
     }
 }
 
@@ -134,9 +134,9 @@ impl FromStr for Token {
 
     fn from_str(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
-        let Some(digits) = text.strip_prefix(MARK) else {
+        let Some(digits) = text.strip_prefix(PREFIX) else {
             // The line may have been truncated within the prefix.
-            let cut = !text.is_empty() && MARK.starts_with(text);
+            let cut = !text.is_empty() && PREFIX.starts_with(text);
             return Err(if cut {
                 TokenError::CutShort
             } else {
@@ -262,7 +262,7 @@ impl Invitations {
         if addresses.is_empty() || addresses.len() > ADDRESSES_MAX {
             return Err(InviteError::Addresses(addresses.len()));
         }
-        if open_for > OPEN_FOR_MAX {
+        if open_for > VALIDITY_MAX {
             return Err(InviteError::TooLong);
         }
         let secret = Secret(random::bytes()?);
@@ -293,7 +293,7 @@ impl Invitations {
     }
 
     /// Validates a secret that a node presents, and binds the invitation to that node.
-    pub(super) fn show(
+    pub(super) fn redeem(
         &self,
         now: Instant,
         secret: Secret,
@@ -347,7 +347,7 @@ impl Invitations {
 
     fn known(&self, now: Instant) -> std::sync::MutexGuard<'_, BTreeMap<[u8; 32], Invitation>> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|_, invitation| invitation.open_until + REMEMBERED > now);
+        known.retain(|_, invitation| invitation.open_until + RETENTION > now);
         known
     }
 }
@@ -364,7 +364,7 @@ mod tests {
     use quorum_core::Instant;
     use std::time::Duration;
 
-    const QUARTER: Duration = Duration::from_secs(900);
+    const QUARTER_HOUR: Duration = Duration::from_secs(900);
 
     fn node(number: u8) -> Fingerprint {
         Fingerprint([number; 32])
@@ -376,7 +376,7 @@ mod tests {
             "[fd00::1]:3344".parse().unwrap(),
         ];
         invitations
-            .invite(now, QUARTER, addresses, node(1))
+            .invite(now, QUARTER_HOUR, addresses, node(1))
             .unwrap()
     }
 
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_one_line_that_is_read_again() {
+    fn token_round_trips_as_one_line() {
         let token = invite(&Invitations::default(), start());
         let line = token.to_string();
         assert!(!line.contains(char::is_whitespace), "{line}");
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_was_cut_short_is_told_as_such_wherever_it_ends() {
+    fn truncated_token_is_detected_at_every_length() {
         let line = invite(&Invitations::default(), start()).to_string();
         for end in 1..line.len() {
             let cut = line[..end].parse::<Token>();
@@ -406,7 +406,7 @@ mod tests {
     #[test]
     fn a_token_with_a_changed_character_is_refused() {
         let line = invite(&Invitations::default(), start()).to_string();
-        for place in super::MARK.len()..line.len() {
+        for place in super::PREFIX.len()..line.len() {
             let mut changed = line.clone().into_bytes();
             changed[place] = if changed[place] == b'A' { b'B' } else { b'A' };
             let changed = String::from_utf8(changed).unwrap();
@@ -419,32 +419,32 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_serves_one_node_for_its_time() {
+    fn secret_admits_one_node_until_it_expires() {
         let invitations = Invitations::default();
         let now = start();
         let secret = invite(&invitations, now).secret;
-        assert_eq!(invitations.show(now, secret, node(2)), Ok(()));
+        assert_eq!(invitations.redeem(now, secret, node(2)), Ok(()));
         assert_eq!(
-            invitations.show(now, secret, node(3)),
+            invitations.redeem(now, secret, node(3)),
             Err(NotInvited::Used)
         );
         assert_eq!(
-            invitations.show(now, secret, node(2)),
+            invitations.redeem(now, secret, node(2)),
             Ok(()),
             "asked again"
         );
-        let later = now + QUARTER;
+        let later = now + QUARTER_HOUR;
         assert_eq!(
-            invitations.show(later, secret, node(2)),
+            invitations.redeem(later, secret, node(2)),
             Err(NotInvited::TooOld)
         );
         let elsewhere = Invitations::default();
         assert_eq!(
-            elsewhere.show(now, secret, node(2)),
+            elsewhere.redeem(now, secret, node(2)),
             Err(NotInvited::Unknown)
         );
         assert!(invitations.any(later));
-        assert!(!invitations.any(later + super::REMEMBERED));
+        assert!(!invitations.any(later + super::RETENTION));
     }
 
     #[test]
@@ -456,14 +456,14 @@ mod tests {
             invite(&invitations, now);
         }
         let address = vec!["10.0.0.1:3344".parse().unwrap()];
-        let again = || invitations.invite(now, QUARTER, address.clone(), node(1));
+        let again = || invitations.invite(now, QUARTER_HOUR, address.clone(), node(1));
         assert!(again().is_err());
-        invitations.show(now, first.secret, node(2)).unwrap();
+        invitations.redeem(now, first.secret, node(2)).unwrap();
         assert!(again().is_ok());
     }
 
     #[test]
-    fn no_secret_is_in_what_is_printed_for_a_log() {
+    fn debug_output_omits_the_secret() {
         let token = invite(&Invitations::default(), start());
         let secret = format!("{:?}", token.secret.0);
         assert!(!format!("{token:?}").contains(&secret[1..20]));

@@ -3,6 +3,8 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `node` | the event loop that drives the state machines of one node |
+//! | `disk` | the threads that contend for a quorum disk and write its log |
 //! | `founding` | how a machine becomes a node: found, join, recover |
 //! | `identity` | a node's key, which identifies it to other nodes |
 //! | `invite` | how a new node and the cluster establish mutual trust |

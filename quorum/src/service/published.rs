@@ -19,7 +19,7 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 /// The name of the directory, below that of the sockets.
-pub(crate) const FOLDER: &str = "rights";
+pub(crate) const DIR: &str = "rights";
 
 /// The name of the deadline file, which is not a valid group name.
 pub(crate) const UNTIL: &str = ".until";

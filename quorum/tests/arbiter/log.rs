@@ -1,6 +1,6 @@
 //! Tests of an arbiter with a log on the same disk that it arbitrates.
 
-use super::{BOUND, Capabilities, Exchange, Key, Owner, Reservations, World};
+use super::{Capabilities, Exchange, Key, Owner, Reservations, TIMEOUT, World};
 use qlog::{Cluster, Entry, Format, Log, Lsn, Replay, Storage, WriteError};
 use quorum::arbiter::{Arbiter, Happening, Ownership};
 use quorum::log::{Claimed, LogError, claim};
@@ -18,9 +18,9 @@ use std::time::Duration;
 
 /// The records that a log holds, as text.
 #[derive(Default, Debug)]
-struct Told(Vec<String>);
+struct Replayed(Vec<String>);
 
-impl Replay for Told {
+impl Replay for Replayed {
     fn checkpoint(&mut self, _upto: Lsn, state: &[u8]) {
         self.0
             .push(format!("checkpoint {}", String::from_utf8_lossy(state)));
@@ -35,7 +35,7 @@ impl Replay for Told {
 impl World {
     fn lun(&self, nexus: &str) -> Lun {
         let name = format!("emu:{}?nexus={nexus}", self.0.join("disk").display());
-        Lun::open(Box::new(emulated::open(&name, BOUND).unwrap()), BOUND).unwrap()
+        Lun::open(Box::new(emulated::open(&name, TIMEOUT).unwrap()), TIMEOUT).unwrap()
     }
 
     fn create_log(&self, cluster: &str) {
@@ -53,10 +53,16 @@ impl World {
         &self,
         node: u8,
         ownership: &Ownership,
-    ) -> Result<Claimed<LunStorage, Told>, LogError> {
+    ) -> Result<Claimed<LunStorage, Replayed>, LogError> {
         let lun = self.lun(&format!("n{node}"));
         let storage = || Ok(lun.owned_by(ownership.clone()));
-        claim(storage, ownership, "alpha", u32::from(node), Told::default)
+        claim(
+            storage,
+            ownership,
+            "alpha",
+            u32::from(node),
+            Replayed::default,
+        )
     }
 }
 
@@ -95,7 +101,7 @@ fn append(log: &Log<LunStorage>, text: &str) {
 }
 
 #[test]
-fn a_parked_disk_is_taken_without_a_wait_and_the_next_epoch_goes_on_in_its_log() {
+fn parked_disk_is_taken_at_once_and_the_next_epoch_continues_its_log() {
     let world = World::new();
     world.create_log("alpha");
     let mut first = world.start_with_log(1);
@@ -167,7 +173,7 @@ fn a_deposed_owners_append_fails_and_its_log_has_ended() {
         },
     ];
     for verb in verbs {
-        let exchange = thief.perform(&verb, BOUND);
+        let exchange = thief.perform(&verb, TIMEOUT);
         assert!(
             matches!(exchange.answer, Answer::Done(_)),
             "{verb:?}: {exchange:?}"
@@ -179,9 +185,9 @@ fn a_deposed_owners_append_fails_and_its_log_has_ended() {
     };
     assert_eq!(poisoned.indeterminate, Lsn(2)..Lsn(3));
     assert!(matches!(log.append(b"never"), Err(WriteError::Poisoned(_))));
-    let mut told = Told::default();
-    qlog::open(world.lun("thief").reader(), &mut told).unwrap();
-    assert_eq!(told.0, ["acknowledged"]);
+    let mut replayed = Replayed::default();
+    qlog::open(world.lun("thief").reader(), &mut replayed).unwrap();
+    assert_eq!(replayed.0, ["acknowledged"]);
 }
 
 #[test]
@@ -195,7 +201,7 @@ fn a_log_of_another_cluster_is_not_claimed() {
 }
 
 #[test]
-fn a_storage_that_met_an_attention_sends_nothing_more_and_the_log_is_claimed_again() {
+fn log_can_be_claimed_again_after_a_unit_attention() {
     let world = World::new();
     world.create_log("alpha");
     let mut owner = world.start_with_log(1);
@@ -208,7 +214,7 @@ fn a_storage_that_met_an_attention_sends_nothing_more_and_the_log_is_claimed_aga
             scope: ResetScope::Lun,
             escalate: false,
         },
-        BOUND,
+        TIMEOUT,
     );
     assert!(matches!(exchange.answer, Answer::Done(_)), "{exchange:?}");
     // Either the log or the defender gets the attention, whichever sends first on this nexus. Both
@@ -224,12 +230,12 @@ fn a_storage_that_met_an_attention_sends_nothing_more_and_the_log_is_claimed_aga
 
 /// Simulates Linux's target in front of a disk with a write cache and no FUA: it claims to support
 /// FUA, but leaves such writes in the cache. Unflushed data is lost when this value is dropped.
-struct Forgetful {
+struct FuaIgnoringDevice {
     unit: Box<dyn Device>,
     cache: Vec<(BlockRange, Vec<u8>)>,
 }
 
-impl Forgetful {
+impl FuaIgnoringDevice {
     fn flush(&mut self, bound: Duration) -> Result<(), DeviceError> {
         for (range, bytes) in self.cache.drain(..) {
             let access = Access::FUA;
@@ -241,7 +247,7 @@ impl Forgetful {
     }
 }
 
-impl Device for Forgetful {
+impl Device for FuaIgnoringDevice {
     fn execute(
         &mut self,
         cdb: &Cdb,
@@ -290,14 +296,14 @@ impl Device for Forgetful {
 }
 
 #[test]
-fn what_was_acknowledged_outlives_a_unit_that_forgets_its_fua_writes() {
+fn acknowledged_records_survive_a_unit_that_ignores_fua() {
     let world = World::new();
     let name = format!("emu:{}?nexus=n1", world.0.join("disk").display());
-    let device = Forgetful {
-        unit: Box::new(emulated::open(&name, BOUND).unwrap()),
+    let device = FuaIgnoringDevice {
+        unit: Box::new(emulated::open(&name, TIMEOUT).unwrap()),
         cache: Vec::new(),
     };
-    let lun = Lun::open(Box::new(device), BOUND).unwrap();
+    let lun = Lun::open(Box::new(device), TIMEOUT).unwrap();
     let part = lun.part(0..1 << 20).unwrap();
     create_log(&part.unfenced(), "alpha");
     let owner = qlog::Owner { node: 1, key: 1 };
@@ -307,11 +313,11 @@ fn what_was_acknowledged_outlives_a_unit_that_forgets_its_fua_writes() {
     append(&log, "acknowledged");
     drop((log, part, lun));
 
-    let mut told = Told::default();
+    let mut replayed = Replayed::default();
     let part = world.lun("n2").part(0..1 << 20).unwrap();
-    let found = qlog::open(part.reader(), &mut told).unwrap();
+    let found = qlog::open(part.reader(), &mut replayed).unwrap();
     assert_eq!(
-        (found.epoch().0, told.0),
+        (found.epoch().0, replayed.0),
         (1, vec!["acknowledged".to_owned()])
     );
 }
@@ -319,14 +325,14 @@ fn what_was_acknowledged_outlives_a_unit_that_forgets_its_fua_writes() {
 /// A node that reads the first copy of a parked log may take the disk before the second copy is
 /// written.
 #[test]
-fn the_first_of_two_copies_is_enough_for_whoever_looks() {
+fn write_counts_as_arrived_once_its_first_copy_is_written() {
     for (fails, arrives) in [(1, false), (2, true)] {
         let world = World::new();
         let name = format!("emu:{}?nexus=n1", world.0.join("disk").display());
-        let unit = emulated::open(&name, BOUND).unwrap();
+        let unit = emulated::open(&name, TIMEOUT).unwrap();
         let schedule = format!("at {fails} WRITE: sense 06/29/03").parse().unwrap();
         let device = Fault::new(unit, schedule, Box::new(std::thread::sleep)).unwrap();
-        let lun = Lun::open(Box::new(device), BOUND).unwrap();
+        let lun = Lun::open(Box::new(device), TIMEOUT).unwrap();
         let storage = lun.unfenced();
         let copy = [1; 512];
         let copies: [(u64, &[u8]); 2] = [(0, &copy), (4096, &copy)];
@@ -344,8 +350,8 @@ fn a_log_in_a_part_of_the_disk_leaves_the_rest_alone() {
     let all = disk.unfenced();
     let end = all.region_bytes();
     let (from, to) = (64 << 10, end - (128 << 10));
-    let beside = [0..from, to..end];
-    for range in &beside {
+    let outside = [0..from, to..end];
+    for range in &outside {
         let bytes = vec![0x5a; usize::try_from(range.end - range.start).unwrap()];
         all.write_at(range.start, &bytes).unwrap();
     }
@@ -357,14 +363,14 @@ fn a_log_in_a_part_of_the_disk_leaves_the_rest_alone() {
     let ownership = owner.until_held();
     let lun = world.lun("n1").part(from..to).unwrap();
     let storage = || Ok(lun.owned_by(ownership.clone()));
-    let Claimed { log, .. } = claim(storage, &ownership, "alpha", 1, Told::default).unwrap();
+    let Claimed { log, .. } = claim(storage, &ownership, "alpha", 1, Replayed::default).unwrap();
     append(&log, "inside");
     log.checkpoint(Lsn(1), b"so far").unwrap();
     append(&log, "behind it");
-    let mut told = Told::default();
-    qlog::open(part.reader(), &mut told).unwrap();
-    assert_eq!(told.0, ["checkpoint so far", "behind it"]);
-    for range in &beside {
+    let mut replayed = Replayed::default();
+    qlog::open(part.reader(), &mut replayed).unwrap();
+    assert_eq!(replayed.0, ["checkpoint so far", "behind it"]);
+    for range in &outside {
         let mut bytes = vec![0; usize::try_from(range.end - range.start).unwrap()];
         world
             .lun("operator")
@@ -377,7 +383,7 @@ fn a_log_in_a_part_of_the_disk_leaves_the_rest_alone() {
 }
 
 #[test]
-fn a_part_is_inside_its_unit_and_whoever_has_it_reaches_nothing_else() {
+fn part_must_lie_within_its_unit_and_confines_all_access() {
     let world = World::new();
     let disk = world.lun("operator");
     let end = disk.reader().region_bytes();
@@ -405,13 +411,13 @@ fn a_part_is_inside_its_unit_and_whoever_has_it_reaches_nothing_else() {
 }
 
 /// A path that signals when it is about to release the disk, and waits for permission.
-struct HeldUp {
+struct PausedRelease {
     inner: Box<dyn Reservations>,
     leaving: Sender<()>,
-    go_on: Receiver<()>,
+    resume: Receiver<()>,
 }
 
-impl Reservations for HeldUp {
+impl Reservations for PausedRelease {
     fn capabilities(&self) -> Capabilities {
         self.inner.capabilities()
     }
@@ -419,7 +425,7 @@ impl Reservations for HeldUp {
     fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange {
         if matches!(verb, Verb::Release { .. }) && self.leaving.send(()).is_ok() {
             // Once the test has dropped its sender, this no longer blocks.
-            let _go_on = self.go_on.recv_timeout(BOUND / 2);
+            let _resumed = self.resume.recv_timeout(TIMEOUT / 2);
         }
         self.inner.perform(verb, bound)
     }
@@ -428,15 +434,15 @@ impl Reservations for HeldUp {
 /// An owner retakes the disk after a power loss, and finds in the log that another node has owned
 /// it meanwhile. It holds the disk until it has released it, but is no longer the owner.
 #[test]
-fn an_owner_whose_epoch_is_another_s_acts_no_more_while_it_gives_the_disk_back() {
+fn superseded_owner_cannot_write_while_it_releases_the_disk() {
     let world = World::new();
     world.create_log("alpha");
     let (leaving_in, leaving) = channel();
-    let (go_on, go_on_out) = channel();
-    let path = HeldUp {
+    let (resume, resume_rx) = channel();
+    let path = PausedRelease {
         inner: world.disk("n1"),
         leaving: leaving_in,
-        go_on: go_on_out,
+        resume: resume_rx,
     };
     let log = Box::new(world.lun("n1").reader());
     let arbiter = Arbiter::start_with_log(vec![Box::new(path)], log, world.settings(1)).unwrap();
@@ -453,16 +459,16 @@ fn an_owner_whose_epoch_is_another_s_acts_no_more_while_it_gives_the_disk_back()
         options: RegisterOptions::default(),
     };
     let mut stranger = world.disk("stranger");
-    while !matches!(stranger.perform(&register, BOUND).answer, Answer::Done(_)) {}
+    while !matches!(stranger.perform(&register, TIMEOUT).answer, Answer::Done(_)) {}
     let name = format!("emu:{}?nexus=stranger", world.0.join("disk").display());
-    emulated::open(&name, BOUND)
+    emulated::open(&name, TIMEOUT)
         .unwrap()
-        .power_cycle(BOUND)
+        .power_cycle(TIMEOUT)
         .unwrap();
-    leaving.recv_timeout(BOUND).unwrap();
+    leaving.recv_timeout(TIMEOUT).unwrap();
     assert!(ownership.check().is_err() && ownership.check_before_write().is_err());
     assert!(log.append_durable(b"nobody's").is_err());
     assert!(world.claim(1, &ownership).is_err());
-    go_on.send(()).unwrap();
+    resume.send(()).unwrap();
     assert!(matches!(owner.until_stopped(), Stopped::Deposed { .. }));
 }

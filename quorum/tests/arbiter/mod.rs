@@ -10,7 +10,7 @@
 )]
 
 mod log;
-mod silence;
+mod unresponsive_disk;
 
 use quorum::arbiter::{
     Arbiter, Happening, LockError, Notice, Notices, SerialNotice, Settings, Stage, StartError,
@@ -31,7 +31,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A disk, and the directories of a host, for one test.
 struct World(PathBuf);
@@ -49,11 +49,11 @@ impl World {
     /// The disk as this nexus sees it.
     fn disk(&self, nexus: &str) -> Box<dyn Reservations> {
         let name = format!("emu:{}?nexus={nexus}", self.0.join("disk").display());
-        Box::new(OverDevice::new(emulated::open(&name, BOUND).unwrap()))
+        Box::new(OverDevice::new(emulated::open(&name, TIMEOUT).unwrap()))
     }
 
     fn settings(&self, node: u8) -> Settings {
-        let times = patient();
+        let times = lenient_times();
         Settings {
             config: Config::new(Mode::Persistent, "test", NodeNumber(node), times),
             wwid: String::from("emulated"),
@@ -76,7 +76,7 @@ impl World {
     }
 
     fn state(&self) -> scsi::reservation::PersistentState {
-        let exchange = self.disk("onlooker").perform(&Verb::ReadState, BOUND);
+        let exchange = self.disk("onlooker").perform(&Verb::ReadState, TIMEOUT);
         match exchange.answer {
             Answer::Done(Reply::State(state)) => state,
             other => panic!("{other:?}"),
@@ -92,7 +92,7 @@ impl Drop for World {
 
 /// Returns times that tolerate a busy test host. With this interval, the defender may be 1.5 s late
 /// and a command 0.5 s late without losing the disk, which is more than the times promise.
-fn patient() -> Times {
+fn lenient_times() -> Times {
     let ms = Duration::from_millis;
     let times = Times {
         defend_interval: ms(700),
@@ -185,7 +185,7 @@ impl Owner {
 }
 
 #[test]
-fn takes_a_free_disk_proves_it_on_and_gives_it_back() {
+fn arbiter_takes_a_free_disk_renews_its_proof_and_releases_it() {
     let world = World::new();
     let mut owner = world.start(1);
     let key = owner.until_owner();
@@ -206,7 +206,7 @@ fn takes_a_free_disk_proves_it_on_and_gives_it_back() {
 }
 
 #[test]
-fn held_comes_before_owner_and_the_ownership_says_which() {
+fn held_precedes_owner_and_the_ownership_reports_the_stage() {
     let world = World::new();
     let mut owner = world.start(1);
     owner.until("Held", |what| {
@@ -236,7 +236,7 @@ fn an_owner_that_is_not_fed_stops_itself_and_the_next_one_takes_the_disk() {
 }
 
 #[test]
-fn an_owner_that_crashes_is_replaced_and_finds_its_old_key_when_it_comes_back() {
+fn restarted_owner_finds_its_old_key_and_uses_a_new_one() {
     let world = World::new();
     let mut first = world.start(1);
     let old = first.until_owner();
@@ -271,7 +271,7 @@ fn a_contender_that_does_not_wait_leaves_a_living_owner_alone() {
 }
 
 #[test]
-fn of_three_contenders_at_once_one_becomes_the_owner() {
+fn exactly_one_of_three_concurrent_contenders_becomes_owner() {
     let world = World::new();
     let mut contenders: Vec<Owner> = (1..=3).map(|node| world.start(node)).collect();
     let mut owners = Vec::new();
@@ -295,11 +295,11 @@ fn the_disk_of_another_cluster_is_refused_and_left_as_it_is() {
         new: Some(stranger),
         options: RegisterOptions::default(),
     };
-    let registered = world.disk("stranger").perform(&register, BOUND);
+    let registered = world.disk("stranger").perform(&register, TIMEOUT);
     // A new unit has a power-on attention for every nexus, so the command may need a second
     // attempt.
     let registered = match registered.answer {
-        Answer::Attention(_) => world.disk("stranger").perform(&register, BOUND).answer,
+        Answer::Attention(_) => world.disk("stranger").perform(&register, TIMEOUT).answer,
         other => other,
     };
     assert_eq!(registered, Answer::Done(Reply::Good));
@@ -326,7 +326,7 @@ fn a_second_arbiter_on_the_nexus_is_refused_with_the_pid_of_the_first() {
 }
 
 #[test]
-fn serials_restored_from_a_backup_are_noticed_and_left_behind() {
+fn serials_restored_from_a_backup_are_detected_and_skipped() {
     let world = World::new();
     let mut first = world.start(1);
     let old = first.until_owner();
@@ -370,7 +370,7 @@ impl Reservations for Hanging {
 }
 
 #[test]
-fn a_path_that_hangs_fences_the_owner_all_the_same() {
+fn owner_stops_itself_even_if_its_path_hangs() {
     let world = World::new();
     let (hang, hangs) = channel();
     let path = Hanging {
@@ -400,7 +400,7 @@ fn a_path_that_hangs_fences_the_owner_all_the_same() {
 }
 
 #[test]
-fn a_command_that_outlives_its_bound_keeps_the_nexus_locked_though_its_arbiter_has_ended() {
+fn timed_out_command_keeps_the_nexus_locked_after_the_arbiter_exits() {
     let world = World::new();
     let (hang, hangs) = channel();
     let device = Hanging {
@@ -435,7 +435,7 @@ fn a_command_that_outlives_its_bound_keeps_the_nexus_locked_though_its_arbiter_h
 }
 
 #[test]
-fn a_watchdog_that_is_not_there_gives_the_disk_back() {
+fn arbiter_releases_the_disk_if_the_watchdog_is_missing() {
     let world = World::new();
     let mut owner = world.start_with(1, |settings| {
         // The watchdog needs a whole second, which does not fit into the other tests' times.

@@ -1,7 +1,7 @@
 //! Tests of an address resource next to the host's own addresses, and of what its clients observe.
 
 use super::namespace::{Neighbour, host, inside};
-use super::{Folder, place, quietly, refusal, trouble, until};
+use super::{TestDir, error_of, place, quietly, refusal, until};
 use quorum::kinds::{Kind, address};
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A script that answers ARP and neighbour solicitations for an address after a delay. Its
 /// arguments begin with the interface, the address and the delay in seconds.
-const ANSWERS_LATE: &str = r#"
+const LATE_RESPONDER: &str = r#"
 import os, socket, struct, sys, time
 name, address, late = sys.argv[1], sys.argv[2], float(sys.argv[3])
 wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
@@ -42,7 +42,7 @@ while True:
 pub(crate) fn client() -> Neighbour {
     let client = Neighbour::behind("client0");
     host("ip address add 10.0.0.51/24 dev client0; ip address add fd00::51/64 dev client0 nodad");
-    client.does("ip address add 10.0.0.1/24 dev wire; ip address add fd00::1/64 dev wire nodad");
+    client.run("ip address add 10.0.0.1/24 dev wire; ip address add fd00::1/64 dev wire nodad");
     client
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn addresses() -> String {
 }
 
 #[test]
-fn parameters_are_refused_when_they_are_typed() {
+fn invalid_parameters_are_refused_up_front() {
     let refused = |parameters: &[(&str, &str)]| refusal(address::new(place("address", parameters)));
     assert!(refused(&[]).contains("address=10.0.0.50/24"));
     assert!(refused(&[("address", "10.0.0.50")]).contains("prefix is missing"));
@@ -75,15 +75,15 @@ fn parameters_are_refused_when_they_are_typed() {
 }
 
 #[test]
-fn clients_reach_it_where_it_is_now() {
-    inside("address::clients_reach_it_where_it_is_now", || {
+fn clients_reach_the_address_on_its_new_host() {
+    inside("address::clients_reach_the_address_on_its_new_host", || {
         let client = client();
         let own = mac(&host("ip -brief link show client0"));
         let service = TcpListener::bind("[::]:0").unwrap();
         let port = service.local_addr().unwrap().port();
         for address in ["10.0.0.50", "fd00::50"] {
             // The client has a fresh neighbour entry that points to another machine.
-            client.does(&format!(
+            client.run(&format!(
                 "ip neighbour replace {address} lladdr 02:00:00:00:00:99 dev wire nud reachable"
             ));
             let connect = format!("exec 3<>/dev/tcp/{address}/{port}");
@@ -92,65 +92,68 @@ fn clients_reach_it_where_it_is_now() {
             resource.start(&mut quietly).unwrap();
             let knows = || {
                 client
-                    .does(&format!("ip neighbour show {address}"))
+                    .run(&format!("ip neighbour show {address}"))
                     .contains(&own)
             };
             until("the client has heard of it", knows);
-            assert!(client.can(&connect), "{address}");
+            assert!(client.succeeds(&connect), "{address}");
             resource.check(true).unwrap();
             resource.start(&mut quietly).unwrap();
 
             // In production another process does this, and shares no state with the first.
-            let mut of_monitor = self::resource(&format!("{address}/{prefix}"));
-            of_monitor.silence().unwrap();
-            of_monitor.silence().unwrap();
+            let mut in_monitor = self::resource(&format!("{address}/{prefix}"));
+            in_monitor.silence().unwrap();
+            in_monitor.silence().unwrap();
             assert!(!addresses().contains(address));
-            assert!(trouble(resource.check(false)).contains("taken"));
-            of_monitor.restore().unwrap();
-            assert!(client.can(&connect), "{address}");
+            assert!(error_of(resource.check(false)).contains("taken"));
+            in_monitor.restore().unwrap();
+            assert!(client.succeeds(&connect), "{address}");
             resource.check(false).unwrap();
 
             resource.stop(&mut quietly).unwrap();
             resource.stop(&mut quietly).unwrap();
-            of_monitor.clear().unwrap();
+            in_monitor.clear().unwrap();
             assert!(!addresses().contains(address));
         }
     });
 }
 
 #[test]
-fn who_has_missed_that_it_came_is_told_again() {
-    inside("address::who_has_missed_that_it_came_is_told_again", || {
-        let client = client();
-        let own = mac(&host("ip -brief link show client0"));
-        let mut resource = resource("10.0.0.50/24");
-        resource.start(&mut quietly).unwrap();
-        client
-            .does("ip neighbour replace 10.0.0.50 lladdr 02:00:00:00:00:99 dev wire nud reachable");
-        // The client sends no query, so only a repeated announcement can update it.
-        let knows = || client.does("ip neighbour show 10.0.0.50").contains(&own);
-        until("the client has heard of it", knows);
+fn announcement_is_repeated_for_clients_that_missed_it() {
+    inside(
+        "address::announcement_is_repeated_for_clients_that_missed_it",
+        || {
+            let client = client();
+            let own = mac(&host("ip -brief link show client0"));
+            let mut resource = resource("10.0.0.50/24");
+            resource.start(&mut quietly).unwrap();
+            client.run(
+                "ip neighbour replace 10.0.0.50 lladdr 02:00:00:00:00:99 dev wire nud reachable",
+            );
+            // The client sends no query, so only a repeated announcement can update it.
+            let knows = || client.run("ip neighbour show 10.0.0.50").contains(&own);
+            until("the client has heard of it", knows);
 
-        resource.stop(&mut quietly).unwrap();
-        assert!(!addresses().contains("10.0.0.50"));
-    });
+            resource.stop(&mut quietly).unwrap();
+            assert!(!addresses().contains("10.0.0.50"));
+        },
+    );
 }
 
 #[test]
-fn an_address_that_somebody_has_is_refused_with_its_holder() {
-    let test = "address::an_address_that_somebody_has_is_refused_with_its_holder";
+fn address_in_use_is_refused_and_its_holder_named() {
+    let test = "address::address_in_use_is_refused_and_its_holder_named";
     inside(test, || {
         let client = client();
-        let holder = mac(&client.does("ip -brief link show wire"));
-        client.does(
-            "ip address add 10.0.0.50/24 dev wire; ip address add fd00::50/64 dev wire nodad",
-        );
+        let holder = mac(&client.run("ip -brief link show wire"));
+        client
+            .run("ip address add 10.0.0.50/24 dev wire; ip address add fd00::50/64 dev wire nodad");
         let before = addresses();
         for address in ["10.0.0.50/24", "fd00::50/64"] {
             let mut resource = resource(address);
-            let why = trouble(resource.start(&mut quietly));
+            let why = error_of(resource.start(&mut quietly));
             assert!(why.contains("is in use") && why.contains(&holder), "{why}");
-            assert_eq!(trouble(resource.restore()), why);
+            assert_eq!(error_of(resource.restore()), why);
         }
         assert_eq!(addresses(), before);
     });
@@ -167,12 +170,12 @@ fn an_address_is_taken_from_a_lost_machine_whose_kernel_still_answers() {
              ip link set client0 master lan; ip link set hung0 master lan; ip address add 10.0.0.51/24 dev lan",
         );
         // The cluster knows the hung machine by an address on another network.
-        hung.does("ip address add 10.0.0.50/24 dev wire; ip address add 203.0.113.2/32 dev lo");
-        let theirs = mac(&hung.does("ip -brief link show wire"));
+        hung.run("ip address add 10.0.0.50/24 dev wire; ip address add 203.0.113.2/32 dev lo");
+        let theirs = mac(&hung.run("ip -brief link show wire"));
         let own = mac(&host("ip -brief link show lan"));
         // The connection is refused, but the client learns the hung machine's MAC address.
-        client.does("(exec 3<>/dev/tcp/10.0.0.50/9) 2>/dev/null || true");
-        let knows = |mac: &str| client.does("ip neighbour show 10.0.0.50").contains(mac);
+        client.run("(exec 3<>/dev/tcp/10.0.0.50/9) 2>/dev/null || true");
+        let knows = |mac: &str| client.run("ip neighbour show 10.0.0.50").contains(mac);
         assert!(knows(&theirs));
 
         let lost = |address: &str| {
@@ -181,25 +184,25 @@ fn an_address_is_taken_from_a_lost_machine_whose_kernel_still_answers() {
             address::new(place).unwrap()
         };
         // The start fails if the machine that the cluster has lost is not the holder.
-        let why = trouble(lost("203.0.113.3").start(&mut quietly));
+        let why = error_of(lost("203.0.113.3").start(&mut quietly));
         assert!(why.contains("is in use"), "{why}");
 
         let service = TcpListener::bind("0.0.0.0:0").unwrap();
         let port = service.local_addr().unwrap().port();
-        let reaches = || client.can(&format!("exec 3<>/dev/tcp/10.0.0.50/{port}"));
-        let mut told = Vec::new();
+        let reaches = || client.succeeds(&format!("exec 3<>/dev/tcp/10.0.0.50/{port}"));
+        let mut messages = Vec::new();
         let mut resource = lost("203.0.113.2");
         resource
-            .start(&mut |words| told.push(words.to_owned()))
+            .start(&mut |words| messages.push(words.to_owned()))
             .unwrap();
         assert!(
-            told[0].starts_with(&format!("taken from {theirs}")),
-            "{told:?}"
+            messages[0].starts_with(&format!("taken from {theirs}")),
+            "{messages:?}"
         );
         until("the client has heard of it", || knows(&own));
         assert!(reaches());
         // A client that resolves the address again may get the hung machine's reply first.
-        client.does(&format!(
+        client.run(&format!(
             "ip neighbour replace 10.0.0.50 lladdr {theirs} dev wire nud reachable"
         ));
         until("the client has heard of it again", || knows(&own));
@@ -209,32 +212,35 @@ fn an_address_is_taken_from_a_lost_machine_whose_kernel_still_answers() {
 }
 
 #[test]
-fn taking_it_away_touches_no_other_address() {
-    inside("address::taking_it_away_touches_no_other_address", || {
-        let _client = client();
-        // As on most hosts, removing a primary address also removes the secondary ones of its
-        // network.
-        host("echo 0 >/proc/sys/net/ipv4/conf/client0/promote_secondaries");
-        host("ip address add 10.0.0.52/24 dev client0");
-        let before = addresses();
-        let mut first = resource("10.0.0.50/24");
-        let mut second = resource("10.0.0.60/24");
-        first.start(&mut quietly).unwrap();
-        second.start(&mut quietly).unwrap();
-        first.stop(&mut quietly).unwrap();
-        second.check(false).unwrap();
-        second.stop(&mut quietly).unwrap();
-        assert_eq!(addresses(), before);
+fn removing_the_address_affects_no_other_address() {
+    inside(
+        "address::removing_the_address_affects_no_other_address",
+        || {
+            let _client = client();
+            // As on most hosts, removing a primary address also removes the secondary ones of its
+            // network.
+            host("echo 0 >/proc/sys/net/ipv4/conf/client0/promote_secondaries");
+            host("ip address add 10.0.0.52/24 dev client0");
+            let before = addresses();
+            let mut first = resource("10.0.0.50/24");
+            let mut second = resource("10.0.0.60/24");
+            first.start(&mut quietly).unwrap();
+            second.start(&mut quietly).unwrap();
+            first.stop(&mut quietly).unwrap();
+            second.check(false).unwrap();
+            second.stop(&mut quietly).unwrap();
+            assert_eq!(addresses(), before);
 
-        // Conversely, changes to the host's addresses do not affect the resource.
-        first.start(&mut quietly).unwrap();
-        host("ip address del 10.0.0.51/24 dev client0");
-        assert!(!addresses().contains("10.0.0.52"), "{}", addresses());
-        first.check(false).unwrap();
-        host("ip address add 10.0.0.51/24 dev client0");
-        first.stop(&mut quietly).unwrap();
-        assert!(addresses().contains("10.0.0.51"));
-    });
+            // Conversely, changes to the host's addresses do not affect the resource.
+            first.start(&mut quietly).unwrap();
+            host("ip address del 10.0.0.51/24 dev client0");
+            assert!(!addresses().contains("10.0.0.52"), "{}", addresses());
+            first.check(false).unwrap();
+            host("ip address add 10.0.0.51/24 dev client0");
+            first.stop(&mut quietly).unwrap();
+            assert!(addresses().contains("10.0.0.51"));
+        },
+    );
 }
 
 #[test]
@@ -246,7 +252,7 @@ fn an_address_of_the_host_itself_is_left_alone() {
             let before = addresses();
             for address in ["10.0.0.51/24", "fd00::51/64"] {
                 let mut resource = resource(address);
-                let why = trouble(resource.start(&mut quietly));
+                let why = error_of(resource.start(&mut quietly));
                 assert!(why.contains("this host itself, on client0"), "{why}");
                 resource.stop(&mut quietly).unwrap();
                 resource.silence().unwrap();
@@ -265,19 +271,19 @@ fn an_interface_that_fails_or_goes_fails_the_check() {
             let client = client();
             let mut resource = resource("10.0.0.50/24");
             resource.start(&mut quietly).unwrap();
-            client.does("ip link set wire down");
+            client.run("ip link set wire down");
             until("the host has noticed", || resource.check(false).is_err());
-            assert!(trouble(resource.check(false)).contains("client0 has no link"));
-            assert!(trouble(resource.restore()).contains("client0 has no link"));
+            assert!(error_of(resource.check(false)).contains("client0 has no link"));
+            assert!(error_of(resource.restore()).contains("client0 has no link"));
             assert!(resource.cannot_run_here());
-            client.does("ip link set wire up");
+            client.run("ip link set wire up");
             until("the host has noticed", || resource.check(false).is_ok());
             host("ip link set client0 down");
-            assert!(trouble(resource.check(false)).contains("client0 is switched off"));
+            assert!(error_of(resource.check(false)).contains("client0 is switched off"));
             host("ip link del client0");
-            assert!(trouble(resource.check(false)).contains("client0 is gone"));
+            assert!(error_of(resource.check(false)).contains("client0 is gone"));
             resource.stop(&mut quietly).unwrap();
-            assert!(trouble(resource.start(&mut quietly)).contains("no network at all"));
+            assert!(error_of(resource.start(&mut quietly)).contains("no network at all"));
         },
     );
 }
@@ -288,11 +294,11 @@ fn a_network_that_the_host_is_not_in_needs_the_interface() {
         "address::a_network_that_the_host_is_not_in_needs_the_interface",
         || {
             let client = client();
-            client.does("ip address add 192.0.2.1/24 dev wire");
-            let why = trouble(resource("192.0.2.50/24").start(&mut quietly));
+            client.run("ip address add 192.0.2.1/24 dev wire");
+            let why = error_of(resource("192.0.2.50/24").start(&mut quietly));
             assert!(why.contains("10.0.0.0/24 on client0"), "{why}");
             assert!(why.contains("fd00::/64 on client0"), "{why}");
-            let why = trouble(on("192.0.2.50/24", "client1").start(&mut quietly));
+            let why = error_of(on("192.0.2.50/24", "client1").start(&mut quietly));
             assert!(
                 why.contains("no interface client1; there are") && why.contains("client0"),
                 "{why}"
@@ -304,7 +310,7 @@ fn a_network_that_the_host_is_not_in_needs_the_interface() {
             second.start(&mut quietly).unwrap();
             let service = TcpListener::bind("0.0.0.0:0").unwrap();
             let port = service.local_addr().unwrap().port();
-            let reaches = |address| client.can(&format!("exec 3<>/dev/tcp/{address}/{port}"));
+            let reaches = |address| client.succeeds(&format!("exec 3<>/dev/tcp/{address}/{port}"));
             assert!(reaches("192.0.2.50") && reaches("192.0.2.60"));
             first.stop(&mut quietly).unwrap();
             assert!(
@@ -314,51 +320,51 @@ fn a_network_that_the_host_is_not_in_needs_the_interface() {
             second.stop(&mut quietly).unwrap();
             assert_eq!(host("ip route show 192.0.2.0/24"), "");
 
-            let why = trouble(on("fd01::50/64", "client0").start(&mut quietly));
+            let why = error_of(on("fd01::50/64", "client0").start(&mut quietly));
             assert!(why.contains("fd01::/64"), "{why}");
         },
     );
 }
 
 /// Gives the host a single address with a full-length prefix, as clouds and DHCPv6 do.
-fn alone(address: &str, network: &str) {
+fn set_single_host_address(address: &str, network: &str) {
     host(&format!(
         "ip address flush dev client0 scope global; ip address add {address} dev client0; ip route add {network} dev client0"
     ));
 }
 
 #[test]
-fn who_answers_late_keeps_the_address_and_the_next_start_waits_for_it() {
-    let test = "address::who_answers_late_keeps_the_address_and_the_next_start_waits_for_it";
+fn slow_holder_keeps_the_address_and_the_next_start_waits_longer() {
+    let test = "address::slow_holder_keeps_the_address_and_the_next_start_waits_longer";
     inside(test, || {
         let client = client();
-        let holder = mac(&client.does("ip -brief link show wire"));
-        let folder = Folder::new();
-        let program = folder.program("late.py", ANSWERS_LATE);
+        let holder = mac(&client.run("ip -brief link show wire"));
+        let folder = TestDir::new();
+        let program = folder.program("late.py", LATE_RESPONDER);
         for address in ["10.0.0.50", "fd00::50"] {
             let ready = folder.path().join("ready");
             let ready = ready.display();
             let started = folder.path().join(address);
-            let _late = client.begins(&format!(
+            let _late = client.spawn(&format!(
                 "python3 {program} wire {address} 0.15 {} >{ready}",
                 started.display()
             ));
             until("it answers", || folder.read("ready").contains("ready"));
             let prefix = if address.contains(':') { 64 } else { 24 };
             let mut resource = resource(&format!("{address}/{prefix}"));
-            let rung = Arc::new(AtomicBool::new(false));
-            let bell = Arc::clone(&rung);
-            resource.listen(Arc::new(move || bell.store(true, Ordering::SeqCst)));
+            let notified = Arc::new(AtomicBool::new(false));
+            let flag = Arc::clone(&notified);
+            resource.listen(Arc::new(move || flag.store(true, Ordering::SeqCst)));
             // The start succeeds, because no reply arrives in time.
             resource.start(&mut quietly).unwrap();
             std::fs::write(&started, "").unwrap();
-            until("it is heard", || rung.load(Ordering::SeqCst));
-            let why = trouble(resource.check(false));
+            until("it is heard", || notified.load(Ordering::SeqCst));
+            let why = error_of(resource.check(false));
             assert!(why.contains("is in use") && why.contains(&holder), "{why}");
             assert!(!addresses().contains(address));
             resource.silence().unwrap();
             resource.clear().unwrap();
-            assert_eq!(trouble(resource.start(&mut quietly)), why);
+            assert_eq!(error_of(resource.start(&mut quietly)), why);
             resource.clear().unwrap();
             folder.program("ready", "");
         }
@@ -366,8 +372,8 @@ fn who_answers_late_keeps_the_address_and_the_next_start_waits_for_it() {
 }
 
 #[test]
-fn who_takes_the_address_later_is_named_and_outdone() {
-    let test = "address::who_takes_the_address_later_is_named_and_outdone";
+fn later_claimant_is_reported_and_the_address_is_defended() {
+    let test = "address::later_claimant_is_reported_and_the_address_is_defended";
     inside(test, || {
         let client = client();
         let thief = Neighbour::behind("thief0");
@@ -377,35 +383,37 @@ fn who_takes_the_address_later_is_named_and_outdone() {
         );
         let (own, theirs) = (
             mac(&host("ip -brief link show lan")),
-            mac(&thief.does("ip -brief link show wire")),
+            mac(&thief.run("ip -brief link show wire")),
         );
         let mut resource = resource("10.0.0.50/24");
         resource.start(&mut quietly).unwrap();
-        let knows = |mac: &str| client.does("ip neighbour show 10.0.0.50").contains(mac);
-        client.does("(exec 3<>/dev/tcp/10.0.0.50/9) 2>/dev/null || true");
+        let knows = |mac: &str| client.run("ip neighbour show 10.0.0.50").contains(mac);
+        client.run("(exec 3<>/dev/tcp/10.0.0.50/9) 2>/dev/null || true");
         assert!(knows(&own));
         // Until the second announcement, another claimant could still be the address's earlier
         // holder.
         for _ in 0..2 {
-            client.does(
+            client.run(
                 "ip neighbour replace 10.0.0.50 lladdr 02:00:00:00:00:99 dev wire nud reachable",
             );
             until("the client has heard of it again", || knows(&own));
         }
         // The thief takes the address without probing, and sends from it.
-        thief.does("ip address add 10.0.0.50/24 dev wire");
+        thief.run("ip address add 10.0.0.50/24 dev wire");
         let is_named = || {
-            thief.does(
+            thief.run(
                 "ip neighbour flush dev wire; (exec 3<>/dev/tcp/10.0.0.1/9) 2>/dev/null || true",
             );
-            resource.remark().is_some_and(|said| said.contains(&theirs))
+            resource
+                .remark()
+                .is_some_and(|output| output.contains(&theirs))
         };
         until("it is noticed", is_named);
-        client.does(&format!(
+        client.run(&format!(
             "ip neighbour replace 10.0.0.50 lladdr {theirs} dev wire nud reachable"
         ));
         until("the client is called back", || {
-            thief.does(
+            thief.run(
                 "ip neighbour flush dev wire; (exec 3<>/dev/tcp/10.0.0.1/9) 2>/dev/null || true",
             );
             knows(&own)
@@ -416,8 +424,8 @@ fn who_takes_the_address_later_is_named_and_outdone() {
 }
 
 #[test]
-fn whatever_takes_it_off_the_interface_it_is_back_at_once() {
-    let test = "address::whatever_takes_it_off_the_interface_it_is_back_at_once";
+fn externally_removed_address_is_restored_at_once() {
+    let test = "address::externally_removed_address_is_restored_at_once";
     inside(test, || {
         let client = client();
         for (address, typed) in [
@@ -434,10 +442,13 @@ fn whatever_takes_it_off_the_interface_it_is_back_at_once() {
                 let family = if address.contains(':') { "-6" } else { "-4" };
                 // `ip` repeats a flush until nothing is left, and gives up if the address is back
                 // each time.
-                let said = host(&format!(
+                let output = host(&format!(
                     "ip {family} address flush dev client0 to {address} 2>&1 || true"
                 ));
-                assert!(said.is_empty() || said.contains("incomplete"), "{said}");
+                assert!(
+                    output.is_empty() || output.contains("incomplete"),
+                    "{output}"
+                );
                 until("it is back", is_here);
             }
             resource.check(false).unwrap();
@@ -450,44 +461,44 @@ fn whatever_takes_it_off_the_interface_it_is_back_at_once() {
             );
 
             // A removal by the monitor is intentional, and must not be undone.
-            let mut of_monitor = kind();
-            of_monitor.silence().unwrap();
+            let mut in_monitor = kind();
+            in_monitor.silence().unwrap();
             host(
                 "ip address add 10.0.0.99/24 dev client0; ip address del 10.0.0.99/24 dev client0",
             );
-            assert!(trouble(resource.check(false)).contains("taken"));
+            assert!(error_of(resource.check(false)).contains("taken"));
             assert!(!is_here());
-            of_monitor.restore().unwrap();
+            in_monitor.restore().unwrap();
             host(&format!("ip address del {address} dev client0"));
             until("it is back", is_here);
             resource.check(false).unwrap();
             resource.stop(&mut quietly).unwrap();
             assert!(!is_here());
         }
-        client.does("ip link set wire down");
+        client.run("ip link set wire down");
     });
 }
 
 #[test]
-fn an_address_that_stands_alone_can_be_the_hosts_own() {
-    let test = "address::an_address_that_stands_alone_can_be_the_hosts_own";
+fn host_address_with_a_full_prefix_is_recognized_as_the_hosts() {
+    let test = "address::host_address_with_a_full_prefix_is_recognized_as_the_hosts";
     inside(test, || {
         let _client = client();
         for (own, network, typed) in [
             ("10.0.0.51/32", "10.0.0.0/24", "10.0.0.51/24"),
             ("fd00::51/128", "fd00::/64", "fd00::51/64"),
         ] {
-            alone(own, network);
+            set_single_host_address(own, network);
             let before = addresses();
             for kind in [resource(typed), on(typed, "client0"), on(own, "client0")] {
                 let mut kind = kind;
-                let why = trouble(kind.start(&mut quietly));
+                let why = error_of(kind.start(&mut quietly));
                 assert!(why.contains("this host itself, on client0"), "{why}");
                 assert!(kind.cannot_run_here());
                 // The process that cleans up knows only what was recorded.
-                let mut of_monitor = on(typed, "client0");
-                of_monitor.silence().unwrap();
-                of_monitor.clear().unwrap();
+                let mut in_monitor = on(typed, "client0");
+                in_monitor.silence().unwrap();
+                in_monitor.clear().unwrap();
             }
             assert_eq!(addresses(), before);
         }
@@ -505,16 +516,16 @@ fn a_network_is_known_by_the_hosts_routes_as_well() {
             ("10.0.0.51/32", "10.0.0.0/24", "10.0.0.50"),
             ("fd00::51/128", "fd00::/64", "fd00::50"),
         ] {
-            alone(own, network);
+            set_single_host_address(own, network);
             let prefix = if address.contains(':') { 64 } else { 24 };
             let typed = format!("{address}/{prefix}");
             let mut resource = resource(&typed);
             resource.fits().unwrap();
             resource.start(&mut quietly).unwrap();
-            assert!(client.can(&format!("exec 3<>/dev/tcp/{address}/{port}")));
+            assert!(client.succeeds(&format!("exec 3<>/dev/tcp/{address}/{port}")));
             let mut same = place("address", &[("address", &typed)]);
             same.resource = "other".to_owned();
-            let why = trouble(address::new(same).unwrap().start(&mut quietly));
+            let why = error_of(address::new(same).unwrap().start(&mut quietly));
             assert!(why.contains("is that of web.thing"), "{why}");
             resource.stop(&mut quietly).unwrap();
             assert!(!addresses().contains(address));

@@ -2,7 +2,7 @@
 //!
 //! Each resource is started, checked, stopped and checked again, in separate namespaces.
 
-use super::namespace::{host, inside, tell};
+use super::namespace::{host, inside, print_uncaptured};
 use super::{place, quietly};
 use quorum::kinds::{Outcome, ocf};
 use std::path::Path;
@@ -14,7 +14,7 @@ struct Agent {
     /// The program that the agent controls, and the Debian package that provides it.
     drives: (&'static str, &'static str),
     /// A setup script for what systemd or an administrator would normally provide.
-    before: &'static str,
+    setup: &'static str,
 }
 
 /// Agents that need only the base system.
@@ -23,13 +23,13 @@ const QUICK: &[Agent] = &[
         name: "Dummy",
         parameters: &[("state", "/run/dummy")],
         drives: ("/bin/sh", "dash"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "Stateful",
         parameters: &[("state", "/run/stateful"), ("promotable", "true")],
         drives: ("/bin/sh", "dash"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "anything",
@@ -39,13 +39,13 @@ const QUICK: &[Agent] = &[
             ("pidfile", "/run/sleep"),
         ],
         drives: ("/bin/sleep", "coreutils"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "symlink",
         parameters: &[("link", "/run/link"), ("target", "/etc/hosts")],
         drives: ("/bin/ln", "coreutils"),
-        before: "",
+        setup: "",
     },
 ];
 
@@ -59,13 +59,13 @@ const SERVICES: &[Agent] = &[
             ("fstype", "tmpfs"),
         ],
         drives: ("/sbin/modprobe", "kmod"),
-        before: "mkdir /run/mounted",
+        setup: "mkdir /run/mounted",
     },
     Agent {
         name: "IPaddr2",
         parameters: &[("ip", "10.0.0.50"), ("cidr_netmask", "24"), ("nic", "one")],
         drives: ("/sbin/ip", "iproute2"),
-        before: "ip link add one type veth peer name two; ip link set one up; ip link set two up; ip address add 10.0.0.1/24 dev one",
+        setup: "ip link add one type veth peer name two; ip link set one up; ip link set two up; ip address add 10.0.0.1/24 dev one",
     },
     Agent {
         name: "nginx",
@@ -74,7 +74,7 @@ const SERVICES: &[Agent] = &[
             ("configfile", "/etc/nginx/nginx.conf"),
         ],
         drives: ("/usr/sbin/nginx", "nginx-light"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "apache",
@@ -83,19 +83,19 @@ const SERVICES: &[Agent] = &[
             ("configfile", "/etc/apache2/apache2.conf"),
         ],
         drives: ("/usr/sbin/apache2", "apache2"),
-        before: "mkdir /run/lock",
+        setup: "mkdir /run/lock",
     },
     Agent {
         name: "redis",
         parameters: &[],
         drives: ("/usr/bin/redis-server", "redis-server"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "redis",
         parameters: &[("promotable", "true")],
         drives: ("/usr/bin/redis-server", "redis-server"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "pgsql",
@@ -106,7 +106,7 @@ const SERVICES: &[Agent] = &[
             ("socketdir", "/run/postgresql"),
         ],
         drives: ("/usr/lib/postgresql/15/bin/pg_ctl", "postgresql"),
-        before: "install -d -o postgres /run/postgresql",
+        setup: "install -d -o postgres /run/postgresql",
     },
     Agent {
         name: "mysql",
@@ -116,26 +116,26 @@ const SERVICES: &[Agent] = &[
             ("log", "/run/mysqld/error.log"),
         ],
         drives: ("/usr/bin/mysqld_safe", "mariadb-server"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "rsyncd",
         parameters: &[("conffile", "/run/rsyncd.conf")],
         drives: ("/usr/bin/rsync", "rsync"),
-        before: "echo 'pid file = /run/rsyncd.pid' >/run/rsyncd.conf",
+        setup: "echo 'pid file = /run/rsyncd.pid' >/run/rsyncd.conf",
     },
     Agent {
         name: "vsftpd",
         parameters: &[("binpath", "vsftpd"), ("conffile", "/run/vsftpd.conf")],
         drives: ("/usr/sbin/vsftpd", "vsftpd"),
-        before: "install -d /run/vsftpd/empty
+        setup: "install -d /run/vsftpd/empty
             printf 'listen=YES\nbackground=YES\nsecure_chroot_dir=/run/vsftpd/empty\n' >/run/vsftpd.conf",
     },
     Agent {
         name: "named",
         parameters: &[("named_user", "bind")],
         drives: ("/usr/bin/host", "bind9-host"),
-        before: "install -d -o bind /run/named",
+        setup: "install -d -o bind /run/named",
     },
     Agent {
         name: "Squid",
@@ -146,7 +146,7 @@ const SERVICES: &[Agent] = &[
             ("squid_port", "3128"),
         ],
         drives: ("/usr/sbin/squid", "squid"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "slapd",
@@ -156,19 +156,19 @@ const SERVICES: &[Agent] = &[
             ("group", "openldap"),
         ],
         drives: ("/usr/bin/ldapsearch", "ldap-utils"),
-        before: "install -d -o openldap /run/slapd",
+        setup: "install -d -o openldap /run/slapd",
     },
     Agent {
         name: "postfix",
         parameters: &[],
         drives: ("/usr/sbin/postfix", "postfix"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "dovecot",
         parameters: &[],
         drives: ("/usr/sbin/dovecot", "dovecot-core"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "rsyslog",
@@ -177,7 +177,7 @@ const SERVICES: &[Agent] = &[
             ("rsyslog_binary", "/usr/sbin/rsyslogd"),
         ],
         drives: ("/usr/sbin/rsyslogd", "rsyslog"),
-        before: "",
+        setup: "",
     },
     Agent {
         name: "anything",
@@ -186,7 +186,7 @@ const SERVICES: &[Agent] = &[
             ("cmdline_options", "--foreground --no-process-group"),
         ],
         drives: ("/usr/sbin/smbd", "samba"),
-        before: "",
+        setup: "",
     },
 ];
 
@@ -195,8 +195,8 @@ const AGENTS: &str = "/usr/lib/ocf/resource.d/heartbeat";
 /// Runs the agent in namespaces that contain no other services.
 fn run(agent: &Agent) -> Outcome {
     host("mount -t tmpfs none /run; ip link set lo up");
-    if !agent.before.is_empty() {
-        host(agent.before);
+    if !agent.setup.is_empty() {
+        host(agent.setup);
     }
     let kind = format!("ocf:heartbeat:{}", agent.name);
     let mut resource = ocf::new(place(&kind, agent.parameters))?;
@@ -241,7 +241,7 @@ fn agents_of_services_run_as_they_are() {
             } else {
                 format!("the package {package} is missing")
             };
-            tell(&format!("{:<12} {outcome}\n", agent.name));
+            print_uncaptured(&format!("{:<12} {outcome}\n", agent.name));
             if outcome != "runs" {
                 failed.push(agent.name);
             }

@@ -42,14 +42,14 @@ fn refusal(made: Result<Box<dyn Kind>, Trouble>) -> String {
 }
 
 /// Returns the message of a failed operation.
-fn trouble(outcome: Outcome) -> String {
+fn error_of(outcome: Outcome) -> String {
     outcome.unwrap_err().0
 }
 
 /// Waits for a condition, and panics on timeout.
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let end = Instant::now() + LONG;
-    while !is_so() {
+    while !condition() {
         assert!(Instant::now() < end, "in {LONG:?} it has not come: {what}");
         sleep(Duration::from_millis(5));
     }
@@ -59,9 +59,9 @@ fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 fn quietly(_progress: &str) {}
 
 /// A temporary directory that is removed when the test ends.
-struct Folder(PathBuf);
+struct TestDir(PathBuf);
 
-impl Folder {
+impl TestDir {
     fn new() -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -88,7 +88,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _best_effort = fs::remove_dir_all(&self.0);
     }

@@ -14,7 +14,7 @@ const INSIDE: &str = "QUORUM_TEST_INSIDE";
 
 /// Mounts a private `/run/qctl`, and then runs its arguments. It falls back to `/run`, because not
 /// every user may create the directory.
-const NOTES_AND_REST: &str = "mkdir -p /run/qctl 2>/dev/null
+const INIT_SCRIPT: &str = "mkdir -p /run/qctl 2>/dev/null
 mount -t tmpfs notes /run/qctl 2>/dev/null || mount -t tmpfs notes /run
 \"$@\"; exit $?";
 
@@ -44,12 +44,12 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
     }
     let _namespace = test_support::lock_for_mount_namespace();
     // Process ids repeat across namespaces, so they cannot keep temporary files apart.
-    let temporary = super::Folder::new();
+    let temporary = super::TestDir::new();
     let again = Command::new("unshare")
         .args(namespace)
         // The shell acts as init and reaps orphans. The tmpfs keeps the notes that resources write
         // about this host private to the test.
-        .args(["sh", "-c", NOTES_AND_REST, "sh"])
+        .args(["sh", "-c", INIT_SCRIPT, "sh"])
         .arg(std::env::current_exe().unwrap())
         .args([
             "--exact",
@@ -66,11 +66,11 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
     let errors = String::from_utf8_lossy(&again.stderr);
     let ran = again.status.success() && text.contains("1 passed");
     assert!(ran, "in its namespace:\n{text}{errors}");
-    tell(&errors);
+    print_uncaptured(&errors);
 }
 
 /// Writes to standard error, bypassing the test harness's output capture.
-pub(crate) fn tell(text: &str) {
+pub(crate) fn print_uncaptured(text: &str) {
     std::io::stderr().write_all(text.as_bytes()).unwrap();
 }
 
@@ -107,26 +107,26 @@ impl Neighbour {
         host(&format!(
             "ip link add {name} type veth peer name wire netns {pid}; ip link set {name} up; ip link set lo up"
         ));
-        neighbour.does("ip link set wire up");
+        neighbour.run("ip link set wire up");
         super::until("the link is up", || {
             host(&format!("ip link show {name}")).contains("state UP")
-                && neighbour.does("ip link show wire").contains("state UP")
+                && neighbour.run("ip link show wire").contains("state UP")
         });
         neighbour
     }
 
     /// Runs a shell command on the neighbour, and returns its output.
-    pub(crate) fn does(&self, line: &str) -> String {
+    pub(crate) fn run(&self, line: &str) -> String {
         run(&mut self.command(line))
     }
 
     /// Returns whether a shell command succeeds on the neighbour.
-    pub(crate) fn can(&self, line: &str) -> bool {
+    pub(crate) fn succeeds(&self, line: &str) -> bool {
         self.command(line).output().unwrap().status.success()
     }
 
     /// Starts a shell command on the neighbour, which runs until the result is dropped.
-    pub(crate) fn begins(&self, line: &str) -> Background {
+    pub(crate) fn spawn(&self, line: &str) -> Background {
         Background(self.command(&format!("exec {line}")).spawn().unwrap())
     }
 

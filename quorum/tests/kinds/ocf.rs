@@ -2,7 +2,7 @@
 
 use super::address::{addresses, client};
 use super::namespace::{host, inside};
-use super::{Folder, place, quietly, refusal, trouble, until};
+use super::{TestDir, error_of, place, quietly, refusal, until};
 use quorum::kinds::{Kind, Place, ocf};
 use std::path::Path;
 
@@ -41,19 +41,19 @@ monitor)
 esac
 "#;
 
-fn thing(folder: &Folder, more: &[(&str, &str)]) -> Box<dyn Kind> {
-    folder.program("ocf/resource.d/tests/Thing", AGENT);
-    let notes = folder.path().display().to_string();
+fn thing(dir: &TestDir, more: &[(&str, &str)]) -> Box<dyn Kind> {
+    dir.program("ocf/resource.d/tests/Thing", AGENT);
+    let notes = dir.path().display().to_string();
     let parameters = [&[("notes", notes.as_str())], more].concat();
-    below(folder, place("ocf:tests:Thing", &parameters))
+    agent_in(dir, place("ocf:tests:Thing", &parameters))
 }
 
-fn below(folder: &Folder, place: Place) -> Box<dyn Kind> {
-    ocf::new_below(&folder.path().join("ocf"), place).unwrap()
+fn agent_in(dir: &TestDir, place: Place) -> Box<dyn Kind> {
+    ocf::new_below(&dir.path().join("ocf"), place).unwrap()
 }
 
 #[test]
-fn what_is_no_agent_is_refused_when_it_is_typed() {
+fn invalid_agent_names_and_parameters_are_refused_up_front() {
     let refused = |kind, parameters: &[_]| refusal(ocf::new(place(kind, parameters)));
     assert!(refused("ocf:nginx", &[]).contains("ocf:heartbeat:nginx"));
     assert!(refused("ocf:heartbeat:../../x", &[]).contains("cannot be the name"));
@@ -63,41 +63,41 @@ fn what_is_no_agent_is_refused_when_it_is_typed() {
 }
 
 #[test]
-fn an_agent_is_told_what_pacemaker_would_tell_it() {
-    let folder = Folder::new();
-    let mut thing = thing(&folder, &[("stop-timeout", "5min")]);
-    assert!(trouble(thing.check(false)).contains("monitor: it does not run"));
+fn agent_gets_the_same_environment_as_under_pacemaker() {
+    let dir = TestDir::new();
+    let mut thing = thing(&dir, &[("stop-timeout", "5min")]);
+    assert!(error_of(thing.check(false)).contains("monitor: it does not run"));
     thing.start(&mut quietly).unwrap();
     thing.check(true).unwrap();
-    let told = |action: &str, line: &str| {
-        let environment = folder.read(&format!("environment-{action}"));
+    let assert_env = |action: &str, line: &str| {
+        let environment = dir.read(&format!("environment-{action}"));
         assert!(
             environment.lines().any(|known| known == line),
             "{line} is not in\n{environment}"
         );
     };
-    told("start", "OCF_RESOURCE_INSTANCE=web.thing");
-    told("start", "OCF_RESOURCE_TYPE=Thing");
-    told("start", "OCF_RESOURCE_PROVIDER=tests");
-    told("start", "OCF_RESKEY_CRM_meta_timeout=90000");
-    told("start", "QCTL_GROUP=web");
-    told("monitor", "OCF_RESKEY_CRM_meta_interval=10000");
+    assert_env("start", "OCF_RESOURCE_INSTANCE=web.thing");
+    assert_env("start", "OCF_RESOURCE_TYPE=Thing");
+    assert_env("start", "OCF_RESOURCE_PROVIDER=tests");
+    assert_env("start", "OCF_RESKEY_CRM_meta_timeout=90000");
+    assert_env("start", "QCTL_GROUP=web");
+    assert_env("monitor", "OCF_RESKEY_CRM_meta_interval=10000");
     thing.stop(&mut quietly).unwrap();
     thing.stop(&mut quietly).unwrap();
-    told("stop", "OCF_RESKEY_CRM_meta_timeout=300000");
+    assert_env("stop", "OCF_RESKEY_CRM_meta_timeout=300000");
     thing.clear().unwrap();
 }
 
 #[test]
-fn one_that_can_be_promoted_is() {
-    let folder = Folder::new();
-    let mut thing = thing(&folder, &[("promotable", "true")]);
+fn promotable_agent_is_promoted_and_demoted() {
+    let dir = TestDir::new();
+    let mut thing = thing(&dir, &[("promotable", "true")]);
     thing.start(&mut quietly).unwrap();
     thing.check(false).unwrap();
-    host(&format!("echo slave > {}/state", folder.path().display()));
-    assert!(trouble(thing.check(false)).contains("not promoted any more"));
+    host(&format!("echo slave > {}/state", dir.path().display()));
+    assert!(error_of(thing.check(false)).contains("not promoted any more"));
     thing.stop(&mut quietly).unwrap();
-    let actions = folder.read("actions");
+    let actions = dir.read("actions");
     let actions: Vec<&str> = actions
         .lines()
         .filter(|action| *action != "monitor")
@@ -106,25 +106,25 @@ fn one_that_can_be_promoted_is() {
 }
 
 #[test]
-fn one_whose_demotion_hangs_is_stopped_all_the_same() {
-    let folder = Folder::new();
+fn agent_is_stopped_even_if_its_demotion_hangs() {
+    let dir = TestDir::new();
     let hangs = [
         ("promotable", "true"),
         ("demote-timeout", "3s"),
         ("does", "if [ $1 = demote ]; then sleep 600; fi"),
     ];
-    let mut thing = thing(&folder, &hangs);
+    let mut thing = thing(&dir, &hangs);
     thing.start(&mut quietly).unwrap();
     thing.stop(&mut quietly).unwrap();
-    assert!(folder.read("actions").ends_with("demote\nstop\n"));
+    assert!(dir.read("actions").ends_with("demote\nstop\n"));
 }
 
 #[test]
 fn an_agent_that_fails_says_why() {
-    let folder = Folder::new();
+    let dir = TestDir::new();
     let fails = [("does", "echo 'ocf-exit-reason:no licence' >&2; exit 5")];
-    let mut unlicensed = thing(&folder, &fails);
-    let why = trouble(unlicensed.start(&mut quietly));
+    let mut unlicensed = thing(&dir, &fails);
+    let why = error_of(unlicensed.start(&mut quietly));
     assert!(
         why.contains("not installed here") && why.ends_with("no licence"),
         "{why}"
@@ -133,10 +133,10 @@ fn an_agent_that_fails_says_why() {
 
     // The agent's children keep its output pipes open, and must be killed with it.
     let hangs = [("does", "sleep 600 & wait"), ("start-timeout", "300ms")];
-    let why = trouble(thing(&folder, &hangs).start(&mut quietly));
+    let why = error_of(thing(&dir, &hangs).start(&mut quietly));
     assert!(why.contains("longer than 0.3 s and was killed"), "{why}");
 
-    let why = trouble(thing(&folder, &[("dose", "x")]).start(&mut quietly));
+    let why = error_of(thing(&dir, &[("dose", "x")]).start(&mut quietly));
     assert!(
         why.contains("no parameter \"dose\"") && why.contains("does (What it does)"),
         "{why}"
@@ -145,34 +145,32 @@ fn an_agent_that_fails_says_why() {
 
 #[test]
 fn an_agent_that_was_not_asked_to_start_is_not_asked_to_stop() {
-    let folder = Folder::new();
-    let odd = || thing(&folder, &[("dose", "x")]);
-    trouble(odd().start(&mut quietly));
+    let dir = TestDir::new();
+    let odd = || thing(&dir, &[("dose", "x")]);
+    error_of(odd().start(&mut quietly));
     odd().silence().unwrap();
     odd().clear().unwrap();
-    assert_eq!(folder.read("actions"), "");
+    assert_eq!(dir.read("actions"), "");
 }
 
 #[test]
-fn a_daemon_that_an_agent_leaves_behind_can_go_on_writing() {
-    let folder = Folder::new();
-    let path = folder.path().display();
+fn daemon_started_by_an_agent_can_keep_writing_output() {
+    let dir = TestDir::new();
+    let path = dir.path().display();
     let does = format!(
         "test $1 = start && {{ (for n in $(seq 20000); do echo 'many words that nobody reads'; done; touch {path}/written) & }}"
     );
-    thing(&folder, &[("does", &does)])
-        .start(&mut quietly)
-        .unwrap();
+    thing(&dir, &[("does", &does)]).start(&mut quietly).unwrap();
     until("it has written everything", || {
-        folder.path().join("written").exists()
+        dir.path().join("written").exists()
     });
 }
 
 #[test]
-fn an_agent_that_is_not_here_has_left_nothing_here() {
-    let folder = Folder::new();
-    let mut missing = below(&folder, place("ocf:tests:Missing", &[]));
-    let why = trouble(missing.start(&mut quietly));
+fn missing_agent_fails_to_start_and_needs_no_cleanup() {
+    let dir = TestDir::new();
+    let mut missing = agent_in(&dir, place("ocf:tests:Missing", &[]));
+    let why = error_of(missing.start(&mut quietly));
     assert!(
         why.contains("no agent Missing of tests") && why.contains("resource-agents"),
         "{why}"
@@ -182,8 +180,8 @@ fn an_agent_that_is_not_here_has_left_nothing_here() {
 }
 
 #[test]
-fn an_address_of_an_agent_is_hidden_while_its_group_stands_still() {
-    let test = "ocf::an_address_of_an_agent_is_hidden_while_its_group_stands_still";
+fn agent_address_is_hidden_while_its_group_is_frozen() {
+    let test = "ocf::agent_address_is_hidden_while_its_group_is_frozen";
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/IPaddr2").exists() {
         return test_support::skip("it needs the package resource-agents");
     }
@@ -195,16 +193,16 @@ fn an_address_of_an_agent_is_hidden_while_its_group_stands_still() {
             ("nic", "client0"),
         ];
         let mut resource = ocf::new(place("ocf:heartbeat:IPaddr2", &parameters)).unwrap();
-        let mut of_monitor = ocf::new(place("ocf:heartbeat:IPaddr2", &parameters)).unwrap();
+        let mut in_monitor = ocf::new(place("ocf:heartbeat:IPaddr2", &parameters)).unwrap();
         resource.start(&mut quietly).unwrap();
         // Add a secondary address, which the kernel would remove together with the primary one.
         host("echo 0 >/proc/sys/net/ipv4/conf/client0/promote_secondaries");
         host("ip address add 192.0.2.60/24 dev client0");
-        of_monitor.silence().unwrap();
-        of_monitor.silence().unwrap();
+        in_monitor.silence().unwrap();
+        in_monitor.silence().unwrap();
         assert!(!addresses().contains("192.0.2.50"));
         assert!(addresses().contains("192.0.2.60"));
-        of_monitor.restore().unwrap();
+        in_monitor.restore().unwrap();
         assert!(addresses().contains("192.0.2.50/24"));
         resource.check(true).unwrap();
         resource.stop(&mut quietly).unwrap();

@@ -1,7 +1,7 @@
 //! The port by which a load balancer finds a group.
 
 use super::namespace::inside;
-use super::{LONG, place, quietly, refusal, trouble};
+use super::{LONG, error_of, place, quietly, refusal};
 use quorum::kinds::{Kind, probe};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -37,8 +37,8 @@ fn ask() -> Result<String, ErrorKind> {
 }
 
 #[test]
-fn it_answers_only_while_its_group_runs() {
-    on_loopback("it_answers_only_while_its_group_runs", || {
+fn probe_responds_only_while_its_group_runs() {
+    on_loopback("probe_responds_only_while_its_group_runs", || {
         let (mut worker, mut monitor) = (probe(), probe());
         monitor.silence().unwrap();
         worker.start(&mut quietly).unwrap();
@@ -56,8 +56,8 @@ fn it_answers_only_while_its_group_runs() {
 }
 
 #[test]
-fn idle_connections_keep_no_check_out() {
-    on_loopback("idle_connections_keep_no_check_out", || {
+fn idle_connections_do_not_block_a_health_check() {
+    on_loopback("idle_connections_do_not_block_a_health_check", || {
         let mut worker = probe();
         worker.start(&mut quietly).unwrap();
         let _idle: Vec<_> = (0..100)
@@ -74,7 +74,7 @@ fn a_port_of_another_program_is_refused_and_left_alone() {
         || {
             let _other = TcpListener::bind(PORT).unwrap();
             let mut worker = probe();
-            assert!(trouble(worker.start(&mut quietly)).contains("shows which program has it"));
+            assert!(error_of(worker.start(&mut quietly)).contains("shows which program has it"));
             probe().silence().unwrap();
             probe().clear().unwrap();
             TcpStream::connect(PORT).unwrap();

@@ -1,14 +1,14 @@
 //! Tests of third-party resource types: scripts that the tests write, and the two examples.
 
 use super::namespace::{host, inside};
-use super::{Folder, place, quietly, refusal, trouble, until};
+use super::{TestDir, error_of, place, quietly, refusal, until};
 use quorum::kinds::{Kind, Place, program};
 use std::path::Path;
 
 /// Creates a resource from this script, with these parameters.
-fn script(folder: &Folder, text: &str, parameters: &[(&str, &str)]) -> Box<dyn Kind> {
-    let text = format!("#!/bin/sh\ncd {}\n{text}", folder.path().display());
-    program::new(place_of(&folder.program("type", &text), parameters)).unwrap()
+fn script(dir: &TestDir, text: &str, parameters: &[(&str, &str)]) -> Box<dyn Kind> {
+    let text = format!("#!/bin/sh\ncd {}\n{text}", dir.path().display());
+    program::new(place_of(&dir.program("type", &text), parameters)).unwrap()
 }
 
 fn place_of(command: &str, parameters: &[(&str, &str)]) -> Place {
@@ -16,7 +16,7 @@ fn place_of(command: &str, parameters: &[(&str, &str)]) -> Place {
 }
 
 #[test]
-fn a_type_is_named_by_its_whole_path() {
+fn type_must_be_named_by_an_absolute_path() {
     let refused = |parameters: &[_]| refusal(program::new(place("program", parameters)));
     assert!(refused(&[]).contains("command: it has to name the program"));
     assert!(refused(&[("command", "queue --fast")]).contains("whole path"));
@@ -25,15 +25,15 @@ fn a_type_is_named_by_its_whole_path() {
 
 #[test]
 fn a_type_gets_an_action_and_json() {
-    let folder = Folder::new();
+    let dir = TestDir::new();
     let mut thing = script(
-        &folder,
+        &dir,
         "test $1 = describe && exit 3\ncat > $1",
         &[("size", "9 \"inches\"")],
     );
     thing.start(&mut quietly).unwrap();
     thing.check(true).unwrap();
-    let call: serde_json::Value = serde_json::from_str(&folder.read("check")).unwrap();
+    let call: serde_json::Value = serde_json::from_str(&dir.read("check")).unwrap();
     assert_eq!(
         call,
         serde_json::json!({
@@ -52,8 +52,8 @@ fn a_type_gets_an_action_and_json() {
 }
 
 #[test]
-fn what_a_type_says_is_heard() {
-    let folder = Folder::new();
+fn progress_and_errors_of_a_type_are_reported() {
+    let dir = TestDir::new();
     let text = r#"
         case $1 in
         describe) exit 3 ;;
@@ -62,30 +62,30 @@ fn what_a_type_says_is_heard() {
         stop) echo "first"; exit 0 ;;
         clear) echo "something of it is left" >&2; exit 1 ;;
         esac"#;
-    let mut thing = script(&folder, text, &[]);
-    let mut said = Vec::new();
+    let mut thing = script(&dir, text, &[]);
+    let mut messages = Vec::new();
     thing
-        .start(&mut |words| said.push(words.to_owned()))
+        .start(&mut |words| messages.push(words.to_owned()))
         .unwrap();
-    assert_eq!(said, ["half", "nearly"]);
-    assert!(trouble(thing.check(false)).ends_with("check: it is not online: no answer"));
+    assert_eq!(messages, ["half", "nearly"]);
+    assert!(error_of(thing.check(false)).ends_with("check: it is not online: no answer"));
     assert!(
-        trouble(thing.stop(&mut quietly)).contains("it wrote \"first\" in place of a JSON object")
+        error_of(thing.stop(&mut quietly)).contains("it wrote \"first\" in place of a JSON object")
     );
-    assert!(trouble(thing.clear()).ends_with("clear: it failed: something of it is left"));
+    assert!(error_of(thing.clear()).ends_with("clear: it failed: something of it is left"));
 }
 
 #[test]
-fn a_type_says_what_it_needs() {
-    let folder = Folder::new();
+fn declared_requirements_of_a_type_are_enforced() {
+    let dir = TestDir::new();
     let description = r#"{"description": {
         "parameters": [{"name": "size", "about": "in inches", "required": true}, {"name": "edge", "choice": ["round", "sharp"]}],
         "needs": [{"file": "sh"}, {"file": "/no/disk", "from": "the storage"}, {"file": "no-program"}],
         "seconds": {"check": 0.3}}}"#;
     let description = description.replace('\n', " ");
     let text = format!("case $1 in describe) echo '{description}';; check) exec sleep 600;; esac");
-    let mut thing = script(&folder, &text, &[("size", "9")]);
-    let why = trouble(thing.start(&mut quietly));
+    let mut thing = script(&dir, &text, &[("size", "9")]);
+    let why = error_of(thing.start(&mut quietly));
     assert!(
         why.ends_with("this node lacks /no/disk (from the storage), no-program"),
         "{why}"
@@ -93,32 +93,32 @@ fn a_type_says_what_it_needs() {
     assert!(thing.cannot_run_here());
     // A resource that cannot run here has nothing to clear either.
     let cleared = text.replace("check) exec", "clear) exit 1;; check) exec");
-    script(&folder, &cleared, &[("size", "9")]).clear().unwrap();
+    script(&dir, &cleared, &[("size", "9")]).clear().unwrap();
 
     let text = text
         .replace("/no/disk", "/dev/null")
         .replace("no-program", "env");
-    let fits = |parameters: &[_]| script(&folder, &text, parameters).fits();
+    let fits = |parameters: &[_]| script(&dir, &text, parameters).fits();
     fits(&[("size", "9")]).unwrap();
-    let why = trouble(fits(&[]));
+    let why = error_of(fits(&[]));
     assert!(
         why.ends_with("a parameter is missing: size (in inches)"),
         "{why}"
     );
-    assert!(trouble(fits(&[("size", "9"), ("edge", "blunt")])).contains("round, sharp"));
-    let why = trouble(script(&folder, &text, &[("size", "9")]).check(false));
+    assert!(error_of(fits(&[("size", "9"), ("edge", "blunt")])).contains("round, sharp"));
+    let why = error_of(script(&dir, &text, &[("size", "9")]).check(false));
     assert!(why.contains("longer than 0.3 s and was killed"), "{why}");
 }
 
 #[test]
-fn a_type_that_writes_without_an_end_is_ended() {
-    let folder = Folder::new();
+fn type_with_endless_output_is_terminated() {
+    let dir = TestDir::new();
     let mut thing = script(
-        &folder,
+        &dir,
         "test $1 = describe && exit 3\nexec cat /dev/zero",
         &[],
     );
-    assert!(trouble(thing.start(&mut quietly)).contains("a line has more than"));
+    assert!(error_of(thing.start(&mut quietly)).contains("a line has more than"));
 }
 
 #[test]
@@ -127,21 +127,21 @@ fn the_example_in_python_repeats_a_job_while_it_is_online() {
         "program::the_example_in_python_repeats_a_job_while_it_is_online",
         || {
             host("mount -t tmpfs none /run");
-            let folder = Folder::new();
+            let dir = TestDir::new();
             let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/repeat.py");
-            let job = format!("echo >>{}/runs", folder.path().display());
+            let job = format!("echo >>{}/runs", dir.path().display());
             let parameters = [("job", job.as_str()), ("every", "0.1")];
             let repeat = place_of(&example.display().to_string(), &parameters);
             let mut repeat = program::new(repeat).unwrap();
             repeat.fits().unwrap();
-            assert!(trouble(repeat.check(false)).contains("it is not online"));
+            assert!(error_of(repeat.check(false)).contains("it is not online"));
             repeat.start(&mut quietly).unwrap();
             repeat.start(&mut quietly).unwrap();
             repeat.check(true).unwrap();
-            until("it has run twice", || folder.read("runs").len() > 1);
+            until("it has run twice", || dir.read("runs").len() > 1);
             repeat.stop(&mut quietly).unwrap();
             repeat.stop(&mut quietly).unwrap();
-            assert!(trouble(repeat.check(false)).contains("it is not online"));
+            assert!(error_of(repeat.check(false)).contains("it is not online"));
             repeat.clear().unwrap();
         },
     );
@@ -152,8 +152,8 @@ fn the_example_in_rust_waits_until_its_server_answers() {
     let test = "program::the_example_in_rust_waits_until_its_server_answers";
     // Cargo builds the examples for a full test run, but not when only these tests are selected.
     let own = std::env::current_exe().unwrap();
-    let folder = own.parent().unwrap().parent().unwrap();
-    let example = folder.join("examples/answering_server");
+    let dir = own.parent().unwrap().parent().unwrap();
+    let example = dir.join("examples/answering_server");
     if !example.exists() {
         let why = "the example is not built; `cargo test --workspace` builds it";
         return test_support::skip(why);
@@ -164,20 +164,20 @@ fn the_example_in_rust_waits_until_its_server_answers() {
         let server = "python3 -m http.server 8080 --bind 127.0.0.1";
         let parameters = [("server", server), ("port", "8080")];
         let mut server = program::new(place_of(&example, &parameters)).unwrap();
-        let mut said = Vec::new();
-        let outcome = server.start(&mut |words| said.push(words.to_owned()));
+        let mut messages = Vec::new();
+        let outcome = server.start(&mut |words| messages.push(words.to_owned()));
         outcome.unwrap();
-        assert!(said[0].contains("does not answer at port 8080 yet"));
+        assert!(messages[0].contains("does not answer at port 8080 yet"));
         server.start(&mut quietly).unwrap();
         server.check(true).unwrap();
         server.stop(&mut quietly).unwrap();
         server.stop(&mut quietly).unwrap();
-        assert!(trouble(server.check(false)).contains("it is not online"));
+        assert!(error_of(server.check(false)).contains("it is not online"));
         server.clear().unwrap();
 
         let ends = [("server", "false"), ("port", "8080")];
         let mut ends = program::new(place_of(&example, &ends)).unwrap();
-        let why = trouble(ends.start(&mut quietly));
+        let why = error_of(ends.start(&mut quietly));
         assert!(why.ends_with("it ended before it answered"), "{why}");
     });
 }

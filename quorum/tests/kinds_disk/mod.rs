@@ -4,9 +4,9 @@
 #![cfg(feature = "cluster")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
-mod deaf;
+mod hung_fs;
 
-use deaf::Deaf;
+use hung_fs::HungFs;
 use quorum::block::{in_use, partitions};
 use quorum::kinds::{Kind, Place, filesystem};
 use std::fs::{self, File};
@@ -18,12 +18,12 @@ use std::sync::mpsc::channel;
 
 /// An empty loop device, a mount point, and a disk that can be reserved.
 struct World {
-    folder: PathBuf,
+    dir: PathBuf,
     device: String,
     others: Vec<String>,
     /// A lock against tests that start a process in a new mount namespace, which would keep our
     /// mount alive.
-    _alone: File,
+    _mount_lock: File,
 }
 
 impl World {
@@ -31,39 +31,39 @@ impl World {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("quorum-kinds-disk-{}-{number}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        fs::create_dir(&folder).unwrap();
-        let alone = test_support::lock_for_mounting();
+        let dir = std::env::temp_dir().join(name);
+        fs::create_dir(&dir).unwrap();
+        let exclusive = test_support::lock_for_mounting();
         let has_mkfs = run("mkfs.ext4", &["-V"]).is_some();
-        let device = has_mkfs.then(|| loop_device(&folder.join("image")));
+        let device = has_mkfs.then(|| loop_device(&dir.join("image")));
         let Some(device) = device.flatten() else {
             test_support::skip("it needs root, a loop device and mkfs.ext4");
-            fs::remove_dir_all(folder).unwrap();
+            fs::remove_dir_all(dir).unwrap();
             return None;
         };
         Some(Self {
-            folder,
+            dir,
             device,
             others: Vec::new(),
-            _alone: alone,
+            _mount_lock: exclusive,
         })
     }
 
     /// Attaches another empty loop device.
     fn attach(&mut self, name: &str) -> String {
-        let device = loop_device(&self.folder.join(name)).unwrap();
+        let device = loop_device(&self.dir.join(name)).unwrap();
         self.others.push(device.clone());
         device
     }
 
     fn at(&self) -> PathBuf {
-        self.folder.join("srv/web")
+        self.dir.join("srv/web")
     }
 
     fn disk(&self, nexus: &str) -> String {
         format!(
             "emu:{}?nexus={nexus}&size=1M",
-            self.folder.join("disk").display()
+            self.dir.join("disk").display()
         )
     }
 
@@ -93,24 +93,24 @@ impl World {
     }
 
     /// Starts a process whose working directory is in the file system.
-    fn keeper(&self) -> Keeper {
-        Keeper::start(&[], &self.at())
+    fn occupant(&self) -> Occupant {
+        Occupant::start(&[], &self.at())
     }
 }
 
 /// A process that stays in a directory until it is dropped.
-struct Keeper(Child);
+struct Occupant(Child);
 
-impl Keeper {
+impl Occupant {
     /// Starts the process through the wrapper command `by`, such as `unshare` with its arguments.
-    fn start(by: &[&str], folder: &Path) -> Self {
+    fn start(by: &[&str], dir: &Path) -> Self {
         let line = ["sh", "-c", "echo in; exec sleep 1000"];
         let words = [by, &line].concat();
         let mut command = Command::new(words[0]);
-        command.args(&words[1..]).current_dir(folder);
+        command.args(&words[1..]).current_dir(dir);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut said = [0; 2];
-        std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut said).unwrap();
+        let mut out = [0; 2];
+        std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut out).unwrap();
         // Tests expect the name `sleep`, which the shell has only after its exec.
         let name = format!("/proc/{}/comm", child.id());
         while fs::read_to_string(&name).unwrap() != "sleep\n" {
@@ -120,7 +120,7 @@ impl Keeper {
         Self(child)
     }
 
-    fn lives(&mut self) -> bool {
+    fn is_alive(&mut self) -> bool {
         self.0.try_wait().unwrap().is_none()
     }
 
@@ -130,7 +130,7 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for Occupant {
     fn drop(&mut self) {
         let _gone = self.0.kill();
         let _status = self.0.wait();
@@ -140,13 +140,13 @@ impl Drop for Keeper {
 impl Drop for World {
     fn drop(&mut self) {
         for at in ["srv/web/below", "srv/web", "other-srv"] {
-            let at = self.folder.join(at);
+            let at = self.dir.join(at);
             let _was_not_mounted = run("umount", &[at.to_str().unwrap()]);
         }
         for device in self.others.iter().chain([&self.device]) {
             let _gone = run("losetup", &["--detach", device]);
         }
-        let _gone = fs::remove_dir_all(&self.folder);
+        let _gone = fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -157,18 +157,18 @@ fn loop_device(image: &Path) -> Option<String> {
 
 fn run(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
-    let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    output.status.success().then_some(said)
+    let out = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    output.status.success().then_some(out)
 }
 
 /// Starts the resource and, like a monitor, clears it if the start fails.
 fn start(kind: &mut dyn Kind) -> Result<Vec<String>, String> {
-    let mut told = Vec::new();
-    let started = kind.start(&mut |words| told.push(words.to_owned()));
+    let mut progress = Vec::new();
+    let started = kind.start(&mut |words| progress.push(words.to_owned()));
     if started.is_err() {
         kind.clear().unwrap();
     }
-    started.map(|()| told).map_err(|trouble| trouble.0)
+    started.map(|()| progress).map_err(|trouble| trouble.0)
 }
 
 /// Stops the resource, with a limit: a stop would wait forever, reporting once a second what blocks
@@ -203,9 +203,9 @@ fn an_empty_disk_gets_a_file_system_once_and_moves_with_its_files() {
     assert!(refused.contains("is empty: with format=ext4"), "{refused}");
 
     let mut a = world.kind("a", "1.7", &[("format", "ext4"), ("options", "noatime")]);
-    let told = start(&mut *a).unwrap();
+    let progress = start(&mut *a).unwrap();
     let on_its_way = format!("makes ext4 on {}", world.device);
-    assert_eq!(told, [&*on_its_way, ""], "and that is over");
+    assert_eq!(progress, [&*on_its_way, ""], "and that is over");
     assert_eq!(start(&mut *a).unwrap(), [""; 0], "it runs");
     a.check(true).unwrap();
     fs::write(world.at().join("page"), "hello").unwrap();
@@ -238,14 +238,14 @@ fn an_empty_disk_gets_a_file_system_once_and_moves_with_its_files() {
 }
 
 #[test]
-fn whoever_has_lost_the_disk_notices_and_cannot_take_it_back() {
+fn fenced_node_notices_and_cannot_take_the_disk_back() {
     let Some(mut world) = World::new() else {
         return;
     };
     let mut a = world.kind("a", "1.7", &[("format", "ext4")]);
     start(&mut *a).unwrap();
     // A second device stands in for the other node's own kernel and view of the disk.
-    let (device, at) = (world.attach("other"), world.folder.join("other-srv"));
+    let (device, at) = (world.attach("other"), world.dir.join("other-srv"));
     let other = [
         ("disk", device.as_str()),
         ("at", at.to_str().unwrap()),
@@ -270,7 +270,7 @@ fn whoever_has_lost_the_disk_notices_and_cannot_take_it_back() {
 }
 
 #[test]
-fn a_file_system_that_takes_no_writes_after_an_error_has_failed_and_starts_again() {
+fn aborted_file_system_fails_its_check_and_can_restart() {
     let Some(world) = World::new() else {
         return;
     };
@@ -299,59 +299,59 @@ fn a_file_system_that_takes_no_writes_after_an_error_has_failed_and_starts_again
 }
 
 #[test]
-fn a_stop_names_whoever_is_in_the_way_and_a_clear_ends_it() {
+fn stop_names_the_blocking_process_and_clear_kills_it() {
     let Some(world) = World::new() else { return };
     let mut a = world.kind("a", "1.7", &[("format", "ext4")]);
     start(&mut *a).unwrap();
-    let keeper = world.keeper();
-    let (said, told) = channel();
+    let occupant = world.occupant();
+    let (out, progress) = channel();
     let stopping = std::thread::spawn(move || {
-        a.stop(&mut |words| said.send(words.to_owned()).unwrap())
+        a.stop(&mut |words| out.send(words.to_owned()).unwrap())
             .unwrap();
     });
-    let told = told.recv().unwrap();
+    let progress = progress.recv().unwrap();
     let name = format!(
         "process {} (sleep) has its working directory in it",
-        keeper.0.id()
+        occupant.0.id()
     );
     assert!(
-        told.contains("is still in use") && told.contains(&name),
-        "{told}"
+        progress.contains("is still in use") && progress.contains(&name),
+        "{progress}"
     );
     assert!(is_mounted(&world), "never by halves");
     // The stop times out.
     world.kind("a", "1.7", &[]).clear().unwrap();
     assert!(!is_mounted(&world));
-    assert!(keeper.was_killed());
+    assert!(occupant.was_killed());
     stopping.join().unwrap();
 }
 
 #[test]
-fn a_stop_does_not_wait_for_what_was_killed_and_hangs_in_the_kernel() {
+fn stop_does_not_wait_for_a_killed_process_stuck_in_the_kernel() {
     let Some(world) = World::new() else { return };
     let mut kind = world.kind("a", "1.7", &[("format", "ext4")]);
     start(&mut *kind).unwrap();
-    let Some(deaf) = Deaf::mount(&world.folder.join("deaf")) else {
+    let Some(hung_fs) = HungFs::mount(&world.dir.join("deaf")) else {
         return stop(&mut *kind).unwrap();
     };
     let mut stuck = Command::new("stat")
-        .arg(deaf.at().join("file"))
+        .arg(hung_fs.at().join("file"))
         .current_dir(world.at())
         .spawn()
         .unwrap();
-    deaf.wait_for_question();
+    hung_fs.wait_for_request();
     stuck.kill().unwrap();
 
     let why = stop(&mut *kind).unwrap_err();
     assert!(why.contains("in use") && why.contains("stat"), "{why}");
-    drop(deaf);
+    drop(hung_fs);
     stuck.wait().unwrap();
     kind.clear().unwrap();
     assert!(!is_mounted(&world));
 }
 
 #[test]
-fn what_an_administrator_has_mounted_stays_mounted() {
+fn manually_mounted_file_system_stays_mounted() {
     let Some(world) = World::new() else { return };
     run("mkfs.ext4", &["-q", &world.device]).unwrap();
     fs::create_dir_all(world.at()).unwrap();
@@ -365,23 +365,23 @@ fn what_an_administrator_has_mounted_stays_mounted() {
 }
 
 #[test]
-fn what_is_not_fenced_has_to_be_asked_for() {
+fn unfenced_disk_requires_an_explicit_option() {
     let Some(world) = World::new() else { return };
     let format = ("format", "ext4");
     let itself = ("fence", world.device.as_str());
     let refused = start(&mut *world.kind("a", "1.7", &[format, itself])).unwrap_err();
     assert!(refused.contains("fence=none"), "{refused}");
-    let mut alone = world.kind("a", "1.7", &[format, ("fence", "none")]);
-    start(&mut *alone).unwrap();
-    alone.check(true).unwrap();
-    stop(&mut *alone).unwrap();
+    let mut exclusive = world.kind("a", "1.7", &[format, ("fence", "none")]);
+    start(&mut *exclusive).unwrap();
+    exclusive.check(true).unwrap();
+    stop(&mut *exclusive).unwrap();
 }
 
 #[test]
-fn what_is_on_a_disk_is_never_overwritten() {
+fn existing_data_is_never_overwritten() {
     let Some(world) = World::new() else { return };
     fs::write(
-        world.folder.join("image"),
+        world.dir.join("image"),
         [&[7; 512][..], &vec![0; 16 << 20]].concat(),
     )
     .unwrap();
@@ -390,16 +390,16 @@ fn what_is_on_a_disk_is_never_overwritten() {
         refused.contains("carries bytes that are not recognised"),
         "{refused}"
     );
-    let image = fs::read(world.folder.join("image")).unwrap();
+    let image = fs::read(world.dir.join("image")).unwrap();
     assert_eq!(image[..512], [7; 512]);
 }
 
 #[test]
-fn the_kernel_finds_the_room_behind_the_log() {
+fn kernel_finds_the_partition_after_the_log() {
     let Some(mut world) = World::new() else {
         return;
     };
-    let image = world.folder.join("quorum");
+    let image = world.dir.join("quorum");
     let layout = partitions::lay_out(7, 100 << 20, 512, 64 << 20).unwrap();
     let file = File::create(&image).unwrap();
     file.set_len(100 << 20).unwrap();
@@ -418,13 +418,13 @@ fn the_kernel_finds_the_room_behind_the_log() {
 }
 
 #[test]
-fn a_start_that_is_refused_harms_nobody_who_uses_the_disk() {
+fn refused_start_does_not_disturb_other_users_of_the_disk() {
     let Some(world) = World::new() else { return };
     run("mkfs.ext4", &["-q", &world.device]).unwrap();
-    let elsewhere = world.folder.join("other-srv");
+    let elsewhere = world.dir.join("other-srv");
     fs::create_dir(&elsewhere).unwrap();
     run("mount", &[&world.device, elsewhere.to_str().unwrap()]).unwrap();
-    let mut bystander = Keeper::start(&[], &elsewhere);
+    let mut bystander = Occupant::start(&[], &elsewhere);
     for fence in ["none", &world.disk("a")] {
         let kind = || world.kind("a", "1.7", &[("fence", fence), ("format", "ext4")]);
         let unfit = kind().fits().unwrap_err().0;
@@ -438,7 +438,7 @@ fn a_start_that_is_refused_harms_nobody_who_uses_the_disk() {
         kind().clear().unwrap();
         kind().clear().unwrap();
     }
-    assert!(bystander.lives() && is_mounted_on(&elsewhere));
+    assert!(bystander.is_alive() && is_mounted_on(&elsewhere));
     // The refused start has not reserved the disk either.
     let free = ("at", elsewhere.to_str().unwrap());
     let refused = world.kind("b", "1.6", &[free]).restore().unwrap_err().0;
@@ -446,49 +446,49 @@ fn a_start_that_is_refused_harms_nobody_who_uses_the_disk() {
 }
 
 #[test]
-fn what_somebody_else_has_mounted_since_is_left_alone() {
+fn clear_leaves_a_later_manual_mount_alone() {
     let Some(world) = World::new() else { return };
     let mut a = world.kind("a", "1.7", &[("format", "ext4"), ("fence", "none")]);
     start(&mut *a).unwrap();
     // An administrator unmounts the file system by hand, and mounts it elsewhere.
-    let elsewhere = world.folder.join("other-srv");
+    let elsewhere = world.dir.join("other-srv");
     fs::create_dir(&elsewhere).unwrap();
     run("umount", &[world.at().to_str().unwrap()]).unwrap();
     run("mount", &[&world.device, elsewhere.to_str().unwrap()]).unwrap();
-    let mut bystander = Keeper::start(&[], &elsewhere);
+    let mut bystander = Occupant::start(&[], &elsewhere);
     let left = world.kind("a", "1.7", &[]).clear().unwrap_err().0;
     let name = format!("process {} (sleep)", bystander.0.id());
     assert!(
         left.contains("somebody else") && left.contains(&name),
         "{left}"
     );
-    assert!(bystander.lives() && is_mounted_on(&elsewhere));
+    assert!(bystander.is_alive() && is_mounted_on(&elsewhere));
     drop(bystander);
     run("umount", &[elsewhere.to_str().unwrap()]).unwrap();
     world.kind("a", "1.7", &[]).clear().unwrap();
 }
 
 #[test]
-fn it_leaves_every_place_where_it_is_mounted_by_then() {
+fn stop_unmounts_the_file_system_everywhere() {
     let Some(world) = World::new() else { return };
     let mut a = world.kind("a", "1.7", &[("format", "ext4")]);
     start(&mut *a).unwrap();
-    let (below, bound) = (world.at().join("below"), world.folder.join("other-srv"));
-    for folder in [&below, &bound] {
-        fs::create_dir(folder).unwrap();
+    let (below, bound) = (world.at().join("below"), world.dir.join("other-srv"));
+    for dir in [&below, &bound] {
+        fs::create_dir(dir).unwrap();
     }
     let names = [&world.at(), &below, &bound].map(|path| path.to_str().unwrap().to_owned());
     run("mount", &["-t", "tmpfs", "none", &names[1]]).unwrap();
     run("mount", &["--bind", &names[0], &names[2]]).unwrap();
     let apart = ["unshare", "--mount", "--propagation", "private"];
-    let mut apart = Keeper::start(&apart, Path::new("/"));
+    let mut apart = Occupant::start(&apart, Path::new("/"));
     stop(&mut *a).unwrap();
     assert!(is_free(&world.device) && !is_mounted(&world));
-    assert!(apart.lives(), "it has only lost sight of it");
+    assert!(apart.is_alive(), "it has only lost sight of it");
 }
 
 #[test]
-fn who_cannot_let_it_go_and_does_not_use_it_lives_on() {
+fn process_with_a_locked_but_unused_mount_is_not_killed() {
     let Some(world) = World::new() else { return };
     let can = run("unshare", &["--user", "--map-root-user", "--mount", "true"]);
     if can.is_none() {
@@ -498,10 +498,10 @@ fn who_cannot_let_it_go_and_does_not_use_it_lives_on() {
     start(&mut *a).unwrap();
     // Mounts that a user namespace has inherited are locked, and cannot be removed from it.
     let locked = ["unshare", "--user", "--map-root-user", "--mount"];
-    let mut bystander = Keeper::start(&locked, Path::new("/"));
-    let user = Keeper::start(&locked, &world.at());
+    let mut bystander = Occupant::start(&locked, Path::new("/"));
+    let user = Occupant::start(&locked, &world.at());
     world.kind("a", "1.7", &[]).clear().unwrap();
-    assert!(!is_mounted(&world) && user.was_killed() && bystander.lives());
+    assert!(!is_mounted(&world) && user.was_killed() && bystander.is_alive());
     let read_only = |table: String| {
         let mut lines = table.lines().filter(|line| line.contains(&world.device));
         lines.next().is_some_and(|line| line.contains(" ro")) && lines.next().is_none()
@@ -514,7 +514,7 @@ fn who_cannot_let_it_go_and_does_not_use_it_lives_on() {
         refused.contains("is still in use on this host"),
         "{refused}"
     );
-    assert!(bystander.lives());
+    assert!(bystander.is_alive());
     drop(bystander);
     start(&mut *world.kind("a", "1.11", &[])).unwrap();
     stop(&mut *world.kind("a", "1.11", &[])).unwrap();
@@ -524,7 +524,7 @@ fn who_cannot_let_it_go_and_does_not_use_it_lives_on() {
 #[test]
 fn two_resources_of_a_group_can_have_one_file_system() {
     let Some(world) = World::new() else { return };
-    let elsewhere = world.folder.join("other-srv");
+    let elsewhere = world.dir.join("other-srv");
     let mut a = world.kind("a", "1.7", &[("format", "ext4")]);
     let second = || {
         let mut place = world.place("a", "1.7", &[("at", elsewhere.to_str().unwrap())]);
@@ -536,11 +536,11 @@ fn two_resources_of_a_group_can_have_one_file_system() {
     start(&mut *second()).unwrap();
     fs::write(elsewhere.join("page"), "both").unwrap();
     assert_eq!(fs::read(world.at().join("page")).unwrap(), b"both");
-    let mut of_second = Keeper::start(&[], &elsewhere);
-    let of_first = world.keeper();
+    let mut of_second = Occupant::start(&[], &elsewhere);
+    let of_first = world.occupant();
     world.kind("a", "1.7", &[]).clear().unwrap();
     assert!(of_first.was_killed() && !is_mounted(&world));
-    assert!(of_second.lives());
+    assert!(of_second.is_alive());
     second().check(true).unwrap();
 
     start(&mut *a).unwrap();
@@ -568,7 +568,7 @@ fn two_resources_of_a_group_can_have_one_file_system() {
 }
 
 #[test]
-fn options_are_those_of_mount() {
+fn mount_options_are_parsed_and_unsafe_ones_rejected() {
     let Some(world) = World::new() else { return };
     let options = "defaults,nofail,_netdev,user,exec,x-systemd.device-timeout=9,nosymfollow,iversion,data=ordered,errors=remount-ro";
     let parameters = [("format", "ext4"), ("options", options)];
@@ -582,7 +582,7 @@ fn options_are_those_of_mount() {
 }
 
 #[test]
-fn ntfs_is_mounted_by_what_there_is_also_after_a_crash() {
+fn ntfs_mounts_with_the_available_driver_even_after_a_crash() {
     let Some(world) = World::new() else { return };
     let mut a = world.kind("a", "1.7", &[("format", "ntfs")]);
     if run("mkfs.ntfs", &["--version"]).is_none() {
@@ -599,11 +599,11 @@ fn ntfs_is_mounted_by_what_there_is_also_after_a_crash() {
     File::open(&page).unwrap().sync_all().unwrap();
     fs::write(world.at().join("late"), "perhaps").unwrap();
     // Capture the disk as a power loss of its node would leave it.
-    let crashed = world.folder.join("crashed");
-    fs::copy(world.folder.join("image"), &crashed).unwrap();
+    let crashed = world.dir.join("crashed");
+    fs::copy(world.dir.join("image"), &crashed).unwrap();
     stop(&mut *a).unwrap();
     assert!(is_free(&world.device));
-    fs::copy(&crashed, world.folder.join("image")).unwrap();
+    fs::copy(&crashed, world.dir.join("image")).unwrap();
     run("blockdev", &["--flushbufs", &world.device]).unwrap();
     start(&mut *a).unwrap();
     a.check(true).unwrap();

@@ -24,29 +24,29 @@ fn on_a_host(test: &str, shared: &Path) -> Option<Output> {
     }
     let _namespace = test_support::lock_for_mount_namespace();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kinds_unit/host.sh");
-    let ended = Command::new(script)
-        .arg(built())
+    let output = Command::new(script)
+        .arg(target_dir())
         .arg(&program)
         .args(["--ignored", "--exact", "--nocapture"])
         .arg(format!("kinds_unit::{test}"))
         .env(on_host::SHARED, shared)
         .output();
-    Some(ended.unwrap())
+    Some(output.unwrap())
 }
 
 /// Returns the directory that contains this program and the tests' files.
-fn built() -> &'static Path {
+fn target_dir() -> &'static Path {
     Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap()
 }
 
-fn passes(test: &str) {
-    let Some(ended) = on_a_host(test, Path::new("/run")) else {
+fn assert_passes_on_host(test: &str) {
+    let Some(output) = on_a_host(test, Path::new("/run")) else {
         return;
     };
-    let said = String::from_utf8_lossy(&ended.stdout);
-    let errors = String::from_utf8_lossy(&ended.stderr);
-    assert!(ended.status.success(), "{said}\n{errors}");
-    assert!(said.contains("1 passed"), "{said}\n{errors}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stdout}\n{errors}");
+    assert!(stdout.contains("1 passed"), "{stdout}\n{errors}");
     let skipped = errors.lines().find(|line| line.contains("SKIPPED "));
     if let Some((_test, reason)) = skipped.and_then(|line| line.split_once(": ")) {
         test_support::skip(reason);
@@ -54,88 +54,97 @@ fn passes(test: &str) {
 }
 
 #[test]
-fn a_service_runs_under_the_cluster_alone() {
-    passes("on_host::a_service_runs_under_the_cluster_alone");
+fn only_the_cluster_starts_an_adopted_service() {
+    assert_passes_on_host("on_host::only_the_cluster_starts_an_adopted_service");
 }
 
 #[test]
-fn a_frozen_service_runs_no_more_code_whoever_stops_it() {
-    passes("on_host::a_frozen_service_runs_no_more_code_whoever_stops_it");
+fn frozen_service_runs_no_code_however_it_is_stopped() {
+    assert_passes_on_host("on_host::frozen_service_runs_no_code_however_it_is_stopped");
 }
 
 #[test]
 fn systemd_runs_no_command_for_a_frozen_service_and_waits_for_none() {
-    passes("on_host::systemd_runs_no_command_for_a_frozen_service_and_waits_for_none");
+    assert_passes_on_host(
+        "on_host::systemd_runs_no_command_for_a_frozen_service_and_waits_for_none",
+    );
 }
 
 #[test]
-fn a_service_that_stands_still_before_it_has_started_never_does() {
-    passes("on_host::a_service_that_stands_still_before_it_has_started_never_does");
+fn service_frozen_during_its_start_never_runs() {
+    assert_passes_on_host("on_host::service_frozen_during_its_start_never_runs");
 }
 
 #[test]
-fn an_instance_of_sap_is_its_own_service_where_it_has_one() {
-    passes("more_on_host::an_instance_of_sap_is_its_own_service_where_it_has_one");
+fn sap_instance_with_a_unit_must_be_run_as_that_service() {
+    assert_passes_on_host("more_on_host::sap_instance_with_a_unit_must_be_run_as_that_service");
 }
 
 #[test]
-fn what_does_the_work_of_a_service_is_watched_and_frozen() {
-    passes("more_on_host::what_does_the_work_of_a_service_is_watched_and_frozen");
+fn member_units_of_a_service_are_watched_and_frozen() {
+    assert_passes_on_host("more_on_host::member_units_of_a_service_are_watched_and_frozen");
 }
 
 #[test]
-fn what_a_service_has_put_into_scopes_stands_still_with_it() {
-    passes("more_on_host::what_a_service_has_put_into_scopes_stands_still_with_it");
+fn scopes_of_a_service_are_frozen_with_it() {
+    assert_passes_on_host("more_on_host::scopes_of_a_service_are_frozen_with_it");
 }
 
 #[test]
-fn a_service_that_its_socket_starts_listens_where_its_group_is() {
-    passes("more_on_host::a_service_that_its_socket_starts_listens_where_its_group_is");
+fn socket_activated_service_listens_only_where_its_group_runs() {
+    assert_passes_on_host(
+        "more_on_host::socket_activated_service_listens_only_where_its_group_runs",
+    );
 }
 
 #[test]
 fn a_service_that_is_only_an_init_script_becomes_a_resource() {
-    passes("more_on_host::a_service_that_is_only_an_init_script_becomes_a_resource");
+    assert_passes_on_host("more_on_host::a_service_that_is_only_an_init_script_becomes_a_resource");
 }
 
 #[test]
-fn systemd_starts_nothing_again_behind_the_back_of_the_cluster() {
-    passes("more_on_host::systemd_starts_nothing_again_behind_the_back_of_the_cluster");
+fn systemd_never_restarts_an_adopted_service() {
+    assert_passes_on_host("more_on_host::systemd_never_restarts_an_adopted_service");
 }
 
 #[test]
-fn a_service_runs_on_while_systemd_cannot_be_asked() {
-    passes("more_on_host::a_service_runs_on_while_systemd_cannot_be_asked");
+fn service_keeps_running_while_systemd_is_unreachable() {
+    assert_passes_on_host("more_on_host::service_keeps_running_while_systemd_is_unreachable");
 }
 
 #[test]
-fn a_service_runs_on_when_a_newer_program_takes_over() {
-    passes("on_host::a_service_runs_on_when_a_newer_program_takes_over");
+fn service_keeps_running_when_a_newer_program_takes_over() {
+    assert_passes_on_host("on_host::service_keeps_running_when_a_newer_program_takes_over");
 }
 
 #[test]
 fn a_service_that_divides_its_control_group_is_frozen_where_it_is() {
-    passes("on_host::a_service_that_divides_its_control_group_is_frozen_where_it_is");
+    assert_passes_on_host(
+        "on_host::a_service_that_divides_its_control_group_is_frozen_where_it_is",
+    );
 }
 
 #[test]
-fn a_service_that_does_not_start_tells_its_last_lines() {
-    passes("on_host::a_service_that_does_not_start_tells_its_last_lines");
+fn failed_start_reports_the_last_lines_of_the_service() {
+    assert_passes_on_host("on_host::failed_start_reports_the_last_lines_of_the_service");
 }
 
 #[test]
-fn what_starts_with_the_machine_is_told() {
-    passes("on_host::what_starts_with_the_machine_is_told");
+fn adoption_names_the_unit_that_starts_the_service_at_boot() {
+    assert_passes_on_host("on_host::adoption_names_the_unit_that_starts_the_service_at_boot");
 }
 
 #[test]
 fn a_host_that_shuts_down_runs_no_code_of_a_frozen_service() {
     let name = format!("shuts-down-{}", std::process::id());
-    let shared: PathBuf = built().join("tmp").join(name);
+    let shared: PathBuf = target_dir().join("tmp").join(name);
     fs::create_dir_all(&shared).unwrap();
-    if let Some(ended) = on_a_host("on_host::the_host_shuts_down_while_it_is_frozen", &shared) {
+    if let Some(output) = on_a_host(
+        "on_host::host_shuts_down_while_a_service_is_frozen",
+        &shared,
+    ) {
         let read = |name| fs::read_to_string(shared.join(name)).unwrap_or_default();
-        let errors = String::from_utf8_lossy(&ended.stderr);
+        let errors = String::from_utf8_lossy(&output.stderr);
         let (frozen, beats) = (read("frozen"), read("beats"));
         assert!(!frozen.is_empty(), "{errors}");
         assert_eq!(frozen, beats, "it went on");

@@ -2,8 +2,8 @@
 //! in a special way.
 
 use super::on_host::{
-    BEATS, adopted, beats, commands, kind, make, shared, stands_still, start, systemctl, until,
-    until_it_beats,
+    BEATS, adopted, beats, commands, install_unit, is_frozen, kind, shared, start, systemctl,
+    until, until_it_beats,
 };
 use quorum::kinds::handed_on::by_resource;
 use quorum::kinds::unit::{keep_off, release};
@@ -39,12 +39,12 @@ const PART: &str = "[Unit]\n\
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn what_does_the_work_of_a_service_is_watched_and_frozen() {
+fn member_units_of_a_service_are_watched_and_frozen() {
     fs::create_dir_all("/etc/systemd/system/whole.service.wants").unwrap();
-    make("part@.service", PART);
+    install_unit("part@.service", PART);
     let wanted = "/etc/systemd/system/whole.service.wants/part@1.service";
     std::os::unix::fs::symlink("/etc/systemd/system/part@.service", wanted).unwrap();
-    make("whole.service", WHOLE);
+    install_unit("whole.service", WHOLE);
     systemctl(&["enable", "--now", "whole"]);
     until_it_beats();
     adopted("whole").unwrap();
@@ -54,11 +54,11 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
     let mut service = kind("whole");
     start(&mut *service);
     // Use a separate instance, as the monitor does.
-    let mut attendant = kind("whole");
+    let mut in_monitor = kind("whole");
     for _ in 0..2 {
-        attendant.silence().unwrap();
-        assert!(stands_still());
-        attendant.restore().unwrap();
+        in_monitor.silence().unwrap();
+        assert!(is_frozen());
+        in_monitor.restore().unwrap();
         until_it_beats();
     }
     assert_eq!(beats().last(), Some(&process), "it is the same process");
@@ -87,11 +87,11 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
     // process of its own.
     start(&mut *service);
     until_it_beats();
-    attendant.silence().unwrap();
-    attendant.clear().unwrap();
+    in_monitor.silence().unwrap();
+    in_monitor.clear().unwrap();
     assert_eq!(commands(), ended);
     until("the whole has ended", || !is_active("whole"));
-    assert!(stands_still());
+    assert!(is_frozen());
     start(&mut *service);
     until_it_beats();
     service.stop(&mut |_| {}).unwrap();
@@ -109,7 +109,7 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
             "[Unit]\nPartOf=whole.service\nConditionPathExists=/nowhere\n[Service]\nExecStart=sleep 9\n",
         ),
     ] {
-        make(&format!("{unit}.service"), text);
+        install_unit(&format!("{unit}.service"), text);
         let file = format!("/etc/systemd/system/{unit}.service");
         std::os::unix::fs::symlink(file, format!("{links}/{unit}.service")).unwrap();
     }
@@ -125,8 +125,8 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
     fs::remove_file(wanted).unwrap();
     systemctl(&["daemon-reload"]);
     service.stop(&mut |_| {}).unwrap();
-    let mut told = Vec::new();
-    let why = service.start(&mut |words| told.push(words.to_owned()));
+    let mut reported = Vec::new();
+    let why = service.start(&mut |words| reported.push(words.to_owned()));
     assert!(
         why.unwrap_err()
             .0
@@ -145,7 +145,7 @@ const SCOPED: &str = "[Service]\n\
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn what_a_service_has_put_into_scopes_stands_still_with_it() {
+fn scopes_of_a_service_are_frozen_with_it() {
     let beat = shared("beat");
     let script = format!(
         "#!/bin/sh\nwhile :; do echo $1 >>{}; sleep 0.005; done\n",
@@ -153,7 +153,7 @@ fn what_a_service_has_put_into_scopes_stands_still_with_it() {
     );
     fs::write(&beat, script).unwrap();
     Command::new("chmod").arg("+x").arg(&beat).status().unwrap();
-    make("scoped.service", SCOPED);
+    install_unit("scoped.service", SCOPED);
     // An unrelated scope must be left alone.
     let other = ["--scope", "--quiet", "--unit=other", "sleep", "1000"];
     let mut other = Command::new("systemd-run").args(other).spawn().unwrap();
@@ -171,22 +171,22 @@ fn what_a_service_has_put_into_scopes_stands_still_with_it() {
     };
     both_beat();
     service.check(true).unwrap();
-    let mut attendant = kind("scoped");
+    let mut in_monitor = kind("scoped");
     for _ in 0..2 {
-        attendant.silence().unwrap();
-        assert!(stands_still());
-        attendant.restore().unwrap();
+        in_monitor.silence().unwrap();
+        assert!(is_frozen());
+        in_monitor.restore().unwrap();
         both_beat();
     }
     service.stop(&mut |_| {}).unwrap();
-    assert!(stands_still());
+    assert!(is_frozen());
     start(&mut *service);
     both_beat();
     // The worker runs this check every few seconds.
     service.check(false).unwrap();
-    attendant.silence().unwrap();
+    in_monitor.silence().unwrap();
     let before = beats().len();
-    attendant.clear().unwrap();
+    in_monitor.clear().unwrap();
     assert_eq!(beats().len(), before);
     assert!(is_active("other.scope"));
     other.kill().unwrap();
@@ -199,13 +199,13 @@ const BY_SOCKET: &str = "[Service]\n\
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn a_service_that_its_socket_starts_listens_where_its_group_is() {
-    make("asked.service", BY_SOCKET);
+fn socket_activated_service_listens_only_where_its_group_runs() {
+    install_unit("asked.service", BY_SOCKET);
     let socket = "[Socket]\nListenStream=/run/asked\n[Install]\nWantedBy=sockets.target\n";
-    make("asked.socket", socket);
+    install_unit("asked.socket", socket);
     systemctl(&["enable", "--now", "asked.socket"]);
-    let told = "asked.socket does not start with the machine any more: the cluster starts it";
-    assert_eq!(adopted("asked").unwrap(), [told]);
+    let reported = "asked.socket does not start with the machine any more: the cluster starts it";
+    assert_eq!(adopted("asked").unwrap(), [reported]);
     assert_eq!(systemctl(&["is-enabled", "asked.socket"]), "disabled");
     keep_off("asked", &mut |_| {}).unwrap();
     systemctl(&["start", "asked.socket"]);
@@ -265,8 +265,8 @@ fn a_service_that_is_only_an_init_script_becomes_a_resource() {
         .status();
     assert!(enabled.unwrap().success());
     systemctl(&["daemon-reload"]);
-    let told = "oldd.service does not start with the machine any more: the cluster starts it";
-    assert_eq!(adopted("oldd").unwrap(), [told]);
+    let reported = "oldd.service does not start with the machine any more: the cluster starts it";
+    assert_eq!(adopted("oldd").unwrap(), [reported]);
     assert_eq!(adopted("oldd").unwrap(), [""; 0]);
     let mut service = kind("oldd");
     start(&mut *service);
@@ -283,11 +283,11 @@ fn a_service_that_is_only_an_init_script_becomes_a_resource() {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn systemd_starts_nothing_again_behind_the_back_of_the_cluster() {
+fn systemd_never_restarts_an_adopted_service() {
     let ends = "[Service]\n\
         ExecStart=/bin/sh -c 'echo begins >>SHARED/commands; until [ -e SHARED/end ]; do sleep 0.01; done; exit 3'\n\
         RestartForceExitStatus=3\nRestartSec=0\n";
-    make("ends.service", ends);
+    install_unit("ends.service", ends);
     let mut service = kind("ends");
     start(&mut *service);
     fs::write(shared("end"), "").unwrap();
@@ -297,7 +297,7 @@ fn systemd_starts_nothing_again_behind_the_back_of_the_cluster() {
 
     // A oneshot service counts as online even after its commands have finished.
     let once = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo once >>SHARED/commands'\n";
-    make("once.service", once);
+    install_unit("once.service", once);
     let mut service = kind("once");
     start(&mut *service);
     service.check(true).unwrap();
@@ -307,8 +307,8 @@ fn systemd_starts_nothing_again_behind_the_back_of_the_cluster() {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn a_service_runs_on_while_systemd_cannot_be_asked() {
-    make("beats.service", BEATS);
+fn service_keeps_running_while_systemd_is_unreachable() {
+    install_unit("beats.service", BEATS);
     let mut service = kind("beats");
     start(&mut *service);
     until_it_beats();
@@ -341,12 +341,12 @@ fn a_service_runs_on_while_systemd_cannot_be_asked() {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn an_instance_of_sap_is_its_own_service_where_it_has_one() {
+fn sap_instance_with_a_unit_must_be_run_as_that_service() {
     let instance = "HA1_D07_sapha1".to_owned();
     let parameters = BTreeMap::from([("InstanceName".to_owned(), instance)]);
     let handed_on = || by_resource("ocf:heartbeat:SAPInstance", &parameters);
     assert_eq!(handed_on(), None, "the agent itself starts it");
-    make("SAPHA1_07.service", "[Service]\nExecStart=sleep 1000\n");
+    install_unit("SAPHA1_07.service", "[Service]\nExecStart=sleep 1000\n");
     let instead = handed_on().unwrap().instead;
     assert!(instead.contains("--service SAPHA1_07"), "{instead}");
 }

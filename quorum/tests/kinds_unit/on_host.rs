@@ -23,15 +23,15 @@ pub(super) fn shared(name: &str) -> PathBuf {
     PathBuf::from(std::env::var_os(SHARED).unwrap()).join(name)
 }
 
-pub(super) fn make(unit: &str, text: &str) {
+pub(super) fn install_unit(unit: &str, text: &str) {
     let text = text.replace("SHARED", shared("").to_str().unwrap());
     fs::write(format!("/etc/systemd/system/{unit}"), text).unwrap();
     systemctl(&["daemon-reload"]);
 }
 
 pub(super) fn systemctl(arguments: &[&str]) -> String {
-    let ended = Command::new("systemctl").args(arguments).output().unwrap();
-    String::from_utf8_lossy(&ended.stdout).trim().to_owned()
+    let output = Command::new("systemctl").args(arguments).output().unwrap();
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
 pub(super) fn kind(service: &str) -> Box<dyn Kind> {
@@ -44,17 +44,17 @@ pub(super) fn kind(service: &str) -> Box<dyn Kind> {
 }
 
 pub(super) fn start(kind: &mut dyn Kind) -> Vec<String> {
-    let mut told = Vec::new();
-    kind.start(&mut |words| told.push(words.to_owned()))
+    let mut messages = Vec::new();
+    kind.start(&mut |words| messages.push(words.to_owned()))
         .unwrap();
-    told
+    messages
 }
 
 /// Adopts the service. Returns the messages for the operator, or the error.
 pub(super) fn adopted(service: &str) -> Result<Vec<String>, String> {
-    let mut told = Vec::new();
-    let done = adopt(service, "web", &mut |words| told.push(words.to_owned()));
-    done.map(|()| told).map_err(|why| why.to_string())
+    let mut messages = Vec::new();
+    let done = adopt(service, "web", &mut |words| messages.push(words.to_owned()));
+    done.map(|()| messages).map_err(|why| why.to_string())
 }
 
 pub(super) fn beats() -> Vec<String> {
@@ -78,7 +78,7 @@ pub(super) fn until_it_beats() {
 }
 
 /// Returns whether the service writes nothing while other processes are scheduled repeatedly.
-pub(super) fn stands_still() -> bool {
+pub(super) fn is_frozen() -> bool {
     let before = beats().len();
     for _ in 0..20 {
         Command::new("sleep").arg("0.01").status().unwrap();
@@ -88,16 +88,16 @@ pub(super) fn stands_still() -> bool {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn a_service_runs_under_the_cluster_alone() {
-    make("beats@.service", BEATS);
+fn only_the_cluster_starts_an_adopted_service() {
+    install_unit("beats@.service", BEATS);
     systemctl(&["enable", "--now", "beats@sales"]);
     assert!(exists("beats@sales").unwrap());
     assert!(!exists("nothing").unwrap());
 
-    let told = adopted("beats@sales").unwrap();
+    let messages = adopted("beats@sales").unwrap();
     let expected =
         "beats@sales.service does not start with the machine any more: the cluster starts it";
-    assert_eq!(told, [expected]);
+    assert_eq!(messages, [expected]);
     assert_eq!(adopted("beats@sales").unwrap(), [""; 0]);
     assert_eq!(systemctl(&["is-enabled", "beats@sales"]), "disabled");
     assert_eq!(
@@ -113,8 +113,8 @@ fn a_service_runs_under_the_cluster_alone() {
     assert_eq!(systemctl(&["is-active", "beats@sales"]), "inactive");
 
     let mut service = kind("beats@sales");
-    let told = ["systemd starts beats@sales.service", ""];
-    assert_eq!(start(&mut *service), told, "and that is over");
+    let messages = ["systemd starts beats@sales.service", ""];
+    assert_eq!(start(&mut *service), messages, "and that is over");
     service.check(true).unwrap();
     until_it_beats();
 
@@ -122,7 +122,7 @@ fn a_service_runs_under_the_cluster_alone() {
     for _ in 0..2 {
         service.silence().unwrap();
         service.silence().unwrap();
-        assert!(stands_still());
+        assert!(is_frozen());
         service.restore().unwrap();
         until_it_beats();
         assert_eq!(beats().last(), Some(&process), "it is the same process");
@@ -169,7 +169,7 @@ pub(super) fn commands() -> String {
 }
 
 /// Asserts that systemd still responds, regardless of earlier requests.
-fn systemd_answers() {
+fn assert_systemd_responds() {
     let asked = ["10", "systemctl", "is-active", "dbus.socket"];
     let answer = Command::new("timeout").args(asked).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&answer.stdout), "active\n");
@@ -180,15 +180,15 @@ fn systemd_answers() {
 #[test]
 #[ignore = "another test runs it on a host of its own"]
 fn systemd_runs_no_command_for_a_frozen_service_and_waits_for_none() {
-    make("beats.service", COMMANDS);
+    install_unit("beats.service", COMMANDS);
     let mut service = kind("beats");
     start(&mut *service);
     until_it_beats();
     service.silence().unwrap();
     // As logrotate does at night.
     systemctl(&["reload", "--no-block", "beats"]);
-    assert!(stands_still());
-    systemd_answers();
+    assert!(is_frozen());
+    assert_systemd_responds();
     assert_eq!(commands(), "");
 
     service.restore().unwrap();
@@ -226,15 +226,15 @@ const IN_STEPS: &str = "[Service]\n\
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn a_service_that_stands_still_before_it_has_started_never_does() {
-    make("beats.service", IN_STEPS);
+fn service_frozen_during_its_start_never_runs() {
+    install_unit("beats.service", IN_STEPS);
     let starter = std::thread::spawn(|| kind("beats").start(&mut |_| {}));
     until("it begins", || commands() == "begins\n");
     let mut service = kind("beats");
     service.silence().unwrap();
     fs::write(shared("go-on"), "").unwrap();
-    assert!(stands_still());
-    systemd_answers();
+    assert!(is_frozen());
+    assert_systemd_responds();
     service.clear().unwrap();
     starter.join().unwrap().unwrap_err();
     until("it has ended", || {
@@ -261,12 +261,12 @@ const FIRST_DROP_IN: &str = "# Made by qctl while beats.service is a resource of
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn a_service_runs_on_when_a_newer_program_takes_over() {
-    let folder = PathBuf::from("/run/systemd/system/beats.service.d");
-    fs::create_dir_all(&folder).unwrap();
-    fs::write(folder.join("zz-qctl.conf"), FIRST_DROP_IN).unwrap();
-    fs::write(folder.join("zz-qctl.may-run"), "").unwrap();
-    make("beats.service", COMMANDS);
+fn service_keeps_running_when_a_newer_program_takes_over() {
+    let dir = PathBuf::from("/run/systemd/system/beats.service.d");
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("zz-qctl.conf"), FIRST_DROP_IN).unwrap();
+    fs::write(dir.join("zz-qctl.may-run"), "").unwrap();
+    install_unit("beats.service", COMMANDS);
     systemctl(&["start", "beats"]);
     until_it_beats();
     let process = systemctl(&["show", "-P", "MainPID", "beats"]);
@@ -278,15 +278,15 @@ fn a_service_runs_on_when_a_newer_program_takes_over() {
         until_it_beats();
         service.silence().unwrap();
         systemctl(&["reload", "--no-block", "beats"]);
-        assert!(stands_still());
-        systemd_answers();
+        assert!(is_frozen());
+        assert_systemd_responds();
         service.restore().unwrap();
         until_it_beats();
     }
     assert_eq!(beats().last(), Some(&process), "it is the same process");
     assert_eq!(commands(), "");
     // The earlier program's worker must find its drop-in unchanged.
-    let there = fs::read_to_string(folder.join("zz-qctl.conf")).unwrap();
+    let there = fs::read_to_string(dir.join("zz-qctl.conf")).unwrap();
     assert_eq!(there, FIRST_DROP_IN);
 }
 
@@ -299,7 +299,7 @@ const DIVIDED: &str = "[Service]\n\
 #[test]
 #[ignore = "another test runs it on a host of its own"]
 fn a_service_that_divides_its_control_group_is_frozen_where_it_is() {
-    make("beats.service", DIVIDED);
+    install_unit("beats.service", DIVIDED);
     let mut service = kind("beats");
     start(&mut *service);
     until_it_beats();
@@ -313,8 +313,8 @@ fn a_service_that_divides_its_control_group_is_frozen_where_it_is() {
     stays();
     for _ in 0..3 {
         service.silence().unwrap();
-        assert!(stands_still());
-        systemd_answers();
+        assert!(is_frozen());
+        assert_systemd_responds();
         service.restore().unwrap();
         until_it_beats();
     }
@@ -329,10 +329,10 @@ type End = dyn Fn(&mut dyn Kind);
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn a_frozen_service_runs_no_more_code_whoever_stops_it() {
+fn frozen_service_runs_no_code_however_it_is_stopped() {
     // This service ignores SIGTERM, so it would keep writing during a stop.
     let stubborn = BEATS.replace("'while", "'trap : TERM; while");
-    make("beats.service", &stubborn);
+    install_unit("beats.service", &stubborn);
     let by_hand = |verb: &'static str| {
         move |_: &mut dyn Kind| {
             systemctl(&[verb, "beats"]);
@@ -352,7 +352,7 @@ fn a_frozen_service_runs_no_more_code_whoever_stops_it() {
         service.silence().unwrap();
         let before = beats().len();
         end(&mut *service);
-        assert!(stands_still());
+        assert!(is_frozen());
         assert_eq!(beats().len(), before);
         service.clear().unwrap();
         until("it has ended", || {
@@ -363,14 +363,14 @@ fn a_frozen_service_runs_no_more_code_whoever_stops_it() {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn the_host_shuts_down_while_it_is_frozen() {
-    make(
+fn host_shuts_down_while_a_service_is_frozen() {
+    install_unit(
         "beats.service",
         &BEATS.replace("'while", "'trap : TERM; while"),
     );
     let other = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=true\n\
         ExecStop=/bin/sh -c 'echo ended in good order >>SHARED/others'\n";
-    make("other.service", other);
+    install_unit("other.service", other);
     systemctl(&["start", "other"]);
     let mut service = kind("beats");
     start(&mut *service);
@@ -386,9 +386,9 @@ fn the_host_shuts_down_while_it_is_frozen() {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn a_service_that_does_not_start_tells_its_last_lines() {
+fn failed_start_reports_the_last_lines_of_the_service() {
     let text = "[Service]\nType=notify\nExecStart=/bin/sh -c 'echo the port is taken; exit 3'\n";
-    make("broken.service", text);
+    install_unit("broken.service", text);
     let why = kind("broken").start(&mut |_| {}).unwrap_err().to_string();
     let expected = "broken.service did not start (failed); its last lines:\nthe port is taken";
     assert_eq!(why, expected);
@@ -397,7 +397,7 @@ fn a_service_that_does_not_start_tells_its_last_lines() {
         why.contains("there is no missing.service on this node"),
         "{why}"
     );
-    make(
+    install_unit(
         "real.service",
         "[Service]\nExecStart=sleep 9\n[Install]\nAlias=alias.service\n",
     );
@@ -411,10 +411,10 @@ fn a_service_that_does_not_start_tells_its_last_lines() {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn what_starts_with_the_machine_is_told() {
-    make("beats.service", BEATS);
+fn adoption_names_the_unit_that_starts_the_service_at_boot() {
+    install_unit("beats.service", BEATS);
     let umbrella = "[Unit]\nWants=beats.service\n[Service]\nExecStart=true\n[Install]\nWantedBy=multi-user.target\n";
-    make("umbrella.service", umbrella);
+    install_unit("umbrella.service", umbrella);
     systemctl(&["enable", "--now", "umbrella"]);
     let why = adopted("beats").unwrap_err();
     assert!(

@@ -1,6 +1,6 @@
 //! Administration over a Unix socket.
 
-use super::{Folder, Seen};
+use super::{Recorder, TestDir};
 use nix::sys::stat::{Mode, SFlag, mknod};
 use quorum::service::admin::{
     AdminClient, AdminError, AdminServer, AdminSettings, Ask, Outcome, Problem, Verb,
@@ -15,13 +15,13 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-const BOUND: Duration = super::BOUND;
+const TIMEOUT: Duration = super::TIMEOUT;
 
 struct Service {
     _server: AdminServer,
     client: AdminClient,
     socket: PathBuf,
-    _folder: Folder,
+    _dir: TestDir,
 }
 
 fn settings(socket: PathBuf) -> AdminSettings {
@@ -34,20 +34,20 @@ fn settings(socket: PathBuf) -> AdminSettings {
 
 impl Service {
     fn new(on_ask: impl Fn(Ask) + Send + Sync + 'static) -> Self {
-        let folder = Folder::new();
-        let socket = folder.path().join("run/admin.sock");
+        let dir = TestDir::new();
+        let socket = dir.path().join("run/admin.sock");
         let server = AdminServer::start(settings(socket.clone()), on_ask).unwrap();
         Self {
             _server: server,
             client: AdminClient::new(&socket),
             socket,
-            _folder: folder,
+            _dir: dir,
         }
     }
 }
 
 #[test]
-fn a_request_arrives_as_it_was_sent_with_who_asks_and_gets_its_answer() {
+fn request_arrives_intact_with_its_caller_and_gets_a_response() {
     let service = Service::new(|ask| {
         let body: Value = ask.body().unwrap();
         let answer = json!({
@@ -57,7 +57,7 @@ fn a_request_arrives_as_it_was_sent_with_who_asks_and_gets_its_answer() {
         ask.reply.answer(answer);
     });
     let query = [("since", "7.12"), ("of", "a b&c=é")];
-    let answer: Value = service.client.get("/groups/a b", &query, BOUND).unwrap();
+    let answer: Value = service.client.get("/groups/a b", &query, TIMEOUT).unwrap();
     assert_eq!(answer["path"], "/groups/a b");
     assert_eq!(answer["query"], json!({"since": "7.12", "of": "a b&c=é"}));
     assert_eq!(
@@ -67,7 +67,7 @@ fn a_request_arrives_as_it_was_sent_with_who_asks_and_gets_its_answer() {
     assert_eq!(answer["operator"], true);
     assert!(answer["who"].as_str().unwrap().ends_with("@b"), "{answer}");
     let body = json!({"move": "web"});
-    let answer: Value = service.client.post("/groups", &body, BOUND).unwrap();
+    let answer: Value = service.client.post("/groups", &body, TIMEOUT).unwrap();
     assert_eq!((&answer["changes"], &answer["body"]), (&json!(true), &body));
 }
 
@@ -89,7 +89,7 @@ fn a_typed_request_is_read_as_it_was_sent() {
         }
     });
     let client = &service.client;
-    let post = |path: &str, body: &Value| client.post::<Value>(path, body, BOUND);
+    let post = |path: &str, body: &Value| client.post::<Value>(path, body, TIMEOUT);
     // The name in the path overrides the one in the body.
     let body = json!({ "to": "b", "group": "another", "reason": "why", "unknown": 1 });
     let moved = post("/groups/web/move", &body).unwrap();
@@ -105,23 +105,23 @@ fn a_typed_request_is_read_as_it_was_sent() {
         post("/groups/web", &json!({})).unwrap_err().to_string(),
         "/groups/web"
     );
-    let get = |query: &[(&str, &str)]| client.get::<Value>("/events", query, BOUND).unwrap();
+    let get = |query: &[(&str, &str)]| client.get::<Value>("/events", query, TIMEOUT).unwrap();
     let after = |after: u64, follow: bool| json!({ "after": after, "follow": follow });
     assert_eq!(get(&[("after", "7"), ("follow", "")]), after(7, true));
     assert_eq!(get(&[("after", "-1"), ("other", "x")]), after(0, false));
     let group = "web/stop".to_owned();
-    let error = client.ask(&StartGroup { group }, BOUND).unwrap_err();
+    let error = client.ask(&StartGroup { group }, TIMEOUT).unwrap_err();
     assert!(error.to_string().contains("is no name"), "{error}");
 }
 
 #[test]
-fn a_problem_reaches_the_client_as_it_is() {
+fn problem_reaches_the_client_unchanged() {
     let problem = Problem::new(105, "there is no group \"web\"", "see qctl group list");
-    let told = problem.clone();
-    let service = Service::new(move |ask| ask.reply.fail(told.clone()));
+    let for_handler = problem.clone();
+    let service = Service::new(move |ask| ask.reply.fail(for_handler.clone()));
     let error = service
         .client
-        .get::<Value>("/groups/web", &[], BOUND)
+        .get::<Value>("/groups/web", &[], TIMEOUT)
         .unwrap_err();
     let AdminError::Problem(found) = error else {
         panic!("{error:?}");
@@ -130,16 +130,16 @@ fn a_problem_reaches_the_client_as_it_is() {
 }
 
 #[test]
-fn a_request_that_nobody_answers_ends_with_its_outcome_unknown() {
-    let waiting = Seen::new();
+fn unanswered_request_fails_with_an_unknown_outcome() {
+    let waiting = Recorder::new();
     let kept = waiting.clone();
     let service = Service::new(move |ask| {
         if ask.path != "/drop" {
-            kept.tell(ask);
+            kept.push(ask);
         }
     });
     for (path, code, within) in [
-        ("/drop", 112, BOUND),
+        ("/drop", 112, TIMEOUT),
         ("/keep", 33, Duration::from_millis(50)),
     ] {
         let error = service
@@ -157,18 +157,18 @@ fn a_request_that_nobody_answers_ends_with_its_outcome_unknown() {
 }
 
 #[test]
-fn a_stream_brings_each_document_when_it_is_written_and_ends_with_its_reader() {
-    let ended = Seen::new();
-    let told = ended.clone();
+fn stream_delivers_each_document_and_ends_with_its_reader() {
+    let ended = Recorder::new();
+    let for_handler = ended.clone();
     let service = Service::new(move |ask| {
-        let told = told.clone();
+        let for_handler = for_handler.clone();
         let since: u64 = ask.query["since"].parse().unwrap();
         ask.reply.stream(move |mut lines| {
             let mut number = since;
             while lines.write(&json!({"number": number})).is_ok() {
                 number += 1;
             }
-            told.tell(());
+            for_handler.push(());
         });
     });
     let mut lines = service.client.stream("/events", &[("since", "5")]).unwrap();
@@ -180,12 +180,12 @@ fn a_stream_brings_each_document_when_it_is_written_and_ends_with_its_reader() {
 }
 
 #[test]
-fn without_a_service_the_client_says_so_and_a_left_over_socket_is_replaced() {
-    let folder = Folder::new();
-    let socket = folder.path().join("admin.sock");
+fn client_reports_a_missing_service_and_a_stale_socket_is_replaced() {
+    let dir = TestDir::new();
+    let socket = dir.path().join("admin.sock");
     let client = AdminClient::new(&socket);
     let not_running = || {
-        let error = client.get::<Value>("/status", &[], BOUND).unwrap_err();
+        let error = client.get::<Value>("/status", &[], TIMEOUT).unwrap_err();
         assert!(matches!(error, AdminError::NotRunning(_)), "{error:?}");
     };
     not_running();
@@ -197,9 +197,9 @@ fn without_a_service_the_client_says_so_and_a_left_over_socket_is_replaced() {
     let server = start().unwrap();
     let mode = std::fs::metadata(&socket).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o660);
-    assert_eq!(client.get::<u32>("/status", &[], BOUND).unwrap(), 1);
+    assert_eq!(client.get::<u32>("/status", &[], TIMEOUT).unwrap(), 1);
     assert!(start().is_err(), "two services at one socket");
-    assert_eq!(client.get::<u32>("/status", &[], BOUND).unwrap(), 1);
+    assert_eq!(client.get::<u32>("/status", &[], TIMEOUT).unwrap(), 1);
     drop(server);
     not_running();
 }
@@ -253,18 +253,18 @@ fn requests_of_other_programs_get_clear_refusals() {
 const NOBODY: u32 = 65534;
 
 #[test]
-fn connections_that_another_user_forgets_leave_room_for_operators() {
+fn idle_connections_of_another_user_leave_room_for_operators() {
     if !nix::unistd::geteuid().is_root() {
         return test_support::skip("it needs root to become another user");
     }
-    let folder = Folder::new();
-    let socket = folder.path().join("admin.sock");
+    let dir = TestDir::new();
+    let socket = dir.path().join("admin.sock");
     let settings = AdminSettings {
         mode: 0o666,
         ..settings(socket.clone())
     };
     let _server = AdminServer::start(settings, |ask| ask.reply.answer("here")).unwrap();
-    let mut crowd = Command::new("/proc/self/exe")
+    let mut idle_clients = Command::new("/proc/self/exe")
         .args([
             "--exact",
             "service::admin::a_crowd",
@@ -278,14 +278,14 @@ fn connections_that_another_user_forgets_leave_room_for_operators() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let lines = BufReader::new(crowd.stdout.take().unwrap()).lines();
+    let lines = BufReader::new(idle_clients.stdout.take().unwrap()).lines();
     let mut lines = lines.map_while(Result::ok);
     assert!(lines.any(|line| line.ends_with("crowded")));
-    let answer: Value = AdminClient::new(&socket).get("/", &[], BOUND).unwrap();
+    let answer: Value = AdminClient::new(&socket).get("/", &[], TIMEOUT).unwrap();
     assert_eq!(answer, "here");
     // The child exits when its standard input is closed.
-    drop(crowd.stdin.take());
-    assert!(crowd.wait().unwrap().success());
+    drop(idle_clients.stdin.take());
+    assert!(idle_clients.wait().unwrap().success());
 }
 
 #[test]

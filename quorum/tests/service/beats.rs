@@ -1,6 +1,6 @@
 //! Heartbeats between nodes.
 
-use super::{Seen, new_identity};
+use super::{Recorder, new_identity};
 use quorum::service::comms::{BeatEvent, Beats, Outgoing, Peer, Peers};
 use quorum::service::identity::Identity;
 use quorum_core::ids::NodeNumber;
@@ -16,18 +16,18 @@ const HEARTBEAT: Duration = Duration::from_millis(20);
 struct Node {
     identity: Arc<Identity>,
     beats: Arc<Beats>,
-    seen: Seen<BeatEvent>,
+    seen: Recorder<BeatEvent>,
     stop: Arc<AtomicBool>,
     sender: Option<JoinHandle<()>>,
 }
 
 impl Node {
-    fn at(listen: &[&str], identity: Arc<Identity>, says: &'static [u8]) -> Self {
+    fn at(listen: &[&str], identity: Arc<Identity>, payload: &'static [u8]) -> Self {
         let listen: Vec<SocketAddr> = listen.iter().map(|a| a.parse().unwrap()).collect();
-        let seen = Seen::new();
+        let seen = Recorder::new();
         let events = seen.clone();
         let beats = Beats::start(&identity, &listen, HEARTBEAT, move |event| {
-            events.tell(event);
+            events.push(event);
         });
         let beats = Arc::new(beats.unwrap());
         let stop = Arc::new(AtomicBool::new(false));
@@ -35,7 +35,7 @@ impl Node {
         let sender = std::thread::spawn(move || {
             while !ends.load(Ordering::Relaxed) {
                 for number in 1..=3 {
-                    to.send(NodeNumber(number), says.to_vec()).unwrap();
+                    to.send(NodeNumber(number), payload.to_vec()).unwrap();
                 }
                 std::thread::sleep(HEARTBEAT);
             }
@@ -49,8 +49,8 @@ impl Node {
         }
     }
 
-    fn new(says: &'static [u8]) -> Self {
-        Self::at(&["127.0.0.1:0"], new_identity(), says)
+    fn new(payload: &'static [u8]) -> Self {
+        Self::at(&["127.0.0.1:0"], new_identity(), payload)
     }
 
     fn peer(&self) -> Peer {
@@ -60,21 +60,21 @@ impl Node {
         }
     }
 
-    fn knows(&self, others: &[(u8, &Self)]) {
+    fn set_peers(&self, others: &[(u8, &Self)]) {
         let peer = |(number, node): &(u8, &Self)| (NodeNumber(*number), node.peer());
         self.beats
             .set_peers(others.iter().map(peer).collect())
             .unwrap();
     }
 
-    fn hears(&self, number: u8, what: &[u8]) {
+    fn wait_for_beat(&self, number: u8, what: &[u8]) {
         let from = NodeNumber(number);
         self.seen.wait_for("a heartbeat", |event| {
             matches!(event, BeatEvent::Received(beat) if beat.from == from && beat.bytes == what)
         });
     }
 
-    fn tells(&self, to: u8, turn: u64) {
+    fn send_turn(&self, to: u8, turn: u64) {
         let datagram = Outgoing {
             to: NodeNumber(to),
             bytes: turn.to_be_bytes().to_vec(),
@@ -84,7 +84,7 @@ impl Node {
     }
 
     /// Returns the source address of each received copy of the datagram with this turn.
-    fn heard_over(&self, turn: u64) -> Vec<SocketAddr> {
+    fn sources_of(&self, turn: u64) -> Vec<SocketAddr> {
         self.seen.wait("what has come", |events| {
             let ways = events.iter().filter_map(|event| match event {
                 BeatEvent::Received(beat) if beat.bytes == turn.to_be_bytes() => Some(beat.address),
@@ -94,19 +94,19 @@ impl Node {
         })
     }
 
-    fn forget(&self) {
+    fn clear_events(&self) {
         self.seen.wait("nothing", |events| {
             events.clear();
             Some(())
         });
     }
 
-    fn heard(&self) -> usize {
+    fn received_count(&self) -> usize {
         self.seen
             .count(|event| matches!(event, BeatEvent::Received(_)))
     }
 
-    fn is_refused(&self) {
+    fn wait_for_refusal(&self) {
         self.seen.wait_for("a refusal", |event| {
             matches!(event, BeatEvent::Refused { .. })
         });
@@ -125,13 +125,13 @@ fn works(wanted: bool, at: SocketAddr) -> impl Fn(&BeatEvent) -> bool {
 }
 
 #[test]
-fn nodes_that_know_each_other_hear_each_other_over_every_network() {
+fn peers_exchange_heartbeats_over_every_network() {
     let a = Node::at(&["127.0.1.1:0", "127.0.2.1:0"], new_identity(), b"a");
     let b = Node::at(&["127.0.1.2:0", "127.0.2.2:0"], new_identity(), b"b");
-    a.knows(&[(2, &b)]);
-    b.knows(&[(1, &a)]);
-    a.hears(2, b"b");
-    b.hears(1, b"a");
+    a.set_peers(&[(2, &b)]);
+    b.set_peers(&[(1, &a)]);
+    a.wait_for_beat(2, b"b");
+    b.wait_for_beat(1, b"a");
     for address in b.beats.addresses() {
         a.seen.wait_for("a network", works(true, *address));
         a.seen.wait_for(
@@ -142,20 +142,20 @@ fn nodes_that_know_each_other_hear_each_other_over_every_network() {
 }
 
 #[test]
-fn a_node_that_ends_is_noticed_and_one_that_comes_back_is_heard() {
+fn exit_and_return_of_a_peer_are_detected() {
     let (a, b) = (Node::new(b"a"), Node::new(b"b"));
-    a.knows(&[(2, &b)]);
-    b.knows(&[(1, &a)]);
-    a.hears(2, b"b");
+    a.set_peers(&[(2, &b)]);
+    b.set_peers(&[(1, &a)]);
+    a.wait_for_beat(2, b"b");
     let address = b.beats.addresses()[0];
     a.seen.wait_for("the network", works(true, address));
     let identity = b.identity.clone();
     drop(b);
     a.seen.wait_for("silence", works(false, address));
-    a.forget();
+    a.clear_events();
     let b = Node::at(&[&address.to_string()], identity, b"b again");
-    b.knows(&[(1, &a)]);
-    a.hears(2, b"b again");
+    b.set_peers(&[(1, &a)]);
+    a.wait_for_beat(2, b"b again");
     a.seen.wait_for("the network", works(true, address));
 }
 
@@ -163,15 +163,15 @@ fn a_node_that_ends_is_noticed_and_one_that_comes_back_is_heard() {
 fn networks_that_work_carry_datagrams_in_turn() {
     let a = Node::at(&["127.0.1.1:0", "127.0.2.1:0"], new_identity(), b"a");
     let b = Node::at(&["127.0.1.2:0", "127.0.2.2:0"], new_identity(), b"b");
-    a.knows(&[(2, &b)]);
-    b.knows(&[(1, &a)]);
+    a.set_peers(&[(2, &b)]);
+    b.set_peers(&[(1, &a)]);
     // Retry, because on a busy machine a network can briefly seem down, and then every network
     // carries every datagram.
     let came_in_turn = (0..500_u64).any(|pair| {
         let turns = [2 * pair, 2 * pair + 1];
-        turns.iter().for_each(|turn| a.tells(2, *turn));
+        turns.iter().for_each(|turn| a.send_turn(2, *turn));
         std::thread::sleep(HEARTBEAT);
-        let [one, other] = turns.map(|turn| b.heard_over(turn));
+        let [one, other] = turns.map(|turn| b.sources_of(turn));
         one.len() == 1 && other.len() == 1 && one != other
     });
     assert!(came_in_turn);
@@ -189,7 +189,7 @@ struct Network {
 }
 
 impl Network {
-    fn before(node: SocketAddr) -> Self {
+    fn in_front_of(node: SocketAddr) -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(HEARTBEAT)).unwrap();
         let address = socket.local_addr().unwrap();
@@ -233,9 +233,9 @@ impl Drop for Network {
 }
 
 #[test]
-fn a_network_that_was_cut_is_told_and_works_again_when_it_is_whole() {
+fn cut_network_is_reported_and_recovers_when_restored() {
     let (a, b) = (Node::new(b"a"), Node::new(b"b"));
-    let network = Network::before(b.beats.addresses()[0]);
+    let network = Network::in_front_of(b.beats.addresses()[0]);
     let peer = |node: &Node, addresses: Vec<SocketAddr>| Peer {
         fingerprint: node.identity.fingerprint(),
         addresses,
@@ -259,21 +259,21 @@ fn a_network_that_was_cut_is_told_and_works_again_when_it_is_whole() {
     };
     for _ in 0..3 {
         until_reported(true);
-        a.hears(2, b"b");
-        b.hears(1, b"a");
+        a.wait_for_beat(2, b"b");
+        b.wait_for_beat(1, b"a");
         network.is_cut.store(true, Ordering::Relaxed);
         until_reported(false);
-        b.forget();
+        b.clear_events();
         network.is_cut.store(false, Ordering::Relaxed);
     }
-    a.hears(2, b"b");
-    b.hears(1, b"a");
+    a.wait_for_beat(2, b"b");
+    b.wait_for_beat(1, b"a");
 }
 
 #[test]
-fn a_network_that_works_in_one_direction_is_told_at_both_ends() {
+fn one_way_network_failure_is_reported_at_both_ends() {
     let (a, b) = (Node::new(b"a"), Node::new(b"b"));
-    let network = Network::before(b.beats.addresses()[0]);
+    let network = Network::in_front_of(b.beats.addresses()[0]);
     let to_b = Peer {
         addresses: vec![network.address],
         ..b.peer()
@@ -292,33 +292,33 @@ fn a_network_that_works_in_one_direction_is_told_at_both_ends() {
         node.seen
             .wait_for("the network", works(true, network.address));
     }
-    a.hears(2, b"b");
-    b.hears(1, b"a");
+    a.wait_for_beat(2, b"b");
+    b.wait_for_beat(1, b"a");
     network.is_mute.store(true, Ordering::Relaxed);
     for node in [&a, &b] {
         node.seen
             .wait_for("the silence", works(false, network.address));
     }
     // Node b still receives a's heartbeats.
-    b.forget();
-    b.hears(1, b"a");
+    b.clear_events();
+    b.wait_for_beat(1, b"a");
 }
 
 #[test]
-fn a_stranger_is_refused_and_nothing_of_it_is_heard() {
+fn unknown_node_is_refused_and_its_heartbeats_are_dropped() {
     let (a, b, stranger) = (Node::new(b"a"), Node::new(b"b"), Node::new(b"stranger"));
-    a.knows(&[(2, &b)]);
-    b.knows(&[(1, &a)]);
-    stranger.knows(&[(1, &a)]);
-    stranger.is_refused();
-    a.hears(2, b"b");
+    a.set_peers(&[(2, &b)]);
+    b.set_peers(&[(1, &a)]);
+    stranger.set_peers(&[(1, &a)]);
+    stranger.wait_for_refusal();
+    a.wait_for_beat(2, b"b");
     let strange =
         |event: &BeatEvent| matches!(event, BeatEvent::Received(beat) if beat.bytes != b"b");
     assert_eq!(a.seen.count(strange), 0);
 }
 
 #[test]
-fn who_answers_at_a_peers_address_with_another_key_is_told_and_gets_nothing() {
+fn wrong_key_at_a_peer_address_is_reported_and_gets_no_data() {
     let (a, other) = (Node::new(b"a"), Node::new(b"other"));
     let peer = Peer {
         fingerprint: new_identity().fingerprint(),
@@ -327,80 +327,80 @@ fn who_answers_at_a_peers_address_with_another_key_is_told_and_gets_nothing() {
     a.beats
         .set_peers(Peers::from([(NodeNumber(2), peer)]))
         .unwrap();
-    other.knows(&[(1, &a)]);
-    a.is_refused();
-    assert_eq!(other.heard(), 0);
+    other.set_peers(&[(1, &a)]);
+    a.wait_for_refusal();
+    assert_eq!(other.received_count(), 0);
 }
 
 #[test]
-fn a_node_that_was_removed_is_not_heard_until_it_is_a_member_again() {
+fn removed_node_is_ignored_until_it_is_a_member_again() {
     let (a, b) = (Node::new(b"a"), Node::new(b"b"));
-    a.knows(&[(2, &b)]);
-    b.knows(&[(1, &a)]);
-    a.hears(2, b"b");
-    b.hears(1, b"a");
-    b.forget();
+    a.set_peers(&[(2, &b)]);
+    b.set_peers(&[(1, &a)]);
+    a.wait_for_beat(2, b"b");
+    b.wait_for_beat(1, b"a");
+    b.clear_events();
     a.beats.set_peers(Peers::new()).unwrap();
-    let heard = a.heard();
+    let received = a.received_count();
     // Node b reconnects with the same key. A resumed session would wrongly let it in.
-    b.is_refused();
-    b.forget();
-    b.is_refused();
-    assert_eq!(a.heard(), heard);
-    a.forget();
-    a.knows(&[(2, &b)]);
-    a.hears(2, b"b");
+    b.wait_for_refusal();
+    b.clear_events();
+    b.wait_for_refusal();
+    assert_eq!(a.received_count(), received);
+    a.clear_events();
+    a.set_peers(&[(2, &b)]);
+    a.wait_for_beat(2, b"b");
 }
 
 #[test]
-fn two_machines_under_one_key_are_told_apart_by_their_addresses() {
+fn two_machines_with_one_key_are_distinguished_by_address() {
     let a = Node::new(b"a");
     let b = Node::new(b"b");
     let clone = Node::at(&["127.0.0.1:0"], b.identity.clone(), b"clone");
-    a.knows(&[(2, &b)]);
-    b.knows(&[(1, &a)]);
-    clone.knows(&[(1, &a)]);
-    a.hears(2, b"b");
-    a.hears(2, b"clone");
+    a.set_peers(&[(2, &b)]);
+    b.set_peers(&[(1, &a)]);
+    clone.set_peers(&[(1, &a)]);
+    a.wait_for_beat(2, b"b");
+    a.wait_for_beat(2, b"clone");
     let from_clone = clone.beats.addresses()[0];
     a.seen.wait_for("the clone's address", |event| {
         matches!(event, BeatEvent::Received(beat) if beat.address == from_clone && beat.bytes == b"clone")
     });
     // The clone must not divert any turn's datagram from the original.
     let mut whole = 0;
-    let hears_all = (0..500_u64).any(|round| {
+    let receives_all = (0..500_u64).any(|round| {
         let mut turns = 4 * round..4 * round + 4;
-        turns.clone().for_each(|turn| a.tells(2, turn));
+        turns.clone().for_each(|turn| a.send_turn(2, turn));
         std::thread::sleep(HEARTBEAT);
-        let is_whole = turns.all(|turn| !b.heard_over(turn).is_empty());
+        let is_whole = turns.all(|turn| !b.sources_of(turn).is_empty());
         whole = if is_whole { whole + 1 } else { 0 };
         whole == 40
     });
-    assert!(hears_all);
+    assert!(receives_all);
 }
 
 #[test]
-fn a_list_with_one_key_twice_is_refused_and_the_one_before_it_stays() {
+fn peer_list_with_a_duplicate_key_is_refused_and_the_old_list_stays() {
     let (a, b) = (Node::new(b"a"), Node::new(b"b"));
-    a.knows(&[(2, &b)]);
-    b.knows(&[(1, &a)]);
+    a.set_peers(&[(2, &b)]);
+    b.set_peers(&[(1, &a)]);
     let twice = Peers::from([(NodeNumber(2), b.peer()), (NodeNumber(3), b.peer())]);
     let refused = a.beats.set_peers(twice).unwrap_err();
     assert_eq!((refused.0, refused.1), (NodeNumber(2), NodeNumber(3)));
-    a.hears(2, b"b");
+    a.wait_for_beat(2, b"b");
 }
 
 #[test]
-fn a_datagram_that_no_packet_holds_is_refused_and_the_longest_one_arrives() {
+fn oversized_datagram_is_refused_and_the_longest_valid_one_arrives() {
     let (a, b) = (Node::new(b"a"), Node::new(b"b"));
-    a.knows(&[(2, &b)]);
-    b.knows(&[(1, &a)]);
+    a.set_peers(&[(2, &b)]);
+    b.set_peers(&[(1, &a)]);
     assert!(
         a.beats
             .send(NodeNumber(2), vec![0; Beats::BYTES_MAX + 1])
             .is_err()
     );
-    b.hears(1, b"a");
+    b.wait_for_beat(1, b"a");
     let longest = vec![7; Beats::BYTES_MAX];
     b.seen.wait("the longest datagram", |events| {
         // Datagrams may be lost.

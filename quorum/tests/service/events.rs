@@ -1,13 +1,13 @@
 //! The journal of a node.
 
-use super::Folder;
+use super::TestDir;
 use quorum::service::events::{Happening, Journal};
 use std::io::Write;
 use std::time::Duration;
 
-const SOON: Duration = Duration::ZERO;
+const NO_WAIT: Duration = Duration::ZERO;
 
-fn tell(journal: &Journal, text: &str) -> u64 {
+fn log_event(journal: &Journal, text: &str) -> u64 {
     journal.tell(Happening {
         kind: "node-lost",
         of: vec!["b".into()],
@@ -19,18 +19,18 @@ fn tell(journal: &Journal, text: &str) -> u64 {
 /// Returns the numbers of all available events after `after`.
 fn numbers(journal: &Journal, after: u64) -> Vec<u64> {
     let mut reader = journal.reader(after);
-    std::iter::from_fn(|| reader.next(SOON))
+    std::iter::from_fn(|| reader.next(NO_WAIT))
         .map(|event| event.number)
         .collect()
 }
 
 #[test]
-fn events_are_read_in_order_from_any_number_over_all_starts() {
-    let folder = Folder::new();
+fn events_are_read_in_order_from_any_number_across_restarts() {
+    let dir = TestDir::new();
     for start in 0..3 {
-        let journal = Journal::open(folder.path()).unwrap();
+        let journal = Journal::open(dir.path()).unwrap();
         for _ in 0..5 {
-            tell(&journal, "b is lost");
+            log_event(&journal, "b is lost");
         }
         let last = 5 * (start + 1);
         assert_eq!(numbers(&journal, 0), (1..=last).collect::<Vec<_>>());
@@ -45,34 +45,34 @@ fn events_are_read_in_order_from_any_number_over_all_starts() {
 }
 
 #[test]
-fn more_events_than_memory_holds_are_read_without_a_gap_and_the_files_are_bounded() {
-    let folder = Folder::new();
-    let journal = Journal::open(folder.path()).unwrap();
+fn old_events_are_read_from_bounded_files_without_a_gap() {
+    let dir = TestDir::new();
+    let journal = Journal::open(dir.path()).unwrap();
     let long = "x".repeat(1000);
     let mut reader = journal.reader(0);
     for number in 1..=12_000 {
-        assert_eq!(tell(&journal, &long), number);
+        assert_eq!(log_event(&journal, &long), number);
         if number % 500 == 0 {
             for wanted in number - 499..=number {
-                assert_eq!(reader.next(SOON).unwrap().number, wanted);
+                assert_eq!(reader.next(NO_WAIT).unwrap().number, wanted);
             }
         }
     }
     let from_files = numbers(&journal, 10_000);
     assert_eq!(from_files, (10_001..=12_000).collect::<Vec<_>>());
     drop((reader, journal));
-    let sizes = std::fs::read_dir(folder.path()).unwrap();
+    let sizes = std::fs::read_dir(dir.path()).unwrap();
     let sizes = sizes.map(|entry| entry.unwrap().metadata().unwrap().len());
     assert!(sizes.sum::<u64>() < 12 * 1024 * 1024);
 }
 
 #[test]
-fn a_reader_waits_for_what_comes() {
-    let folder = Folder::new();
-    let journal = Journal::open(folder.path()).unwrap();
+fn reader_waits_for_the_next_event() {
+    let dir = TestDir::new();
+    let journal = Journal::open(dir.path()).unwrap();
     let mut reader = journal.reader(0);
-    let waiting = std::thread::spawn(move || reader.next(super::BOUND));
-    tell(&journal, "here");
+    let waiting = std::thread::spawn(move || reader.next(super::TIMEOUT));
+    log_event(&journal, "here");
     let event = waiting.join().unwrap().unwrap();
     assert_eq!(
         (event.text.as_str(), event.of),
@@ -81,36 +81,36 @@ fn a_reader_waits_for_what_comes() {
 }
 
 #[test]
-fn half_a_line_and_foreign_lines_cost_nothing_but_themselves() {
-    let folder = Folder::new();
-    let journal = Journal::open(folder.path()).unwrap();
-    tell(&journal, "one");
+fn partial_and_invalid_lines_are_skipped() {
+    let dir = TestDir::new();
+    let journal = Journal::open(dir.path()).unwrap();
+    log_event(&journal, "one");
     drop(journal);
-    let path = folder.path().join("events");
+    let path = dir.path().join("events");
     let mut file = std::fs::OpenOptions::new()
         .append(true)
         .open(&path)
         .unwrap();
     file.write_all(b"\xff\xfe\n{\"number\":2,\"ti").unwrap();
-    let journal = Journal::open(folder.path()).unwrap();
-    assert_eq!(tell(&journal, "two"), 2);
+    let journal = Journal::open(dir.path()).unwrap();
+    assert_eq!(log_event(&journal, "two"), 2);
     drop(journal);
-    let journal = Journal::open(folder.path()).unwrap();
+    let journal = Journal::open(dir.path()).unwrap();
     assert_eq!(numbers(&journal, 0), [1, 2]);
 }
 
 #[test]
-fn a_journal_without_a_disk_goes_on_in_memory_and_says_so() {
-    let folder = Folder::new();
-    let journal = Journal::open(folder.path()).unwrap();
+fn journal_on_a_full_disk_continues_in_memory_and_reports_it() {
+    let dir = TestDir::new();
+    let journal = Journal::open(dir.path()).unwrap();
     // The file is opened for the first event, whose write then hits a full device.
-    std::os::unix::fs::symlink("/dev/full", folder.path().join("events")).unwrap();
-    tell(&journal, "one");
-    let until = std::time::Instant::now() + super::BOUND;
+    std::os::unix::fs::symlink("/dev/full", dir.path().join("events")).unwrap();
+    log_event(&journal, "one");
+    let until = std::time::Instant::now() + super::TIMEOUT;
     while journal.trouble().is_none() {
         assert!(std::time::Instant::now() < until);
         std::thread::yield_now();
     }
-    tell(&journal, "two");
+    log_event(&journal, "two");
     assert_eq!(numbers(&journal, 0), [1, 2]);
 }

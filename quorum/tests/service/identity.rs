@@ -1,35 +1,35 @@
 //! Keys and their files.
 
-use super::Folder;
+use super::TestDir;
 use quorum::service::identity::{Identity, IdentityError};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 
 #[test]
-fn a_node_keeps_the_key_that_it_made_and_nobody_else_reads_it() {
-    let folder = Folder::new();
-    assert!(Identity::open(folder.path()).unwrap().is_none());
-    let made = Identity::open_or_make(folder.path()).unwrap();
-    let again = Identity::open_or_make(folder.path()).unwrap();
+fn generated_key_is_persistent_and_private() {
+    let dir = TestDir::new();
+    assert!(Identity::open(dir.path()).unwrap().is_none());
+    let made = Identity::open_or_make(dir.path()).unwrap();
+    let again = Identity::open_or_make(dir.path()).unwrap();
     assert_eq!(made.fingerprint(), again.fingerprint());
     let printed = made.fingerprint().to_string();
     assert_eq!(printed.parse(), Ok(made.fingerprint()));
-    let mode = std::fs::metadata(folder.path().join("node.key")).unwrap();
+    let mode = std::fs::metadata(dir.path().join("node.key")).unwrap();
     assert_eq!(mode.permissions().mode() & 0o7777, 0o600);
-    let names = std::fs::read_dir(folder.path()).unwrap().count();
+    let names = std::fs::read_dir(dir.path()).unwrap().count();
     assert_eq!(names, 1, "nothing is left over");
-    let other = Folder::new();
+    let other = TestDir::new();
     let other = Identity::open_or_make(other.path()).unwrap();
     assert_ne!(made.fingerprint(), other.fingerprint());
 }
 
 #[test]
-fn a_key_that_is_damaged_or_open_to_others_is_refused_and_stays_as_it_is() {
-    let folder = Folder::new();
-    Identity::open_or_make(folder.path()).unwrap();
-    let path = folder.path().join("node.key");
+fn damaged_or_exposed_key_is_refused_and_left_unchanged() {
+    let dir = TestDir::new();
+    Identity::open_or_make(dir.path()).unwrap();
+    let path = dir.path().join("node.key");
     std::fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
-    let refused = Identity::open_or_make(folder.path()).unwrap_err();
+    let refused = Identity::open_or_make(dir.path()).unwrap_err();
     assert!(matches!(
         refused,
         IdentityError::Exposed { mode: 0o640, .. }
@@ -40,17 +40,17 @@ fn a_key_that_is_damaged_or_open_to_others_is_refused_and_stays_as_it_is() {
     let whole = std::fs::read(&path).unwrap();
     for damaged in [&whole[..whole.len() / 2], b"", b"hello", &[0xff; 20_000]] {
         std::fs::write(&path, damaged).unwrap();
-        let refused = Identity::open_or_make(folder.path());
+        let refused = Identity::open_or_make(dir.path());
         assert!(refused.is_err(), "{} bytes", damaged.len());
         assert_eq!(std::fs::read(&path).unwrap(), damaged);
     }
 }
 
 #[test]
-fn processes_that_make_a_key_at_once_have_the_same() {
-    let folder = Folder::new();
+fn concurrent_creators_get_the_same_key() {
+    let dir = TestDir::new();
     let fingerprints: Vec<_> = std::thread::scope(|scope| {
-        let make = || Identity::open_or_make(folder.path()).unwrap().fingerprint();
+        let make = || Identity::open_or_make(dir.path()).unwrap().fingerprint();
         let threads: Vec<_> = (0..4).map(|_| scope.spawn(make)).collect();
         threads.into_iter().map(|t| t.join().unwrap()).collect()
     });

@@ -1,6 +1,6 @@
 //! New nodes and their invitations.
 
-use super::{Seen, new_identity};
+use super::{Recorder, new_identity};
 use quorum::arbiter::now;
 use quorum::service::comms::{JoinError, RecordEvent, Records, join};
 use quorum::service::identity::Identity;
@@ -8,31 +8,31 @@ use quorum::service::invite::{Invitations, Token};
 use std::sync::Arc;
 use std::time::Duration;
 
-const QUARTER: Duration = Duration::from_secs(900);
-const BOUND: Duration = super::BOUND;
+const QUARTER_HOUR: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = super::TIMEOUT;
 
 /// A member that admits any invited joiner whose request is "please".
 struct Member {
     identity: Arc<Identity>,
     records: Records,
     invitations: Invitations,
-    guests: Seen<String>,
+    joiners: Recorder<String>,
 }
 
 impl Member {
     fn new() -> Self {
         let identity = new_identity();
         let invitations = Invitations::default();
-        let guests = Seen::new();
-        let seen = guests.clone();
+        let joiners = Recorder::new();
+        let seen = joiners.clone();
         let listen = ["127.0.0.1:0".parse().unwrap()];
         let records = Records::start(&identity, &listen, &invitations, move |event| {
-            if let RecordEvent::Guest(guest) = event {
-                seen.tell(guest.fingerprint().to_string());
-                if guest.request() == b"please" {
-                    guest.welcome(b"welcome".to_vec());
+            if let RecordEvent::Guest(joiner) = event {
+                seen.push(joiner.fingerprint().to_string());
+                if joiner.request() == b"please" {
+                    joiner.welcome(b"welcome".to_vec());
                 } else {
-                    guest.refuse("say please");
+                    joiner.refuse("say please");
                 }
             }
         });
@@ -40,7 +40,7 @@ impl Member {
             identity,
             records: records.unwrap(),
             invitations,
-            guests,
+            joiners,
         }
     }
 
@@ -62,39 +62,40 @@ fn all_nodes_of_a_cluster_join_at_once() {
     const ALL: usize = 64;
     let identity = new_identity();
     let invitations = Invitations::default();
-    let (guests, came) = std::sync::mpsc::channel();
+    let (joiners, arrivals) = std::sync::mpsc::channel();
     let listen = ["127.0.0.1:0".parse().unwrap()];
     let records = Records::start(&identity, &listen, &invitations, move |event| {
-        if let RecordEvent::Guest(guest) = event {
-            let _ended = guests.send(guest);
+        if let RecordEvent::Guest(joiner) = event {
+            let _ended = joiners.send(joiner);
         }
     });
     let records = records.unwrap();
     let joins = |within: Duration| {
         let addresses = records.addresses().to_vec();
-        let token = invitations.invite(now(), QUARTER, addresses, identity.fingerprint());
+        let token = invitations.invite(now(), QUARTER_HOUR, addresses, identity.fingerprint());
         let (node, token) = (new_identity(), token.unwrap());
         move || join(&node, &token, b"please", within)
     };
     std::thread::scope(|scope| {
-        let patient = || {
-            let join = joins(BOUND);
+        let spawn_join = || {
+            let join = joins(TIMEOUT);
             // A failure would otherwise show only as a joiner that never arrived.
             scope.spawn(move || join().expect("it is let in"))
         };
-        let all: Vec<_> = (0..ALL).map(|_| patient()).collect();
+        let all: Vec<_> = (0..ALL).map(|_| spawn_join()).collect();
         let waiting: Vec<_> = (0..ALL)
-            .map(|_| came.recv_timeout(BOUND).unwrap())
+            .map(|_| arrivals.recv_timeout(TIMEOUT).unwrap())
             .collect();
-        let last = patient();
+        let last = spawn_join();
         // A joiner learns that it has to wait only if its timeout outlasts one handshake.
-        let mut patiences = (0..6).map(|doublings| Duration::from_millis(300 << doublings));
+        let mut timeouts = (0..6).map(|doublings| Duration::from_millis(300 << doublings));
         let is_crowded = |within| matches!(joins(within)().unwrap_err(), JoinError::Crowded);
-        assert!(patiences.any(is_crowded));
-        for guest in waiting {
-            guest.welcome(b"welcome".to_vec());
+        assert!(timeouts.any(is_crowded));
+        for joiner in waiting {
+            joiner.welcome(b"welcome".to_vec());
         }
-        came.recv_timeout(BOUND)
+        arrivals
+            .recv_timeout(TIMEOUT)
             .unwrap()
             .welcome(b"welcome".to_vec());
         for one in all.into_iter().chain([last]) {
@@ -104,7 +105,7 @@ fn all_nodes_of_a_cluster_join_at_once() {
 }
 
 #[track_caller]
-fn refused(result: Result<Vec<u8>, JoinError>, why: &str) {
+fn assert_refused(result: Result<Vec<u8>, JoinError>, why: &str) {
     let error = result.unwrap_err();
     assert!(matches!(error, JoinError::Refused(_)), "{error:?}");
     assert!(error.to_string().contains(why), "{error}");
@@ -113,80 +114,80 @@ fn refused(result: Result<Vec<u8>, JoinError>, why: &str) {
 #[test]
 fn an_invited_node_gets_one_answer_and_the_member_learns_its_key() {
     let member = Member::new();
-    let token = member.invite(QUARTER);
+    let token = member.invite(QUARTER_HOUR);
     let node = new_identity();
-    assert_eq!(join(&node, &token, b"please", BOUND).unwrap(), b"welcome");
+    assert_eq!(join(&node, &token, b"please", TIMEOUT).unwrap(), b"welcome");
     let fingerprint = node.fingerprint().to_string();
     member
-        .guests
-        .wait_for("the guest", |guest| *guest == fingerprint);
-    refused(join(&node, &token, b"now", BOUND), "say please");
+        .joiners
+        .wait_for("the guest", |joiner| *joiner == fingerprint);
+    assert_refused(join(&node, &token, b"now", TIMEOUT), "say please");
 }
 
 #[test]
-fn an_invitation_that_is_used_or_too_old_lets_nobody_in() {
+fn used_or_expired_invitation_is_refused() {
     let member = Member::new();
-    let used = member.invite(QUARTER);
-    join(&new_identity(), &used, b"please", BOUND).unwrap();
-    refused(
-        join(&new_identity(), &used, b"please", BOUND),
+    let used = member.invite(QUARTER_HOUR);
+    join(&new_identity(), &used, b"please", TIMEOUT).unwrap();
+    assert_refused(
+        join(&new_identity(), &used, b"please", TIMEOUT),
         "another node",
     );
     let old = member.invite(Duration::ZERO);
-    refused(join(&new_identity(), &old, b"please", BOUND), "too old");
-    assert_eq!(member.guests.count(|_| true), 1);
+    assert_refused(join(&new_identity(), &old, b"please", TIMEOUT), "too old");
+    assert_eq!(member.joiners.count(|_| true), 1);
 }
 
 #[test]
-fn a_member_that_has_invited_nobody_lets_no_stranger_through_its_handshake() {
+fn member_without_invitations_rejects_unknown_keys_in_the_handshake() {
     let (inviting, other) = (Member::new(), Member::new());
     let elsewhere = inviting
         .invitations
         .invite(
             now(),
-            QUARTER,
+            QUARTER_HOUR,
             other.records.addresses().to_vec(),
             other.identity.fingerprint(),
         )
         .unwrap();
-    refused(
-        join(&new_identity(), &elsewhere, b"please", BOUND),
+    assert_refused(
+        join(&new_identity(), &elsewhere, b"please", TIMEOUT),
         "make a new one",
     );
-    other.invite(QUARTER);
-    refused(
-        join(&new_identity(), &elsewhere, b"please", BOUND),
+    other.invite(QUARTER_HOUR);
+    assert_refused(
+        join(&new_identity(), &elsewhere, b"please", TIMEOUT),
         "no such invitation",
     );
-    assert_eq!(other.guests.count(|_| true), 0);
+    assert_eq!(other.joiners.count(|_| true), 0);
 }
 
 #[test]
-fn the_secret_is_shown_to_nobody_but_the_node_that_invited() {
+fn secret_is_sent_only_to_the_inviting_node() {
     let (inviting, other) = (Member::new(), Member::new());
     let addresses = other.records.addresses().to_vec();
-    other.invite(QUARTER);
+    other.invite(QUARTER_HOUR);
     let fingerprint = inviting.identity.fingerprint();
     let token = inviting
         .invitations
-        .invite(now(), QUARTER, addresses, fingerprint);
-    let error = join(&new_identity(), &token.unwrap(), b"please", BOUND).unwrap_err();
+        .invite(now(), QUARTER_HOUR, addresses, fingerprint);
+    let error = join(&new_identity(), &token.unwrap(), b"please", TIMEOUT).unwrap_err();
     assert!(matches!(error, JoinError::WrongNode(_)), "{error:?}");
-    assert_eq!(other.guests.count(|_| true), 0);
+    assert_eq!(other.joiners.count(|_| true), 0);
 }
 
 #[test]
-fn a_request_that_is_too_long_is_refused_before_anybody_is_called() {
+fn oversized_request_is_refused_before_connecting() {
     let member = Member::new();
-    let token = member.invite(QUARTER);
-    let error = join(&new_identity(), &token, &[0; 100_000], BOUND).unwrap_err();
+    let token = member.invite(QUARTER_HOUR);
+    let error = join(&new_identity(), &token, &[0; 100_000], TIMEOUT).unwrap_err();
     assert!(matches!(error, JoinError::TooLong), "{error:?}");
 }
 
 #[test]
-fn a_cluster_that_does_not_answer_is_named_by_its_addresses() {
+fn error_for_an_unreachable_cluster_names_its_addresses() {
     let member = Member::new();
-    let token = member.invite(QUARTER);
+    let token = member.invite(QUARTER_HOUR);
     let address = member.records.addresses()[0].to_string();
     drop(member);
     let error = join(

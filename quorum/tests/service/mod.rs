@@ -26,12 +26,12 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 /// A timeout longer than anything takes on the slowest host.
-const BOUND: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A temporary directory that is removed when the test ends.
-struct Folder(PathBuf);
+struct TestDir(PathBuf);
 
-impl Folder {
+impl TestDir {
     fn new() -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -46,32 +46,32 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _best_effort = std::fs::remove_dir_all(&self.0);
     }
 }
 
 fn new_identity() -> Arc<Identity> {
-    let folder = Folder::new();
-    Arc::new(Identity::open_or_make(folder.path()).unwrap())
+    let dir = TestDir::new();
+    Arc::new(Identity::open_or_make(dir.path()).unwrap())
 }
 
 /// Collects the events that a callback receives, so that a test can wait for them.
-struct Seen<T>(Arc<(Mutex<Vec<T>>, Condvar)>);
+struct Recorder<T>(Arc<(Mutex<Vec<T>>, Condvar)>);
 
-impl<T> Clone for Seen<T> {
+impl<T> Clone for Recorder<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T: std::fmt::Debug> Seen<T> {
+impl<T: std::fmt::Debug> Recorder<T> {
     fn new() -> Self {
         Self(Arc::new((Mutex::new(Vec::new()), Condvar::new())))
     }
 
-    fn tell(&self, event: T) {
+    fn push(&self, event: T) {
         self.0.0.lock().unwrap().push(event);
         self.0.1.notify_all();
     }
@@ -84,7 +84,7 @@ impl<T: std::fmt::Debug> Seen<T> {
 
     /// Waits until `found` returns a value for the collected events.
     fn wait<R>(&self, what: &str, mut found: impl FnMut(&mut Vec<T>) -> Option<R>) -> R {
-        let until = Instant::now() + BOUND;
+        let until = Instant::now() + TIMEOUT;
         let mut events = self.0.0.lock().unwrap();
         loop {
             if let Some(result) = found(&mut events) {

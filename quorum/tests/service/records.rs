@@ -1,6 +1,6 @@
 //! Messages between nodes.
 
-use super::{Seen, new_identity};
+use super::{Recorder, new_identity};
 use quorum::service::comms::{NotSent, Peer, Peers, RecordEvent, Records};
 use quorum::service::identity::Identity;
 use quorum::service::invite::Invitations;
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 struct Node {
     identity: Arc<Identity>,
     records: Records,
-    seen: Seen<RecordEvent>,
+    seen: Recorder<RecordEvent>,
     /// Holding this lock stalls the node's handling of received messages.
     gate: Arc<Mutex<()>>,
 }
@@ -20,7 +20,7 @@ const B: NodeNumber = NodeNumber(2);
 
 impl Node {
     fn with(identity: Arc<Identity>) -> Self {
-        let seen = Seen::new();
+        let seen = Recorder::new();
         let gate = Arc::new(Mutex::new(()));
         let (events, entry) = (seen.clone(), gate.clone());
         let listen = ["127.0.0.1:0".parse().unwrap()];
@@ -28,7 +28,7 @@ impl Node {
             if matches!(event, RecordEvent::Received { .. }) {
                 drop(entry.lock().unwrap());
             }
-            events.tell(event);
+            events.push(event);
         };
         let records = Records::start(&identity, &listen, &Invitations::default(), on_event);
         Self {
@@ -41,14 +41,14 @@ impl Node {
 
     fn pair() -> (Self, Self) {
         let (a, b) = (Self::with(new_identity()), Self::with(new_identity()));
-        a.knows(B, &b);
-        b.knows(A, &a);
-        a.is_up(B);
-        b.is_up(A);
+        a.set_peer(B, &b);
+        b.set_peer(A, &a);
+        a.wait_until_up(B);
+        b.wait_until_up(A);
         (a, b)
     }
 
-    fn knows(&self, number: NodeNumber, other: &Self) {
+    fn set_peer(&self, number: NodeNumber, other: &Self) {
         let peer = Peer {
             fingerprint: other.identity.fingerprint(),
             addresses: other.records.addresses().to_vec(),
@@ -58,7 +58,7 @@ impl Node {
             .unwrap();
     }
 
-    fn is_up(&self, with: NodeNumber) {
+    fn wait_until_up(&self, with: NodeNumber) {
         self.seen.wait("a link", |events| {
             let up = |event: &RecordEvent| matches!(event, RecordEvent::Up { to } if *to == with);
             let place = events.iter().position(up)?;
@@ -67,14 +67,14 @@ impl Node {
         });
     }
 
-    fn is_down(&self) {
+    fn wait_until_down(&self) {
         self.seen.wait_for("the end of a link", |event| {
             matches!(event, RecordEvent::Down { .. })
         });
     }
 
     /// Waits for `count` messages, and takes them.
-    fn receives(&self, count: usize) -> Vec<Vec<u8>> {
+    fn receive(&self, count: usize) -> Vec<Vec<u8>> {
         self.seen.wait("messages", |events| {
             let is_message = |event: &RecordEvent| matches!(event, RecordEvent::Received { .. });
             if events.iter().filter(|event| is_message(event)).count() < count {
@@ -91,7 +91,7 @@ impl Node {
 }
 
 #[test]
-fn messages_arrive_whole_and_in_order_short_ones_and_the_longest() {
+fn messages_of_any_size_arrive_intact_and_in_order() {
     let (a, b) = Node::pair();
     let mut sent: Vec<Vec<u8>> = (0..2000_u32).map(|n| n.to_be_bytes().to_vec()).collect();
     sent.insert(1000, vec![7; Records::BYTES_MAX]);
@@ -99,13 +99,13 @@ fn messages_arrive_whole_and_in_order_short_ones_and_the_longest() {
     for message in &sent {
         a.records.send(B, message.clone()).unwrap();
     }
-    assert!(b.receives(sent.len()) == sent);
+    assert!(b.receive(sent.len()) == sent);
     b.records.send(A, b"thanks".to_vec()).unwrap();
-    assert_eq!(a.receives(1), [b"thanks"]);
+    assert_eq!(a.receive(1), [b"thanks"]);
 }
 
 #[test]
-fn a_message_that_is_too_long_or_for_nobody_is_refused_at_once() {
+fn oversized_or_unroutable_message_is_refused_at_once() {
     let (a, _b) = Node::pair();
     let too_long = vec![0; Records::BYTES_MAX + 1];
     let refused = a.records.send(B, too_long);
@@ -117,7 +117,7 @@ fn a_message_that_is_too_long_or_for_nobody_is_refused_at_once() {
 }
 
 #[test]
-fn a_slow_node_fills_its_outbox_and_no_more_and_tells_when_there_is_room() {
+fn outbox_for_a_slow_peer_is_bounded_and_reports_free_space() {
     let (a, b) = Node::pair();
     let message = vec![1; 1024 * 1024];
     let mut sent = 0;
@@ -136,35 +136,35 @@ fn a_slow_node_fills_its_outbox_and_no_more_and_tells_when_there_is_room() {
     a.seen
         .wait_for("room", |event| matches!(event, RecordEvent::Room { .. }));
     a.records.send(B, b"last".to_vec()).unwrap();
-    let received = b.receives(sent + 1);
+    let received = b.receive(sent + 1);
     assert_eq!(received.last().unwrap(), b"last");
 }
 
 #[test]
-fn a_link_is_dialled_anew_when_somebody_asks_and_after_the_other_was_started_again() {
+fn link_reconnects_on_request_and_after_a_peer_restart() {
     let (a, b) = Node::pair();
     a.records.redial(B);
-    a.is_down();
-    a.is_up(B);
+    a.wait_until_down();
+    a.wait_until_up(B);
     a.records.send(B, b"one".to_vec()).unwrap();
-    assert_eq!(b.receives(1), [b"one"]);
+    assert_eq!(b.receive(1), [b"one"]);
 
     let identity = b.identity.clone();
     drop(b);
-    a.is_down();
+    a.wait_until_down();
     let b = Node::with(identity);
-    a.knows(B, &b);
-    b.knows(A, &a);
-    a.is_up(B);
+    a.set_peer(B, &b);
+    b.set_peer(A, &a);
+    a.wait_until_up(B);
     a.records.send(B, b"two".to_vec()).unwrap();
-    assert_eq!(b.receives(1), [b"two"]);
+    assert_eq!(b.receive(1), [b"two"]);
 }
 
 #[test]
 fn a_node_that_was_removed_loses_its_links_and_is_refused() {
     let (a, b) = Node::pair();
     b.records.send(A, b"before".to_vec()).unwrap();
-    a.receives(1);
+    a.receive(1);
     a.records.set_peers(Peers::new()).unwrap();
     b.seen.wait_for("a refusal", |event| {
         matches!(event, RecordEvent::Refused { node: A, .. })

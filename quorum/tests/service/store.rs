@@ -1,6 +1,6 @@
 //! Tests of the database replica on a node's disk.
 
-use super::{Folder, Seen};
+use super::{Recorder, TestDir};
 use quorum::service::store::{Store, StoreNotice, StoreWriter};
 use quorum_core::database::{Database, Effect, Transaction, Value, What};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
@@ -46,65 +46,65 @@ fn fill(store: &mut Store, database: &mut Database, cluster: ClusterId, texts: &
     }
 }
 
-fn open(folder: &Folder) -> (Store, Database, Vec<StoreNotice>) {
-    let (store, copy, notices) = Store::open(folder.path(), Some(CLUSTER)).unwrap();
-    (store, copy.database().clone(), notices)
+fn open(dir: &TestDir) -> (Store, Database, Vec<StoreNotice>) {
+    let (store, replica, notices) = Store::open(dir.path(), Some(CLUSTER)).unwrap();
+    (store, replica.database().clone(), notices)
 }
 
 #[test]
-fn a_copy_is_what_it_was_after_any_number_of_starts() {
-    let folder = Folder::new();
+fn replica_survives_repeated_restarts() {
+    let dir = TestDir::new();
     for _ in 0..3 {
-        let (mut store, mut database, notices) = open(&folder);
+        let (mut store, mut database, notices) = open(&dir);
         assert_eq!(notices, []);
         fill(&mut store, &mut database, CLUSTER, &["one", "two", "three"]);
-        let (_, read, _) = open(&folder);
+        let (_, read, _) = open(&dir);
         assert_eq!(read, database);
     }
-    assert_eq!(open(&folder).1.position().place, 9);
+    assert_eq!(open(&dir).1.position().place, 9);
 }
 
 #[test]
-fn many_transactions_take_a_bounded_file() {
-    let folder = Folder::new();
-    let (mut store, mut database, _) = open(&folder);
+fn file_stays_bounded_over_many_transactions() {
+    let dir = TestDir::new();
+    let (mut store, mut database, _) = open(&dir);
     let long = "x".repeat(60_000);
     for _ in 0..100 {
         fill(&mut store, &mut database, CLUSTER, &[&long]);
     }
-    let file = std::fs::metadata(folder.path().join("database")).unwrap();
+    let file = std::fs::metadata(dir.path().join("database")).unwrap();
     assert!(file.len() < 5 * 1024 * 1024, "{}", file.len());
-    assert_eq!(open(&folder).1, database);
+    assert_eq!(open(&dir).1, database);
 }
 
 #[test]
-fn a_record_that_was_being_written_at_a_crash_ends_the_copy() {
-    let folder = Folder::new();
-    let (mut store, mut database, _) = open(&folder);
+fn torn_last_record_is_ignored() {
+    let dir = TestDir::new();
+    let (mut store, mut database, _) = open(&dir);
     fill(&mut store, &mut database, CLUSTER, &["one", "two"]);
-    let path = folder.path().join("database");
+    let path = dir.path().join("database");
     let whole = std::fs::read(&path).unwrap();
     fill(&mut store, &mut database, CLUSTER, &["three"]);
     let longer = std::fs::read(&path).unwrap();
     for end in whole.len()..longer.len() {
         std::fs::write(&path, &longer[..end]).unwrap();
-        let (_, read, notices) = open(&folder);
+        let (_, read, notices) = open(&dir);
         assert_eq!((read.position().place, notices), (2, vec![]));
     }
 }
 
 #[test]
-fn a_damaged_copy_is_set_aside_and_the_one_before_it_is_used() {
-    let folder = Folder::new();
-    let (mut store, mut database, _) = open(&folder);
+fn damaged_replica_is_set_aside_and_the_previous_one_is_used() {
+    let dir = TestDir::new();
+    let (mut store, mut database, _) = open(&dir);
     fill(&mut store, &mut database, CLUSTER, &["one"]);
     store.replace(&database).unwrap();
     fill(&mut store, &mut database, CLUSTER, &["two"]);
-    let path = folder.path().join("database");
+    let path = dir.path().join("database");
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[30] ^= 1;
     std::fs::write(&path, &bytes).unwrap();
-    let (_, read, notices) = open(&folder);
+    let (_, read, notices) = open(&dir);
     assert_eq!(read.position().place, 1);
     let [
         StoreNotice::SetAside { path: aside, .. },
@@ -117,12 +117,12 @@ fn a_damaged_copy_is_set_aside_and_the_one_before_it_is_used() {
 }
 
 #[test]
-fn a_copy_of_another_cluster_or_of_a_later_version_is_set_aside_and_kept() {
-    let folder = Folder::new();
-    let (mut store, copy, _) = Store::open(folder.path(), None).unwrap();
-    let mut database = copy.database().clone();
+fn replica_of_another_cluster_or_a_later_version_is_set_aside() {
+    let dir = TestDir::new();
+    let (mut store, replica, _) = Store::open(dir.path(), None).unwrap();
+    let mut database = replica.database().clone();
     fill(&mut store, &mut database, ClusterId([8; 16]), &["foreign"]);
-    let path = folder.path().join("database");
+    let path = dir.path().join("database");
     for (bytes, word) in [
         (std::fs::read(&path).unwrap(), "belongs to cluster 0808"),
         (b"qctldb 2\nwhatever".to_vec(), "later version"),
@@ -130,7 +130,7 @@ fn a_copy_of_another_cluster_or_of_a_later_version_is_set_aside_and_kept() {
         (Vec::new(), "no copy"),
     ] {
         std::fs::write(&path, &bytes).unwrap();
-        let (_, read, notices) = open(&folder);
+        let (_, read, notices) = open(&dir);
         assert_eq!(read, Database::new());
         let [StoreNotice::SetAside { path: aside, why }] = &notices[..] else {
             panic!("{notices:?}");
@@ -141,58 +141,54 @@ fn a_copy_of_another_cluster_or_of_a_later_version_is_set_aside_and_kept() {
 }
 
 #[test]
-fn a_full_file_system_is_told_once_and_loses_nothing() {
-    let folder = Folder::new();
-    let (mut store, mut database, _) = open(&folder);
+fn full_file_system_is_reported_and_loses_nothing() {
+    let dir = TestDir::new();
+    let (mut store, mut database, _) = open(&dir);
     fill(&mut store, &mut database, CLUSTER, &["one"]);
     drop(store);
     // Every write to this path fails with a full device.
-    let new = folder.path().join("database.new");
+    let new = dir.path().join("database.new");
     std::os::unix::fs::symlink("/dev/full", &new).unwrap();
-    let (store, same, _) = open(&folder);
+    let (store, same, _) = open(&dir);
     assert_eq!(same, database);
-    let seen = Seen::new();
+    let seen = Recorder::new();
     let notices = seen.clone();
-    let on_notice = move |notice| notices.tell(notice);
-    let mut keeper = StoreWriter::start(store, same, on_notice).unwrap();
+    let on_notice = move |notice| notices.push(notice);
+    let mut writer = StoreWriter::start(store, same, on_notice).unwrap();
     let record = next(&database, CLUSTER, "two");
     database.follow(record.transaction()).unwrap();
-    keeper.follow(&record, &database);
+    writer.follow(&record, &database);
     seen.wait_for(
         "the full disk",
         |notice| matches!(notice, StoreNotice::NotKept { why, .. } if why.contains("space")),
     );
-    assert_eq!(
-        open(&folder).1.position().place,
-        1,
-        "what was there is there"
-    );
+    assert_eq!(open(&dir).1.position().place, 1, "what was there is there");
     seen.wait_for("room again", |notice| *notice == StoreNotice::KeptAgain);
-    assert_eq!(open(&folder).1, database);
+    assert_eq!(open(&dir).1, database);
 }
 
 #[test]
-fn a_keeper_has_written_everything_when_it_ends() {
-    let folder = Folder::new();
-    let (store, mut database, _) = open(&folder);
-    let mut keeper =
+fn writer_has_stored_everything_when_it_finishes() {
+    let dir = TestDir::new();
+    let (store, mut database, _) = open(&dir);
+    let mut writer =
         StoreWriter::start(store, database.clone(), |notice| panic!("{notice:?}")).unwrap();
     for number in 0..5000 {
         let record = next(&database, CLUSTER, &number.to_string());
         database.follow(record.transaction()).unwrap();
-        keeper.follow(&record, &database);
+        writer.follow(&record, &database);
     }
-    keeper.finish(&database);
-    assert_eq!(open(&folder).1, database);
+    writer.finish(&database);
+    assert_eq!(open(&dir).1, database);
 }
 
 #[test]
-fn a_copy_with_more_than_the_cluster_has_is_set_aside() {
-    let folder = Folder::new();
-    let (mut store, mut database, _) = open(&folder);
+fn diverged_replica_is_set_aside() {
+    let dir = TestDir::new();
+    let (mut store, mut database, _) = open(&dir);
     fill(&mut store, &mut database, CLUSTER, &["apart"]);
     let notice = store.set_aside("the cluster does not know 1.1").unwrap();
     assert!(matches!(notice, Some(StoreNotice::SetAside { .. })));
     assert_eq!(store.set_aside("again").unwrap(), None);
-    assert_eq!(open(&folder).1, Database::new());
+    assert_eq!(open(&dir).1, Database::new());
 }

@@ -42,7 +42,7 @@ struct Shared {
 }
 
 /// The duration of a hang. A century stands in for "forever", and overflows no clock.
-const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
+const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 impl<D: Device> Fault<D> {
     /// Wraps the device with this schedule.
@@ -150,7 +150,7 @@ impl<D: Device> Device for Fault<D> {
                 completion
             }
             Action::Hang => {
-                (self.pause)(FOR_EVER);
+                (self.pause)(FOREVER);
                 Err(DeviceError::TimedOut)
             }
             Action::Sense { key, asc, ascq } => Ok(refused(
@@ -224,7 +224,7 @@ impl<D: Device> Device for Fault<D> {
                 done
             }
             Action::Hang => {
-                (self.pause)(FOR_EVER);
+                (self.pause)(FOREVER);
                 Err(DeviceError::TimedOut.into())
             }
             Action::Lie => Ok(()),
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
     use std::sync::{Arc, Mutex};
 
-    const BOUND: Duration = Duration::from_secs(1);
+    const TIMEOUT: Duration = Duration::from_secs(1);
 
     /// Returns the results, the number of commands that reached the device, and the total pause.
     fn run(schedule: &str, times: usize) -> (Vec<String>, usize, Duration) {
@@ -272,7 +272,7 @@ mod tests {
         let answers = (0..times)
             .map(|_| {
                 let mut buffer = [0xff; 8];
-                match fault.execute(&cdb, Data::In(&mut buffer), BOUND) {
+                match fault.execute(&cdb, Data::In(&mut buffer), TIMEOUT) {
                     Ok(done) => format!(
                         "{} {}",
                         done.status,
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_scheduled_passes_through() {
+    fn command_without_a_matching_rule_passes_through() {
         assert_eq!(run("on WRITE: drop", 1).0, ["GOOD 12345678"]);
     }
 
@@ -309,11 +309,11 @@ mod tests {
                 DeviceError::TimedOut.to_string()
             ]
         );
-        assert_eq!((reached, waited), (1, 2 * BOUND));
+        assert_eq!((reached, waited), (1, 2 * TIMEOUT));
     }
 
     #[test]
-    fn after_a_hang_nothing_answers() {
+    fn all_commands_time_out_after_a_hang() {
         let (answers, reached, _) = run("at 2: hang", 3);
         assert_eq!(answers[0], "GOOD 12345678");
         assert_eq!(
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lie_is_good_with_zeros_and_reaches_nothing() {
+    fn lie_returns_good_and_zeros_without_reaching_the_device() {
         let (answers, reached, _) = run("any: lie", 1);
         assert_eq!(answers, ["GOOD \0\0\0\0\0\0\0\0"]);
         assert_eq!(reached, 0);
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_wrapper_cannot_do_is_refused_at_the_start() {
+    fn unsupported_rule_is_refused_up_front() {
         let error = Fault::new(
             Scripted::good(b""),
             "on TUR: power-cycle".parse().unwrap(),

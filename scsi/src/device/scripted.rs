@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// One scripted reply.
 #[derive(Clone, Debug)]
-pub(crate) enum Say {
+pub(crate) enum ScriptedReply {
     /// GOOD and these bytes.
     Good(Vec<u8>),
     /// CHECK CONDITION with this sense.
@@ -23,35 +23,35 @@ pub(crate) enum Say {
 }
 
 /// The received commands: each CDB and its outgoing data, in hexadecimal.
-pub(crate) type Asked = Arc<Mutex<Vec<String>>>;
+pub(crate) type CommandLog = Arc<Mutex<Vec<String>>>;
 
 /// Replies from a script, and repeats the last reply once the script is exhausted.
 pub(crate) struct Scripted {
-    script: VecDeque<Say>,
-    last: Say,
-    asked: Asked,
+    script: VecDeque<ScriptedReply>,
+    last: ScriptedReply,
+    commands: CommandLog,
     count: Arc<Mutex<usize>>,
 }
 
 impl Scripted {
     /// Creates a device that always replies GOOD with these bytes.
     pub(crate) fn good(bytes: &[u8]) -> Self {
-        Self::new([Say::Good(bytes.to_vec())])
+        Self::new([ScriptedReply::Good(bytes.to_vec())])
     }
 
     /// Creates a device with these replies, the last of which repeats forever.
-    pub(crate) fn new(script: impl IntoIterator<Item = Say>) -> Self {
+    pub(crate) fn new(script: impl IntoIterator<Item = ScriptedReply>) -> Self {
         Self {
             script: script.into_iter().collect(),
-            last: Say::Good(Vec::new()),
-            asked: Asked::default(),
+            last: ScriptedReply::Good(Vec::new()),
+            commands: CommandLog::default(),
             count: Arc::default(),
         }
     }
 
     /// Returns a shared handle to the received commands.
-    pub(crate) fn asked(&self) -> Asked {
-        Arc::clone(&self.asked)
+    pub(crate) fn commands(&self) -> CommandLog {
+        Arc::clone(&self.commands)
     }
 
     /// Returns a shared handle to the number of received commands.
@@ -59,9 +59,9 @@ impl Scripted {
         Arc::clone(&self.count)
     }
 
-    fn next(&mut self) -> Say {
-        if let Some(say) = self.script.pop_front() {
-            self.last = say;
+    fn next(&mut self) -> ScriptedReply {
+        if let Some(reply) = self.script.pop_front() {
+            self.last = reply;
         }
         self.last.clone()
     }
@@ -90,9 +90,9 @@ impl Device for Scripted {
             }),
             Data::None | Data::In(_) => String::new(),
         };
-        self.asked.lock().unwrap().push(format!("{cdb:?}{out}"));
+        self.commands.lock().unwrap().push(format!("{cdb:?}{out}"));
         match self.next() {
-            Say::Good(bytes) => {
+            ScriptedReply::Good(bytes) => {
                 let transferred = match data {
                     Data::In(buffer) => {
                         let length = buffer.len().min(bytes.len());
@@ -104,12 +104,12 @@ impl Device for Scripted {
                 };
                 Ok(completion(Status::GOOD, None, transferred))
             }
-            Say::Sense(key, asc, ascq) => {
+            ScriptedReply::Sense(key, asc, ascq) => {
                 let sense = Sense::new(key, asc, ascq);
                 Ok(completion(Status::CHECK_CONDITION, Some(sense), 0))
             }
-            Say::Status(status) => Ok(completion(status, None, 0)),
-            Say::Error(error) => Err(error),
+            ScriptedReply::Status(status) => Ok(completion(status, None, 0)),
+            ScriptedReply::Error(error) => Err(error),
         }
     }
 
@@ -120,15 +120,15 @@ impl Device for Scripted {
         _bound: Duration,
     ) -> Result<(), ResetError> {
         *self.count.lock().unwrap() += 1;
-        self.asked
+        self.commands
             .lock()
             .unwrap()
             .push(format!("reset {scope:?} escalate={escalate}"));
         match self.next() {
-            Say::Good(_) => Ok(()),
-            Say::Sense(..) => Err(ResetError::Failed("the script says so".to_owned())),
-            Say::Status(_) => Err(ResetError::Unsupported),
-            Say::Error(error) => Err(error.into()),
+            ScriptedReply::Good(_) => Ok(()),
+            ScriptedReply::Sense(..) => Err(ResetError::Failed("the script says so".to_owned())),
+            ScriptedReply::Status(_) => Err(ResetError::Unsupported),
+            ScriptedReply::Error(error) => Err(error.into()),
         }
     }
 }

@@ -76,13 +76,13 @@ impl<D: Device> Trace<D> {
         }
     }
 
-    fn tell(&mut self, began: Duration, what: Traced) {
+    fn emit(&mut self, began: Duration, what: Traced) {
         let took = (self.clock)().saturating_sub(began);
         (self.listener)(&TraceRecord { began, took, what });
     }
 }
 
-fn cut(bytes: &[u8]) -> (Vec<u8>, usize) {
+fn truncated(bytes: &[u8]) -> (Vec<u8>, usize) {
     (bytes[..bytes.len().min(DATA_MAX)].to_vec(), bytes.len())
 }
 
@@ -102,17 +102,17 @@ impl<D: Device> Device for Trace<D> {
             }
             Data::Out(bytes) => {
                 let outcome = self.device.execute(cdb, Data::Out(bytes), bound);
-                (cut(bytes), nothing(), outcome)
+                (truncated(bytes), nothing(), outcome)
             }
             Data::In(buffer) => {
                 let outcome = self.device.execute(cdb, Data::In(buffer), bound);
                 let arrived = outcome
                     .as_ref()
                     .map_or(0, |done| done.transferred.min(buffer.len()));
-                (nothing(), cut(&buffer[..arrived]), outcome)
+                (nothing(), truncated(&buffer[..arrived]), outcome)
             }
         };
-        self.tell(
+        self.emit(
             began,
             Traced::Command {
                 cdb: *cdb,
@@ -132,13 +132,13 @@ impl<D: Device> Device for Trace<D> {
     ) -> Result<(), ResetError> {
         let began = (self.clock)();
         let outcome = self.device.reset(scope, escalate, bound);
-        let told = outcome.clone();
-        self.tell(
+        let recorded = outcome.clone();
+        self.emit(
             began,
             Traced::Reset {
                 scope,
                 escalate,
-                outcome: told,
+                outcome: recorded,
             },
         );
         outcome
@@ -147,8 +147,8 @@ impl<D: Device> Device for Trace<D> {
     fn clear_task_set(&mut self, bound: Duration) -> Result<(), ResetError> {
         let began = (self.clock)();
         let outcome = self.device.clear_task_set(bound);
-        let told = outcome.clone();
-        self.tell(began, Traced::ClearTaskSet { outcome: told });
+        let recorded = outcome.clone();
+        self.emit(began, Traced::ClearTaskSet { outcome: recorded });
         outcome
     }
 }
@@ -202,17 +202,17 @@ impl fmt::Display for TraceRecord {
             } => {
                 let escalating = if *escalate { ", escalating" } else { "" };
                 write!(f, "reset {scope:?}{escalating}: ")?;
-                ended(f, outcome, micros)
+                write_outcome(f, outcome, micros)
             }
             Traced::ClearTaskSet { outcome } => {
                 write!(f, "clear task set: ")?;
-                ended(f, outcome, micros)
+                write_outcome(f, outcome, micros)
             }
         }
     }
 }
 
-fn ended(
+fn write_outcome(
     f: &mut fmt::Formatter<'_>,
     outcome: &Result<(), ResetError>,
     micros: u128,
@@ -225,25 +225,25 @@ fn ended(
 
 #[cfg(test)]
 mod tests {
-    use super::super::scripted::{Say, Scripted};
+    use super::super::scripted::{Scripted, ScriptedReply};
     use super::*;
     use std::sync::{Arc, Mutex};
 
     #[test]
-    fn every_command_is_told_with_data_status_sense_and_time() {
+    fn every_command_is_traced_with_data_status_sense_and_time() {
         let lines = Arc::new(Mutex::new(Vec::new()));
-        let told = Arc::clone(&lines);
+        let recorded = Arc::clone(&lines);
         let mut now = Duration::ZERO;
         let mut traced = Trace::new(
             Scripted::new([
-                Say::Good(vec![0, 0, 0, 7, 0, 0, 0, 0]),
-                Say::Sense(6, 0x29, 0),
+                ScriptedReply::Good(vec![0, 0, 0, 7, 0, 0, 0, 0]),
+                ScriptedReply::Sense(6, 0x29, 0),
             ]),
             Box::new(move || {
                 now += Duration::from_micros(40);
                 now
             }),
-            Box::new(move |record| told.lock().unwrap().push(record.to_string())),
+            Box::new(move |record| recorded.lock().unwrap().push(record.to_string())),
         );
         let keys = Cdb::new(&[0x5e, 0, 0, 0, 0, 0, 0, 0, 8, 0]).unwrap();
         let bound = Duration::from_secs(1);
@@ -264,13 +264,13 @@ mod tests {
     }
 
     #[test]
-    fn long_data_are_cut_and_the_cut_is_said() {
+    fn long_data_is_truncated_and_its_full_length_shown() {
         let record = TraceRecord {
             began: Duration::ZERO,
             took: Duration::ZERO,
             what: Traced::Command {
                 cdb: Cdb::new(&[0; 6]).unwrap(),
-                data_out: cut(&[0xaa; 1000]),
+                data_out: truncated(&[0xaa; 1000]),
                 data_in: (Vec::new(), 0),
                 outcome: Err(DeviceError::TimedOut),
             },

@@ -64,14 +64,14 @@ pub(crate) fn over_device(
 /// Like `over_device`, for a path that could not be opened with its disk. Each command tries to
 /// open it until that succeeds.
 #[cfg(feature = "linux")]
-pub(crate) fn over_device_later(
+pub(crate) fn over_lazy_device(
     name: &str,
     way: Way,
     named: (Option<NexusId>, Vec<String>),
     options: &Options<'_>,
     open: impl Fn() -> Result<Box<dyn Device>, OpenError> + Clone + Send + 'static,
 ) -> Result<Path, OpenError> {
-    let later = || Box::new(Further::new(open.clone())) as Box<dyn Device>;
+    let later = || Box::new(LazyDevice::new(open.clone())) as Box<dyn Device>;
     over_handles(name, way, named, options, (later(), later()), open)
 }
 
@@ -90,7 +90,7 @@ fn over_handles(
         None => handles,
     };
     let mut handles = vec![first];
-    handles.resize_with(HANDLES_MAX, || Box::new(Further::new(open.clone())));
+    handles.resize_with(HANDLES_MAX, || Box::new(LazyDevice::new(open.clone())));
     let verbs = wrapped(handles)
         .into_iter()
         .map(|device| {
@@ -152,20 +152,22 @@ pub(crate) fn over_verbs(
 /// The verbs of a path that could not be opened with its disk. Each verb tries to open the path
 /// until that succeeds.
 #[cfg(feature = "linux")]
-pub(crate) struct LaterVerbs<F> {
+pub(crate) struct LazyReservations<F> {
     open: F,
     opened: Option<Box<dyn Reservations>>,
 }
 
 #[cfg(feature = "linux")]
-impl<F> LaterVerbs<F> {
+impl<F> LazyReservations<F> {
     pub(crate) const fn new(open: F) -> Self {
         Self { open, opened: None }
     }
 }
 
 #[cfg(feature = "linux")]
-impl<F: Fn() -> Result<Box<dyn Reservations>, OpenError> + Send> Reservations for LaterVerbs<F> {
+impl<F: Fn() -> Result<Box<dyn Reservations>, OpenError> + Send> Reservations
+    for LazyReservations<F>
+{
     fn capabilities(&self) -> Capabilities {
         let opened = self.opened.as_ref();
         opened.map_or_else(Capabilities::default, |verbs| verbs.capabilities())
@@ -185,12 +187,12 @@ impl<F: Fn() -> Result<Box<dyn Reservations>, OpenError> + Send> Reservations fo
 
 /// A handle on a nexus that is opened by its first command, on the thread that executes the
 /// command.
-struct Further<F> {
+struct LazyDevice<F> {
     open: F,
     opened: Option<Box<dyn Device>>,
 }
 
-impl<F: Fn() -> Result<Box<dyn Device>, OpenError>> Further<F> {
+impl<F: Fn() -> Result<Box<dyn Device>, OpenError>> LazyDevice<F> {
     fn new(open: F) -> Self {
         Self { open, opened: None }
     }
@@ -217,7 +219,7 @@ impl<F: Fn() -> Result<Box<dyn Device>, OpenError>> Further<F> {
     }
 }
 
-impl<F: Fn() -> Result<Box<dyn Device>, OpenError> + Send> Device for Further<F> {
+impl<F: Fn() -> Result<Box<dyn Device>, OpenError> + Send> Device for LazyDevice<F> {
     fn execute(
         &mut self,
         cdb: &Cdb,

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_taken_apart() {
+    fn valid_name_is_parsed() {
         let name = Name::parse("emu:/tmp/disk?nexus=node-a&behaviour=lio&size=8M").unwrap();
         assert_eq!(name.file, PathBuf::from("/tmp/disk"));
         assert_eq!(name.behaviour, Some(Behaviour::Lio));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_name_is_said() {
+    fn invalid_names_give_specific_errors() {
         for (bad, why) in [
             ("emu:", NameError::Form),
             ("/dev/sda", NameError::Form),

@@ -156,7 +156,7 @@ impl Store {
         }
         let store = Self { file };
         let locked = store.lock(bound)?;
-        let config = locked.config_or_make(name)?;
+        let config = locked.config_or_create(name)?;
         drop(locked);
         match (name.behaviour, name.blocks) {
             (Some(asked), _) if asked != config.behaviour => Err(StoreError::OtherBehaviour {
@@ -207,7 +207,7 @@ impl Locked<'_> {
     }
 
     /// Returns the unit's configuration, creating the unit first if the file is empty.
-    fn config_or_make(&self, name: &Name) -> Result<Config, StoreError> {
+    fn config_or_create(&self, name: &Name) -> Result<Config, StoreError> {
         let length = self
             .file()
             .metadata()
@@ -258,10 +258,10 @@ impl Locked<'_> {
     /// Loads the newest state.
     pub(super) fn load(&self) -> Result<Loaded, StoreError> {
         let newest = match (self.slot(0)?, self.slot(1)?) {
-            (Slot::Whole(first, image), Slot::Whole(second, _)) if first > second => {
+            (Slot::Valid(first, image), Slot::Valid(second, _)) if first > second => {
                 Some((first, image))
             }
-            (_, Slot::Whole(sequence, image)) | (Slot::Whole(sequence, image), _) => {
+            (_, Slot::Valid(sequence, image)) | (Slot::Valid(sequence, image), _) => {
                 Some((sequence, image))
             }
             // The very first state goes to slot 1. If that write was torn, the initial state still
@@ -326,7 +326,7 @@ impl Locked<'_> {
         let at = slot_offset(slot) + u64::try_from(SLOT_HEADER_BYTES).unwrap_or(0);
         let image = self.read(at, length)?;
         if image.len() == length && slot_checksum(sequence, &image) == be32(&header, 20) {
-            Ok(Slot::Whole(sequence, image))
+            Ok(Slot::Valid(sequence, image))
         } else {
             Ok(Slot::Torn)
         }
@@ -364,7 +364,7 @@ enum Slot {
     /// The slot is incomplete or damaged.
     Torn,
     /// A state, with its sequence number.
-    Whole(u64, Vec<u8>),
+    Valid(u64, Vec<u8>),
 }
 
 const fn slot_offset(slot: u64) -> u64 {

@@ -68,7 +68,7 @@ impl Keyring {
         let mut keyring = Self::default();
         for (at, line) in text.lines().enumerate() {
             keyring
-                .take(line.trim())
+                .parse_line(line.trim())
                 .map_err(|why| KeyringError { line: at + 1, why })?;
         }
         let same = keyring.target.as_ref().is_some_and(|target| {
@@ -86,13 +86,13 @@ impl Keyring {
         Ok(keyring)
     }
 
-    fn take(&mut self, line: &str) -> Result<(), String> {
+    fn parse_line(&mut self, line: &str) -> Result<(), String> {
         if line.is_empty() || line.starts_with('#') {
             return Ok(());
         }
-        let (who, rest) = split(line);
+        let (role, rest) = split(line);
         let (name, secret) = split(rest);
-        let (name, secret) = (bare(name), bare(secret));
+        let (name, secret) = (unquote(name), unquote(secret));
         if name.is_empty() || secret.is_empty() {
             return Err("a line has `initiator` or `target`, a name and a secret".to_owned());
         }
@@ -109,7 +109,7 @@ impl Keyring {
             name: name.to_owned(),
             secret: Secret::new(secret.as_bytes()),
         };
-        match who {
+        match role {
             "initiator" if self.initiators.len() >= INITIATORS_MAX => {
                 Err(format!("more than {INITIATORS_MAX} initiators"))
             }
@@ -167,7 +167,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
 }
 
 /// Strips surrounding quotes and a trailing comment.
-fn bare(text: &str) -> &str {
+fn unquote(text: &str) -> &str {
     for quote in ['"', '\''] {
         let quoted = text.strip_prefix(quote);
         let parts = quoted.and_then(|rest| rest.split_once(quote));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_by_its_line_and_without_the_secret() {
+    fn errors_name_the_line_and_omit_the_secret() {
         for (text, line, word) in [
             ("initiator a\n", 1, "a secret"),
             ("\nhost a hush\n", 2, "begins with"),
@@ -289,9 +289,9 @@ mod tests {
         ] {
             let error = Keyring::parse(text).unwrap_err();
             assert_eq!(error.line, line, "{text}");
-            let said = error.to_string();
-            assert!(said.contains(word), "{said}");
-            assert!(!said.contains("hush"), "{said}");
+            let message = error.to_string();
+            assert!(message.contains(word), "{message}");
+            assert!(!message.contains("hush"), "{message}");
         }
     }
 }

@@ -23,13 +23,13 @@ pub mod initiator;
 pub mod keyring;
 pub mod name;
 pub mod negotiation;
+#[cfg(any(feature = "initiator", feature = "target"))]
+mod os;
 pub mod pdu;
 pub mod serial;
 #[cfg(feature = "target")]
 pub mod target;
 pub mod text;
-#[cfg(any(feature = "initiator", feature = "target"))]
-mod world;
 
 #[cfg(any(feature = "initiator", feature = "target"))]
-pub use world::read_keyring;
+pub use os::read_keyring;

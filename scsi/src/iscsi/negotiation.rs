@@ -58,7 +58,7 @@ impl DigestWish {
         }
     }
 
-    fn takes(self, digest: &str) -> bool {
+    fn accepts(self, digest: &str) -> bool {
         match digest {
             "CRC32C" => true,
             "None" => match self {
@@ -145,7 +145,7 @@ pub enum NegotiationError {
 /// [`NegotiationError::Repeated`].
 pub fn respond(
     offer: &Pairs,
-    wishes: &Wishes,
+    preferences: &Wishes,
     parameters: &mut Parameters,
     answers: &mut Pairs,
 ) -> Result<(), NegotiationError> {
@@ -158,7 +158,7 @@ pub fn respond(
         .filter(|(key, _)| !is_identity(key))
         .partition(|&(key, _)| key != "FirstBurstLength");
     for (key, value) in early.into_iter().chain(late) {
-        if let Some(answer) = respond_to(key, value, wishes, parameters) {
+        if let Some(answer) = respond_to(key, value, preferences, parameters) {
             answers.push(key, answer);
         }
     }
@@ -185,14 +185,14 @@ fn is_identity(key: &str) -> bool {
 fn respond_to(
     key: &str,
     value: &str,
-    wishes: &Wishes,
+    preferences: &Wishes,
     parameters: &mut Parameters,
 ) -> Option<String> {
     let length = || number(value).filter(|bytes| LENGTHS.contains(bytes));
-    let smaller = |own: u32, force: &mut u32| match length() {
+    let smaller = |own: u32, effective: &mut u32| match length() {
         Some(offered) => {
-            *force = offered.min(own);
-            force.to_string()
+            *effective = offered.min(own);
+            effective.to_string()
         }
         None => REJECT.to_owned(),
     };
@@ -202,23 +202,25 @@ fn respond_to(
             .map_or_else(|| REJECT.to_owned(), |number| result(number).to_string())
     };
     Some(match key {
-        "HeaderDigest" => digest(value, wishes, &mut parameters.digests.header),
-        "DataDigest" => digest(value, wishes, &mut parameters.digests.data),
+        "HeaderDigest" => digest(value, preferences, &mut parameters.digests.header),
+        "DataDigest" => digest(value, preferences, &mut parameters.digests.data),
         "InitialR2T" => boolean(value, &mut parameters.initial_r2t, |offered| {
-            offered || wishes.initial_r2t
+            offered || preferences.initial_r2t
         }),
         "ImmediateData" => boolean(value, &mut parameters.immediate_data, |offered| {
-            offered && wishes.immediate_data
+            offered && preferences.immediate_data
         }),
         "MaxBurstLength" => {
-            let answer = smaller(wishes.max_burst_bytes, &mut parameters.max_burst_bytes);
+            let answer = smaller(preferences.max_burst_bytes, &mut parameters.max_burst_bytes);
             // The limit applies even if FirstBurstLength is not offered.
             parameters.first_burst_bytes =
                 parameters.first_burst_bytes.min(parameters.max_burst_bytes);
             answer
         }
         "FirstBurstLength" => {
-            let own = wishes.first_burst_bytes.min(parameters.max_burst_bytes);
+            let own = preferences
+                .first_burst_bytes
+                .min(parameters.max_burst_bytes);
             smaller(own, &mut parameters.first_burst_bytes)
         }
         "MaxRecvDataSegmentLength" => {
@@ -254,39 +256,45 @@ fn respond_to(
     })
 }
 
-fn digest(offer: &str, wishes: &Wishes, force: &mut bool) -> String {
-    match offer.split(',').find(|known| wishes.digests.takes(known)) {
+fn digest(offer: &str, preferences: &Wishes, effective: &mut bool) -> String {
+    match offer
+        .split(',')
+        .find(|known| preferences.digests.accepts(known))
+    {
         Some(chosen) => {
-            *force = chosen == "CRC32C";
+            *effective = chosen == "CRC32C";
             chosen.to_owned()
         }
         None => REJECT.to_owned(),
     }
 }
 
-fn boolean(offer: &str, force: &mut bool, result: impl Fn(bool) -> bool) -> String {
+fn boolean(offer: &str, effective: &mut bool, result: impl Fn(bool) -> bool) -> String {
     let offered = match offer {
         "Yes" => true,
         "No" => false,
         _ => return REJECT.to_owned(),
     };
-    *force = result(offered);
-    if *force { "Yes" } else { "No" }.to_owned()
+    *effective = result(offered);
+    if *effective { "Yes" } else { "No" }.to_owned()
 }
 
 /// Appends the initiator's offer.
-pub fn offer(wishes: &Wishes, offer: &mut Pairs) {
+pub fn offer(preferences: &Wishes, offer: &mut Pairs) {
     let yes = |on| if on { "Yes" } else { "No" };
-    offer.push("HeaderDigest", wishes.digests.offer());
-    offer.push("DataDigest", wishes.digests.offer());
-    offer.push("InitialR2T", yes(wishes.initial_r2t));
-    offer.push("ImmediateData", yes(wishes.immediate_data));
+    offer.push("HeaderDigest", preferences.digests.offer());
+    offer.push("DataDigest", preferences.digests.offer());
+    offer.push("InitialR2T", yes(preferences.initial_r2t));
+    offer.push("ImmediateData", yes(preferences.immediate_data));
     offer.push(
         "MaxRecvDataSegmentLength",
-        wishes.receive_bytes_max.to_string(),
+        preferences.receive_bytes_max.to_string(),
     );
-    offer.push("MaxBurstLength", wishes.max_burst_bytes.to_string());
-    offer.push("FirstBurstLength", wishes.first_burst_bytes.to_string());
+    offer.push("MaxBurstLength", preferences.max_burst_bytes.to_string());
+    offer.push(
+        "FirstBurstLength",
+        preferences.first_burst_bytes.to_string(),
+    );
     offer.push("MaxOutstandingR2T", "1");
     offer.push("MaxConnections", "1");
     offer.push("ErrorRecoveryLevel", "0");
@@ -302,14 +310,14 @@ pub fn offer(wishes: &Wishes, offer: &mut Pairs) {
 /// [`NegotiationError`] if the offer did not allow a reply.
 pub fn conclude(
     answers: &Pairs,
-    wishes: &Wishes,
+    preferences: &Wishes,
     parameters: &mut Parameters,
 ) -> Result<(), NegotiationError> {
     if let Some(key) = answers.repeated() {
         return Err(NegotiationError::Repeated(key.to_owned()));
     }
     for (key, value) in answers.iter().filter(|(key, _)| !is_identity(key)) {
-        if !conclude_one(key, value, wishes, parameters) {
+        if !conclude_one(key, value, preferences, parameters) {
             return Err(NegotiationError::Unoffered {
                 key: key.to_owned(),
                 value: value.to_owned(),
@@ -323,31 +331,38 @@ pub fn conclude(
 }
 
 /// Applies one reply, and returns whether it is allowed.
-fn conclude_one(key: &str, value: &str, wishes: &Wishes, parameters: &mut Parameters) -> bool {
-    let at_most = |own: u32, force: &mut u32| match number(value) {
+fn conclude_one(key: &str, value: &str, preferences: &Wishes, parameters: &mut Parameters) -> bool {
+    let at_most = |own: u32, effective: &mut u32| match number(value) {
         Some(bytes) if (512..=own).contains(&bytes) => {
-            *force = bytes;
+            *effective = bytes;
             true
         }
         Some(_) | None => false,
     };
-    let agreed = |own: bool, either: bool, force: &mut bool| {
+    let agreed = |own: bool, either: bool, effective: &mut bool| {
         // The reply must match our Yes for an OR key, and our No for an AND key.
         let answer = match value {
             "Yes" => true,
             "No" => false,
             _ => return false,
         };
-        *force = answer;
+        *effective = answer;
         own != either || answer == own
     };
     match key {
-        "HeaderDigest" => conclude_digest(value, wishes, &mut parameters.digests.header),
-        "DataDigest" => conclude_digest(value, wishes, &mut parameters.digests.data),
-        "InitialR2T" => agreed(wishes.initial_r2t, true, &mut parameters.initial_r2t),
-        "ImmediateData" => agreed(wishes.immediate_data, false, &mut parameters.immediate_data),
-        "MaxBurstLength" => at_most(wishes.max_burst_bytes, &mut parameters.max_burst_bytes),
-        "FirstBurstLength" => at_most(wishes.first_burst_bytes, &mut parameters.first_burst_bytes),
+        "HeaderDigest" => conclude_digest(value, preferences, &mut parameters.digests.header),
+        "DataDigest" => conclude_digest(value, preferences, &mut parameters.digests.data),
+        "InitialR2T" => agreed(preferences.initial_r2t, true, &mut parameters.initial_r2t),
+        "ImmediateData" => agreed(
+            preferences.immediate_data,
+            false,
+            &mut parameters.immediate_data,
+        ),
+        "MaxBurstLength" => at_most(preferences.max_burst_bytes, &mut parameters.max_burst_bytes),
+        "FirstBurstLength" => at_most(
+            preferences.first_burst_bytes,
+            &mut parameters.first_burst_bytes,
+        ),
         "MaxRecvDataSegmentLength" => at_most(*LENGTHS.end(), &mut parameters.send_bytes_max),
         "MaxOutstandingR2T" | "MaxConnections" => number(value) == Some(1),
         "ErrorRecoveryLevel" => number(value) == Some(0),
@@ -357,9 +372,9 @@ fn conclude_one(key: &str, value: &str, wishes: &Wishes, parameters: &mut Parame
     }
 }
 
-fn conclude_digest(value: &str, wishes: &Wishes, force: &mut bool) -> bool {
-    *force = value == "CRC32C";
-    wishes
+fn conclude_digest(value: &str, preferences: &Wishes, effective: &mut bool) -> bool {
+    *effective = value == "CRC32C";
+    preferences
         .digests
         .offer()
         .split(',')
@@ -376,9 +391,9 @@ mod tests {
     }
 
     /// Returns the replies to an offer as one line, and the resulting parameters.
-    fn answered(text: &str, wishes: &Wishes) -> (String, Parameters) {
+    fn negotiate(text: &str, preferences: &Wishes) -> (String, Parameters) {
         let (mut parameters, mut answers) = (Parameters::default(), Pairs::new());
-        respond(&pairs(text), wishes, &mut parameters, &mut answers).unwrap();
+        respond(&pairs(text), preferences, &mut parameters, &mut answers).unwrap();
         let line = answers
             .iter()
             .map(|(key, value)| format!("{key}={value}"))
@@ -389,7 +404,7 @@ mod tests {
 
     #[test]
     fn each_key_has_its_own_rule() {
-        let (answers, parameters) = answered(
+        let (answers, parameters) = negotiate(
             "HeaderDigest=CRC32C,None DataDigest=None InitialR2T=No ImmediateData=Yes MaxBurstLength=16776192 \
              FirstBurstLength=262144 MaxRecvDataSegmentLength=262144 MaxOutstandingR2T=8 MaxConnections=4 \
              ErrorRecoveryLevel=2 DefaultTime2Wait=0 DefaultTime2Retain=20 DataPDUInOrder=No IFMarker=No \
@@ -425,7 +440,7 @@ mod tests {
 
     #[test]
     fn values_out_of_range_are_rejected_and_change_nothing() {
-        let (answers, parameters) = answered(
+        let (answers, parameters) = negotiate(
             "MaxBurstLength=511 FirstBurstLength=x MaxRecvDataSegmentLength=16777216 InitialR2T=no \
              HeaderDigest=MD5 MaxConnections=0 ErrorRecoveryLevel=3",
             &Wishes::default(),
@@ -437,13 +452,13 @@ mod tests {
 
     #[test]
     fn the_first_burst_fits_the_longest_burst() {
-        let (answers, parameters) = answered(
+        let (answers, parameters) = negotiate(
             "FirstBurstLength=65536 MaxBurstLength=4096",
             &Wishes::default(),
         );
         assert_eq!(answers, "MaxBurstLength=4096 FirstBurstLength=4096");
         assert_eq!(parameters.first_burst_bytes, 4096);
-        let (_, parameters) = answered("MaxBurstLength=4096", &Wishes::default());
+        let (_, parameters) = negotiate("MaxBurstLength=4096", &Wishes::default());
         assert_eq!(parameters.first_burst_bytes, 4096);
     }
 
@@ -464,11 +479,11 @@ mod tests {
 
     #[test]
     fn an_initiator_takes_only_answers_to_its_offer() {
-        let concluded = |text: &str, wishes: Wishes| {
+        let concluded = |text: &str, preferences: Wishes| {
             let mut parameters = Parameters::default();
-            conclude(&pairs(text), &wishes, &mut parameters).map(|()| parameters)
+            conclude(&pairs(text), &preferences, &mut parameters).map(|()| parameters)
         };
-        let wishes = Wishes::default();
+        let preferences = Wishes::default();
         for wrong in [
             "HeaderDigest=CRC32C",
             "InitialR2T=No",
@@ -479,11 +494,11 @@ mod tests {
             "ErrorRecoveryLevel=1",
             "DataPDUInOrder=No",
         ] {
-            assert!(concluded(wrong, wishes).is_err(), "{wrong}");
+            assert!(concluded(wrong, preferences).is_err(), "{wrong}");
         }
         let required = Wishes {
             digests: DigestWish::Required,
-            ..wishes
+            ..preferences
         };
         assert!(concluded("HeaderDigest=None", required).is_err());
         let parameters = concluded(
@@ -496,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_end_offers_the_other_answers_and_both_have_the_same_in_force() {
+    fn both_sides_agree_on_the_same_parameters() {
         for digests in [
             DigestWish::Unwanted,
             DigestWish::Preferred,

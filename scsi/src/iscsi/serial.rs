@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_goes_around() {
+    fn ordering_wraps_around() {
         let last = Serial(u32::MAX);
         assert_eq!(last.next(), Serial(0));
         assert!(last.is_before(Serial(0)));

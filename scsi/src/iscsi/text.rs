@@ -224,14 +224,14 @@ mod tests {
     }
 
     #[test]
-    fn an_equals_sign_in_a_value_belongs_to_the_value_and_an_empty_value_is_one() {
+    fn value_may_be_empty_or_contain_an_equals_sign() {
         let pairs = Pairs::parse(b"A=b=c\0SendTargets=\0").unwrap();
         assert_eq!(pairs.get("A"), Some("b=c"));
         assert_eq!(pairs.get("SendTargets"), Some(""));
     }
 
     #[test]
-    fn what_is_no_pair_is_refused_with_its_place() {
+    fn malformed_pair_is_rejected_with_its_offset() {
         let wrong = |text: &[u8]| Pairs::parse(text).unwrap_err();
         assert_eq!(wrong(b"A=b\0nonsense\0"), TextError::NotAPair { offset: 4 });
         assert_eq!(wrong(b"=b\0"), TextError::NotAPair { offset: 0 });
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_an_authentication_is_not_printed() {
+    fn debug_output_redacts_chap_values() {
         let pairs = Pairs::parse(b"CHAP_R=0x1234\0CHAP_N=me\0").unwrap();
         assert!(!format!("{pairs:?}").contains("1234"));
     }
@@ -273,7 +273,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_parses_to_pairs_that_emit_to_themselves(text: Vec<u8>) {
+        fn parsed_pairs_round_trip(text: Vec<u8>) {
             if let Ok(pairs) = Pairs::parse(&text) {
                 prop_assert_eq!(Pairs::parse(&pairs.emit()), Ok(pairs));
             }

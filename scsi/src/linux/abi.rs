@@ -187,7 +187,7 @@ mod tests {
     /// Compares with the values from the kernel's headers, to catch a wrong struct size or
     /// direction.
     #[test]
-    fn the_ioctl_numbers_are_the_kernels() {
+    fn ioctl_numbers_match_the_kernel_headers() {
         assert_eq!(
             nix::request_code_write!(PR_TYPE, 200, size_of::<PrRegistration>()),
             0x4018_70c8

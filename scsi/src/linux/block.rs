@@ -31,17 +31,17 @@ pub fn block_device(path: &Path, roots: &Roots) -> Option<BlockDevice> {
     let node = std::fs::canonicalize(path).ok()?;
     let name = node.strip_prefix(&roots.dev).ok()?.to_str()?;
     let name = name.replace('/', "!");
-    let folder = roots.block(&name);
-    if !folder.exists() {
+    let dir = roots.block(&name);
+    if !dir.exists() {
         return None;
     }
     let disk = users::disk_of_partition(&name, roots);
-    let about = roots.block(disk.as_deref().unwrap_or(&name)).join("device");
-    let attribute = |attribute: &str| sysfs::text(&about.join(attribute));
+    let device_dir = roots.block(disk.as_deref().unwrap_or(&name)).join("device");
+    let attribute = |attribute: &str| sysfs::text(&device_dir.join(attribute));
     Some(BlockDevice {
         node: roots.node(&name),
         is_partition: disk.is_some(),
-        wwid: attribute("wwid").or_else(|| sysfs::text(&about.join("../wwid"))),
+        wwid: attribute("wwid").or_else(|| sysfs::text(&device_dir.join("../wwid"))),
         vendor: attribute("vendor"),
         model: attribute("model"),
         usages: users::of_block(&name, disk.as_deref(), roots),

@@ -3,6 +3,6 @@
 use nix::errno::Errno;
 
 /// Returns the error's `strerror` text and its symbolic name.
-pub(super) fn words(error: Errno) -> String {
+pub(super) fn describe(error: Errno) -> String {
     format!("{} ({error:?})", error.desc())
 }

@@ -78,9 +78,9 @@ fn size(block: Option<&str>, roots: &Roots) -> (Option<u64>, Option<u32>) {
     let Some(block) = block else {
         return (None, None);
     };
-    let folder = roots.block(block);
-    let bytes = sysfs::number::<u32>(&folder.join("queue/logical_block_size"));
-    let sectors = sysfs::number::<u64>(&folder.join("size"));
+    let dir = roots.block(block);
+    let bytes = sysfs::number::<u32>(&dir.join("queue/logical_block_size"));
+    let sectors = sysfs::number::<u64>(&dir.join("size"));
     let count = sectors.zip(bytes).and_then(|(sectors, bytes)| {
         sectors
             .checked_mul(SECTOR_BYTES)?
@@ -95,8 +95,8 @@ fn transport(device: &Path) -> Option<String> {
         .iter()
         .map(|part| part.to_string_lossy().into_owned())
         .collect();
-    let lies_in = |prefix: &str| parts.iter().any(|part| part.starts_with(prefix));
-    let by_folder = [
+    let has_component = |prefix: &str| parts.iter().any(|part| part.starts_with(prefix));
+    let by_prefix = [
         ("session", "iscsi"),
         ("rport-", "fc"),
         ("end_device-", "sas"),
@@ -105,17 +105,17 @@ fn transport(device: &Path) -> Option<String> {
         ("ata", "ata"),
         ("virtio", "virtio"),
     ];
-    by_folder
+    by_prefix
         .iter()
-        .find(|(prefix, _)| lies_in(prefix))
+        .find(|(prefix, _)| has_component(prefix))
         .map(|(_, transport)| (*transport).to_owned())
         .or_else(|| host_driver(device))
 }
 
 /// Returns the sysfs directory of a SCSI device's host adapter.
-fn host_folder(device: &Path) -> Option<&Path> {
-    device.ancestors().find(|folder| {
-        sysfs::name_of(folder).is_some_and(|name| {
+fn host_dir(device: &Path) -> Option<&Path> {
+    device.ancestors().find(|dir| {
+        sysfs::name_of(dir).is_some_and(|name| {
             name.strip_prefix("host")
                 .is_some_and(|number| number.parse::<u32>().is_ok())
         })
@@ -123,7 +123,7 @@ fn host_folder(device: &Path) -> Option<&Path> {
 }
 
 fn host_driver(device: &Path) -> Option<String> {
-    let host = host_folder(device)?;
+    let host = host_dir(device)?;
     let name = sysfs::name_of(host)?;
     sysfs::text(&host.join("scsi_host").join(name).join("proc_name"))
 }
@@ -185,10 +185,10 @@ pub(super) fn lock_names_of_map(
 }
 
 fn iscsi_initiator(device: &Path) -> Option<TransportId> {
-    let folder = device
+    let dir = device
         .ancestors()
-        .find(|folder| sysfs::name_of(folder).is_some_and(|name| name.starts_with("session")))?;
-    let session = folder.join("iscsi_session").join(sysfs::name_of(folder)?);
+        .find(|dir| sysfs::name_of(dir).is_some_and(|name| name.starts_with("session")))?;
+    let session = dir.join("iscsi_session").join(sysfs::name_of(dir)?);
     Some(TransportId::Iscsi {
         name: sysfs::text(&session.join("initiatorname"))?,
         isid: sysfs::text(&session.join("isid")).and_then(|isid| fixed_hex(&isid)),
@@ -196,7 +196,7 @@ fn iscsi_initiator(device: &Path) -> Option<TransportId> {
 }
 
 fn fc_initiator(device: &Path) -> Option<TransportId> {
-    let host = host_folder(device)?;
+    let host = host_dir(device)?;
     let name = sysfs::name_of(host)?;
     let port = sysfs::text(&host.join("fc_host").join(name).join("port_name"))?;
     fixed_hex(&port).map(TransportId::FibreChannel)
@@ -204,7 +204,7 @@ fn fc_initiator(device: &Path) -> Option<TransportId> {
 
 /// Returns the adapter's SAS address. All phys of a port share the port's address.
 fn sas_initiator(device: &Path) -> Option<TransportId> {
-    let host = host_folder(device)?;
+    let host = host_dir(device)?;
     let addresses: Vec<String> = sysfs::names(host)
         .into_iter()
         .filter(|name| name.starts_with("phy-"))
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identifiers_are_read_with_and_without_prefix_and_dashes_and_only_at_their_length() {
+    fn fixed_hex_allows_prefix_and_dashes_but_needs_exact_length() {
         assert_eq!(
             fixed_hex("0x2100001b32a1"),
             Some([0x21, 0, 0, 0x1b, 0x32, 0xa1])

@@ -22,7 +22,9 @@ use super::sg_io::SgIo;
 use super::sysfs::Roots;
 use super::users::Inventory;
 use crate::device::Device;
-use crate::disk::paths::{LaterVerbs, open_within, over_device, over_device_later, over_verbs};
+use crate::disk::paths::{
+    LazyReservations, open_within, over_device, over_lazy_device, over_verbs,
+};
 use crate::disk::{Disk, OpenError, Options, Path, Purpose, Usage, Way};
 use crate::reservation::NexusId;
 use crate::reservations::{OverDevice, Reservations};
@@ -116,10 +118,10 @@ impl Host<'_> {
 
     fn open_scsi(&self, disk: &ScsiDisk) -> Result<Disk, OpenError> {
         let mut remarks = Vec::new();
-        let path = if self.uses_the_kernels_calls(&mut remarks)? {
+        let path = if self.uses_ioc_pr(&mut remarks)? {
             let names = identity::lock_names_of_scsi(disk);
             let reader = self.scsi_reader(Some(disk));
-            self.kernel_path(&self.block_node(disk)?, reader, names)?
+            self.ioc_pr_path(&self.block_node(disk)?, reader, names)?
         } else {
             self.sg_path(disk)?
         };
@@ -135,13 +137,13 @@ impl Host<'_> {
 
     /// Returns whether to use `IOC_PR_*` rather than SG_IO, based on the options or else on
     /// privileges.
-    fn uses_the_kernels_calls(&self, remarks: &mut Vec<String>) -> Result<bool, OpenError> {
+    fn uses_ioc_pr(&self, remarks: &mut Vec<String>) -> Result<bool, OpenError> {
         let by_kernel = match self.options.via {
             None => !self.privileges.sys_rawio,
             Some(Way::SgIo) => false,
             Some(Way::IocPr) => true,
             Some(other @ (Way::Nvme | Way::Emulated | Way::Iscsi)) => {
-                return Err(self.no_way(other));
+                return Err(self.unsupported_backend_error(other));
             }
         };
         if by_kernel && self.options.via.is_none() {
@@ -157,7 +159,7 @@ impl Host<'_> {
         Ok(by_kernel)
     }
 
-    fn no_way(&self, way: Way) -> OpenError {
+    fn unsupported_backend_error(&self, way: Way) -> OpenError {
         OpenError::BadName {
             name: self.name.to_owned(),
             why: format!("it cannot be reached by {}", way.name()),
@@ -177,7 +179,7 @@ impl Host<'_> {
 
     /// Creates an SG_IO path that opens later. Its nodes, and even its disk, may have changed by
     /// then.
-    fn sg_path_later(&self, disk: &ScsiDisk) -> Option<Result<Path, OpenError>> {
+    fn deferred_sg_path(&self, disk: &ScsiDisk) -> Option<Result<Path, OpenError>> {
         let wwid = identity::of_scsi(disk, self.roots).wwid?;
         let (shown, named) = self.names_of(disk);
         let (name, roots, device) = (shown.clone(), self.roots.clone(), disk.device.clone());
@@ -187,7 +189,7 @@ impl Host<'_> {
             same_disk(&node, &wwid, identity::of_scsi(&found, &roots).wwid)?;
             Ok(Box::new(SgIo::new(file, node)) as Box<dyn Device>)
         };
-        let path = over_device_later(&shown, Way::SgIo, named, self.options, open);
+        let path = over_lazy_device(&shown, Way::SgIo, named, self.options, open);
         Some(path)
     }
 
@@ -221,7 +223,7 @@ impl Host<'_> {
     }
 
     /// Opens a block node for `IOC_PR_*`, with `reader` as the fallback for reading the state.
-    fn kernel_path(
+    fn ioc_pr_path(
         &self,
         node: &str,
         reader: Reader,
@@ -257,13 +259,13 @@ impl Host<'_> {
         lock_names: Vec<String>,
     ) -> Result<Disk, OpenError> {
         let mut remarks = Vec::new();
-        if self.uses_the_kernels_calls(&mut remarks)? {
+        if self.uses_ioc_pr(&mut remarks)? {
             return self.open_map(map, paths, &[], lock_names);
         }
         let now = |path: &ScsiDisk| self.sg_path(path);
-        let later = |path: &ScsiDisk| self.sg_path_later(path);
-        let opened = self.each_path(paths, now, later, &mut remarks)?;
-        Ok(self.mapped(map, (paths, &[]), opened, remarks))
+        let later = |path: &ScsiDisk| self.deferred_sg_path(path);
+        let opened = self.open_paths(paths, now, later, &mut remarks)?;
+        Ok(self.disk_for_map(map, (paths, &[]), opened, remarks))
     }
 
     /// Opens each NVMe path separately; any of them acts for the whole host. `IOC_PR_*` on such a
@@ -285,9 +287,9 @@ impl Host<'_> {
         }
         let mut remarks = Vec::new();
         let now = |namespace: &String| self.nvme_path(namespace);
-        let later = |namespace: &String| self.nvme_path_later(namespace);
-        let opened = self.each_path(namespaces, now, later, &mut remarks)?;
-        Ok(self.mapped(map, (&[], namespaces), opened, remarks))
+        let later = |namespace: &String| self.deferred_nvme_path(namespace);
+        let opened = self.open_paths(namespaces, now, later, &mut remarks)?;
+        Ok(self.disk_for_map(map, (&[], namespaces), opened, remarks))
     }
 
     /// Opens one namespace node for passthrough.
@@ -302,10 +304,10 @@ impl Host<'_> {
     }
 
     /// Creates a passthrough path whose node is opened later.
-    fn nvme_path_later(&self, block: &str) -> Option<Result<Path, OpenError>> {
+    fn deferred_nvme_path(&self, block: &str) -> Option<Result<Path, OpenError>> {
         let wwid = identity::of_nvme(block, self.roots).wwid?;
         let (node, roots, name) = (self.roots.node(block), self.roots.clone(), block.to_owned());
-        let verbs = LaterVerbs::new(move || {
+        let verbs = LazyReservations::new(move || {
             let file = open_node(&node)?;
             same_disk(&node, &wwid, identity::of_nvme(&name, &roots).wwid)?;
             let file = NamespaceNode::new(file);
@@ -337,7 +339,7 @@ impl Host<'_> {
         match self.options.via {
             None | Some(Way::IocPr) => {}
             Some(other @ (Way::SgIo | Way::Nvme | Way::Emulated | Way::Iscsi)) => {
-                return Err(self.no_way(other));
+                return Err(self.unsupported_backend_error(other));
             }
         }
         remarks.push(
@@ -348,13 +350,13 @@ impl Host<'_> {
             Some(namespace) => Reader::Nvme(self.roots.node(namespace)),
             None => self.scsi_reader(paths.first()),
         };
-        let path = self.kernel_path(&node, reader, lock_names)?;
-        Ok(self.mapped(map, (paths, namespaces), vec![path], remarks))
+        let path = self.ioc_pr_path(&node, reader, lock_names)?;
+        Ok(self.disk_for_map(map, (paths, namespaces), vec![path], remarks))
     }
 
     /// Opens a map's paths, adding a remark for each failure. Fails if none opens. For an arbiter,
     /// appends the paths that may open later.
-    fn each_path<P>(
+    fn open_paths<P>(
         &self,
         paths: &[P],
         now: impl Fn(&P) -> Result<Path, OpenError>,
@@ -388,7 +390,7 @@ impl Host<'_> {
         Ok(opened)
     }
 
-    fn mapped(
+    fn disk_for_map(
         &self,
         map: &str,
         (paths, namespaces): (&[ScsiDisk], &[String]),
@@ -424,7 +426,7 @@ impl Host<'_> {
                 over_verbs(&node, Way::IocPr, (None, lock_names), self.options, verbs)?
             }
             Some(other @ (Way::SgIo | Way::Emulated | Way::Iscsi)) => {
-                return Err(self.no_way(other));
+                return Err(self.unsupported_backend_error(other));
             }
         };
         Ok(Disk {
@@ -540,14 +542,14 @@ mod tests {
             let tree = Self(root);
             for (address, name) in [("1:0:0:0", "sda"), ("1:0:1:0", "sdb")] {
                 fs::create_dir_all(tree.0.join(address).join("block").join(name)).unwrap();
-                tree.is_named(address, "naa.6001405aa");
+                tree.set_wwid(address, "naa.6001405aa");
             }
             fs::create_dir_all(tree.0.join("dev")).unwrap();
             tree.node("sda");
             tree
         }
 
-        fn is_named(&self, address: &str, wwid: &str) {
+        fn set_wwid(&self, address: &str, wwid: &str) {
             fs::write(self.0.join(address).join("wwid"), wwid).unwrap();
         }
 
@@ -579,7 +581,7 @@ mod tests {
         }
     }
 
-    fn said(path: &mut Path) -> String {
+    fn path_error(path: &mut Path) -> String {
         let bound = Duration::from_secs(5);
         let exchange = path.reservations.perform(&Verb::TestUnitReady, bound);
         let Answer::NotSent(Unsent::NoPath(why)) = exchange.answer else {
@@ -589,29 +591,32 @@ mod tests {
     }
 
     #[test]
-    fn an_arbiter_opens_a_path_whose_node_comes_later_if_it_is_the_same_disk() {
+    fn arbiter_opens_a_late_path_only_to_the_same_disk() {
         let tree = Tree::new("later");
         let mut disk = tree.open(Purpose::Arbitrate);
         let names: Vec<&str> = disk.paths.iter().map(|path| path.name.as_str()).collect();
         assert!(names[0].ends_with("/sda") && names[1].ends_with("/sdb"));
         assert_eq!(disk.remarks.len(), 1);
         assert!(disk.remarks[0].starts_with("a path is tried again later: "));
-        let missing = said(&mut disk.paths[1]);
+        let missing = path_error(&mut disk.paths[1]);
         assert!(missing.contains("/sdb"), "{missing}");
 
         tree.node("sdb");
-        tree.is_named("1:0:1:0", "naa.6001405bb");
-        let other = said(&mut disk.paths[1]);
+        tree.set_wwid("1:0:1:0", "naa.6001405bb");
+        let other = path_error(&mut disk.paths[1]);
         assert!(other.contains("another disk now, naa.6001405bb"), "{other}");
 
-        tree.is_named("1:0:1:0", "naa.6001405aa");
+        tree.set_wwid("1:0:1:0", "naa.6001405aa");
         // Both paths now fail in the same way, since both nodes are regular files.
-        let (first, second) = (said(&mut disk.paths[0]), said(&mut disk.paths[1]));
+        let (first, second) = (
+            path_error(&mut disk.paths[0]),
+            path_error(&mut disk.paths[1]),
+        );
         assert_eq!(first.replace("/sda", "/sdb"), second);
     }
 
     #[test]
-    fn a_verb_leaves_out_a_path_without_a_node() {
+    fn one_shot_command_skips_a_path_without_a_node() {
         let disk = Tree::new("left-out").open(Purpose::Verb);
         assert_eq!(disk.paths.len(), 1);
         assert!(disk.remarks[0].starts_with("a path was left out: "));

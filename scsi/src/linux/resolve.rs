@@ -136,52 +136,52 @@ pub(super) fn classify(name: &str, node: Node, roots: &Roots) -> Result<Resolved
     let gone = || OpenError::NoSuchObject {
         name: name.to_owned(),
     };
-    let folder = link.canonicalize().map_err(|_| gone())?;
-    let kernel_name = sysfs::name_of(&folder).ok_or_else(gone)?;
+    let dir = link.canonicalize().map_err(|_| gone())?;
+    let kernel_name = sysfs::name_of(&dir).ok_or_else(gone)?;
     match node {
-        Node::Block(..) => classify_block(name, &folder, &kernel_name, roots),
-        Node::Character(..) => classify_character(name, &folder, &kernel_name, roots),
+        Node::Block(..) => classify_block(name, &dir, &kernel_name, roots),
+        Node::Character(..) => classify_character(name, &dir, &kernel_name, roots),
     }
 }
 
 fn classify_block(
     name: &str,
-    folder: &Path,
+    dir: &Path,
     kernel_name: &str,
     roots: &Roots,
 ) -> Result<Resolved, OpenError> {
-    if folder.join("partition").exists() {
-        let disk = folder.parent().and_then(sysfs::name_of).unwrap_or_default();
+    if dir.join("partition").exists() {
+        let disk = dir.parent().and_then(sysfs::name_of).unwrap_or_default();
         return Err(OpenError::Partition {
             name: name.to_owned(),
             disk: roots.node(&disk),
         });
     }
-    if folder.join("dm").is_dir() {
-        return classify_mapped(name, folder, kernel_name, roots);
+    if dir.join("dm").is_dir() {
+        return classify_mapped(name, dir, kernel_name, roots);
     }
     if is_namespace(kernel_name) {
         return Ok(Resolved::Nvme {
             block: kernel_name.to_owned(),
         });
     }
-    if folder.join("md").is_dir() {
-        let below = below(folder, roots);
+    if dir.join("md").is_dir() {
+        let below = underlying_disks(dir, roots);
         return Err(not_a_disk(name, "an md array", below));
     }
-    match scsi_device(&folder.join("device")) {
+    match scsi_device(&dir.join("device")) {
         Some(device) => scsi_disk(name, device),
-        None => Err(no_reservations(name, words_of_block(kernel_name))),
+        None => Err(no_reservations(name, describe_block_device(kernel_name))),
     }
 }
 
 fn classify_character(
     name: &str,
-    folder: &Path,
+    dir: &Path,
     kernel_name: &str,
     roots: &Roots,
 ) -> Result<Resolved, OpenError> {
-    if let Some(device) = scsi_device(&folder.join("device")) {
+    if let Some(device) = scsi_device(&dir.join("device")) {
         return scsi_disk(name, device);
     }
     if let Some(rest) = kernel_name.strip_prefix("ng") {
@@ -190,7 +190,7 @@ fn classify_character(
             return Ok(Resolved::Nvme { block });
         }
     }
-    if sysfs::link_name(&folder.join("subsystem")).as_deref() == Some("nvme") {
+    if sysfs::link_name(&dir.join("subsystem")).as_deref() == Some("nvme") {
         let namespaces = sysfs::names(&roots.sys.join("class/block"))
             .into_iter()
             .filter(|block| is_namespace(block) && belongs_to(block, kernel_name))
@@ -217,7 +217,7 @@ fn belongs_to(namespace: &str, controller: &str) -> bool {
         .is_some_and(|rest| rest.starts_with('n'))
 }
 
-fn words_of_block(kernel_name: &str) -> String {
+fn describe_block_device(kernel_name: &str) -> String {
     let known = [
         ("vd", "a virtio disk"),
         ("xvd", "a Xen disk"),
@@ -284,12 +284,12 @@ pub(super) fn disk_of_block(kernel_name: &str, roots: &Roots) -> Option<ScsiDisk
 
 fn classify_mapped(
     name: &str,
-    folder: &Path,
+    dir: &Path,
     kernel_name: &str,
     roots: &Roots,
 ) -> Result<Resolved, OpenError> {
-    let uuid = sysfs::text(&folder.join("dm/uuid")).unwrap_or_default();
-    let slaves = sysfs::names(&folder.join("slaves"));
+    let uuid = sysfs::text(&dir.join("dm/uuid")).unwrap_or_default();
+    let slaves = sysfs::names(&dir.join("slaves"));
     let paths: Vec<ScsiDisk> = slaves
         .iter()
         .filter_map(|slave| disk_of_block(slave, roots))
@@ -308,7 +308,7 @@ fn classify_mapped(
             namespaces,
         });
     }
-    let below = below(folder, roots);
+    let below = underlying_disks(dir, roots);
     // kpartx gives such UUIDs to a map's partitions, whose only slave is the map.
     if uuid.starts_with("part") && uuid.contains("-mpath-") {
         return Err(OpenError::Partition {
@@ -335,16 +335,16 @@ fn are_paths_to_one_lun(paths: &[ScsiDisk]) -> bool {
 }
 
 /// The nodes of the disks below a volume.
-fn below(folder: &Path, roots: &Roots) -> Vec<String> {
-    sysfs::names(&folder.join("slaves"))
+fn underlying_disks(dir: &Path, roots: &Roots) -> Vec<String> {
+    sysfs::names(&dir.join("slaves"))
         .iter()
         .map(|slave| {
             let whole = roots
                 .block(slave)
                 .canonicalize()
                 .ok()
-                .filter(|folder| folder.join("partition").exists())
-                .and_then(|folder| sysfs::name_of(folder.parent()?));
+                .filter(|dir| dir.join("partition").exists())
+                .and_then(|dir| sysfs::name_of(dir.parent()?));
             roots.node(whole.as_ref().unwrap_or(slave))
         })
         .collect()

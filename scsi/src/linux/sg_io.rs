@@ -92,7 +92,7 @@ impl SgIo {
                 sg_queue::Failure::Lost(error) => DeviceError::Transport(format!(
                     "{}: the answer was lost: {}",
                     self.name,
-                    errno::words(error)
+                    errno::describe(error)
                 )),
             }),
             Node::Block(file) => {
@@ -210,7 +210,7 @@ fn not_sent(error: Errno, name: &str) -> DeviceError {
         Errno::EINTR => {
             return DeviceError::Transport(format!("{name}: interrupted by a signal"));
         }
-        other => Unsent::NoPath(format!("{name}: SG_IO: {}", errno::words(other))),
+        other => Unsent::NoPath(format!("{name}: SG_IO: {}", errno::describe(other))),
     })
 }
 
@@ -247,10 +247,12 @@ fn reset_error(error: Errno, scope: ResetScope, name: &str) -> ResetError {
         Errno::EIO => ResetError::Failed(format!(
             "{name}: the driver has no {scope:?} reset, or it failed, and no wider one was allowed"
         )),
-        Errno::ENODEV | Errno::ENXIO => {
-            DeviceError::NotSent(Unsent::NoPath(format!("{name}: {}", errno::words(error)))).into()
-        }
-        other => ResetError::Failed(format!("{name}: {}", errno::words(other))),
+        Errno::ENODEV | Errno::ENXIO => DeviceError::NotSent(Unsent::NoPath(format!(
+            "{name}: {}",
+            errno::describe(error)
+        )))
+        .into(),
+        other => ResetError::Failed(format!("{name}: {}", errno::describe(other))),
     }
 }
 
@@ -308,13 +310,13 @@ fn decode(
         )))),
         other => Err(DeviceError::Transport(format!(
             "{name}: {} (host status {other:#04x}, driver status {:#04x})",
-            host_words(other),
+            describe_host_status(other),
             header.driver_status & !DRIVER_SENSE
         ))),
     }
 }
 
-fn host_words(status: u16) -> &'static str {
+fn describe_host_status(status: u16) -> &'static str {
     match status {
         // Commands in flight when a port disappears also get this status, so the command may have
         // been sent.
@@ -333,7 +335,7 @@ fn host_words(status: u16) -> &'static str {
 mod tests {
     use super::*;
 
-    fn answered(change: impl FnOnce(&mut SgIoHdr)) -> Result<Completion, DeviceError> {
+    fn decode_with(change: impl FnOnce(&mut SgIoHdr)) -> Result<Completion, DeviceError> {
         let mut header = SgIoHdr {
             dxfer_len: 8,
             ..bytemuck::Zeroable::zeroed()
@@ -348,38 +350,47 @@ mod tests {
     }
 
     #[test]
-    fn good_with_a_residue_is_fewer_bytes() {
-        assert_eq!(answered(|header| header.resid = 3).unwrap().transferred, 5);
+    fn residual_reduces_the_transferred_length() {
+        assert_eq!(
+            decode_with(|header| header.resid = 3).unwrap().transferred,
+            5
+        );
     }
 
     #[test]
     fn a_residue_out_of_range_never_grows_or_underflows_the_data() {
-        assert_eq!(answered(|header| header.resid = -5).unwrap().transferred, 8);
-        assert_eq!(answered(|header| header.resid = 99).unwrap().transferred, 0);
+        assert_eq!(
+            decode_with(|header| header.resid = -5).unwrap().transferred,
+            8
+        );
+        assert_eq!(
+            decode_with(|header| header.resid = 99).unwrap().transferred,
+            0
+        );
     }
 
     #[test]
-    fn a_conflict_is_a_conflict_whether_the_status_or_only_the_host_says_so() {
+    fn conflict_is_detected_in_status_or_host_status() {
         for change in [
             |header: &mut SgIoHdr| header.status = 0x18,
             |header: &mut SgIoHdr| header.host_status = 0x11,
         ] {
-            let done = answered(change).unwrap();
+            let done = decode_with(change).unwrap();
             assert_eq!(done.status, Status::RESERVATION_CONFLICT);
             assert_eq!(done.sense, None);
         }
     }
 
     #[test]
-    fn the_shifted_status_is_not_looked_at() {
-        let done = answered(|header| header.masked_status = 0x0c).unwrap();
+    fn masked_status_is_ignored() {
+        let done = decode_with(|header| header.masked_status = 0x0c).unwrap();
         assert_eq!(done.status, Status::GOOD);
     }
 
     #[test]
-    fn check_condition_brings_its_sense_as_far_as_it_was_written() {
+    fn only_written_sense_bytes_are_parsed() {
         let check = |written| {
-            answered(|header| {
+            decode_with(|header| {
                 header.status = 2;
                 header.driver_status = 8;
                 header.sb_len_wr = written;
@@ -395,11 +406,11 @@ mod tests {
     #[test]
     fn the_kernels_timeouts_leave_the_outcome_unknown() {
         assert_eq!(
-            answered(|header| header.host_status = 3),
+            decode_with(|header| header.host_status = 3),
             Err(DeviceError::TimedOut)
         );
         assert_eq!(
-            answered(|header| header.driver_status = 6),
+            decode_with(|header| header.driver_status = 6),
             Err(DeviceError::TimedOut)
         );
     }
@@ -407,13 +418,13 @@ mod tests {
     #[test]
     fn a_lost_connection_leaves_the_outcome_unknown_and_a_bad_address_does_not() {
         assert!(matches!(
-            answered(|header| header.host_status = 4),
+            decode_with(|header| header.host_status = 4),
             Err(DeviceError::NotSent(Unsent::NoPath(_)))
         ));
         for status in [1, 2, 5, 7, 8, 0x0e, 0x0f, 0x42] {
             assert!(
                 matches!(
-                    answered(|header| header.host_status = status),
+                    decode_with(|header| header.host_status = status),
                     Err(DeviceError::Transport(_))
                 ),
                 "{status:#x}"
@@ -440,14 +451,14 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_gives_up_after_the_caller_and_never_at_once() {
+    fn kernel_timeout_has_a_margin_and_a_minimum() {
         assert_eq!(kernel_timeout_ms(Duration::from_secs(30)), 30_500);
         assert_eq!(kernel_timeout_ms(Duration::from_millis(100)), 2_000);
         assert_eq!(kernel_timeout_ms(Duration::MAX), u32::MAX);
     }
 
     #[test]
-    fn a_node_that_is_not_scsi_says_so() {
+    fn non_scsi_node_rejects_commands_and_resets() {
         let file = File::open("/dev/null").unwrap();
         let mut device = SgIo::new(file, "/dev/null".to_owned());
         let tur = Cdb::new(&[0; 6]).unwrap();

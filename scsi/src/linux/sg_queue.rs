@@ -56,7 +56,7 @@ impl Queue {
         if let Err(error) = taken {
             return Err(Failure::Unsent(errno(&error)));
         }
-        answer(file, header).map_err(|error| {
+        read_response(file, header).map_err(|error| {
             self.file = None;
             Failure::Lost(error)
         })
@@ -64,7 +64,7 @@ impl Queue {
 }
 
 /// Waits for the response. The kernel's timeout guarantees that every command completes.
-fn answer(mut file: &File, header: &mut SgIoHdr) -> Result<(), Errno> {
+fn read_response(mut file: &File, header: &mut SgIoHdr) -> Result<(), Errno> {
     loop {
         let mut waiting = [PollFd::new(file.as_fd(), PollFlags::POLLIN)];
         match poll(&mut waiting, PollTimeout::NONE) {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_answer_was_lost_is_used_no_more() {
+    fn lost_response_closes_the_node() {
         let (mut queue, driver) = queue();
         driver.send(b"no header").unwrap();
         assert!(matches!(

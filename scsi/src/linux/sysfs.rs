@@ -49,11 +49,11 @@ impl Roots {
 }
 
 /// Reads at most `limit` bytes of a file.
-fn bytes_up_to(path: &Path, most: u64) -> Option<Vec<u8>> {
+fn bytes_up_to(path: &Path, limit: u64) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(path)
         .ok()?
-        .take(most)
+        .take(limit)
         .read_to_end(&mut bytes)
         .ok()?;
     Some(bytes)

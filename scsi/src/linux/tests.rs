@@ -29,14 +29,14 @@ impl Tree {
         let root = std::env::temp_dir().join(format!("sysfs-{test}-{}", std::process::id()));
         drop(fs::remove_dir_all(&root));
         let tree = Self { root };
-        for folder in [
+        for dir in [
             "sys/class/block",
             "sys/dev/block",
             "sys/dev/char",
             "sys/bus",
             "proc/self",
         ] {
-            fs::create_dir_all(tree.root.join(folder)).unwrap();
+            fs::create_dir_all(tree.root.join(dir)).unwrap();
         }
         for subsystem in ["scsi", "nvme"] {
             fs::create_dir_all(tree.root.join("sys/bus").join(subsystem)).unwrap();
@@ -67,8 +67,8 @@ impl Tree {
     }
 
     /// Creates a block device in this subdirectory of `sys/devices`.
-    fn block(&self, folder: &str, name: &str, number: &str) -> PathBuf {
-        let path = format!("sys/devices/{folder}/{name}");
+    fn block(&self, dir: &str, name: &str, number: &str) -> PathBuf {
+        let path = format!("sys/devices/{dir}/{name}");
         self.file(&format!("{path}/dev"), number);
         self.file(&format!("{path}/size"), "131072\n");
         self.file(&format!("{path}/queue/logical_block_size"), "512\n");
@@ -83,28 +83,25 @@ impl Tree {
     /// Creates a SCSI disk `sdX` with this `H:C:T:L` address and WWID.
     fn scsi(&self, above: &str, address: &str, name: &str, number: &str, wwid: &str) -> PathBuf {
         let device = format!("{above}/{address}");
-        let folder = format!("sys/devices/{device}");
-        self.file(&format!("{folder}/vendor"), "LIO-ORG \n");
-        self.file(&format!("{folder}/model"), "d0              \n");
-        self.file(&format!("{folder}/rev"), "4.0 \n");
-        self.file(&format!("{folder}/type"), "0\n");
-        self.file(&format!("{folder}/wwid"), format!("{wwid}\n"));
-        self.link(
-            &format!("{folder}/subsystem"),
-            &self.root.join("sys/bus/scsi"),
-        );
+        let dir = format!("sys/devices/{device}");
+        self.file(&format!("{dir}/vendor"), "LIO-ORG \n");
+        self.file(&format!("{dir}/model"), "d0              \n");
+        self.file(&format!("{dir}/rev"), "4.0 \n");
+        self.file(&format!("{dir}/type"), "0\n");
+        self.file(&format!("{dir}/wwid"), format!("{wwid}\n"));
+        self.link(&format!("{dir}/subsystem"), &self.root.join("sys/bus/scsi"));
         let block = self.block(&format!("{device}/block"), name, number);
-        symlink(self.root.join(&folder), block.join("device")).unwrap();
-        self.root.join(folder)
+        symlink(self.root.join(&dir), block.join("device")).unwrap();
+        self.root.join(dir)
     }
 
     fn partition(&self, disk: &Path, name: &str, number: &str) {
-        let folder = disk.join(name);
-        fs::create_dir_all(folder.join("holders")).unwrap();
-        fs::write(folder.join("partition"), "1\n").unwrap();
-        fs::write(folder.join("dev"), number).unwrap();
-        self.link(&format!("sys/class/block/{name}"), &folder);
-        self.link(&format!("sys/dev/block/{number}"), &folder);
+        let dir = disk.join(name);
+        fs::create_dir_all(dir.join("holders")).unwrap();
+        fs::write(dir.join("partition"), "1\n").unwrap();
+        fs::write(dir.join("dev"), number).unwrap();
+        self.link(&format!("sys/class/block/{name}"), &dir);
+        self.link(&format!("sys/dev/block/{number}"), &dir);
     }
 
     /// A mapped device over these block devices.
@@ -116,10 +113,10 @@ impl Tree {
         title: &str,
         slaves: &[&str],
     ) -> PathBuf {
-        let folder = self.block("virtual/block", name, number);
-        fs::create_dir_all(folder.join("dm")).unwrap();
-        fs::write(folder.join("dm/uuid"), uuid).unwrap();
-        fs::write(folder.join("dm/name"), title).unwrap();
+        let dir = self.block("virtual/block", name, number);
+        fs::create_dir_all(dir.join("dm")).unwrap();
+        fs::write(dir.join("dm/uuid"), uuid).unwrap();
+        fs::write(dir.join("dm/name"), title).unwrap();
         for slave in slaves {
             let below = self
                 .root
@@ -127,10 +124,10 @@ impl Tree {
                 .join(slave)
                 .canonicalize()
                 .unwrap();
-            symlink(&below, folder.join("slaves").join(slave)).unwrap();
-            symlink(&folder, below.join("holders").join(name)).unwrap();
+            symlink(&below, dir.join("slaves").join(slave)).unwrap();
+            symlink(&dir, below.join("holders").join(name)).unwrap();
         }
-        folder
+        dir
     }
 
     fn classify(&self, number: (u64, u64)) -> Result<Resolved, OpenError> {
@@ -182,7 +179,7 @@ fn a_scsi_disk_is_found_with_its_generic_node_and_its_identity() {
 }
 
 #[test]
-fn a_generic_node_is_its_scsi_disk() {
+fn generic_node_resolves_to_its_scsi_disk() {
     let tree = Tree::new("generic");
     let device = tree.scsi(TCM, "2:0:1:0", "sdb", "8:16", "naa.1");
     let generic = device.join("scsi_generic/sg1");
@@ -204,7 +201,7 @@ fn a_partition_is_refused_and_its_disk_is_named() {
 }
 
 #[test]
-fn what_is_not_a_disk_says_what_it_is() {
+fn error_for_a_non_disk_names_the_device_type() {
     let tree = Tree::new("others");
     let cd = tree.scsi(TCM, "2:0:2:0", "sr0", "11:0", "");
     fs::write(cd.join("type"), "5\n").unwrap();
@@ -233,7 +230,7 @@ fn what_is_not_a_disk_says_what_it_is() {
 }
 
 #[test]
-fn a_node_whose_device_has_gone_is_not_there() {
+fn stale_node_is_reported_as_missing() {
     let tree = Tree::new("gone");
     assert!(matches!(
         tree.classify((8, 99)),
@@ -242,7 +239,7 @@ fn a_node_whose_device_has_gone_is_not_there() {
 }
 
 #[test]
-fn names_that_are_no_nodes_are_told_apart() {
+fn non_disk_paths_get_distinct_errors() {
     let roots = Roots::default();
     assert!(matches!(
         resolve("/dev/there-is-no-such-disk", &roots),
@@ -268,7 +265,7 @@ fn names_that_are_no_nodes_are_told_apart() {
 }
 
 #[test]
-fn a_disk_that_is_not_there_is_not_opened_whatever_the_way() {
+fn opening_a_missing_disk_fails() {
     let error = crate::disk::open("/dev/there-is-no-such-disk", &Options::default()).unwrap_err();
     assert!(matches!(error, OpenError::NoSuchObject { .. }));
 }
@@ -338,7 +335,7 @@ fn a_partition_of_a_map_names_the_map() {
 // NVMe.
 
 #[test]
-fn an_nvme_namespace_is_found_and_its_controller_is_refused_with_the_namespaces() {
+fn nvme_namespace_resolves_and_controller_is_rejected() {
     let tree = Tree::new("nvme");
     let controller = tree.root.join("sys/devices/nvme-fabrics/ctl/nvme0");
     tree.file("sys/devices/nvme-fabrics/ctl/nvme0/model", "Linux\n");
@@ -368,7 +365,7 @@ fn an_nvme_namespace_is_found_and_its_controller_is_refused_with_the_namespaces(
 // Nexuses.
 
 #[test]
-fn this_hosts_end_of_an_iscsi_nexus_is_name_and_isid() {
+fn iscsi_nexus_has_initiator_name_and_isid() {
     let tree = Tree::new("iscsi");
     let session = "platform/host4/session7";
     tree.scsi(
@@ -399,7 +396,7 @@ fn this_hosts_end_of_an_iscsi_nexus_is_name_and_isid() {
 }
 
 #[test]
-fn where_the_kernel_does_not_tell_the_nexus_is_unknown() {
+fn nexus_is_unknown_without_sysfs_attributes() {
     let tree = Tree::new("unknown");
     tree.scsi(TCM, "2:0:1:0", "sdb", "8:16", "naa.1");
     let disk = disk_of_block("sdb", &tree.roots()).unwrap();
@@ -416,7 +413,7 @@ fn an_unused_disk_has_no_users() {
 }
 
 #[test]
-fn a_partition_is_in_use_for_itself_and_for_its_whole_disk_only() {
+fn partition_use_affects_its_disk_but_not_its_siblings() {
     let tree = Tree::new("places");
     let device = tree.scsi(TCM, "2:0:1:0", "sdb", "8:16", "naa.1");
     tree.partition(&device.join("block/sdb"), "sdb1", "8:17");
@@ -483,7 +480,7 @@ fn a_use_by_another_path_to_the_same_lun_counts() {
 }
 
 #[test]
-fn a_map_is_a_path_and_what_stands_on_it_is_a_use() {
+fn multipath_map_is_not_a_use_but_its_holders_are() {
     let tree = Tree::new("map-users");
     two_paths(&tree);
     tree.mapped("dm-0", "253:0", "mpath-3600", "quorum", &["sdb", "sdc"]);
@@ -508,7 +505,7 @@ fn a_map_is_a_path_and_what_stands_on_it_is_a_use() {
 }
 
 #[test]
-fn what_uses_a_disk_has_its_claim_on_a_partition_the_disk_or_the_map_over_it() {
+fn claimable_nodes_are_the_partitions_and_disk_or_the_map() {
     let tree = Tree::new("claims");
     two_paths(&tree);
     let disk = tree.root.join("sys/class/block/sdb");
@@ -543,7 +540,7 @@ fn an_array_holds_its_disks() {
 }
 
 #[test]
-fn a_loop_of_holders_ends() {
+fn scan_terminates_on_a_holder_cycle() {
     let tree = Tree::new("loop");
     tree.scsi(TCM, "2:0:1:0", "sdb", "8:16", "naa.1");
     let a = tree.mapped("dm-0", "253:0", "LVM-a", "a", &["sdb"]);
@@ -553,7 +550,7 @@ fn a_loop_of_holders_ends() {
 }
 
 #[test]
-fn a_disk_reached_past_the_kernel_is_found_by_its_wwid() {
+fn user_space_disk_is_matched_by_wwid() {
     let tree = Tree::new("wwid");
     two_paths(&tree);
     let attached = |wwid: &str| {
@@ -571,7 +568,7 @@ fn a_disk_reached_past_the_kernel_is_found_by_its_wwid() {
 }
 
 #[test]
-fn a_disk_reached_past_the_kernel_is_found_by_any_of_its_names_and_its_users_are_told() {
+fn user_space_disk_is_matched_by_any_name_and_reports_users() {
     let tree = Tree::new("names");
     tree.scsi(TCM, "2:0:1:0", "sdb", "8:16", "t10.LIO-ORG d0:LAB0001");
     let name = |naa: [u8; 16]| Designator::new(Association::Unit, DesignatorValue::Naa16(naa));
@@ -677,7 +674,7 @@ fn the_effective_capabilities_are_read_and_none_are_assumed() {
 // Locks.
 
 #[test]
-fn a_path_has_one_lock_name_by_all_its_nodes_and_a_map_has_those_of_its_paths() {
+fn each_path_has_one_lock_name_and_a_map_has_them_all() {
     let tree = Tree::new("locks");
     two_paths(&tree);
     let names = |block: &str| {

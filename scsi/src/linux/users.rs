@@ -50,7 +50,9 @@ impl<'a> Inventory<'a> {
 
     /// Returns the uses of a SCSI disk through any path.
     pub(super) fn of_scsi(&self, disk: &ScsiDisk) -> Vec<Usage> {
-        let nodes = self.nodes_like(&disk.device).chain(disk.block.clone());
+        let nodes = self
+            .nodes_sharing_wwid(&disk.device)
+            .chain(disk.block.clone());
         self.tables.usages(&nodes.collect(), self.roots)
     }
 
@@ -64,11 +66,11 @@ impl<'a> Inventory<'a> {
         let mut nodes = BTreeSet::from([map.to_owned()]);
         for path in namespaces {
             nodes.insert(path.clone());
-            nodes.extend(self.nodes_like(&self.roots.block(path)));
+            nodes.extend(self.nodes_sharing_wwid(&self.roots.block(path)));
         }
         for path in paths {
             nodes.extend(path.block.clone());
-            nodes.extend(self.nodes_like(&path.device));
+            nodes.extend(self.nodes_sharing_wwid(&path.device));
         }
         self.tables.usages(&nodes, self.roots)
     }
@@ -76,13 +78,13 @@ impl<'a> Inventory<'a> {
     /// Returns the uses of an NVMe namespace.
     pub(super) fn of_nvme(&self, block: &str) -> Vec<Usage> {
         let mut nodes = BTreeSet::from([block.to_owned()]);
-        nodes.extend(self.nodes_like(&self.roots.block(block)));
+        nodes.extend(self.nodes_sharing_wwid(&self.roots.block(block)));
         self.tables.usages(&nodes, self.roots)
     }
 
     /// Returns the block nodes with the same WWID as the device in this sysfs directory.
-    fn nodes_like(&self, folder: &Path) -> impl Iterator<Item = String> {
-        let wwid = sysfs::text(&folder.join("wwid"));
+    fn nodes_sharing_wwid(&self, dir: &Path) -> impl Iterator<Item = String> {
+        let wwid = sysfs::text(&dir.join("wwid"));
         let nodes = wwid.and_then(|wwid| self.nodes_by_wwid.get(&wwid));
         nodes.into_iter().flatten().cloned()
     }
@@ -106,11 +108,10 @@ pub fn with_attached(mut disk: Disk, roots: &Roots) -> Disk {
 
 /// Returns a partition's parent disk.
 pub(super) fn disk_of_partition(name: &str, roots: &Roots) -> Option<String> {
-    let folder = std::fs::canonicalize(roots.block(name)).ok()?;
-    folder
-        .join("partition")
+    let dir = std::fs::canonicalize(roots.block(name)).ok()?;
+    dir.join("partition")
         .exists()
-        .then(|| sysfs::name_of(folder.parent()?))
+        .then(|| sysfs::name_of(dir.parent()?))
         .flatten()
 }
 
@@ -118,8 +119,8 @@ pub(super) fn disk_of_partition(name: &str, roots: &Roots) -> Option<String> {
 /// partitions.
 pub(super) fn of_block(name: &str, disk: Option<&str>, roots: &Roots) -> Vec<Usage> {
     let wwid = |name: &str| {
-        let folder = roots.block(name);
-        sysfs::text(&folder.join("device/wwid")).or_else(|| sysfs::text(&folder.join("wwid")))
+        let dir = roots.block(name);
+        sysfs::text(&dir.join("device/wwid")).or_else(|| sysfs::text(&dir.join("wwid")))
     };
     let paths = |name: &str| {
         let mut nodes = wwid(name).map_or_else(BTreeSet::new, |wwid| nodes_with_wwid(&wwid, roots));
@@ -148,7 +149,7 @@ pub(super) fn of_block(name: &str, disk: Option<&str>, roots: &Roots) -> Vec<Usa
             found.insert(Usage {
                 node: roots.node(disk),
                 kind: UsageKind::HeldBy {
-                    what: words_of_holder(&holder, roots),
+                    what: describe_holder(&holder, roots),
                     holder: roots.node(&holder),
                 },
             });
@@ -161,7 +162,7 @@ pub(super) fn of_block(name: &str, disk: Option<&str>, roots: &Roots) -> Vec<Usa
 /// partitions, and multipath maps over them. Empty if `name` is not a kernel disk.
 #[must_use]
 pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
-    let (disks, wwid_folder) = match resolve::resolve(name, roots) {
+    let (disks, wwid_dirs) = match resolve::resolve(name, roots) {
         Ok(Resolved::Scsi(disk)) => (
             BTreeSet::from_iter(disk.block.clone()),
             vec![disk.device.clone()],
@@ -189,8 +190,8 @@ pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
         Err(_) => return Vec::new(),
     };
     let mut nodes = disks;
-    for folder in wwid_folder {
-        if let Some(wwid) = sysfs::text(&folder.join("wwid")) {
+    for dir in wwid_dirs {
+        if let Some(wwid) = sysfs::text(&dir.join("wwid")) {
             nodes.extend(nodes_with_wwid(&wwid, roots));
         }
     }
@@ -243,14 +244,17 @@ fn nodes_with_wwid(wwid: &str, roots: &Roots) -> BTreeSet<String> {
 }
 
 fn nodes_with_names(identity: &Identity, roots: &Roots) -> BTreeSet<String> {
-    let is_one =
+    let matches_identity =
         |name: &String| identity.names.contains(name) || identity.wwid.as_ref() == Some(name);
     whole_disks(roots)
         .filter(|name| {
             let page = sysfs::bytes(&roots.block(name).join("device/vpd_pg83"));
             let page = page.and_then(|page| DeviceIdentification::parse(&page).ok());
             let names = page.unwrap_or_default().names();
-            wwid_of(name, roots).iter().chain(&names).any(is_one)
+            wwid_of(name, roots)
+                .iter()
+                .chain(&names)
+                .any(matches_identity)
         })
         .collect()
 }
@@ -264,8 +268,8 @@ fn whole_disks(roots: &Roots) -> impl Iterator<Item = String> {
 
 /// Reads the WWID, which SCSI exposes on the device and NVMe on the block device.
 fn wwid_of(name: &str, roots: &Roots) -> Option<String> {
-    let folder = roots.block(name);
-    sysfs::text(&folder.join("device/wwid")).or_else(|| sysfs::text(&folder.join("wwid")))
+    let dir = roots.block(name);
+    sysfs::text(&dir.join("device/wwid")).or_else(|| sysfs::text(&dir.join("wwid")))
 }
 
 fn usages(disks: &BTreeSet<String>, roots: &Roots) -> Vec<Usage> {
@@ -273,7 +277,7 @@ fn usages(disks: &BTreeSet<String>, roots: &Roots) -> Vec<Usage> {
 }
 
 /// Recursively collects the uses of a block device, its partitions and their holders.
-fn look(
+fn collect_usages(
     name: &str,
     disks: &BTreeSet<String>,
     tables: &Tables,
@@ -285,46 +289,46 @@ fn look(
     if depth > DEPTH_MAX || !seen.insert(name.to_owned()) {
         return;
     }
-    let folder = roots.block(name);
+    let dir = roots.block(name);
     found.extend(tables.uses_of(name, roots));
-    for partition in sysfs::partitions(&folder) {
-        look(&partition, disks, tables, roots, seen, found, depth + 1);
+    for partition in sysfs::partitions(&dir) {
+        collect_usages(&partition, disks, tables, roots, seen, found, depth + 1);
     }
-    for holder in sysfs::names(&folder.join("holders")) {
+    for holder in sysfs::names(&dir.join("holders")) {
         if !is_map_over(&holder, disks, roots) {
             found.insert(Usage {
                 node: roots.node(name),
                 kind: UsageKind::HeldBy {
                     holder: roots.node(&holder),
-                    what: words_of_holder(&holder, roots),
+                    what: describe_holder(&holder, roots),
                 },
             });
         }
-        look(&holder, disks, tables, roots, seen, found, depth + 1);
+        collect_usages(&holder, disks, tables, roots, seen, found, depth + 1);
     }
 }
 
 /// Returns whether `holder` is a multipath map over only the LUN's paths.
 fn is_map_over(holder: &str, disks: &BTreeSet<String>, roots: &Roots) -> bool {
-    let folder = roots.block(holder);
-    let slaves = sysfs::names(&folder.join("slaves"));
-    let is_multipath = sysfs::text(&folder.join("dm/uuid"))
+    let dir = roots.block(holder);
+    let slaves = sysfs::names(&dir.join("slaves"));
+    let is_multipath = sysfs::text(&dir.join("dm/uuid"))
         .map_or(slaves.len() > 1, |uuid| uuid.starts_with("mpath-"));
-    is_multipath && folder.join("dm").is_dir() && slaves.iter().all(|slave| disks.contains(slave))
+    is_multipath && dir.join("dm").is_dir() && slaves.iter().all(|slave| disks.contains(slave))
 }
 
-fn words_of_holder(holder: &str, roots: &Roots) -> String {
-    let folder = roots.block(holder);
-    if let Some(level) = sysfs::text(&folder.join("md/level")) {
+fn describe_holder(holder: &str, roots: &Roots) -> String {
+    let dir = roots.block(holder);
+    if let Some(level) = sysfs::text(&dir.join("md/level")) {
         return format!("md {level}");
     }
-    let name = sysfs::text(&folder.join("dm/name")).unwrap_or_default();
-    let uuid = sysfs::text(&folder.join("dm/uuid")).unwrap_or_default();
+    let name = sysfs::text(&dir.join("dm/name")).unwrap_or_default();
+    let uuid = sysfs::text(&dir.join("dm/uuid")).unwrap_or_default();
     let kind = match uuid.split('-').next().unwrap_or_default() {
         "LVM" => "lvm",
         "CRYPT" => "encrypted",
         "mpath" => "multipath",
-        _ if folder.join("dm").is_dir() => "device mapper",
+        _ if dir.join("dm").is_dir() => "device mapper",
         _ => "block device",
     };
     format!("{kind} {name}").trim_end().to_owned()
@@ -343,7 +347,7 @@ impl Tables {
         let mut found = BTreeSet::new();
         let mut seen = BTreeSet::new();
         for disk in disks {
-            look(disk, disks, self, roots, &mut seen, &mut found, 0);
+            collect_usages(disk, disks, self, roots, &mut seen, &mut found, 0);
         }
         found.into_iter().collect()
     }
@@ -365,17 +369,17 @@ impl Tables {
     }
 
     fn uses_of(&self, name: &str, roots: &Roots) -> Vec<Usage> {
-        let folder = roots.block(name);
+        let dir = roots.block(name);
         let node = roots.node(name);
-        let number = sysfs::text(&folder.join("dev"));
+        let number = sysfs::text(&dir.join("dev"));
         // A mapped device is mounted by its name in /dev/mapper.
-        let mapped = sysfs::text(&folder.join("dm/name"))
+        let mapped = sysfs::text(&dir.join("dm/name"))
             .map(|name| roots.dev.join("mapper").join(name).display().to_string());
-        let is_it = |source: &String| *source == node || Some(source) == mapped.as_ref();
+        let is_this_device = |source: &String| *source == node || Some(source) == mapped.as_ref();
         let mut uses = Vec::new();
         for [mount_number, source, at, file_system] in &self.mounts {
             // btrfs has a device number of its own; its source still names the node.
-            if Some(mount_number) == number.as_ref() || is_it(source) {
+            if Some(mount_number) == number.as_ref() || is_this_device(source) {
                 uses.push(UsageKind::Mounted {
                     at: at.clone(),
                     file_system: file_system.clone(),
@@ -385,7 +389,7 @@ impl Tables {
                 }
             }
         }
-        if self.swaps.iter().any(is_it) {
+        if self.swaps.iter().any(is_this_device) {
             uses.push(UsageKind::Swap);
         }
         uses.into_iter()

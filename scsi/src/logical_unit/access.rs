@@ -7,7 +7,7 @@
 
 use super::behaviour::Difference;
 use super::nexus::Nexus;
-use super::persistent::{Persistent, Surroundings};
+use super::persistent::{Context, Persistent};
 use crate::reservation::ReservationType;
 use crate::wire::cdb::{Command, PrOutAction};
 
@@ -17,9 +17,9 @@ enum Class {
     /// INQUIRY: always allowed.
     Inquiry,
     /// REQUEST SENSE, REPORT LUNS: report on the unit, not the medium.
-    Tells,
+    UnitInfo,
     /// READ CAPACITY: like `UnitInfo`, but LIO treats it as a read.
-    TellsCapacity,
+    Capacity,
     /// TEST UNIT READY: conflicts only with an SPC-2 reservation, and so can detect one.
     Ready,
     /// MODE SENSE: treated as a read for nexuses without access rights.
@@ -58,8 +58,8 @@ impl Class {
 const fn class(command: &Command) -> Class {
     match command {
         Command::Inquiry { .. } => Class::Inquiry,
-        Command::RequestSense { .. } | Command::ReportLuns { .. } => Class::Tells,
-        Command::ReadCapacity10 | Command::ReadCapacity16 { .. } => Class::TellsCapacity,
+        Command::RequestSense { .. } | Command::ReportLuns { .. } => Class::UnitInfo,
+        Command::ReadCapacity10 | Command::ReadCapacity16 { .. } => Class::Capacity,
         Command::TestUnitReady => Class::Ready,
         Command::ModeSense6 { .. } | Command::ModeSense10 { .. } => Class::ModeSense,
         Command::ReportSupportedOperationCodes { .. } => Class::OperationCodes,
@@ -92,27 +92,27 @@ pub(super) fn is_admitted(
     nexus: &Nexus,
     spc2_holder: Option<&Nexus>,
     persistent: &Persistent,
-    around: &Surroundings<'_>,
+    context: &Context<'_>,
 ) -> bool {
     let class = class(command);
     if let Some(holder) = spc2_holder {
-        let passes = passes_spc2(class, holder == nexus, around);
-        if !passes || !around.has(Difference::Spc2AdmitsPersistent) {
+        let passes = passes_spc2(class, holder == nexus, context);
+        if !passes || !context.has(Difference::Spc2AdmitsPersistent) {
             return passes;
         }
     }
-    if class.is_persistent_out() && around.has(Difference::ListBeforeConflict) {
+    if class.is_persistent_out() && context.has(Difference::ListBeforeConflict) {
         return true;
     }
     match persistent.kind() {
         None => true,
         Some(_) if persistent.is_holder(nexus) => true,
-        Some(kind) if persistent.is_registered(nexus) => registrant_passes(class, kind, around),
+        Some(kind) if persistent.is_registered(nexus) => registrant_passes(class, kind, context),
         Some(kind) => {
             // PERSISTENT RESERVE OUT without a parameter list transfers no data, like a flush.
             let as_flush = class.is_persistent_out() && is_without_data(command);
-            stranger_passes(class, kind, around)
-                || as_flush && stranger_passes(Class::Flushes, kind, around)
+            unregistered_passes(class, kind, context)
+                || as_flush && unregistered_passes(Class::Flushes, kind, context)
         }
     }
 }
@@ -129,24 +129,24 @@ const fn is_without_data(command: &Command) -> bool {
 
 /// Returns whether `class` is allowed under an SPC-2 reservation. Persistent reservation commands
 /// conflict even for the holder (SPC-2 5.5.1).
-fn passes_spc2(class: Class, is_holder: bool, around: &Surroundings<'_>) -> bool {
+fn passes_spc2(class: Class, is_holder: bool, context: &Context<'_>) -> bool {
     match class {
         Class::Inquiry | Class::Unknown | Class::Spc2 => true,
         Class::PrIn | Class::PrOutRegisters | Class::PrOutOfRegistrants | Class::PrOutOfHolder => {
-            around.has(Difference::Spc2AdmitsPersistent)
+            context.has(Difference::Spc2AdmitsPersistent)
         }
-        Class::Tells | Class::TellsCapacity => {
-            is_holder || !around.has(Difference::Spc2AdmitsOnlyInquiry)
+        Class::UnitInfo | Class::Capacity => {
+            is_holder || !context.has(Difference::Spc2AdmitsOnlyInquiry)
         }
         Class::ModeSense | Class::OperationCodes => {
-            is_holder || around.has(Difference::Spc2AdmitsModeSense)
+            is_holder || context.has(Difference::Spc2AdmitsModeSense)
         }
         Class::Ready | Class::Reads | Class::Writes | Class::Flushes => is_holder,
     }
 }
 
 /// Returns whether `class` is allowed for a registrant that is not the holder.
-fn registrant_passes(class: Class, kind: ReservationType, around: &Surroundings<'_>) -> bool {
+fn registrant_passes(class: Class, kind: ReservationType, context: &Context<'_>) -> bool {
     // The Registrants Only types give every registrant the holder's access.
     if kind.admits_registrants() {
         return true;
@@ -154,49 +154,49 @@ fn registrant_passes(class: Class, kind: ReservationType, around: &Surroundings<
     match class {
         Class::Inquiry
         | Class::Unknown
-        | Class::Tells
+        | Class::UnitInfo
         | Class::Ready
         | Class::Spc2
         | Class::PrIn
         | Class::PrOutRegisters
         | Class::PrOutOfRegistrants => true,
-        Class::TellsCapacity => {
-            kind.admits_strange_reads() || !around.has(Difference::ReadCapacityConflicts)
+        Class::Capacity => {
+            kind.admits_strange_reads() || !context.has(Difference::ReadCapacityConflicts)
         }
         Class::ModeSense | Class::OperationCodes
-            if around.has(Difference::RegistrantsMayModeSense) =>
+            if context.has(Difference::RegistrantsMayModeSense) =>
         {
             true
         }
-        Class::ModeSense => admits_mode_sense(kind, around),
+        Class::ModeSense => admits_mode_sense(kind, context),
         Class::OperationCodes | Class::Reads => kind.admits_strange_reads(),
         Class::Writes | Class::Flushes | Class::PrOutOfHolder => false,
     }
 }
 
 /// Returns whether `class` is allowed for an unregistered nexus.
-fn stranger_passes(class: Class, kind: ReservationType, around: &Surroundings<'_>) -> bool {
+fn unregistered_passes(class: Class, kind: ReservationType, context: &Context<'_>) -> bool {
     match class {
         Class::Inquiry
         | Class::Unknown
-        | Class::Tells
+        | Class::UnitInfo
         | Class::Ready
         | Class::Spc2
         | Class::PrIn
         | Class::PrOutRegisters => true,
-        Class::TellsCapacity => {
-            kind.admits_strange_reads() || !around.has(Difference::ReadCapacityConflicts)
+        Class::Capacity => {
+            kind.admits_strange_reads() || !context.has(Difference::ReadCapacityConflicts)
         }
-        Class::ModeSense => admits_mode_sense(kind, around),
+        Class::ModeSense => admits_mode_sense(kind, context),
         Class::OperationCodes | Class::Reads => kind.admits_strange_reads(),
         Class::Flushes => {
-            kind.admits_strange_reads() && around.has(Difference::NoDataPassesWriteExclusive)
+            kind.admits_strange_reads() && context.has(Difference::NoDataPassesWriteExclusive)
         }
         Class::Writes | Class::PrOutOfRegistrants | Class::PrOutOfHolder => false,
     }
 }
 
 /// Returns whether MODE SENSE is allowed for a nexus without access rights.
-fn admits_mode_sense(kind: ReservationType, around: &Surroundings<'_>) -> bool {
-    kind.admits_strange_reads() && !around.has(Difference::ModeSenseConflictsAsWrites)
+fn admits_mode_sense(kind: ReservationType, context: &Context<'_>) -> bool {
+    kind.admits_strange_reads() && !context.has(Difference::ModeSenseConflictsAsWrites)
 }

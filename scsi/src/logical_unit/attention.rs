@@ -115,7 +115,7 @@ impl Attentions {
     }
 
     /// Makes the late attentions visible, once a command has passed.
-    pub(super) fn late_are_due(&mut self, order: Queueing) {
+    pub(super) fn release_late(&mut self, order: Queueing) {
         for attention in std::mem::take(&mut self.late) {
             self.establish(attention, order);
         }
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn resets_come_first_and_a_code_waits_once() {
+    fn resets_come_first_and_duplicates_are_dropped() {
         let mut attentions = Attentions::default();
         for attention in [
             COMMANDS_CLEARED,

@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unique_and_lead_back() {
+    fn names_are_unique_and_round_trip() {
         let names: std::collections::BTreeSet<_> = DIFFERENCES.iter().map(|row| row.name).collect();
         assert_eq!(names.len(), DIFFERENCES.len());
         for behaviour in Behaviour::ALL {

@@ -14,10 +14,10 @@ use super::attention::POWER_ON;
 use super::behaviour::Difference;
 use super::media::Media;
 use super::nexus::Nexus;
-use super::persistent::Surroundings;
+use super::persistent::Context;
 use super::persistent_out;
 use super::refused::Refused;
-use super::{LogicalUnit, Outcome, access, medium, spc2};
+use super::{LogicalUnit, Outcome, access, block_commands, spc2};
 use crate::wire::cdb::{Cdb, Command};
 use crate::wire::sense::Sense;
 
@@ -25,17 +25,17 @@ impl LogicalUnit {
     /// Decides whether a command is admitted (steps 1 to 4).
     pub(super) fn admit(&mut self, nexus: &Nexus, cdb: &Cdb) -> Result<(), Refused> {
         self.attach(nexus)?;
-        let understood = self.understand(cdb);
-        let has_unknown_action = understood.is_err()
+        let parsed = self.parse_command(cdb);
+        let has_unknown_action = parsed.is_err()
             && is_persistent(cdb)
             && self.has(Difference::UnknownActionAfterAttention);
-        if let Err(refused) = understood
+        if let Err(refused) = parsed
             && self.has(Difference::UnsupportedBeforeAttention)
             && !has_unknown_action
         {
             return Err(refused);
         }
-        let passes_attentions = understood.is_ok_and(|command| {
+        let passes_attentions = parsed.is_ok_and(|command| {
             matches!(
                 command,
                 Command::Inquiry { .. } | Command::ReportLuns { .. } | Command::RequestSense { .. }
@@ -43,7 +43,7 @@ impl LogicalUnit {
         });
         let waiting = self.attentions(nexus).first().copied();
         if let Some(attention) = waiting
-            && matches!(understood, Ok(Command::RequestSense { .. }))
+            && matches!(parsed, Ok(Command::RequestSense { .. }))
             && self.has(Difference::RequestSenseMeetsAttentions)
         {
             return Err(Refused::Check(Sense::unit_attention(attention)));
@@ -54,17 +54,17 @@ impl LogicalUnit {
         {
             return Err(self.report_attention(nexus));
         }
-        if let Ok(command) = understood {
-            self.refuse_conflict(nexus, &command)?;
+        if let Ok(command) = parsed {
+            self.check_conflict(nexus, &command)?;
         }
-        if has_unknown_action && self.shuts_out_unknown_actions(nexus, cdb) {
+        if has_unknown_action && self.unknown_action_conflicts(nexus, cdb) {
             return Err(Refused::Conflict);
         }
         if reported.is_some() {
             return Err(self.report_attention(nexus));
         }
-        self.late_attentions_are_due(nexus);
-        understood.map(|_| ())
+        self.release_late_attentions(nexus);
+        parsed.map(|_| ())
     }
 
     /// Executes an admitted command (step 5).
@@ -75,11 +75,11 @@ impl LogicalUnit {
         data_out: &[u8],
         media: &mut dyn Media,
     ) -> Outcome {
-        let done = self.understand(cdb).and_then(|command| {
+        let done = self.parse_command(cdb).and_then(|command| {
             // Check again, since reservations may have changed while the command was queued. Only
             // for medium access is admission final.
             if !touches_medium(&command) {
-                self.refuse_conflict(nexus, &command)?;
+                self.check_conflict(nexus, &command)?;
             }
             self.dispatch(nexus, &command, data_out, media)
         });
@@ -110,18 +110,18 @@ impl LogicalUnit {
             Command::Inquiry {
                 vpd,
                 allocation_length,
-            } => cut(
+            } => truncated(
                 inquiry::data(&self.config, nexus, vpd)?,
                 allocation_length.into(),
             ),
             Command::Reserve6 | Command::Reserve10 => self
-                .with_surroundings(|persistent, holder, around| {
-                    spc2::reserve(holder, nexus, persistent, around)
+                .with_context(|persistent, holder, context| {
+                    spc2::reserve(holder, nexus, persistent, context)
                 })
                 .map(|()| Vec::new()),
             Command::Release6 | Command::Release10 => self
-                .with_surroundings(|persistent, holder, around| {
-                    spc2::release(holder, nexus, persistent, around)
+                .with_context(|persistent, holder, context| {
+                    spc2::release(holder, nexus, persistent, context)
                 })
                 .map(|()| Vec::new()),
             Command::PersistentReserveIn {
@@ -139,51 +139,52 @@ impl LogicalUnit {
                 kind,
                 parameter_list_length,
             } => {
-                let asked = persistent_out::Asked {
+                let request = persistent_out::Request {
                     action,
                     scope,
                     kind,
                     parameter_list_length,
                 };
-                persistent_out::perform(self, nexus, &asked, data_out).map(|()| Vec::new())
+                persistent_out::perform(self, nexus, &request, data_out).map(|()| Vec::new())
             }
-            Command::Read { range, .. } => medium::read(media, range),
+            Command::Read { range, .. } => block_commands::read(media, range),
             Command::Write { range, access } => {
-                medium::write(media, range, access, data_out).map(|()| Vec::new())
+                block_commands::write(media, range, access, data_out).map(|()| Vec::new())
             }
             Command::CompareAndWrite {
                 lba,
                 blocks,
                 access,
-            } => {
-                medium::compare_and_write(media, lba, blocks, access, data_out).map(|()| Vec::new())
+            } => block_commands::compare_and_write(media, lba, blocks, access, data_out)
+                .map(|()| Vec::new()),
+            Command::SynchronizeCache { .. } => {
+                block_commands::synchronize(media).map(|()| Vec::new())
             }
-            Command::SynchronizeCache { .. } => medium::synchronize(media).map(|()| Vec::new()),
             Command::ReadCapacity10 => Ok(capacity::short(&self.config)),
             Command::ReadCapacity16 { allocation_length } => {
-                cut(capacity::long(&self.config), allocation_length)
+                truncated(capacity::long(&self.config), allocation_length)
             }
             Command::ReportLuns {
                 select_report,
                 allocation_length,
-            } => cut(luns::data(select_report)?, allocation_length),
+            } => truncated(luns::data(select_report)?, allocation_length),
             Command::ReportSupportedOperationCodes {
                 query,
                 timeouts,
                 allocation_length,
-            } => cut(
+            } => truncated(
                 opcodes::data(self.config.behaviour, query, timeouts)?,
                 allocation_length,
             ),
             Command::ModeSense6 {
                 pages,
                 allocation_length,
-            } => cut(mode::data_6(&self.config, pages)?, allocation_length.into()),
+            } => truncated(mode::data_6(&self.config, pages)?, allocation_length.into()),
             Command::ModeSense10 {
                 pages,
                 long_lba_accepted,
                 allocation_length,
-            } => cut(
+            } => truncated(
                 mode::data_10(&self.config, pages, long_lba_accepted)?,
                 allocation_length.into(),
             ),
@@ -192,7 +193,7 @@ impl LogicalUnit {
     }
 
     /// Parses a CDB, and checks that the command is supported and its range is on the medium.
-    fn understand(&self, cdb: &Cdb) -> Result<Command, Refused> {
+    fn parse_command(&self, cdb: &Cdb) -> Result<Command, Refused> {
         let command = match Command::parse(cdb.as_bytes()) {
             Ok(command) => command,
             Err(error) => match plain_reserve(cdb) {
@@ -211,12 +212,12 @@ impl LogicalUnit {
         }
         let (first, blocks) = match command {
             Command::Read { range, .. } | Command::Write { range, .. } => {
-                medium::check_transfer(range)?;
+                block_commands::check_transfer(range)?;
                 (range.lba(), u64::from(range.blocks()))
             }
             Command::SynchronizeCache { range, .. } => (range.lba(), u64::from(range.blocks())),
             Command::CompareAndWrite { lba, blocks, .. } => {
-                medium::check_compare(blocks)?;
+                block_commands::check_compare(blocks)?;
                 (lba, u64::from(blocks))
             }
             Command::TestUnitReady
@@ -251,20 +252,20 @@ impl LogicalUnit {
 
     /// Returns whether a PERSISTENT RESERVE IN or OUT with an unknown service action conflicts with
     /// a reservation.
-    fn shuts_out_unknown_actions(&self, nexus: &Nexus, cdb: &Cdb) -> bool {
+    fn unknown_action_conflicts(&self, nexus: &Nexus, cdb: &Cdb) -> bool {
         let changes = cdb.as_bytes().first() == Some(&PERSISTENT_RESERVE_OUT);
         let held = self.persistent.held.is_some() && !self.persistent.is_holder(nexus);
         self.spc2.is_some() || changes && held
     }
 
-    fn refuse_conflict(&self, nexus: &Nexus, command: &Command) -> Result<(), Refused> {
-        let around = Surroundings {
+    fn check_conflict(&self, nexus: &Nexus, command: &Command) -> Result<(), Refused> {
+        let context = Context {
             behaviour: self.config.behaviour,
             target_ports: self.config.target_ports,
             known: &|other| self.nexuses.contains_key(other),
         };
         let (holder, persistent) = (self.spc2.as_ref(), &self.persistent);
-        if access::is_admitted(command, nexus, holder, persistent, &around) {
+        if access::is_admitted(command, nexus, holder, persistent, &context) {
             Ok(())
         } else {
             Err(Refused::Conflict)
@@ -283,14 +284,14 @@ impl LogicalUnit {
             first
         });
         let attention = first.unwrap_or(POWER_ON);
-        self.late_attentions_are_due(nexus);
+        self.release_late_attentions(nexus);
         Refused::Check(Sense::unit_attention(attention))
     }
 
-    fn late_attentions_are_due(&mut self, nexus: &Nexus) {
+    fn release_late_attentions(&mut self, nexus: &Nexus) {
         let order = self.order();
         if let Some(attentions) = self.nexuses.get_mut(nexus) {
-            attentions.late_are_due(order);
+            attentions.release_late(order);
         }
     }
 
@@ -351,7 +352,7 @@ fn plain_reserve(cdb: &Cdb) -> Option<Command> {
 }
 
 /// Truncates `data` to the allocation length (SPC-4 4.2.5.6).
-fn cut(mut data: Vec<u8>, allocation_length: u32) -> Result<Vec<u8>, Refused> {
+fn truncated(mut data: Vec<u8>, allocation_length: u32) -> Result<Vec<u8>, Refused> {
     data.truncate(usize::try_from(allocation_length).unwrap_or(usize::MAX));
     Ok(data)
 }

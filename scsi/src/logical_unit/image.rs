@@ -16,8 +16,8 @@ use super::behaviour::{Behaviour, Difference};
 use super::config::{Config, SERIAL_MAX};
 use super::nexus::Nexus;
 use super::persistent::{Held, Persistent, REGISTRATIONS_MAX, Registrant};
+use super::rng::Rng;
 use super::tasks::{TASKS_MAX, Tag, Task, TaskSet};
-use super::whims::Whims;
 use super::{ATTENTIONS_MAX, LogicalUnit, NEXUSES_MAX};
 use crate::reservation::{Attention, Key, ReservationType};
 use crate::wire::cdb::Cdb;
@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 const VERSION: u8 = 1;
 
 /// Value of the orphan flag byte which means that the nexus also has an earlier registration.
-const AGAIN: u8 = 2;
+const DUPLICATE: u8 = 2;
 
 /// The longest image of a unit without tasks: every registration and nexus with the longest name.
 pub const IMAGE_BYTES_MAX: usize = 256 * 1024;
@@ -67,7 +67,7 @@ impl LogicalUnit {
         let mut to = Writer(vec![VERSION]);
         to.config(&self.config);
         to.flag(self.power_cycled);
-        to.u64(self.whims.state);
+        to.u64(self.rng.state);
         to.u32(self.persistent.generation);
         to.flag(self.persistent.aptpl);
         to.count(self.persistent.registrants.len());
@@ -75,8 +75,8 @@ impl LogicalUnit {
             to.nexus(&one.nexus);
             to.u64(one.key.get());
             to.flag(one.all_target_ports);
-            to.u8(if one.again {
-                AGAIN
+            to.u8(if one.duplicate {
+                DUPLICATE
             } else {
                 one.orphaned.into()
             });
@@ -113,7 +113,7 @@ impl LogicalUnit {
         }
         let config = from.config()?;
         let power_cycled = from.flag("the power-on flag")?;
-        let whims = Whims {
+        let rng = Rng {
             state: from.u64("the whims")?,
         };
         let persistent = from.persistent()?;
@@ -144,7 +144,7 @@ impl LogicalUnit {
             spc2,
             persistent,
             tasks,
-            whims,
+            rng,
             power_cycled,
         })
     }
@@ -333,21 +333,21 @@ impl<'a> Reader<'a> {
             let nexus = self.nexus()?;
             let key = Key::new(self.u64("a key")?).ok_or_else(|| self.field("a key of zero"))?;
             let all_target_ports = self.flag("ALL_TG_PT")?;
-            let standing = self.u8("an orphan flag")?;
+            let orphan_flag = self.u8("an orphan flag")?;
             let one = Registrant {
                 nexus,
                 key,
                 all_target_ports,
-                orphaned: standing == 1,
-                again: standing == AGAIN,
+                orphaned: orphan_flag == 1,
+                duplicate: orphan_flag == DUPLICATE,
             };
             let replaces = |other: &Registrant| !other.orphaned && one.covers(&other.nexus);
             let is_second = !one.orphaned && persistent.is_registered(&one.nexus)
                 || persistent.registrants.iter().any(replaces);
-            if standing > AGAIN {
+            if orphan_flag > DUPLICATE {
                 return Err(self.field("an orphan flag"));
             }
-            if is_second != one.again {
+            if is_second != one.duplicate {
                 return Err(self.field("a nexus that is registered twice"));
             }
             persistent.registrants.push(one);
@@ -417,36 +417,36 @@ mod tests {
             key: Key::new(1).unwrap(),
             all_target_ports,
             orphaned: false,
-            again: false,
+            duplicate: false,
         }
     }
 
     /// Corrupts a unit, and returns the error from parsing its image.
-    fn refusal(bend: impl FnOnce(&mut LogicalUnit)) -> String {
+    fn refusal(corrupt: impl FnOnce(&mut LogicalUnit)) -> String {
         let mut unit = LogicalUnit::new(Config::default());
-        bend(&mut unit);
+        corrupt(&mut unit);
         LogicalUnit::from_image(&unit.to_image())
             .unwrap_err()
             .to_string()
     }
 
     #[test]
-    fn a_nexus_is_not_registered_for_itself_and_for_all_ports_whichever_came_first() {
+    fn overlapping_registrations_are_rejected_in_either_order() {
         let single = registrant(1, 2, false);
         let all = registrant(1, 1, true);
         for registrants in [[single.clone(), all.clone()], [all, single]] {
-            let said = refusal(|unit| unit.persistent.registrants.extend(registrants));
-            assert!(said.contains("registered twice"), "{said}");
+            let message = refusal(|unit| unit.persistent.registrants.extend(registrants));
+            assert!(message.contains("registered twice"), "{message}");
         }
     }
 
     #[test]
-    fn an_spc2_reservation_beside_registrations_is_only_what_tgt_has() {
-        let said = refusal(|unit| {
+    fn only_tgt_allows_an_spc2_reservation_with_registrations() {
+        let message = refusal(|unit| {
             unit.persistent.registrants.push(registrant(1, 1, false));
             unit.spc2 = Some(nexus(2, 1));
         });
-        assert!(said.contains("SPC-2 reservation beside"), "{said}");
+        assert!(message.contains("SPC-2 reservation beside"), "{message}");
         let mut unit = LogicalUnit::new(Config {
             behaviour: Behaviour::Tgt,
             ..Config::default()
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_that_were_given_are_not_given_again() {
+    fn image_that_could_reuse_tags_is_rejected() {
         let ready = Cdb::new(&[0; 6]).unwrap();
         let queue = |unit: &mut LogicalUnit| {
             for _ in 0..2 {
@@ -465,37 +465,37 @@ mod tests {
                 assert!(matches!(accepted, Accepted::Waits(_)));
             }
         };
-        for bend in [
+        for corrupt in [
             |tasks: &mut TaskSet| tasks.next = 1,
             |tasks: &mut TaskSet| tasks.next = u64::MAX,
             |tasks: &mut TaskSet| tasks.waiting.swap(0, 1),
         ] {
-            let said = refusal(|unit| {
+            let message = refusal(|unit| {
                 queue(unit);
-                bend(&mut unit.tasks);
+                corrupt(&mut unit.tasks);
             });
-            assert!(said.contains("tags that are not in order"), "{said}");
+            assert!(message.contains("tags that are not in order"), "{message}");
         }
     }
 
     #[test]
     fn a_serial_number_is_short_ascii() {
         for serial in ["é".to_owned(), "1".repeat(SERIAL_MAX + 1)] {
-            let said = refusal(|unit| unit.config.serial = serial);
-            assert!(said.contains("a serial number"), "{said}");
+            let message = refusal(|unit| unit.config.serial = serial);
+            assert!(message.contains("a serial number"), "{message}");
         }
     }
 
     #[test]
-    fn attentions_come_back_in_their_order_and_once() {
+    fn restored_attentions_are_sorted_and_deduplicated() {
         let reset = Attention::new(0x29, 0x03);
         let released = Attention::new(0x2a, 0x04);
         let mut unit = LogicalUnit::new(Config::default());
-        let mut bent = Attentions::default();
+        let mut unordered = Attentions::default();
         for attention in [released, reset, released] {
-            bent.establish(attention, Queueing::Arrival);
+            unordered.establish(attention, Queueing::Arrival);
         }
-        unit.nexuses.insert(nexus(1, 1), bent);
+        unit.nexuses.insert(nexus(1, 1), unordered);
         let back = LogicalUnit::from_image(&unit.to_image()).unwrap();
         assert_eq!(back.attentions(&nexus(1, 1)), [reset, released]);
     }

@@ -37,21 +37,21 @@ mod access;
 mod answers;
 mod attention;
 mod behaviour;
+mod block_commands;
 mod config;
 mod device_server;
 mod image;
 mod media;
-mod medium;
 mod nexus;
 mod persistent;
 mod persistent_out;
 mod power;
 mod refused;
 mod reset;
+mod rng;
 mod shared;
 mod spc2;
 mod tasks;
-mod whims;
 
 pub use answers::inquiry::{PRODUCT, REVISION, VENDOR};
 pub use attention::ATTENTIONS_MAX;
@@ -69,11 +69,11 @@ use crate::wire::cdb::Cdb;
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
 use attention::{Attentions, COMMANDS_CLEARED, POWER_ON, Queueing, UNRELATED};
-use persistent::{Effects, Persistent, Registrant, Surroundings};
+use persistent::{Context, Effects, Persistent, Registrant};
 use refused::Refused;
+use rng::Rng;
 use std::collections::BTreeMap;
 use tasks::{Task, TaskSet};
-use whims::Whims;
 
 /// Maximum number of nexuses that the unit tracks. At the limit, a new nexus evicts one without a
 /// registration or reservation, preferably one without pending attentions. If there is none, the
@@ -142,7 +142,7 @@ pub struct LogicalUnit {
     spc2: Option<Nexus>,
     persistent: Persistent,
     tasks: TaskSet,
-    whims: Whims,
+    rng: Rng,
     /// Whether a new nexus starts with a pending power-on attention.
     power_cycled: bool,
 }
@@ -153,7 +153,7 @@ impl LogicalUnit {
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self {
-            whims: Whims::new(config.seed),
+            rng: Rng::new(config.seed),
             config,
             nexuses: BTreeMap::new(),
             spc2: None,
@@ -303,18 +303,18 @@ impl LogicalUnit {
     }
 
     /// Runs a rule that may change reservations, then asserts the invariants.
-    fn with_surroundings<T>(
+    fn with_context<T>(
         &mut self,
-        rule: impl FnOnce(&mut Persistent, &mut Option<Nexus>, &Surroundings<'_>) -> T,
+        rule: impl FnOnce(&mut Persistent, &mut Option<Nexus>, &Context<'_>) -> T,
     ) -> T {
         let nexuses = &self.nexuses;
-        let around = Surroundings {
+        let context = Context {
             behaviour: self.config.behaviour,
             target_ports: self.config.target_ports,
             known: &|nexus| nexuses.contains_key(nexus),
         };
-        let answer = rule(&mut self.persistent, &mut self.spc2, &around);
-        self.persistent.assert_sound();
+        let answer = rule(&mut self.persistent, &mut self.spc2, &context);
+        self.persistent.assert_invariants();
         answer
     }
 
@@ -367,7 +367,7 @@ impl LogicalUnit {
                 self.establish(&nexus, attention);
             }
         }
-        for (registrant, attention) in effects.attentions_but {
+        for (registrant, attention) in effects.attentions_except {
             let spared = self.covered(&registrant);
             let others: Vec<Nexus> = self.nexuses.keys().cloned().collect();
             for nexus in others.iter().filter(|one| !spared.contains(one)) {
@@ -397,15 +397,15 @@ impl LogicalUnit {
     /// Establishes an attention for a known nexus. `hostile` may delay, replace or drop it.
     fn establish(&mut self, nexus: &Nexus, attention: Attention) {
         let order = self.order();
-        let whim = if self.has(Difference::HostileAttentions) {
-            self.whims.one_of(8)
+        let roll = if self.has(Difference::HostileAttentions) {
+            self.rng.below(8)
         } else {
             0
         };
         let Some(attentions) = self.nexuses.get_mut(nexus) else {
             return;
         };
-        match whim {
+        match roll {
             1 => attentions.establish_late(attention),
             2 => attentions.establish(UNRELATED, order),
             3 => {}
@@ -416,7 +416,7 @@ impl LogicalUnit {
     /// Aborts the chosen tasks on behalf of `by`, and notifies the other nexuses affected (SAM-5,
     /// Aborting commands; TAS in SPC-4 7.5.8).
     fn abort_for(&mut self, by: &Nexus, chosen: impl Fn(&Task) -> bool) {
-        if self.has(Difference::AbortDoesNotAbort) && self.whims.one_of(2) == 1 {
+        if self.has(Difference::AbortDoesNotAbort) && self.rng.below(2) == 1 {
             return;
         }
         let with_status = self.has(Difference::AbortedEndWithStatus);
@@ -425,7 +425,7 @@ impl LogicalUnit {
                 continue;
             }
             if with_status {
-                self.tasks.ends_aborted(tag);
+                self.tasks.mark_aborted(tag);
             } else {
                 self.establish(&nexus, COMMANDS_CLEARED);
             }

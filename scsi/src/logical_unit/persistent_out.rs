@@ -14,7 +14,7 @@ use crate::wire::persistent_out::{BasicList, MoveList};
 const MOVE_HEADER: usize = 24;
 
 /// The fields of the CDB.
-pub(super) struct Asked {
+pub(super) struct Request {
     pub(super) action: PrOutAction,
     pub(super) scope: u8,
     pub(super) kind: u8,
@@ -24,13 +24,13 @@ pub(super) struct Asked {
 pub(super) fn perform(
     unit: &mut LogicalUnit,
     nexus: &Nexus,
-    asked: &Asked,
+    request: &Request,
     data_out: &[u8],
 ) -> Result<(), Refused> {
-    let length = usize::try_from(asked.parameter_list_length).unwrap_or(usize::MAX);
+    let length = usize::try_from(request.parameter_list_length).unwrap_or(usize::MAX);
     // Treat less data than the CDB specifies as a list that is too short.
     let list = data_out.get(..length).unwrap_or_default();
-    let effects = match asked.action {
+    let effects = match request.action {
         PrOutAction::RegisterAndMove => relocate(unit, nexus, list)?,
         PrOutAction::ReplaceLostReservation => return Err(Refused::CDB_FIELD),
         PrOutAction::Register
@@ -39,7 +39,7 @@ pub(super) fn perform(
         | PrOutAction::Release
         | PrOutAction::Clear
         | PrOutAction::Preempt
-        | PrOutAction::PreemptAndAbort => basic(unit, nexus, asked, list)?,
+        | PrOutAction::PreemptAndAbort => basic(unit, nexus, request, list)?,
     };
     unit.apply(effects, nexus);
     Ok(())
@@ -48,7 +48,7 @@ pub(super) fn perform(
 fn basic(
     unit: &mut LogicalUnit,
     nexus: &Nexus,
-    asked: &Asked,
+    request: &Request,
     list: &[u8],
 ) -> Result<Effects, Refused> {
     let list = BasicList::parse(list).map_err(|error| bad_list(unit, error))?;
@@ -57,16 +57,16 @@ fn basic(
         return Err(Refused::CDB_FIELD);
     }
     // SPC-4 5.13.7, table 69: SPEC_I_PT is valid only with REGISTER.
-    if list.initiator_ports.is_some() && asked.action != PrOutAction::Register {
+    if list.initiator_ports.is_some() && request.action != PrOutAction::Register {
         return Err(Refused::LIST_FIELD);
     }
-    if lies(unit) {
+    if fakes_success(unit) {
         return Ok(Effects::default());
     }
-    let action = asked.action;
-    let kind = ReservationType::from_scsi_code(asked.kind);
-    let lu_scope = asked.scope == 0;
-    unit.with_surroundings(|persistent, _, around| match action {
+    let action = request.action;
+    let kind = ReservationType::from_scsi_code(request.kind);
+    let lu_scope = request.scope == 0;
+    unit.with_context(|persistent, _, context| match action {
         PrOutAction::Register | PrOutAction::RegisterAndIgnoreExistingKey => {
             let register = Register {
                 ignore_existing: action == PrOutAction::RegisterAndIgnoreExistingKey,
@@ -76,13 +76,13 @@ fn basic(
                 all_target_ports: list.all_target_ports,
                 also: list.initiator_ports,
             };
-            persistent.register(nexus, &register, around)
+            persistent.register(nexus, &register, context)
         }
         PrOutAction::Reserve => persistent
-            .reserve(nexus, list.key, kind, lu_scope, around)
+            .reserve(nexus, list.key, kind, lu_scope, context)
             .map(|()| Effects::default()),
-        PrOutAction::Release => persistent.release(nexus, list.key, kind, lu_scope, around),
-        PrOutAction::Clear => persistent.clear(nexus, list.key, around),
+        PrOutAction::Release => persistent.release(nexus, list.key, kind, lu_scope, context),
+        PrOutAction::Clear => persistent.clear(nexus, list.key, context),
         PrOutAction::Preempt | PrOutAction::PreemptAndAbort => {
             let preempt = Preempt {
                 key: list.key,
@@ -91,7 +91,7 @@ fn basic(
                 lu_scope,
                 abort: action == PrOutAction::PreemptAndAbort,
             };
-            persistent.preempt(nexus, &preempt, around)
+            persistent.preempt(nexus, &preempt, context)
         }
         PrOutAction::RegisterAndMove | PrOutAction::ReplaceLostReservation => {
             Err(Refused::CDB_FIELD)
@@ -107,14 +107,14 @@ fn relocate(unit: &mut LogicalUnit, nexus: &Nexus, list: &[u8]) -> Result<Effect
         {
             let key = list.first_chunk().map(|key| u64::from_be_bytes(*key));
             let key = key.and_then(Key::new);
-            return unit.with_surroundings(|persistent, _, around| {
-                persistent.refuse_other_key(nexus, key, around)?;
+            return unit.with_context(|persistent, _, context| {
+                persistent.require_key(nexus, key, context)?;
                 Err(Refused::LIST_FIELD)
             });
         }
         Err(error) => return Err(bad_list(unit, error)),
     };
-    if lies(unit) {
+    if fakes_success(unit) {
         return Ok(Effects::default());
     }
     let relocate = Relocate {
@@ -124,12 +124,12 @@ fn relocate(unit: &mut LogicalUnit, nexus: &Nexus, list: &[u8]) -> Result<Effect
         aptpl: list.aptpl,
         to: Nexus::new(list.destination, list.relative_target_port),
     };
-    unit.with_surroundings(|persistent, _, around| persistent.relocate(nexus, &relocate, around))
+    unit.with_context(|persistent, _, context| persistent.relocate(nexus, &relocate, context))
 }
 
 /// Returns whether a `hostile` unit reports GOOD for this command without executing it.
-fn lies(unit: &mut LogicalUnit) -> bool {
-    unit.has(Difference::LyingGood) && unit.whims.one_of(16) == 1
+fn fakes_success(unit: &mut LogicalUnit) -> bool {
+    unit.has(Difference::LyingGood) && unit.rng.below(16) == 1
 }
 
 /// SPC-4 6.16: a list of the wrong length is 1A/00, one with a bad field 26/00.

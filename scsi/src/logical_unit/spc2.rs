@@ -11,7 +11,7 @@
 
 use super::behaviour::Difference;
 use super::nexus::Nexus;
-use super::persistent::{Persistent, Surroundings};
+use super::persistent::{Context, Persistent};
 use super::refused::Refused;
 use crate::reservation::ReservationType;
 
@@ -20,11 +20,11 @@ pub(super) fn reserve(
     holder: &mut Option<Nexus>,
     nexus: &Nexus,
     persistent: &Persistent,
-    around: &Surroundings<'_>,
+    context: &Context<'_>,
 ) -> Result<(), Refused> {
-    match standing(nexus, persistent, around)? {
-        Standing::Persistent => Ok(()),
-        Standing::Free => match holder {
+    match handling(nexus, persistent, context)? {
+        Handling::Persistent => Ok(()),
+        Handling::Free => match holder {
             Some(other) if other != nexus => Err(Refused::Conflict),
             Some(_) | None => {
                 *holder = Some(nexus.clone());
@@ -39,11 +39,11 @@ pub(super) fn release(
     holder: &mut Option<Nexus>,
     nexus: &Nexus,
     persistent: &Persistent,
-    around: &Surroundings<'_>,
+    context: &Context<'_>,
 ) -> Result<(), Refused> {
-    match standing(nexus, persistent, around)? {
-        Standing::Persistent => {}
-        Standing::Free => {
+    match handling(nexus, persistent, context)? {
+        Handling::Persistent => {}
+        Handling::Free => {
             if holder.as_ref() == Some(nexus) {
                 *holder = None;
             }
@@ -53,21 +53,21 @@ pub(super) fn release(
 }
 
 /// How the persistent state affects an SPC-2 command.
-enum Standing {
+enum Handling {
     /// There are no registrations, so the SPC-2 rules apply.
     Free,
     /// The persistent reservation already gives the caller what it asks for.
     Persistent,
 }
 
-fn standing(
+fn handling(
     nexus: &Nexus,
     persistent: &Persistent,
-    around: &Surroundings<'_>,
-) -> Result<Standing, Refused> {
+    context: &Context<'_>,
+) -> Result<Handling, Refused> {
     // A unit without CRH (tgt) ignores registrations here.
-    if persistent.registrants.is_empty() || around.has(Difference::NoCompatibleHandling) {
-        return Ok(Standing::Free);
+    if persistent.registrants.is_empty() || context.has(Difference::NoCompatibleHandling) {
+        return Ok(Handling::Free);
     }
     let recorded = persistent
         .held
@@ -78,9 +78,9 @@ fn standing(
         .kind()
         .is_some_and(ReservationType::admits_registrants)
         && persistent.is_registered(nexus)
-        && !around.has(Difference::RegistrantsReserveConflicts);
+        && !context.has(Difference::RegistrantsReserveConflicts);
     if recorded || admitted {
-        Ok(Standing::Persistent)
+        Ok(Handling::Persistent)
     } else {
         Err(Refused::Conflict)
     }

@@ -68,7 +68,7 @@ impl TaskSet {
     }
 
     /// Records that a task must complete with TASK ABORTED.
-    pub(super) fn ends_aborted(&mut self, tag: Tag) {
+    pub(super) fn mark_aborted(&mut self, tag: Tag) {
         if self.aborted.len() >= TASKS_MAX {
             self.aborted.remove(0);
         }

@@ -50,12 +50,12 @@ impl Capacity10 {
     ///
     /// # Errors
     /// [`ParameterError`] if the data is too short or the block size is zero.
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        ParameterError::at_least(field::LENGTH_10, arrived)?;
-        let last = be32(arrived, field::LAST_10);
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        ParameterError::at_least(field::LENGTH_10, received)?;
+        let last = be32(received, field::LAST_10);
         Ok(Self {
             blocks: (last != u32::MAX).then(|| u64::from(last) + 1),
-            block_bytes: block_bytes(arrived, field::BLOCK_BYTES_10)?,
+            block_bytes: block_bytes(received, field::BLOCK_BYTES_10)?,
         })
     }
 
@@ -100,18 +100,18 @@ impl Capacity16 {
     /// # Errors
     /// [`ParameterError`] if the data is too short, the block size is zero, or the block count
     /// overflows.
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        ParameterError::at_least(field::LENGTH_16_MIN, arrived)?;
-        let last = be64(arrived, field::LAST_16);
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        ParameterError::at_least(field::LENGTH_16_MIN, received)?;
+        let last = be64(received, field::LAST_16);
         let blocks = last.checked_add(1).ok_or(ParameterError::Field {
             at: field::LAST_16,
             what: "the number of blocks does not fit 64 bits",
         })?;
-        let flagged = |(at, position): (usize, u8)| bit(arrived, at, position);
+        let flagged = |(at, position): (usize, u8)| bit(received, at, position);
         Ok(Self {
             blocks,
-            block_bytes: block_bytes(arrived, field::BLOCK_BYTES_16)?,
-            physical_block_exponent: byte(arrived, field::EXPONENT) & 0x0f,
+            block_bytes: block_bytes(received, field::BLOCK_BYTES_16)?,
+            physical_block_exponent: byte(received, field::EXPONENT) & 0x0f,
             protection: flagged(field::PROT_EN),
             thin: flagged(field::LBPME),
             unmapped_reads_zeros: flagged(field::LBPRZ),
@@ -138,8 +138,8 @@ impl Capacity16 {
     }
 }
 
-fn block_bytes(arrived: &[u8], at: usize) -> Result<u32, ParameterError> {
-    match be32(arrived, at) {
+fn block_bytes(received: &[u8], at: usize) -> Result<u32, ParameterError> {
+    match be32(received, at) {
         0 => Err(ParameterError::Field {
             at,
             what: "a block has no bytes",
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_short_form_and_its_limit() {
+    fn capacity_10_round_trips_and_signals_overflow() {
         let answer = [0, 1, 0xff, 0xff, 0, 0, 2, 0];
         let value = Capacity10 {
             blocks: Some(0x2_0000),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_long_form() {
+    fn capacity_16_round_trips() {
         let mut answer = [0; 32];
         answer[2] = 1; // 2^40 + 1 blocks
         answer[10] = 2;
@@ -208,7 +208,7 @@ mod tests {
 
         proptest! {
             #[test]
-            fn what_parses_is_emitted_to_the_same_value(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
+            fn parsed_values_round_trip(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
                 if let Ok(value) = Capacity10::parse(&bytes) {
                     prop_assert_eq!(Capacity10::parse(&value.emit()), Ok(value));
                 }

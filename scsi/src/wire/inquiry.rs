@@ -83,10 +83,10 @@ impl StandardInquiry {
     ///
     /// # Errors
     /// [`ParameterError::Length`] if those bytes are missing.
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        ParameterError::at_least(field::ADDITIONAL_LENGTH + 1, arrived)?;
-        let told = usize::from(byte(arrived, field::ADDITIONAL_LENGTH)) + 5;
-        let data = &arrived[..arrived.len().min(told)];
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        ParameterError::at_least(field::ADDITIONAL_LENGTH + 1, received)?;
+        let declared_len = usize::from(byte(received, field::ADDITIONAL_LENGTH)) + 5;
+        let data = &received[..received.len().min(declared_len)];
         let flagged = |(at, position): (usize, u8)| bit(data, at, position);
         let part = |from: usize, to: usize| text(&data[from.min(data.len())..to.min(data.len())]);
         let descriptors = (0..field::VERSION_DESCRIPTORS_MAX)
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lio_disk_as_it_answers() {
+    fn lio_inquiry_data_round_trips() {
         let mut answer = vec![0, 0, 0x05, 0x02, 31, 0x10, 0, 0x02];
         answer.extend(b"LIO-ORG quorum          4.0 ");
         let value = StandardInquiry {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_arrive_is_empty() {
+    fn missing_fields_are_empty() {
         let answer = StandardInquiry {
             vendor: "VENDOR".to_owned(),
             product: "PRODUCT".to_owned(),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_there_reads_as_such() {
+    fn absent_unit_parses_as_no_device() {
         let value = StandardInquiry::parse(&[0x7f, 0, 5, 2, 31]).unwrap();
         assert_eq!((value.qualifier, value.device_type), (3, NO_DEVICE));
     }
@@ -204,7 +204,7 @@ mod tests {
 
         proptest! {
             #[test]
-            fn what_parses_is_emitted_to_the_same_value(bytes in proptest::collection::vec(any::<u8>(), 0..120)) {
+            fn parsed_values_round_trip(bytes in proptest::collection::vec(any::<u8>(), 0..120)) {
                 if let Ok(value) = StandardInquiry::parse(&bytes) {
                     prop_assert_eq!(StandardInquiry::parse(&value.emit()), Ok(value));
                 }

@@ -90,17 +90,19 @@ impl ReportedLuns {
     /// # Errors
     /// [`ParameterError::Incomplete`] if a larger buffer is needed. Any other error means that the
     /// data is malformed.
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        ParameterError::at_least(field::LUNS, arrived)?;
-        let told = length(be32(arrived, field::LIST_LENGTH));
-        if !told.is_multiple_of(field::LUN_LENGTH) || told > LUNS_MAX * field::LUN_LENGTH {
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        ParameterError::at_least(field::LUNS, received)?;
+        let declared_len = length(be32(received, field::LIST_LENGTH));
+        if !declared_len.is_multiple_of(field::LUN_LENGTH)
+            || declared_len > LUNS_MAX * field::LUN_LENGTH
+        {
             return Err(ParameterError::Field {
                 at: field::LIST_LENGTH,
                 what: "not a multiple of eight bytes, or more LUNs than a target can have",
             });
         }
-        let needed = field::LUNS + told;
-        let list = arrived
+        let needed = field::LUNS + declared_len;
+        let list = received
             .get(field::LUNS..needed)
             .ok_or(ParameterError::Incomplete { needed })?;
         let luns = list
@@ -114,8 +116,8 @@ impl ReportedLuns {
     /// Encodes the full response.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
-        let told = u32::try_from(self.luns.len() * field::LUN_LENGTH).unwrap_or(u32::MAX);
-        let mut list = told.to_be_bytes().to_vec();
+        let declared_len = u32::try_from(self.luns.len() * field::LUN_LENGTH).unwrap_or(u32::MAX);
+        let mut list = declared_len.to_be_bytes().to_vec();
         list.resize(field::LUNS, 0);
         list.extend(self.luns.iter().flat_map(|lun| lun.0));
         list
@@ -127,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_in_both_addressing_methods() {
+    fn numbers_round_trip_in_both_addressing_methods() {
         for (number, bytes) in [
             (0, [0, 0, 0, 0, 0, 0, 0, 0]),
             (255, [0, 255, 0, 0, 0, 0, 0, 0]),
@@ -146,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_number_is_printed_whole() {
+    fn lun_without_a_number_is_printed_in_hex() {
         let well_known = Lun([0xc1, 1, 0, 0, 0, 0, 0, 0]);
         assert_eq!(well_known.number(), None);
         assert_eq!(well_known.linux(), 0xc101);
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_two() {
+    fn list_of_two_luns_round_trips() {
         let answer = [
             0, 0, 0, 16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0,
         ];
@@ -172,9 +174,9 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_cannot_be_is_not_asked_for_again() {
-        for told in [[0, 0, 0, 7], [0xff, 0xff, 0xff, 0xf8]] {
-            let answer = [&told[..], &[0; 4]].concat();
+    fn impossible_list_length_is_a_field_error() {
+        for declared_len in [[0, 0, 0, 7], [0xff, 0xff, 0xff, 0xf8]] {
+            let answer = [&declared_len[..], &[0; 4]].concat();
             let error = ReportedLuns::parse(&answer);
             assert!(matches!(error, Err(ParameterError::Field { at: 0, .. })));
         }
@@ -186,7 +188,7 @@ mod tests {
 
         proptest! {
             #[test]
-            fn luns_come_back(luns in proptest::collection::vec(any::<[u8; 8]>(), 0..50)) {
+            fn luns_round_trip(luns in proptest::collection::vec(any::<[u8; 8]>(), 0..50)) {
                 let value = ReportedLuns { luns: luns.into_iter().map(Lun).collect() };
                 prop_assert_eq!(ReportedLuns::parse(&value.emit()), Ok(value));
             }

@@ -119,27 +119,29 @@ impl ModeData {
     /// # Errors
     /// [`ParameterError::Incomplete`] if a larger buffer is needed. Any other error means that the
     /// data is malformed.
-    pub fn parse(form: ModeForm, arrived: &[u8]) -> Result<Self, ParameterError> {
-        let (header, told, specific, descriptor_length, long) = match form {
+    pub fn parse(form: ModeForm, received: &[u8]) -> Result<Self, ParameterError> {
+        let (header, declared_len, specific, descriptor_length, long) = match form {
             ModeForm::Six => (
                 field::HEADER_LENGTH_6,
-                usize::from(byte(arrived, 0)) + 1,
+                usize::from(byte(received, 0)) + 1,
                 2,
-                usize::from(byte(arrived, 3)),
+                usize::from(byte(received, 3)),
                 false,
             ),
             ModeForm::Ten => (
                 field::HEADER_LENGTH_10,
-                usize::from(be16(arrived, 0)) + 2,
+                usize::from(be16(received, 0)) + 2,
                 3,
-                usize::from(be16(arrived, 6)),
-                bit(arrived, field::LONG_LBA.0, field::LONG_LBA.1),
+                usize::from(be16(received, 6)),
+                bit(received, field::LONG_LBA.0, field::LONG_LBA.1),
             ),
         };
-        ParameterError::at_least(header, arrived)?;
-        let data = arrived
-            .get(..told)
-            .ok_or(ParameterError::Incomplete { needed: told })?;
+        ParameterError::at_least(header, received)?;
+        let data = received
+            .get(..declared_len)
+            .ok_or(ParameterError::Incomplete {
+                needed: declared_len,
+            })?;
         let pages_at = header + descriptor_length;
         let descriptor = data.get(header..pages_at).ok_or(ParameterError::Length {
             expected: pages_at,
@@ -159,12 +161,12 @@ impl ModeData {
     /// Reads DPOFUA from the header, without needing the pages. Returns `None` if the header is
     /// incomplete.
     #[must_use]
-    pub fn dpo_fua_of_header(form: ModeForm, arrived: &[u8]) -> Option<bool> {
+    pub fn dpo_fua_of_header(form: ModeForm, received: &[u8]) -> Option<bool> {
         let (length, specific) = match form {
             ModeForm::Six => (field::HEADER_LENGTH_6, 2),
             ModeForm::Ten => (field::HEADER_LENGTH_10, 3),
         };
-        (arrived.len() >= length).then(|| bit(arrived, specific, field::DPOFUA))
+        (received.len() >= length).then(|| bit(received, specific, field::DPOFUA))
     }
 
     fn parse_pages(&mut self, data: &[u8], mut at: usize) -> Result<(), ParameterError> {
@@ -291,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_header_alone_tells_of_fua() {
+    fn dpofua_is_read_from_the_header_alone() {
         let six = |bytes: &[u8]| ModeData::dpo_fua_of_header(ModeForm::Six, bytes);
         assert_eq!(six(&[23, 0, 0x10, 0]), Some(true));
         assert_eq!(six(&[23, 0, 0x80, 0]), Some(false));
@@ -332,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn both_headers_with_the_same_pages() {
+    fn both_header_forms_round_trip() {
         let six = [&[43, 0, 0x90, 8][..], &pages()].concat();
         assert_eq!(ModeData::parse(ModeForm::Six, &six), Ok(everything()));
         assert_eq!(everything().emit(ModeForm::Six), six);
@@ -342,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_that_are_not_known_are_stepped_over() {
+    fn unknown_pages_are_skipped() {
         let mut data = vec![0, 0, 0, 0];
         data.extend([0x81, 2, 9, 9]); // PS set, page 1
         data.extend([0x4a, 1, 0, 2, 9, 9]); // a subpage of the Control page
@@ -353,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_descriptor_is_stepped_over() {
+    fn long_descriptor_is_skipped() {
         let mut data = vec![0, 0, 0, 0, 1, 0, 0, 16];
         data.extend([7; 16]);
         data.extend(&pages()[28..]);
@@ -366,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_or_lying_lengths_are_errors() {
+    fn truncated_data_and_wrong_lengths_are_errors() {
         let six = everything().emit(ModeForm::Six);
         assert_eq!(
             ModeData::parse(ModeForm::Six, &six[..20]),
@@ -388,7 +390,7 @@ mod tests {
 
         proptest! {
             #[test]
-            fn what_parses_is_emitted_to_the_same_value(
+            fn parsed_values_round_trip(
                 bytes in proptest::collection::vec(any::<u8>(), 0..80),
                 descriptor in 0u8..3,
             ) {

@@ -65,17 +65,17 @@ impl SupportedCommands {
     /// # Errors
     /// [`ParameterError::Incomplete`] if a larger buffer is needed. Any other error means that the
     /// data is malformed.
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        ParameterError::at_least(field::DESCRIPTORS, arrived)?;
-        let told = length(be32(arrived, field::DATA_LENGTH));
-        let needed = told.saturating_add(field::DESCRIPTORS);
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        ParameterError::at_least(field::DESCRIPTORS, received)?;
+        let declared_len = length(be32(received, field::DATA_LENGTH));
+        let needed = declared_len.saturating_add(field::DESCRIPTORS);
         if needed > length(ALLOCATION_LENGTH_MAX) {
             return Err(ParameterError::Field {
                 at: field::DATA_LENGTH,
                 what: "a longer list than there can be commands",
             });
         }
-        let list = arrived
+        let list = received
             .get(field::DESCRIPTORS..needed)
             .ok_or(ParameterError::Incomplete { needed })?;
         let mut commands = Vec::new();
@@ -107,8 +107,8 @@ impl SupportedCommands {
     /// Encodes the full response, without timeouts.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
-        let told = self.commands.len() * field::DESCRIPTOR_LENGTH;
-        let mut list = u32::try_from(told)
+        let declared_len = self.commands.len() * field::DESCRIPTOR_LENGTH;
+        let mut list = u32::try_from(declared_len)
             .unwrap_or(u32::MAX)
             .to_be_bytes()
             .to_vec();
@@ -153,19 +153,19 @@ impl OneCommand {
     ///
     /// # Errors
     /// [`ParameterError`] if the data is shorter than its declared length.
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        ParameterError::at_least(field::CDB_USAGE, arrived)?;
-        let support = match byte(arrived, field::SUPPORT) & 0x07 {
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        ParameterError::at_least(field::CDB_USAGE, received)?;
+        let support = match byte(received, field::SUPPORT) & 0x07 {
             1 => CommandSupport::No,
             3 => CommandSupport::Standard,
             5 => CommandSupport::Vendor,
             _ => CommandSupport::NotTold,
         };
-        let needed = field::CDB_USAGE + usize::from(be16(arrived, field::CDB_SIZE));
+        let needed = field::CDB_USAGE + usize::from(be16(received, field::CDB_SIZE));
         // Unless the command is supported, the rest of the data is undefined (SPC-4 6.35.3).
         let usage = match support {
             CommandSupport::NotTold | CommandSupport::No => &[][..],
-            CommandSupport::Standard | CommandSupport::Vendor => arrived
+            CommandSupport::Standard | CommandSupport::Vendor => received
                 .get(field::CDB_USAGE..needed)
                 .ok_or(ParameterError::Incomplete { needed })?,
         };
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_commands_with_and_without_timeouts() {
+    fn command_list_parses_with_and_without_timeouts() {
         let value = SupportedCommands {
             commands: vec![
                 SupportedCommand {
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_is_cut_or_cannot_be() {
+    fn truncated_or_oversized_list_is_rejected() {
         let list = [0, 0, 0, 8, 0x16, 0, 0, 0, 0, 2, 0, 6];
         assert!(matches!(
             SupportedCommands::parse(&list),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn one_command_there_or_not() {
+    fn one_command_data_reports_the_support_code() {
         let answer = [
             0, 3, 0, 10, 0x5f, 0x1f, 0xff, 0, 0, 0xff, 0xff, 0xff, 0xff, 0,
         ];
@@ -271,7 +271,7 @@ mod tests {
 
         proptest! {
             #[test]
-            fn what_parses_is_emitted_to_the_same_value(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+            fn parsed_values_round_trip(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
                 let mut bytes = bytes;
                 if let Ok(value) = OneCommand::parse(&bytes) {
                     prop_assert_eq!(OneCommand::parse(&value.emit()), Ok(value));

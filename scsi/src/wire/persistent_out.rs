@@ -15,7 +15,7 @@
 
 use super::ParameterError;
 use super::bytes::{be16, be32, be64, bit, flag, length, put};
-use super::transport_id::{TransportId, moved};
+use super::transport_id::{TransportId, offset_error};
 use crate::reservation::Key;
 
 /// Offsets and bits of the basic list (SPC-4 6.16.3).
@@ -68,11 +68,11 @@ impl BasicList {
         ParameterError::at_least(basic::LENGTH, list)?;
         let initiator_ports = if bit(list, basic::FLAGS, basic::SPEC_I_PT) {
             ParameterError::at_least(basic::IDS, list)?;
-            exactly(basic::IDS, be32(list, basic::IDS_LENGTH), list)?;
+            check_exact_length(basic::IDS, be32(list, basic::IDS_LENGTH), list)?;
             let ids = TransportId::parse_list(&list[basic::IDS..]);
-            Some(ids.map_err(|error| moved(error, basic::IDS))?)
+            Some(ids.map_err(|error| offset_error(error, basic::IDS))?)
         } else {
-            exactly(basic::LENGTH, 0, list)?;
+            check_exact_length(basic::LENGTH, 0, list)?;
             None
         };
         Ok(Self {
@@ -125,11 +125,11 @@ impl MoveList {
     /// As [`BasicList::parse`].
     pub fn parse(list: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(register_and_move::ID, list)?;
-        let told = be32(list, register_and_move::ID_LENGTH);
-        exactly(register_and_move::ID, told, list)?;
+        let declared_len = be32(list, register_and_move::ID_LENGTH);
+        check_exact_length(register_and_move::ID, declared_len, list)?;
         let id = &list[register_and_move::ID..];
         let (destination, used) =
-            TransportId::parse(id).map_err(|error| moved(error, register_and_move::ID))?;
+            TransportId::parse(id).map_err(|error| offset_error(error, register_and_move::ID))?;
         if used != id.len() {
             return Err(ParameterError::Field {
                 at: register_and_move::ID_LENGTH,
@@ -171,8 +171,8 @@ fn put_keys(list: &mut [u8], key: Option<Key>, service_action_key: Option<Key>) 
 }
 
 /// Checks that the list has exactly `fixed + declared_len` bytes.
-fn exactly(fixed: usize, told: u32, list: &[u8]) -> Result<(), ParameterError> {
-    let expected = length(told).saturating_add(fixed);
+fn check_exact_length(fixed: usize, declared_len: u32, list: &[u8]) -> Result<(), ParameterError> {
+    let expected = length(declared_len).saturating_add(fixed);
     let arrived = list.len();
     if expected != arrived {
         return Err(ParameterError::Length { expected, arrived });
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_basic_list_as_sg_persist_sends_it() {
+    fn basic_list_matches_sg_persist() {
         // sg_persist --out --register --param-rk=0x1 --param-sark=0x123abc --param-aptpl
         let list = [
             0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0x12, 0x3a, 0xbc, 0, 0, 0, 0, 1, 0, 0, 0,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_is_not_as_long_as_it_says_is_refused() {
+    fn list_with_a_wrong_length_is_rejected() {
         let list = BasicList::default().emit();
         for bad in [&list[..23], &[&list[..], &[0]].concat()[..], &[]] {
             let error = BasicList::parse(bad).unwrap_err();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_transport_id_is_named_by_its_place_in_the_list() {
+    fn transport_id_error_has_its_offset_in_the_list() {
         let mut list = BasicList {
             initiator_ports: Some(vec![TransportId::Sop(1), TransportId::Sop(2)]),
             ..BasicList::default()
@@ -291,7 +291,7 @@ mod tests {
 
         proptest! {
             #[test]
-            fn what_parses_is_emitted_to_the_same_value(
+            fn parsed_values_round_trip(
                 bytes in proptest::collection::vec(any::<u8>(), 0..24),
                 ids in proptest::collection::vec(any::<([u8; 24], u8)>(), 0..4),
                 flags: u8,

@@ -9,24 +9,24 @@ use scsi::wire::transport_id::TransportId;
 
 /// A CDB and its data-out.
 #[derive(Clone, Debug)]
-pub(crate) struct Sent {
+pub(crate) struct EncodedCommand {
     pub(crate) cdb: Cdb,
     pub(crate) data_out: Vec<u8>,
 }
 
-pub(crate) fn plain(command: Command) -> Sent {
-    Sent {
+pub(crate) fn plain(command: Command) -> EncodedCommand {
+    EncodedCommand {
         cdb: command.cdb(),
         data_out: Vec::new(),
     }
 }
 
-pub(crate) fn write(lba: u64, fill: u8, fua: bool) -> Sent {
+pub(crate) fn write(lba: u64, fill: u8, fua: bool) -> EncodedCommand {
     let access = Access {
         fua,
         ..Access::default()
     };
-    Sent {
+    EncodedCommand {
         cdb: Command::Write {
             range: BlockRange::new(lba, 1),
             access,
@@ -36,15 +36,15 @@ pub(crate) fn write(lba: u64, fill: u8, fua: bool) -> Sent {
     }
 }
 
-pub(crate) fn read(lba: u64) -> Sent {
+pub(crate) fn read(lba: u64) -> EncodedCommand {
     plain(Command::Read {
         range: BlockRange::new(lba, 1),
         access: Access::default(),
     })
 }
 
-pub(crate) fn compare_and_write(lba: u64, compare: u8, fill: u8) -> Sent {
-    Sent {
+pub(crate) fn compare_and_write(lba: u64, compare: u8, fill: u8) -> EncodedCommand {
+    EncodedCommand {
         cdb: Command::CompareAndWrite {
             lba,
             blocks: 1,
@@ -55,7 +55,7 @@ pub(crate) fn compare_and_write(lba: u64, compare: u8, fill: u8) -> Sent {
     }
 }
 
-pub(crate) fn synchronize() -> Sent {
+pub(crate) fn synchronize() -> EncodedCommand {
     plain(Command::SynchronizeCache {
         range: BlockRange::new(0, 0),
         immediate: false,
@@ -63,18 +63,22 @@ pub(crate) fn synchronize() -> Sent {
 }
 
 /// PERSISTENT RESERVE OUT with the basic list.
-pub(crate) fn pr_out(action: PrOutAction, kind: Option<ReservationType>, list: &BasicList) -> Sent {
+pub(crate) fn pr_out(
+    action: PrOutAction,
+    kind: Option<ReservationType>,
+    list: &BasicList,
+) -> EncodedCommand {
     let data_out = list.emit();
-    Sent {
+    EncodedCommand {
         cdb: pr_out_cdb(action, kind, data_out.len()),
         data_out,
     }
 }
 
 /// REGISTER AND MOVE.
-pub(crate) fn pr_move(list: &MoveList) -> Sent {
+pub(crate) fn pr_move(list: &MoveList) -> EncodedCommand {
     let data_out = list.emit();
-    Sent {
+    EncodedCommand {
         cdb: pr_out_cdb(PrOutAction::RegisterAndMove, None, data_out.len()),
         data_out,
     }
@@ -133,7 +137,7 @@ pub(crate) fn name_of(nexus: &Nexus) -> String {
 }
 
 /// Describes a command's outcome.
-pub(crate) fn words(outcome: &Outcome) -> String {
+pub(crate) fn describe(outcome: &Outcome) -> String {
     match outcome.sense {
         Some(sense) if outcome.status == Status::CHECK_CONDITION => sense.words(),
         Some(_) | None => outcome.status.to_string(),

@@ -3,7 +3,7 @@
 //! The oracle is an independent, naive implementation of the access tables. It uses only the READ
 //! FULL STATUS data and the SPC-2 holder.
 
-use super::commands::{self, Sent, nexus};
+use super::commands::{self, EncodedCommand, nexus};
 use proptest::prelude::*;
 use scsi::logical_unit::{
     ATTENTIONS_MAX, Accepted, Behaviour, Config, LogicalUnit, MemoryMedia, Nexus, Tag,
@@ -45,7 +45,7 @@ enum Op {
 }
 
 impl Op {
-    fn sent(&self) -> Sent {
+    fn encode(&self) -> EncodedCommand {
         match self {
             Self::Ready => commands::plain(Command::TestUnitReady),
             Self::Reserve2 => commands::plain(Command::Reserve6),
@@ -223,7 +223,7 @@ impl World {
             Step::Execute(who, op) => {
                 let who = nexus(NEXUSES[*who]);
                 let admitted = op.writes() && may_write(&self.unit, &who);
-                let sent = op.sent();
+                let sent = op.encode();
                 let outcome = self
                     .unit
                     .execute(&who, &sent.cdb, &sent.data_out, &mut self.media);
@@ -232,7 +232,7 @@ impl World {
             Step::Queue(who, op) => {
                 let who = nexus(NEXUSES[*who]);
                 let admitted = op.writes() && may_write(&self.unit, &who);
-                let sent = op.sent();
+                let sent = op.encode();
                 if let Accepted::Waits(tag) = self.unit.accept(&who, &sent.cdb, &sent.data_out) {
                     self.queued.push((tag, admitted));
                 }
@@ -315,7 +315,7 @@ proptest! {
     }
 
     #[test]
-    fn preempt_and_abort_leaves_nothing_of_the_victim_to_run(
+    fn preempt_and_abort_aborts_all_of_the_victims_tasks(
         steps in prop::collection::vec(a_step(), 0..40),
         victim in 0..NEXUSES.len(),
     ) {
@@ -356,7 +356,7 @@ proptest! {
     }
 
     #[test]
-    fn a_hostile_unit_is_bounded_deterministic_and_restored_equal(
+    fn hostile_unit_is_bounded_deterministic_and_restorable(
         seed: u64,
         steps in prop::collection::vec(a_step(), 1..60),
     ) {
@@ -379,7 +379,7 @@ proptest! {
     }
 
     #[test]
-    fn no_command_of_any_bytes_panics(
+    fn arbitrary_commands_never_panic(
         behaviour in prop::sample::select(Behaviour::ALL.to_vec()),
         commands in prop::collection::vec(
             (prop::collection::vec(any::<u8>(), 6..=32), prop::collection::vec(any::<u8>(), 0..64), 0..NEXUSES.len()),
@@ -395,7 +395,7 @@ proptest! {
     }
 
     #[test]
-    fn no_image_of_any_bytes_panics(
+    fn corrupt_images_never_panic(
         steps in prop::collection::vec(a_step(), 0..20),
         at: prop::sample::Index,
         flip in 1_u8..,

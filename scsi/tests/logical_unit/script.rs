@@ -14,7 +14,7 @@
 //! | `reset SCOPE`, `a: lost`, `a: clear-task-set`, `power-cycle` | events on the unit |
 //! | `state` | prints registrations, the reservation and pending attentions |
 
-use super::commands::{self, Sent, name_of, nexus, plain, words};
+use super::commands::{self, EncodedCommand, describe, name_of, nexus, plain};
 use goldenscript::{Argument, Command as Line, Context};
 use scsi::logical_unit::{
     Accepted, Behaviour, Config, LogicalUnit, MemoryMedia, Nexus, Outcome, Tag,
@@ -30,7 +30,7 @@ use std::error::Error;
 use std::fmt::Write as _;
 use std::path::Path;
 
-type Outcomes = Result<String, Box<dyn Error>>;
+type ScriptResult = Result<String, Box<dyn Error>>;
 
 /// Allocation length for reads, enough for every script's responses.
 const ALLOCATION: u16 = 4096;
@@ -45,7 +45,7 @@ struct Script {
 impl goldenscript::Runner for Script {
     type Command = Line;
 
-    fn run(&mut self, line: &Line, context: &Context) -> Outcomes {
+    fn run(&mut self, line: &Line, context: &Context) -> ScriptResult {
         check_options(line)?;
         if line.name == "unit" {
             return self.make(line);
@@ -98,7 +98,7 @@ impl Script {
         self.unit.as_mut().ok_or_else(|| "begin with unit".into())
     }
 
-    fn make(&mut self, line: &Line) -> Outcomes {
+    fn make(&mut self, line: &Line) -> ScriptResult {
         let behaviour = match option(line, "behaviour") {
             Some(name) => Behaviour::from_name(name).ok_or("no such behaviour")?,
             None => Behaviour::Standard,
@@ -113,10 +113,10 @@ impl Script {
         Ok(String::new())
     }
 
-    fn queue(&mut self, line: &Line, nexus: &Nexus) -> Outcomes {
+    fn queue(&mut self, line: &Line, nexus: &Nexus) -> ScriptResult {
         let sent = command(positional(line, 0)?, line, 1)?;
         match self.unit()?.accept(nexus, &sent.cdb, &sent.data_out) {
-            Accepted::Ended(outcome) => Ok(words(&outcome)),
+            Accepted::Ended(outcome) => Ok(describe(&outcome)),
             Accepted::Waits(tag) => {
                 self.queued.push(tag);
                 Ok(format!("waits as {}", self.queued.len()))
@@ -124,18 +124,18 @@ impl Script {
         }
     }
 
-    fn run_queued(&mut self, line: &Line) -> Outcomes {
+    fn run_queued(&mut self, line: &Line) -> ScriptResult {
         let tag = self.queued[positional(line, 0)?.parse::<usize>()? - 1];
         let unit = self.unit.as_mut().ok_or("begin with unit")?;
         Ok(match unit.run(tag, &mut self.media) {
-            Some(outcome) => words(&outcome),
+            Some(outcome) => describe(&outcome),
             None => "was aborted: no status".to_owned(),
         })
     }
 }
 
 /// Builds the command for a script line, whose positional arguments start at `first`.
-fn command(verb: &str, line: &Line, first: usize) -> Result<Sent, Box<dyn Error>> {
+fn command(verb: &str, line: &Line, first: usize) -> Result<EncodedCommand, Box<dyn Error>> {
     let number =
         |at: usize| -> Result<u64, Box<dyn Error>> { value(positional(line, first + at)?) };
     let byte = |at: usize| -> Result<u8, Box<dyn Error>> { Ok(u8::try_from(number(at)?)?) };
@@ -174,8 +174,9 @@ fn command(verb: &str, line: &Line, first: usize) -> Result<Sent, Box<dyn Error>
             allocation_length: ALLOCATION,
         })
     };
-    let action =
-        |action| -> Result<Sent, Box<dyn Error>> { Ok(commands::pr_out(action, kind, &basic()?)) };
+    let action = |action| -> Result<EncodedCommand, Box<dyn Error>> {
+        Ok(commands::pr_out(action, kind, &basic()?))
+    };
     Ok(match verb {
         "ready" => plain(Command::TestUnitReady),
         "inquiry" => plain(Command::Inquiry {
@@ -206,7 +207,7 @@ fn command(verb: &str, line: &Line, first: usize) -> Result<Sent, Box<dyn Error>
             timeouts: false,
             allocation_length: 4096,
         }),
-        "raw" => Sent {
+        "raw" => EncodedCommand {
             cdb: Cdb::new(&bytes(positional(line, first)?)?).ok_or("6 to 32 bytes")?,
             data_out: positional(line, first + 1).map_or(Ok(Vec::new()), bytes)?,
         },
@@ -248,7 +249,7 @@ fn command(verb: &str, line: &Line, first: usize) -> Result<Sent, Box<dyn Error>
 /// Formats a command's status and data.
 fn print(verb: &str, outcome: &Outcome) -> String {
     if outcome.status != Status::GOOD {
-        return words(outcome);
+        return describe(outcome);
     }
     let data = &outcome.data_in;
     match verb {
@@ -292,8 +293,8 @@ fn print(verb: &str, outcome: &Outcome) -> String {
             text
         }
         "capabilities" => {
-            let told = ReportedCapabilities::parse(data).unwrap();
-            format!("{told:?}")
+            let reported = ReportedCapabilities::parse(data).unwrap();
+            format!("{reported:?}")
         }
         "opcodes" => {
             let codes: Vec<String> = data[4..]
@@ -309,7 +310,7 @@ fn print(verb: &str, outcome: &Outcome) -> String {
         "capacity10" | "capacity16" | "luns" | "mode" | "raw" if !data.is_empty() => {
             data.iter().map(|byte| format!("{byte:02x}")).collect()
         }
-        _ => words(outcome),
+        _ => describe(outcome),
     }
 }
 

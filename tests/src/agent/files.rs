@@ -13,7 +13,7 @@ use std::os::unix::fs::{FileExt as _, FileTypeExt as _, OpenOptionsExt as _};
 const ALIGNMENT: usize = 4096;
 
 pub(crate) fn read(path: &str, offset: u64, length: u32) -> Answer {
-    answer(
+    with_aligned_buffer(
         path,
         "read",
         |file, buffer| {
@@ -28,7 +28,7 @@ pub(crate) fn read(path: &str, offset: u64, length: u32) -> Answer {
 }
 
 pub(crate) fn write(path: &str, offset: u64, byte: u8, length: u32) -> Answer {
-    answer(
+    with_aligned_buffer(
         path,
         "write",
         |file, buffer| {
@@ -44,7 +44,7 @@ pub(crate) fn write(path: &str, offset: u64, byte: u8, length: u32) -> Answer {
 
 pub(crate) fn put(path: &str, text: &str) -> Answer {
     std::fs::write(path, text).map_or_else(
-        |error| refused(&format!("write {path}"), &error),
+        |error| errno_reply(&format!("write {path}"), &error),
         |()| Answer::Done,
     )
 }
@@ -60,12 +60,12 @@ pub(crate) fn load_module(path: &str, parameters: &str) -> Answer {
         }
     };
     load().map_or_else(
-        |error| refused(&format!("load {path}"), &error),
+        |error| errno_reply(&format!("load {path}"), &error),
         |()| Answer::Done,
     )
 }
 
-fn answer(
+fn with_aligned_buffer(
     path: &str,
     verb: &str,
     transfer: impl FnOnce(&File, &mut [u8]) -> io::Result<Answer>,
@@ -91,10 +91,10 @@ fn answer(
         let start = room.as_ptr().align_offset(ALIGNMENT);
         transfer(&file, &mut room[start..start + length])
     };
-    work().unwrap_or_else(|error| refused(&format!("{verb} {path}"), &error))
+    work().unwrap_or_else(|error| errno_reply(&format!("{verb} {path}"), &error))
 }
 
-fn refused(what: &str, error: &io::Error) -> Answer {
+fn errno_reply(what: &str, error: &io::Error) -> Answer {
     let name = error.raw_os_error().map_or_else(
         || error.kind().to_string(),
         |number| format!("{:?}", nix::errno::Errno::from_raw(number)),

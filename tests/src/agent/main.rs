@@ -19,7 +19,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 /// Interval between reads of a disconnected port.
-const AWAY: Duration = Duration::from_millis(5);
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(5);
 
 fn main() -> io::Result<()> {
     let mut port = open_port()?;
@@ -30,7 +30,7 @@ fn main() -> io::Result<()> {
         // A disconnected port reads as end of file. The lab reconnects after restoring the state.
         let read = match port.read(&mut chunk) {
             Ok(0) => {
-                sleep(AWAY);
+                sleep(RECONNECT_INTERVAL);
                 continue;
             }
             Ok(read) => read,
@@ -41,7 +41,7 @@ fn main() -> io::Result<()> {
         while let Some(end) = pending.iter().position(|&byte| byte == b'\n') {
             let line: Vec<u8> = pending.drain(..=end).collect();
             let answer = match serde_json::from_slice(&line) {
-                Ok(request) => carry_out(&mut processes, request),
+                Ok(request) => execute(&mut processes, request),
                 Err(error) => Answer::Misunderstood {
                     why: error.to_string(),
                 },
@@ -57,7 +57,7 @@ fn main() -> io::Result<()> {
     }
 }
 
-fn carry_out(processes: &mut Processes, request: Request) -> Answer {
+fn execute(processes: &mut Processes, request: Request) -> Answer {
     match request {
         Request::Ping => Answer::Done,
         Request::LoadModule { path, parameters } => files::load_module(&path, &parameters),

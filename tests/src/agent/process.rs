@@ -19,11 +19,11 @@ use nix::unistd::Pid;
 const LINGER: Duration = Duration::from_millis(300);
 
 /// How long a killed program may take to exit before it counts as stuck.
-const REAP: Duration = Duration::from_secs(2);
+const REAP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A program's output and exit status, as collected by its threads.
 #[derive(Default)]
-struct Seen {
+struct ProcessState {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     open_pipes: u8,
@@ -33,25 +33,25 @@ struct Seen {
 /// A started program.
 struct Process {
     pid: Pid,
-    seen: Arc<(Mutex<Seen>, Condvar)>,
+    state: Arc<(Mutex<ProcessState>, Condvar)>,
     /// Number of stdout bytes that event waits have consumed.
-    looked_at: usize,
+    consumed: usize,
 }
 
 /// The started programs, by the names that the lab gave them.
 #[derive(Default)]
 pub(crate) struct Processes(BTreeMap<String, Process>);
 
-pub(crate) fn run(argv: &[String], stdin: &str, bound: Duration) -> Answer {
+pub(crate) fn run(argv: &[String], stdin: &str, timeout: Duration) -> Answer {
     let process = match Process::start(argv, stdin) {
         Ok(process) => process,
         Err(answer) => return answer,
     };
-    let in_time = process.wait_for(bound, |seen| seen.ended.is_some());
+    let in_time = process.wait_for(timeout, |state| state.ended.is_some());
     if !in_time {
         // Ignore the error if the process has already exited.
         let _ = kill(process.pid, Signal::SIGKILL);
-        let stuck = !process.wait_for(REAP, |seen| seen.ended.is_some());
+        let stuck = !process.wait_for(REAP_TIMEOUT, |state| state.ended.is_some());
         let mut ended = process.ended();
         ended.status = None;
         ended.stuck = stuck;
@@ -86,9 +86,9 @@ impl Processes {
         })
     }
 
-    pub(crate) fn wait(&self, name: &str, bound: Duration) -> Answer {
+    pub(crate) fn wait(&self, name: &str, timeout: Duration) -> Answer {
         self.with(name, |process| {
-            if process.wait_for(bound, |seen| seen.ended.is_some()) {
+            if process.wait_for(timeout, |state| state.ended.is_some()) {
                 Answer::Ended(process.ended())
             } else {
                 Answer::Running
@@ -104,16 +104,16 @@ impl Processes {
         &mut self,
         name: &str,
         fields: &[(String, String)],
-        bound: Duration,
+        timeout: Duration,
     ) -> Answer {
         let Some(process) = self.0.get_mut(name) else {
             return misunderstood(format!("nothing was started as {name}"));
         };
-        let mut from = process.looked_at;
+        let mut from = process.consumed;
         let mut found = None;
-        process.wait_for(bound, |seen| {
-            while let Some(end) = seen.stdout[from..].iter().position(|&byte| byte == b'\n') {
-                let line = String::from_utf8_lossy(&seen.stdout[from..from + end]).into_owned();
+        process.wait_for(timeout, |state| {
+            while let Some(end) = state.stdout[from..].iter().position(|&byte| byte == b'\n') {
+                let line = String::from_utf8_lossy(&state.stdout[from..from + end]).into_owned();
                 from += end + 1;
                 if matches(&line, fields) {
                     found = Some(line);
@@ -121,9 +121,9 @@ impl Processes {
                 }
             }
             // An exited program prints nothing more, so stop waiting.
-            seen.ended.is_some() && seen.open_pipes == 0
+            state.ended.is_some() && state.open_pipes == 0
         });
-        process.looked_at = from;
+        process.consumed = from;
         match found {
             Some(line) => Answer::Event { line },
             None => {
@@ -160,43 +160,43 @@ impl Process {
                 what: format!("start {program}: {error}"),
             })?;
         let pid = Pid::from_raw(i32::try_from(child.id()).unwrap_or(i32::MAX));
-        let seen: Arc<(Mutex<Seen>, Condvar)> = Arc::default();
-        lock(&seen.0).open_pipes = 2;
+        let state: Arc<(Mutex<ProcessState>, Condvar)> = Arc::default();
+        lock(&state.0).open_pipes = 2;
         if let Some(mut input) = child.stdin.take() {
             // The program need not read its input. The input fits the pipe buffer, so this does not
             // block.
             drop(input.write_all(stdin.as_bytes()));
         }
         if let Some(pipe) = child.stdout.take() {
-            collect(pipe, Arc::clone(&seen), |seen| &mut seen.stdout);
+            collect(pipe, Arc::clone(&state), |state| &mut state.stdout);
         }
         if let Some(pipe) = child.stderr.take() {
-            collect(pipe, Arc::clone(&seen), |seen| &mut seen.stderr);
+            collect(pipe, Arc::clone(&state), |state| &mut state.stderr);
         }
-        reap(child, started, Arc::clone(&seen));
+        reap(child, started, Arc::clone(&state));
         Ok(Self {
             pid,
-            seen,
-            looked_at: 0,
+            state,
+            consumed: 0,
         })
     }
 
     /// Waits for the condition, and returns whether it held before the timeout.
-    fn wait_for(&self, bound: Duration, mut holds: impl FnMut(&Seen) -> bool) -> bool {
-        let deadline = Instant::now() + bound;
-        let mut seen = lock(&self.seen.0);
+    fn wait_for(&self, timeout: Duration, mut holds: impl FnMut(&ProcessState) -> bool) -> bool {
+        let deadline = Instant::now() + timeout;
+        let mut state = lock(&self.state.0);
         loop {
-            if holds(&seen) {
+            if holds(&state) {
                 return true;
             }
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return false;
             }
-            seen = self
-                .seen
+            state = self
+                .state
                 .1
-                .wait_timeout(seen, left)
+                .wait_timeout(state, left)
                 .unwrap_or_else(PoisonError::into_inner)
                 .0;
         }
@@ -204,18 +204,18 @@ impl Process {
 
     /// Returns the exit status and the complete output.
     fn ended(&self) -> Ended {
-        self.wait_for(LINGER, |seen| seen.open_pipes == 0);
+        self.wait_for(LINGER, |state| state.open_pipes == 0);
         self.printed()
     }
 
     fn printed(&self) -> Ended {
-        let seen = lock(&self.seen.0);
+        let state = lock(&self.state.0);
         Ended {
-            status: seen.ended.map(|(status, _)| status),
+            status: state.ended.map(|(status, _)| status),
             stuck: false,
-            stdout: String::from_utf8_lossy(&seen.stdout).into_owned(),
-            stderr: String::from_utf8_lossy(&seen.stderr).into_owned(),
-            micros: seen.ended.map_or(0, |(_, span)| {
+            stdout: String::from_utf8_lossy(&state.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&state.stderr).into_owned(),
+            micros: state.ended.map_or(0, |(_, span)| {
                 u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
             }),
         }
@@ -225,8 +225,8 @@ impl Process {
 /// Reads a pipe to its end in a thread of its own.
 fn collect(
     mut pipe: impl Read + Send + 'static,
-    seen: Arc<(Mutex<Seen>, Condvar)>,
-    part: fn(&mut Seen) -> &mut Vec<u8>,
+    state: Arc<(Mutex<ProcessState>, Condvar)>,
+    part: fn(&mut ProcessState) -> &mut Vec<u8>,
 ) {
     std::thread::spawn(move || {
         let mut chunk = [0; 4096];
@@ -237,21 +237,21 @@ fn collect(
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
                 Err(_) => break,
             };
-            let mut seen_now = lock(&seen.0);
-            let kept = part(&mut seen_now);
+            let mut guard = lock(&state.0);
+            let kept = part(&mut guard);
             // Limit the stored output, but keep reading so that the program does not block on a
             // full pipe.
             let room = OUTPUT_BYTES_MAX.saturating_sub(kept.len()).min(read);
             kept.extend_from_slice(&chunk[..room]);
-            drop(seen_now);
-            seen.1.notify_all();
+            drop(guard);
+            state.1.notify_all();
         }
-        lock(&seen.0).open_pipes -= 1;
-        seen.1.notify_all();
+        lock(&state.0).open_pipes -= 1;
+        state.1.notify_all();
     });
 }
 
-fn reap(mut child: Child, started: Instant, seen: Arc<(Mutex<Seen>, Condvar)>) {
+fn reap(mut child: Child, started: Instant, state: Arc<(Mutex<ProcessState>, Condvar)>) {
     std::thread::spawn(move || {
         // The only error is "no such child", and this thread alone waits for it.
         let status = child.wait().map_or(-1, |status| {
@@ -259,8 +259,8 @@ fn reap(mut child: Child, started: Instant, seen: Arc<(Mutex<Seen>, Condvar)>) {
                 .code()
                 .unwrap_or_else(|| 128 + status.signal().unwrap_or(0))
         });
-        lock(&seen.0).ended = Some((status, started.elapsed()));
-        seen.1.notify_all();
+        lock(&state.0).ended = Some((status, started.elapsed()));
+        state.1.notify_all();
     });
 }
 
@@ -280,8 +280,8 @@ fn misunderstood(why: String) -> Answer {
 
 /// Locks the state, ignoring poisoning. No thread panics under the lock, and the output would still
 /// be useful if one did.
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(state: &Mutex<ProcessState>) -> MutexGuard<'_, ProcessState> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_does_not_end_is_killed_at_its_bound() {
+    fn program_is_killed_at_its_timeout() {
         let Answer::Ended(ended) = run(&argv(&["sleep", "1000"]), "", Duration::from_millis(20))
         else {
             panic!("no end");
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_ends_with_128_and_its_number_as_in_a_shell() {
+    fn exit_status_after_a_signal_is_128_plus_its_number() {
         let mut processes = Processes::default();
         processes.start("p".into(), &argv(&["sleep", "1000"]));
         assert_eq!(processes.signal("p", "KILL"), Answer::Done);
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_found_once_and_the_next_wait_goes_on_behind_it() {
+    fn event_wait_resumes_after_the_previous_match() {
         let mut processes = Processes::default();
         let script = r#"echo '{"to":"held"}'; echo noise; echo '{"to":"owner","n":{"x":3}}'"#;
         processes.start("p".into(), &argv(&["sh", "-c", script]));

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 const COMMAND_ROUNDS: usize = 4000;
 /// Number of rounds for the whole-process benchmarks.
 const PROCESS_ROUNDS: usize = 15;
-const BOUND: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 const TEST_UNIT_READY: [u8; 6] = [0; 6];
 const READ_KEYS: [u8; 10] = [0x5E, 0, 0, 0, 0, 0, 0, 2, 0, 0];
@@ -67,7 +67,7 @@ fn open_bounded(disk: &str) -> Result<Box<dyn Device>> {
 
 /// Times one command through our device and the bare ioctl, alternately.
 fn commands(
-    way: &str,
+    label: &str,
     name: &str,
     ours: &mut Box<dyn Device>,
     bare: &File,
@@ -88,7 +88,7 @@ fn commands(
                 } else {
                     Data::In(&mut buffer)
                 };
-                let done = ours.execute(&parsed, data, BOUND)?;
+                let done = ours.execute(&parsed, data, TIMEOUT)?;
                 our_times.push(began.elapsed());
                 ensure!(done.status.0 == 0, "{name}: {}", done.status);
             } else {
@@ -103,7 +103,7 @@ fn commands(
             }
         }
     }
-    Ok(pair(name, way, our_times, "bare ioctl", bare_times))
+    Ok(pair(name, label, our_times, "bare ioctl", bare_times))
 }
 
 /// Times two whole processes, alternately.

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 /// scsi_debug's bit for "swallow every nth command".
 const SWALLOW: &str = "4";
 /// A command timeout far below the kernel's own two seconds.
-const SHORT: Duration = Duration::from_millis(300);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time within which the kernel must have aborted all dropped commands and recovered.
-const RECOVERED: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -25,23 +25,24 @@ fn main() -> Result<()> {
         anyhow::bail!("lab-handles DISK OPTIONS EVERY_NTH");
     };
     let opened = scsi::disk::open(disk, &Options::default())?;
-    let mut way = opened
+    let mut reservations = opened
         .paths
         .into_iter()
         .next()
         .context("a path")?
         .reservations;
-    let ready =
-        |way: &mut Box<dyn Reservations>, bound| way.perform(&Verb::TestUnitReady, bound).answer;
+    let ready = |reservations: &mut Box<dyn Reservations>, timeout| {
+        reservations.perform(&Verb::TestUnitReady, timeout).answer
+    };
     ensure!(
-        matches!(ready(&mut way, SHORT), Answer::Done(_)),
+        matches!(ready(&mut reservations, SHORT_TIMEOUT), Answer::Done(_)),
         "at first"
     );
     let handles = open_files()?;
 
     std::fs::write(options, SWALLOW)?;
     std::fs::write(every_nth, "1")?;
-    let swallowed = ready(&mut way, SHORT);
+    let swallowed = ready(&mut reservations, SHORT_TIMEOUT);
     std::fs::write(every_nth, "0")?;
     let timed_out = Answer::OutcomeUnknown(Uncertainty::TimedOut);
     ensure!(
@@ -53,7 +54,7 @@ fn main() -> Result<()> {
         "nothing is opened before it is needed"
     );
 
-    let next = ready(&mut way, SHORT);
+    let next = ready(&mut reservations, SHORT_TIMEOUT);
     ensure!(
         matches!(next, Answer::Done(_)),
         "over a further handle: {next:?}"
@@ -63,7 +64,7 @@ fn main() -> Result<()> {
 
     let began = Instant::now();
     loop {
-        match ready(&mut way, SHORT) {
+        match ready(&mut reservations, SHORT_TIMEOUT) {
             // Keep probing until the kernel's timeout has passed.
             Answer::Done(_) if began.elapsed() > Duration::from_secs(5) => break,
             Answer::Done(_)
@@ -76,7 +77,10 @@ fn main() -> Result<()> {
             | Answer::OutcomeUnknown(Uncertainty::Transport(_))
             | Answer::NotSent(_)) => anyhow::bail!("while the kernel recovers: {other:?}"),
         }
-        ensure!(began.elapsed() < RECOVERED, "the way is not free again");
+        ensure!(
+            began.elapsed() < RECOVERY_TIMEOUT,
+            "the way is not free again"
+        );
         std::thread::sleep(Duration::from_millis(100));
     }
     println!("the kernel has given the lost command up, and the path is as before");
@@ -85,6 +89,6 @@ fn main() -> Result<()> {
 
 /// How many files this process has open.
 fn open_files() -> Result<usize> {
-    let folder = Path::new("/proc/self/fd");
-    Ok(std::fs::read_dir(folder)?.count())
+    let dir = Path::new("/proc/self/fd");
+    Ok(std::fs::read_dir(dir)?.count())
 }

@@ -46,12 +46,12 @@ pub(crate) fn build(paths: &Paths) -> Result<Vec<(PathBuf, String)>> {
         .args(PROGRAMS.iter().flat_map(|(kind, name)| [kind, name]));
     // Remove the package variables that `cargo lab` has set. Build scripts that read them would
     // trigger a rebuild of half the workspace.
-    let of_this_package = |name: &OsString| {
+    let is_package_var = |name: &OsString| {
         let name = name.to_string_lossy();
         name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
     };
-    let told = std::env::vars_os().map(|(name, _)| name);
-    told.filter(of_this_package).for_each(|name| {
+    let env_names = std::env::vars_os().map(|(name, _)| name);
+    env_names.filter(is_package_var).for_each(|name| {
         command.env_remove(name);
     });
     if is_static {
@@ -70,13 +70,13 @@ pub(crate) fn build(paths: &Paths) -> Result<Vec<(PathBuf, String)>> {
     };
     std::fs::create_dir_all(paths.programs())?;
     let programs = PROGRAMS.iter().map(|(kind, name)| {
-        let folder = if *kind == "--example" {
+        let dir = if *kind == "--example" {
             built.join("examples")
         } else {
             built.clone()
         };
         let small = paths.programs().join(name);
-        strip(&folder.join(name), &small)?;
+        strip(&dir.join(name), &small)?;
         Ok((small, (*name).to_owned()))
     });
     programs.collect()
@@ -98,12 +98,12 @@ fn strip(from: &Path, to: &Path) -> Result<()> {
 fn host_libc_is_old_enough() -> bool {
     let answer = Command::new("getconf").arg("GNU_LIBC_VERSION").output();
     let answer = answer.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    answer.is_ok_and(|said| libc_version(&said).is_some_and(|version| version <= GUEST_LIBC))
+    answer.is_ok_and(|text| libc_version(&text).is_some_and(|version| version <= GUEST_LIBC))
 }
 
 /// Parses a version such as `glibc 2.36`.
-fn libc_version(said: &str) -> Option<(u32, u32)> {
-    let (major, minor) = said.trim().strip_prefix("glibc ")?.split_once('.')?;
+fn libc_version(text: &str) -> Option<(u32, u32)> {
+    let (major, minor) = text.trim().strip_prefix("glibc ")?.split_once('.')?;
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newer_library_is_known_as_newer_and_another_one_as_none() {
+    fn glibc_versions_compare_numerically_and_musl_is_rejected() {
         assert_eq!(libc_version("glibc 2.36\n"), Some((2, 36)));
         assert!(libc_version("glibc 2.4").is_some_and(|version| version < GUEST_LIBC));
         assert!(libc_version("glibc 2.41").is_some_and(|version| version > GUEST_LIBC));

@@ -10,14 +10,14 @@
 use crate::group::Group;
 use crate::guest::Guest;
 use crate::observe::{Observed, observe};
-use crate::play::FAILED_CHECK;
-use crate::play::{Outcome, Player};
-use crate::script::{Act, Case};
+use crate::runner::FAILED_CHECK;
+use crate::runner::{Outcome, Runner};
+use crate::script::{Action, Case};
 use anyhow::{Context as _, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const TRACING: Duration = Duration::from_secs(20);
+const TRACING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A completed command, as traced by the target.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,7 +29,7 @@ struct Command {
 
 /// The result of one step.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Account {
+struct StepResult {
     status: Option<i32>,
     changes: Vec<Command>,
     parameters: Vec<Vec<u8>>,
@@ -40,7 +40,7 @@ struct Account {
 #[derive(Debug)]
 struct Pass {
     /// The results, by the step's line number.
-    accounts: BTreeMap<usize, Account>,
+    results: BTreeMap<usize, StepResult>,
     /// Number of times that each read-only command was sent.
     reads: BTreeMap<&'static str, u32>,
 }
@@ -54,10 +54,9 @@ pub(crate) fn compare(
     let ours = pass(case, group, fresh()?, false).context("by qctl")?;
     let theirs = pass(case, group, fresh()?, true).context("by the other programs")?;
     for step in &case.steps {
-        let (Some(one), Some(other)) = (
-            ours.accounts.get(&step.line),
-            theirs.accounts.get(&step.line),
-        ) else {
+        let (Some(one), Some(other)) =
+            (ours.results.get(&step.line), theirs.results.get(&step.line))
+        else {
             continue;
         };
         ensure!(
@@ -71,7 +70,7 @@ pub(crate) fn compare(
     }
     Ok(format!(
         "equal in {} steps; reads of ours: {}; of theirs: {}",
-        ours.accounts.len(),
+        ours.results.len(),
         reads_line(&ours.reads),
         reads_line(&theirs.reads)
     ))
@@ -88,30 +87,30 @@ fn pass(case: &Case, group: &Group, mut guest: Guest, is_theirs: bool) -> Result
         .keys()
         .next_back()
         .context("a group without nodes")?;
-    let mut player = Player::new(guest, group, case.bound);
+    let mut runner = Runner::new(guest, group, case.bound);
     let mut pass = Pass {
-        accounts: BTreeMap::new(),
+        results: BTreeMap::new(),
         reads: BTreeMap::new(),
     };
     for step in &case.steps {
-        let mut played = step.clone();
-        if let (Some(peer), Act::Run { argv, .. }) = (&step.peer, &mut played.act)
+        let mut adapted = step.clone();
+        if let (Some(peer), Action::Run { argv, .. }) = (&step.peer, &mut adapted.action)
             && is_theirs
         {
             argv.clone_from(peer);
             // The programs print different text, so check only the exit status.
-            played
+            adapted
                 .expects
                 .retain(|expect| matches!(expect, crate::script::Expect::Exit(_)));
         }
-        let outcome = player
-            .play(&played)
+        let outcome = runner
+            .run_step(&adapted)
             .with_context(|| format!("line {}: {}", step.line, step.text))?;
         let Outcome::Ended(ended) = outcome else {
             continue;
         };
         let trace = shell(
-            &mut player.guest,
+            &mut runner.guest,
             "cat /sys/kernel/tracing/trace; echo > /sys/kernel/tracing/trace",
         )?;
         let mut changes = Vec::new();
@@ -121,17 +120,17 @@ fn pass(case: &Case, group: &Group, mut guest: Guest, is_theirs: bool) -> Result
                 None => changes.push(command),
             }
         }
-        let observed = observe(&mut player.guest, group, observer)?;
+        let observed = observe(&mut runner.guest, group, observer)?;
         // Discard the observer's commands from the trace.
-        shell(&mut player.guest, "echo > /sys/kernel/tracing/trace")?;
+        shell(&mut runner.guest, "echo > /sys/kernel/tracing/trace")?;
         if step.peer.is_some() {
-            let account = Account {
+            let result = StepResult {
                 status: ended.status,
                 changes,
                 parameters: parameters(&format!("{}{}", ended.stdout, ended.stderr)),
                 observed,
             };
-            pass.accounts.insert(step.line, account);
+            pass.results.insert(step.line, result);
         }
     }
     Ok(pass)
@@ -139,7 +138,7 @@ fn pass(case: &Case, group: &Group, mut guest: Guest, is_theirs: bool) -> Result
 
 fn shell(guest: &mut Guest, script: &str) -> Result<String> {
     let argv = ["sh", "-c", script].map(str::to_owned);
-    let ended = guest.run(&argv, "", TRACING)?;
+    let ended = guest.run(&argv, "", TRACING_TIMEOUT)?;
     if ended.status != Some(0) {
         bail!("{script}: {:?} {}", ended.status, ended.stderr);
     }
@@ -245,18 +244,18 @@ fn hex_bytes<'a>(words: impl Iterator<Item = &'a str>) -> Vec<u8> {
         .collect()
 }
 
-fn to_line(account: &Account) -> String {
-    let changes: Vec<String> = account
+fn to_line(result: &StepResult) -> String {
+    let changes: Vec<String> = result
         .changes
         .iter()
         .map(|command| format!("{} {:02x?} {}", command.nexus, command.cdb, command.status))
         .collect();
     format!(
         "exit {:?}; sent {}; lists {:02x?}; then {}",
-        account.status,
+        result.status,
         changes.join(", "),
-        account.parameters,
-        account.observed.to_line()
+        result.parameters,
+        result.observed.to_line()
     )
 }
 
@@ -289,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn both_programs_ways_to_print_a_parameter_list_are_read() {
+    fn parameter_lists_are_parsed_from_both_output_formats() {
         let list: Vec<u8> = (0..24).collect();
         let ours = "/dev/sda: cdb 5f 00 GOOD (3 us)\n  > 00 01 02 03 04 05 06 07 08 09 0a 0b 0c 0d 0e 0f\n\
                     \x20 > 10 11 12 13 14 15 16 17\n/dev/sda: cdb 5e 00 GOOD (3 us)\n  < ff ff\n";

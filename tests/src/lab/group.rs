@@ -26,7 +26,7 @@ use std::path::Path;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Node {
     /// Device nodes and other variables, by name: `sd`, `sg`, `id`, ...
-    pub(crate) words: BTreeMap<String, String>,
+    pub(crate) vars: BTreeMap<String, String>,
 }
 
 /// A parsed group file.
@@ -54,11 +54,9 @@ pub(crate) struct Group {
 
 impl Group {
     /// Reads all groups in a directory, keyed by name.
-    pub(crate) fn read_all(folder: &Path) -> Result<BTreeMap<String, Self>> {
+    pub(crate) fn read_all(dir: &Path) -> Result<BTreeMap<String, Self>> {
         let mut groups = BTreeMap::new();
-        for entry in
-            std::fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?
-        {
+        for entry in std::fs::read_dir(dir).with_context(|| format!("read {}", dir.display()))? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             let text = std::fs::read_to_string(entry.path())?;
@@ -94,13 +92,15 @@ impl Group {
             setup: String::new(),
         };
         let mut rest = text;
-        while let Some((line, behind)) = rest.split_once('\n') {
-            rest = behind;
+        while let Some((line, after)) = rest.split_once('\n') {
+            rest = after;
             if line == "setup" {
                 rest.clone_into(&mut group.setup);
                 break;
             }
-            group.line(line).with_context(|| format!("line {line:?}"))?;
+            group
+                .parse_line(line)
+                .with_context(|| format!("line {line:?}"))?;
         }
         ensure!(
             !group.about.is_empty(),
@@ -119,7 +119,7 @@ impl Group {
         Ok(group)
     }
 
-    fn line(&mut self, line: &str) -> Result<()> {
+    fn parse_line(&mut self, line: &str) -> Result<()> {
         if let Some(comment) = line.strip_prefix('#') {
             if !self.about.is_empty() {
                 self.about.push(' ');
@@ -149,7 +149,7 @@ impl Group {
                 let mut node = Node::default();
                 for word in words {
                     let (key, value) = word.split_once('=').context("not NAME=VALUE")?;
-                    node.words.insert(key.to_owned(), value.to_owned());
+                    node.vars.insert(key.to_owned(), value.to_owned());
                 }
                 self.nodes.insert(name.to_owned(), node);
             }
@@ -159,15 +159,15 @@ impl Group {
     }
 
     /// Expands placeholders such as `{sd}` (of this node) and `{b.sd}` (of node b).
-    pub(crate) fn fill_in(&self, node: &str, text: &str) -> Result<String> {
+    pub(crate) fn expand(&self, node: &str, text: &str) -> Result<String> {
         let mut out = String::new();
         let mut rest = text;
         while let Some(at) = rest.find('{') {
             out.push_str(&rest[..at]);
-            let behind = &rest[at + 1..];
-            let end = behind.find('}').unwrap_or(0);
-            let name = &behind[..end];
-            let (of, word) = name.split_once('.').unwrap_or((node, name));
+            let after = &rest[at + 1..];
+            let end = after.find('}').unwrap_or(0);
+            let name = &after[..end];
+            let (owner, word) = name.split_once('.').unwrap_or((node, name));
             // Only names are placeholders. JSON and shell braces pass through.
             if name.is_empty()
                 || !name
@@ -175,16 +175,16 @@ impl Group {
                     .all(|byte| byte.is_ascii_alphanumeric() || byte == b'.')
             {
                 out.push('{');
-                rest = behind;
+                rest = after;
                 continue;
             }
             let value = self
                 .nodes
-                .get(of)
-                .and_then(|node| node.words.get(word))
-                .with_context(|| format!("{{{name}}}: node {of:?} has no such word"))?;
+                .get(owner)
+                .and_then(|node| node.vars.get(word))
+                .with_context(|| format!("{{{name}}}: node {owner:?} has no such word"))?;
             out.push_str(value);
-            rest = &behind[end + 1..];
+            rest = &after[end + 1..];
         }
         out.push_str(rest);
         Ok(out)
@@ -210,7 +210,7 @@ mod tests {
                         node a sd=/dev/sda id=x1\nnode b sd=/dev/sdb\nsetup\necho hello\n";
 
     #[test]
-    fn a_group_reads_as_it_is_written() {
+    fn group_file_is_parsed() {
         let group = Group::parse("lio", TEXT).unwrap();
         assert_eq!(group.about, "One LUN, two nexuses.");
         assert_eq!((group.cpus, group.only_all), (2, false));
@@ -219,17 +219,17 @@ mod tests {
     }
 
     #[test]
-    fn words_of_a_node_are_filled_in_and_other_braces_stay() {
+    fn node_variables_are_expanded_and_other_braces_are_kept() {
         let group = Group::parse("lio", TEXT).unwrap();
         assert_eq!(
-            group.fill_in("a", "x {sd} {b.sd} {\"k\": 1}").unwrap(),
+            group.expand("a", "x {sd} {b.sd} {\"k\": 1}").unwrap(),
             "x /dev/sda /dev/sdb {\"k\": 1}"
         );
-        assert!(group.fill_in("b", "{id}").is_err());
+        assert!(group.expand("b", "{id}").is_err());
     }
 
     #[test]
-    fn a_group_of_a_kernel_that_there_is_not_is_refused() {
+    fn unknown_kernel_or_missing_description_is_rejected() {
         assert!(Group::parse("x", "# A.\nkernel vms\nsetup\ntrue\n").is_err());
         assert!(Group::parse("x", "kernel debian12\nsetup\ntrue\n").is_err());
     }

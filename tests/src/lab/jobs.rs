@@ -32,35 +32,35 @@ impl Jobs {
 
     /// Runs all items, and returns the results in any order. Workers for CPU-bound items take over
     /// waiting items when they run out.
-    pub(crate) fn play<T: Sync, R: Send>(
+    pub(crate) fn run_all<T: Sync, R: Send>(
         self,
         waiting: &[T],
         working: &[T],
-        play: impl Fn(&T) -> R + Sync,
+        run: impl Fn(&T) -> R + Sync,
     ) -> Vec<R> {
         let (waiting, working) = (Queue::new(waiting), Queue::new(working));
-        let played = Mutex::new(Vec::new());
+        let results = Mutex::new(Vec::new());
         let keep = |result| {
-            let mut played = played.lock().unwrap_or_else(PoisonError::into_inner);
-            played.push(result);
+            let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+            results.push(result);
         };
         std::thread::scope(|scope| {
             for _ in 0..self.waiting {
                 scope.spawn(|| {
                     while let Some(item) = waiting.take() {
-                        keep(play(item));
+                        keep(run(item));
                     }
                 });
             }
             for _ in 0..self.working {
                 scope.spawn(|| {
                     while let Some(item) = working.take().or_else(|| waiting.take()) {
-                        keep(play(item));
+                        keep(run(item));
                     }
                 });
             }
         });
-        played.into_inner().unwrap_or_else(PoisonError::into_inner)
+        results.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -116,12 +116,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_case_is_played_once_however_many_guests_there_may_be() {
+    fn every_case_runs_once_for_any_number_of_jobs() {
         let (waiting, working): (Vec<u32>, Vec<u32>) = (0..50).partition(|item| item % 3 == 0);
         for wanted in [Some(1), Some(2), Some(6), None] {
-            let mut played = Jobs::of(wanted).play(&waiting, &working, |&item| item);
-            played.sort_unstable();
-            assert_eq!(played, (0..50).collect::<Vec<_>>(), "{wanted:?}");
+            let mut results = Jobs::of(wanted).run_all(&waiting, &working, |&item| item);
+            results.sort_unstable();
+            assert_eq!(results, (0..50).collect::<Vec<_>>(), "{wanted:?}");
         }
     }
 

@@ -14,29 +14,29 @@ mod compare;
 mod disk;
 mod group;
 mod guest;
+mod host_process;
 mod image;
 mod jobs;
 mod observe;
 mod options;
-mod outside;
 mod packages;
 mod paths;
-mod play;
 mod report;
+mod runner;
 mod script;
 mod suite;
 
 use anyhow::Result;
 use options::{Options, USAGE};
 use paths::Paths;
-use report::say;
+use report::print_line;
 use std::process::ExitCode;
 use suite::Suite;
 
 fn main() -> ExitCode {
     // Print the error instead of returning it, to get one line without a backtrace.
     run().unwrap_or_else(|error| {
-        say(&format!("the lab cannot work: {error:#}"));
+        print_line(&format!("the lab cannot work: {error:#}"));
         ExitCode::FAILURE
     })
 }
@@ -44,14 +44,14 @@ fn main() -> ExitCode {
 fn run() -> Result<ExitCode> {
     let options = Options::parse(std::env::args().skip(1))?;
     if options.help {
-        say(USAGE);
+        print_line(USAGE);
         return Ok(ExitCode::SUCCESS);
     }
     let paths = Paths::new();
     let suite = Suite::read(&paths)?;
     if options.list {
         for case in &suite.cases {
-            say(&format!("{:<64} {}", case.full_name(), case.title));
+            print_line(&format!("{:<64} {}", case.full_name(), case.title));
         }
         return Ok(ExitCode::SUCCESS);
     }
@@ -59,7 +59,7 @@ fn run() -> Result<ExitCode> {
     if let Some(file) = &options.json {
         report::write_json(&run.results, &run.remarks, file)?;
     }
-    Ok(if report::say_end(&run.results, &run.remarks) {
+    Ok(if report::print_summary(&run.results, &run.remarks) {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE

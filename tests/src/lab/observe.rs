@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Timeout for one read.
-const BOUND: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of retries, which exceeds the attentions that a nexus can queue.
 const ATTENTIONS_MAX: usize = 8;
 /// sg_persist's exit status for an attention.
@@ -58,16 +58,16 @@ impl Observed {
 
 /// Reads everything through one nexus.
 pub(crate) fn observe(guest: &mut Guest, group: &Group, node: &str) -> Result<Observed> {
-    let words = &group
+    let vars = &group
         .nodes
         .get(node)
         .with_context(|| format!("no node {node}"))?
-        .words;
-    if let Some(device) = words.get("nvme") {
+        .vars;
+    if let Some(device) = vars.get("nvme") {
         return observe_nvme(guest, group, device);
     }
-    let device = words.get("sd").context("a node without a disk")?;
-    let mut read = |what: &str| ask(guest, &["sg_persist", "-n", "-i", what, device]);
+    let device = vars.get("sd").context("a node without a disk")?;
+    let mut read = |what: &str| run_with_retries(guest, &["sg_persist", "-n", "-i", what, device]);
     let keys = read("-k")?;
     if keys.status == Some(CONFLICT) {
         return Ok(Observed {
@@ -83,10 +83,10 @@ pub(crate) fn observe(guest: &mut Guest, group: &Group, node: &str) -> Result<Ob
     })
 }
 
-fn ask(guest: &mut Guest, argv: &[&str]) -> Result<Ended> {
+fn run_with_retries(guest: &mut Guest, argv: &[&str]) -> Result<Ended> {
     let argv: Vec<String> = argv.iter().map(|&word| word.to_owned()).collect();
     for _ in 0..=ATTENTIONS_MAX {
-        let ended = guest.run(&argv, "", BOUND)?;
+        let ended = guest.run(&argv, "", TIMEOUT)?;
         match ended.status {
             Some(0 | CONFLICT) => return Ok(ended),
             Some(UNIT_ATTENTION) => {}
@@ -157,7 +157,7 @@ fn nexus_of(part: &str, group: &Group) -> Result<String> {
         .nodes
         .iter()
         .find(|(_, node)| {
-            node.words
+            node.vars
                 .get("id")
                 .is_some_and(|id| part.contains(id.as_str()))
         })
@@ -167,7 +167,7 @@ fn nexus_of(part: &str, group: &Group) -> Result<String> {
 
 fn observe_nvme(guest: &mut Guest, group: &Group, device: &str) -> Result<Observed> {
     let argv = ["nvme", "resv-report", device, "-e", "-o", "json"].map(str::to_owned);
-    let ended = guest.run(&argv, "", BOUND)?;
+    let ended = guest.run(&argv, "", TIMEOUT)?;
     ensure!(
         ended.status == Some(0),
         "{}: {:?} {}",
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_sg_persist_are_read() {
+    fn sg_persist_output_is_parsed() {
         let keys =
             "  PR generation=0x3, 2 registered reservation keys follow:\n    0xb2\n    0xa1\n";
         assert_eq!(parse_keys(keys), ["0xa1", "0xb2"]);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registration_is_told_by_the_nexus_that_made_it() {
+    fn registration_is_attributed_to_its_nexus() {
         let text = "  PR generation=0x4\n    Key=0xb2\n      not reservation holder\n      \
                     SAS address: 0x6001405000000002\n    Key=0xa1\n      << Reservation holder >>\n      \
                     SAS address: 0x6001405000000001\n";

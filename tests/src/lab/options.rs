@@ -54,7 +54,7 @@ impl Options {
 
     /// Returns whether the case was requested by name or group, and so runs even outside the core
     /// set.
-    pub(crate) fn names(&self, group: &str, full_name: &str) -> bool {
+    pub(crate) fn names_explicitly(&self, group: &str, full_name: &str) -> bool {
         self.group.as_deref() == Some(group)
             || self.filters.iter().any(|filter| full_name.contains(filter))
     }
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_and_a_filter_both_narrow() {
+    fn case_must_match_both_group_and_filter() {
         let options = parse(&["--group", "lio", "clear"]).unwrap();
         assert!(options.selects("lio", "lio/clear_removes_all"));
         assert!(!options.selects("lio", "lio/reserve"));

@@ -34,35 +34,35 @@ pub(crate) struct CaseResult {
     pub(crate) shown: Vec<String>,
 }
 
-pub(crate) fn say(text: &str) {
+pub(crate) fn print_line(text: &str) {
     println!("{text}");
 }
 
 /// Prints a case's result.
-pub(crate) fn say_case(result: &CaseResult) {
+pub(crate) fn print_case(result: &CaseResult) {
     let word = match result.verdict {
         Verdict::Passed => "ok     ",
         Verdict::Failed(_) => "FAILED ",
         Verdict::Skipped(_) => "skipped",
     };
-    say(&format!(
+    print_line(&format!(
         "{word} {:6.1} s  {}",
         result.took.as_secs_f64(),
         result.name
     ));
     for text in &result.shown {
         for line in text.lines() {
-            say(&format!("    | {line}"));
+            print_line(&format!("    | {line}"));
         }
     }
     // The summary has the full message.
     if let Verdict::Failed(why) = &result.verdict {
-        say(&format!("    ! {}", why.lines().next().unwrap_or_default()));
+        print_line(&format!("    ! {}", why.lines().next().unwrap_or_default()));
     }
 }
 
 /// Prints the summary, and returns `true` if no case failed.
-pub(crate) fn say_end(results: &[CaseResult], remarks: &[String]) -> bool {
+pub(crate) fn print_summary(results: &[CaseResult], remarks: &[String]) -> bool {
     let count =
         |is: fn(&Verdict) -> bool| results.iter().filter(|result| is(&result.verdict)).count();
     let failed = count(|verdict| matches!(verdict, Verdict::Failed(_)));
@@ -70,30 +70,30 @@ pub(crate) fn say_end(results: &[CaseResult], remarks: &[String]) -> bool {
     let passed = count(|verdict| matches!(verdict, Verdict::Passed));
     for result in results {
         if let Verdict::Failed(why) = &result.verdict {
-            say(&format!("\nFAILED {}\n{}", result.name, indent(why)));
+            print_line(&format!("\nFAILED {}\n{}", result.name, indent(why)));
         }
     }
-    say("\ngroup            cases    time of its cases");
+    print_line("\ngroup            cases    time of its cases");
     let mut groups: Vec<&str> = results.iter().map(|result| result.group.as_str()).collect();
     groups.dedup();
     for group in groups {
         let of_group = results.iter().filter(|result| result.group == group);
         let took: Duration = of_group.clone().map(|result| result.took).sum();
-        say(&format!(
+        print_line(&format!(
             "{group:<16} {:>5} {:>10.1} s",
             of_group.count(),
             took.as_secs_f64()
         ));
     }
     for remark in remarks {
-        say(&format!("note: {remark}"));
+        print_line(&format!("note: {remark}"));
     }
     for result in results {
         if let Verdict::Skipped(why) = &result.verdict {
-            say(&format!("skipped {}: {why}", result.name));
+            print_line(&format!("skipped {}: {why}", result.name));
         }
         if let Some(why) = &result.retried {
-            say(&format!("retried {}: {why}", result.name));
+            print_line(&format!("retried {}: {why}", result.name));
             test_support::record_repeat(&format!("kernel lab: {}: {why}", result.name));
         }
     }
@@ -102,9 +102,9 @@ pub(crate) fn say_end(results: &[CaseResult], remarks: &[String]) -> bool {
         .filter(|result| result.retried.is_some())
         .count();
     if retried > 0 {
-        say(&format!("{retried} retried (named above)"));
+        print_line(&format!("{retried} retried (named above)"));
     }
-    say(&format!(
+    print_line(&format!(
         "{passed} passed, {failed} failed, {skipped} skipped"
     ));
     failed == 0
@@ -115,7 +115,7 @@ pub(crate) fn write_json(results: &[CaseResult], remarks: &[String], to: &Path) 
     let count = |word: &str| {
         results
             .iter()
-            .filter(|result| word_of(result) == word)
+            .filter(|result| verdict_name(result) == word)
             .count()
     };
     let cases: Vec<_> = results
@@ -128,7 +128,7 @@ pub(crate) fn write_json(results: &[CaseResult], remarks: &[String], to: &Path) 
             json!({
                 "name": result.name,
                 "group": result.group,
-                "verdict": word_of(result),
+                "verdict": verdict_name(result),
                 "why": why,
                 "retried": result.retried,
                 "took_ms": u64::try_from(result.took.as_millis()).unwrap_or(u64::MAX),
@@ -148,7 +148,7 @@ pub(crate) fn write_json(results: &[CaseResult], remarks: &[String], to: &Path) 
         .with_context(|| format!("write {}", to.display()))
 }
 
-const fn word_of(result: &CaseResult) -> &'static str {
+const fn verdict_name(result: &CaseResult) -> &'static str {
     match result.verdict {
         Verdict::Passed => "passed",
         Verdict::Failed(_) => "failed",

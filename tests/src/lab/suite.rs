@@ -8,16 +8,16 @@ use crate::binaries;
 use crate::compare::compare;
 use crate::disk::Disk;
 use crate::group::Group;
-use crate::guest::{Guest, Machine, Served};
+use crate::guest::{Guest, HostTarget, Machine};
 use crate::image::{self, Kernel, Tools};
 use crate::jobs::{Jobs, in_parallel};
 use crate::options::Options;
 use crate::packages;
 use crate::paths::Paths;
-use crate::play::FAILED_CHECK;
-use crate::play::Player;
-use crate::report::{CaseResult, Verdict, say, say_case};
-use crate::script::{Act, Case, OUTSIDE, parse};
+use crate::report::{CaseResult, Verdict, print_case, print_line};
+use crate::runner::FAILED_CHECK;
+use crate::runner::Runner;
+use crate::script::{Action, Case, OUTSIDE, parse};
 use ::tests::protocol::{Answer, Request};
 use anyhow::{Context as _, Result, bail, ensure};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,16 +25,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// How long a group's set-up may take.
-const SETUP: Duration = Duration::from_secs(120);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long one module may take to load.
-const LOAD: Duration = Duration::from_secs(20);
+const MODULE_LOAD_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of attempts to restore a case's guest.
 const RESTORES_MAX: u32 = 2;
 /// Maximum number of failed cases that are retried. Host overload fails only a few cases, whereas a
 /// bug usually fails more.
-const AGAIN_MAX: usize = 3;
+const RETRIED_CASES_MAX: usize = 3;
 /// Number of times that a retried case must pass.
-const AGAIN_TIMES: usize = 2;
+const RETRY_PASSES: usize = 2;
 
 /// All groups and cases.
 pub(crate) struct Suite {
@@ -53,7 +53,7 @@ pub(crate) struct Run {
 
 /// A group's prepared guest. Its state is saved after setup, unless it uses a host target and so
 /// must be booted for each case.
-struct Ready<'a> {
+struct PreparedGuest<'a> {
     machine: Machine,
     kernel: &'a Kernel,
     tools: &'a Tools,
@@ -61,16 +61,16 @@ struct Ready<'a> {
 }
 
 /// A case to run, with its repetition number.
-struct Turn<'a> {
+struct CaseRun<'a> {
     case: &'a Case,
-    time: u32,
+    repetition: u32,
 }
 
-impl Turn<'_> {
+impl CaseRun<'_> {
     fn name(&self) -> String {
         let name = self.case.full_name();
-        if self.time > 1 {
-            return format!("{name} ({})", self.time);
+        if self.repetition > 1 {
+            return format!("{name} ({})", self.repetition);
         }
         name
     }
@@ -79,12 +79,12 @@ impl Turn<'_> {
 /// Retries the failed cases one at a time, if there are few. Six emulated guests may share two
 /// processors, so one can stall for longer than any timeout. A case that passes every retry counts
 /// as passed, and the report shows its first failure. A case with a wrong result is never retried.
-fn again_alone(played: &mut [CaseResult], play: impl Fn(&str) -> Option<CaseResult>) {
-    let mut failed: Vec<&mut CaseResult> = played
+fn retry_serially(outcome: &mut [CaseResult], run_one: impl Fn(&str) -> Option<CaseResult>) {
+    let mut failed: Vec<&mut CaseResult> = outcome
         .iter_mut()
         .filter(|result| matches!(result.verdict, Verdict::Failed(_)))
         .collect();
-    if failed.len() > AGAIN_MAX {
+    if failed.len() > RETRIED_CASES_MAX {
         return;
     }
     for first in &mut failed {
@@ -94,11 +94,11 @@ fn again_alone(played: &mut [CaseResult], play: impl Fn(&str) -> Option<CaseResu
         if why.contains(FAILED_CHECK) {
             continue;
         }
-        let holds = (0..AGAIN_TIMES)
-            .all(|_| play(&first.name).is_some_and(|again| again.verdict == Verdict::Passed));
-        if holds {
+        let passes = (0..RETRY_PASSES)
+            .all(|_| run_one(&first.name).is_some_and(|again| again.verdict == Verdict::Passed));
+        if passes {
             first.retried = Some(format!(
-                "it failed beside others, and held {AGAIN_TIMES} times alone: {why}"
+                "it failed beside others, and held {RETRY_PASSES} times alone: {why}"
             ));
             first.verdict = Verdict::Passed;
         }
@@ -110,14 +110,14 @@ impl Suite {
     pub(crate) fn read(paths: &Paths) -> Result<Self> {
         let groups = Group::read_all(&paths.groups())?;
         let mut cases = Vec::new();
-        for folder in std::fs::read_dir(paths.cases())? {
-            let folder = folder?;
-            let group = folder.file_name().to_string_lossy().into_owned();
+        for dir in std::fs::read_dir(paths.cases())? {
+            let dir = dir?;
+            let group = dir.file_name().to_string_lossy().into_owned();
             ensure!(
                 groups.contains_key(&group),
                 "cases of a group that is not described: {group}"
             );
-            for file in std::fs::read_dir(folder.path())? {
+            for file in std::fs::read_dir(dir.path())? {
                 let file = file?;
                 let name = file.file_name().to_string_lossy().into_owned();
                 let text = std::fs::read_to_string(file.path())?;
@@ -153,7 +153,7 @@ impl Suite {
                 let is_long = case.only_all || self.groups[&case.group].only_all;
                 options.selects(&case.group, &name)
                     && (!options.quick || self.quick.contains(&name))
-                    && (!is_long || options.all || options.names(&case.group, &name))
+                    && (!is_long || options.all || options.names_explicitly(&case.group, &name))
             })
             .collect()
     }
@@ -174,17 +174,17 @@ impl Suite {
         let names: BTreeSet<&str> = selected.iter().map(|case| case.group.as_str()).collect();
         let groups: Vec<&Group> = names.iter().map(|&name| &self.groups[name]).collect();
         let (machines, skipped) = self.prepare(&groups, paths, &mut run.remarks)?;
-        say(&format!(
+        print_line(&format!(
             "images after {:.1} s",
             started.elapsed().as_secs_f64()
         ));
         let ready = boot_all(&groups, &machines, paths, jobs.boots(), &mut run.remarks)?;
-        say(&format!(
+        print_line(&format!(
             "guests saved after {:.1} s",
             started.elapsed().as_secs_f64()
         ));
 
-        let mut turns = Vec::new();
+        let mut case_runs = Vec::new();
         for case in selected {
             if let Some(why) = skipped.get(&self.groups[&case.group].kernel) {
                 run.results.push(CaseResult {
@@ -197,34 +197,35 @@ impl Suite {
                 });
             } else {
                 let times = if options.all { case.times } else { 1 };
-                turns.extend((1..=times).map(|time| Turn { case, time }));
+                case_runs.extend((1..=times).map(|repetition| CaseRun { case, repetition }));
             }
         }
         // The long ones first, so that none is left running alone at the end.
-        turns.sort_by_key(|turn| std::cmp::Reverse(turn.case.bound));
-        let (waiting, working): (Vec<_>, Vec<_>) =
-            turns.into_iter().partition(|turn| turn.case.waits());
-        let play = |turn: &Turn<'_>| {
-            let result = self.play(turn, &ready, paths);
-            say_case(&result);
+        case_runs.sort_by_key(|case_run| std::cmp::Reverse(case_run.case.bound));
+        let (waiting, working): (Vec<_>, Vec<_>) = case_runs
+            .into_iter()
+            .partition(|case_run| case_run.case.mostly_waits());
+        let run_one = |case_run: &CaseRun<'_>| {
+            let result = self.run_case(case_run, &ready, paths);
+            print_case(&result);
             result
         };
-        let mut played = jobs.play(&waiting, &working, play);
-        again_alone(&mut played, |name| {
-            let turn = waiting
+        let mut outcome = jobs.run_all(&waiting, &working, run_one);
+        retry_serially(&mut outcome, |name| {
+            let case_run = waiting
                 .iter()
                 .chain(&working)
-                .find(|turn| turn.name() == name);
-            turn.map(play)
+                .find(|case_run| case_run.name() == name);
+            case_run.map(run_one)
         });
-        run.results.extend(played);
+        run.results.extend(outcome);
         run.results.sort_by(|one, other| one.name.cmp(&other.name));
         for state in ready.values() {
             if let Some(saved) = &state.saved {
                 drop(std::fs::remove_file(saved));
             }
         }
-        say(&format!(
+        print_line(&format!(
             "over after {:.1} s",
             started.elapsed().as_secs_f64()
         ));
@@ -252,8 +253,8 @@ impl Suite {
         let mut skipped = BTreeMap::new();
         let images: BTreeMap<String, &Group> =
             groups.iter().map(|group| (group.image(), *group)).collect();
-        for (image, of) in images {
-            let name = of.kernel.as_str();
+        for (image, image_group) in images {
+            let name = image_group.kernel.as_str();
             let tools = Tools::get(paths)?;
             let kernel = match Kernel::get(paths, &tools, name) {
                 Ok(kernel) => kernel,
@@ -277,31 +278,33 @@ impl Suite {
                 .flat_map(|group| group.modules.iter().map(|(module, _)| module.clone()))
                 .collect();
             let archive = paths.run().join(format!("{image}.cpio"));
-            let more = of.fence_scsi;
-            image::build(paths, more, &kernel, &tools, &modules, &programs, &archive)?;
+            let fence_scsi = image_group.fence_scsi;
+            image::build(
+                paths, fence_scsi, &kernel, &tools, &modules, &programs, &archive,
+            )?;
             machines.insert(image, (kernel, tools, archive));
         }
         Ok((machines, skipped))
     }
 
-    fn play(
+    fn run_case(
         &self,
-        turn: &Turn<'_>,
-        ready: &BTreeMap<String, Ready<'_>>,
+        case_run: &CaseRun<'_>,
+        ready: &BTreeMap<String, PreparedGuest<'_>>,
         paths: &Paths,
     ) -> CaseResult {
         let started = Instant::now();
-        let case = turn.case;
+        let case = case_run.case;
         let group = &self.groups[&case.group];
         let mut result = CaseResult {
             group: case.group.clone(),
-            name: turn.name(),
+            name: case_run.name(),
             verdict: Verdict::Passed,
             retried: None,
             took: Duration::ZERO,
             shown: Vec::new(),
         };
-        if let Err(error) = play_in_guest(case, group, &ready[&case.group], paths, &mut result) {
+        if let Err(error) = run_in_guest(case, group, &ready[&case.group], paths, &mut result) {
             result.verdict = Verdict::Failed(format!("{error:#}"));
         }
         result.took = started.elapsed();
@@ -309,10 +312,10 @@ impl Suite {
     }
 }
 
-fn play_in_guest(
+fn run_in_guest(
     case: &Case,
     group: &Group,
-    ready: &Ready<'_>,
+    ready: &PreparedGuest<'_>,
     paths: &Paths,
     result: &mut CaseResult,
 ) -> Result<()> {
@@ -325,19 +328,19 @@ fn play_in_guest(
     }
     let disk = Disk::new(group, paths)?;
     let first = restore(group, ready, &disk, paths, result)?;
-    let mut player = Player::new(first, group, case.bound).with_qctl(binaries::qctl(paths));
+    let mut runner = Runner::new(first, group, case.bound).with_qctl(binaries::qctl(paths));
     for step in &case.steps {
-        let played = match step.act {
-            Act::PowerCut => player.power_cut(|| restore(group, ready, &disk, paths, result)),
-            _ => player.play(step).map(|_outcome| ()),
+        let outcome = match step.action {
+            Action::PowerCut => runner.power_cut(|| restore(group, ready, &disk, paths, result)),
+            _ => runner.run_step(step).map(|_outcome| ()),
         };
-        let played = played.with_context(|| format!("line {}: {}", step.line, step.text));
-        if let Err(error) = played {
-            result.shown = player.shown;
-            bail!("{error:#}\nconsole:\n{}", player.guest.console_tail());
+        let outcome = outcome.with_context(|| format!("line {}: {}", step.line, step.text));
+        if let Err(error) = outcome {
+            result.shown = runner.shown;
+            bail!("{error:#}\nconsole:\n{}", runner.guest.console_tail());
         }
     }
-    result.shown = player.shown;
+    result.shown = runner.shown;
     Ok(())
 }
 
@@ -345,7 +348,7 @@ fn play_in_guest(
 /// `result`.
 fn restore(
     group: &Group,
-    ready: &Ready<'_>,
+    ready: &PreparedGuest<'_>,
     disk: &Disk,
     paths: &Paths,
     result: &mut CaseResult,
@@ -382,7 +385,7 @@ fn boot_all<'a>(
     paths: &Paths,
     jobs: usize,
     remarks: &mut Vec<String>,
-) -> Result<BTreeMap<String, Ready<'a>>> {
+) -> Result<BTreeMap<String, PreparedGuest<'a>>> {
     let booted = in_parallel(jobs, groups, |group| {
         let (kernel, tools, archive) = machines.get(&group.image())?;
         // A placeholder, which the case's own disk replaces on restore.
@@ -394,26 +397,26 @@ fn boot_all<'a>(
             memory_mib: 512,
             devices: disk.as_ref().map(Disk::devices).unwrap_or_default(),
         };
-        let mut said = Vec::new();
+        let mut boot_remarks = Vec::new();
         let saved = (!group.served).then(|| paths.run().join(format!("{}.state", group.name)));
         let done = match &saved {
-            Some(saved) => set_up(group, kernel, tools, &machine, paths, &mut said)
+            Some(saved) => set_up(group, kernel, tools, &machine, paths, &mut boot_remarks)
                 .and_then(|guest| guest.save(saved))
                 .with_context(|| format!("set up the guest of group {}", group.name)),
             None => Ok(()),
         };
         let done = done.and(disk.map(|_disk| ()));
-        let ready = done.map(|()| Ready {
+        let ready = done.map(|()| PreparedGuest {
             machine,
             kernel,
             tools,
             saved,
         });
-        Some((group.name.clone(), said, ready))
+        Some((group.name.clone(), boot_remarks, ready))
     });
     let mut ready = BTreeMap::new();
-    for (name, said, done) in booted.into_iter().flatten() {
-        remarks.extend(said);
+    for (name, boot_remarks, done) in booted.into_iter().flatten() {
+        remarks.extend(boot_remarks);
         ready.insert(name, done?);
     }
     Ok(ready)
@@ -429,7 +432,7 @@ fn set_up(
 ) -> Result<Guest> {
     let mut machine = machine.clone();
     let served = if group.served {
-        Some(Served::start(&binaries::qctl(paths), &paths.run())?)
+        Some(HostTarget::start(&binaries::qctl(paths), &paths.run())?)
     } else {
         None
     };
@@ -439,7 +442,7 @@ fn set_up(
         setup = served.prologue();
     }
     setup.push_str(&group.setup);
-    let mut guest = Guest::boot(&machine, &paths.run(), remarks)?.with(served);
+    let mut guest = Guest::boot(&machine, &paths.run(), remarks)?.with_target(served);
     let wanted: Vec<String> = group.modules.iter().map(|(name, _)| name.clone()).collect();
     let parameters: BTreeMap<String, &str> = group
         .modules
@@ -455,12 +458,16 @@ fn set_up(
                 .unwrap_or_default()
                 .to_owned(),
         };
-        match guest.ask(&request, LOAD)? {
+        match guest.ask(&request, MODULE_LOAD_TIMEOUT)? {
             Answer::Done => {}
             other => bail!("load {name}: {other:?}\n{}", guest.console_tail()),
         }
     }
-    let ended = guest.run(&["sh".into(), "-e".into(), "-s".into()], &setup, SETUP)?;
+    let ended = guest.run(
+        &["sh".into(), "-e".into(), "-s".into()],
+        &setup,
+        SETUP_TIMEOUT,
+    )?;
     ensure!(
         ended.status == Some(0),
         "the set-up ended with {:?}\n{}{}",
@@ -474,30 +481,30 @@ fn set_up(
 /// Checks that each node in a case belongs to its group, or is `guest` or `outside`.
 fn check_nodes(case: &Case, group: &Group) -> Result<()> {
     for step in &case.steps {
-        let node = match &step.act {
-            Act::Write { node, .. } if node == OUTSIDE => continue,
-            Act::Run { node, .. } | Act::Start { node, .. }
+        let node = match &step.action {
+            Action::Write { node, .. } if node == OUTSIDE => continue,
+            Action::Run { node, .. } | Action::Start { node, .. }
                 if node == "guest" || node == OUTSIDE =>
             {
                 continue;
             }
-            Act::Run { node, .. }
-            | Act::Start { node, .. }
-            | Act::Observe { node }
-            | Act::Write { node, .. }
-            | Act::Media { node, .. } => node,
-            Act::Signal { .. }
-            | Act::Wait { .. }
-            | Act::Event { .. }
-            | Act::Never { .. }
-            | Act::Prints { .. }
-            | Act::Sleep(_)
-            | Act::Gone(_)
-            | Act::PowerCut
-            | Act::MachineStop
-            | Act::MachineContinue
-            | Act::TargetPowerCycle
-            | Act::Print => continue,
+            Action::Run { node, .. }
+            | Action::Start { node, .. }
+            | Action::Observe { node }
+            | Action::Write { node, .. }
+            | Action::Media { node, .. } => node,
+            Action::Signal { .. }
+            | Action::Wait { .. }
+            | Action::Event { .. }
+            | Action::Never { .. }
+            | Action::Prints { .. }
+            | Action::Sleep(_)
+            | Action::Gone(_)
+            | Action::PowerCut
+            | Action::MachineStop
+            | Action::MachineContinue
+            | Action::TargetPowerCycle
+            | Action::Print => continue,
         };
         ensure!(
             group.nodes.contains_key(node),
@@ -535,14 +542,14 @@ mod tests {
     }
 
     #[test]
-    fn a_case_that_fails_counts_as_passed_only_if_it_holds_each_time_alone() {
-        let mut played = vec![
+    fn failed_case_passes_only_if_every_retry_passes() {
+        let mut outcome = vec![
             ended("good", Verdict::Passed),
             failed("late"),
             failed("often"),
         ];
         let (late, often) = (std::cell::Cell::new(0), std::cell::Cell::new(0));
-        again_alone(&mut played, |name| {
+        retry_serially(&mut outcome, |name| {
             if name == "late" {
                 late.set(late.get() + 1);
                 return Some(ended(name, Verdict::Passed));
@@ -556,25 +563,25 @@ mod tests {
                 failed(name)
             })
         });
-        assert_eq!((late.get(), often.get()), (AGAIN_TIMES, 2));
-        assert_eq!(played[1].verdict, Verdict::Passed);
-        assert!(played[1].retried.as_ref().unwrap().contains("no answer"));
-        assert_eq!(played[2], failed("often"));
-        assert_eq!(played[0], ended("good", Verdict::Passed));
+        assert_eq!((late.get(), often.get()), (RETRY_PASSES, 2));
+        assert_eq!(outcome[1].verdict, Verdict::Passed);
+        assert!(outcome[1].retried.as_ref().unwrap().contains("no answer"));
+        assert_eq!(outcome[2], failed("often"));
+        assert_eq!(outcome[0], ended("good", Verdict::Passed));
     }
 
     #[test]
     fn a_wrong_result_is_not_tried_again() {
         let wrong = Verdict::Failed(format!("line 7: {FAILED_CHECK}: the medium has 0x11"));
-        let mut played = vec![ended("fenced", wrong.clone())];
-        again_alone(&mut played, |_| panic!("nothing is played again"));
-        assert_eq!(played[0].verdict, wrong);
+        let mut outcome = vec![ended("fenced", wrong.clone())];
+        retry_serially(&mut outcome, |_| panic!("nothing is played again"));
+        assert_eq!(outcome[0].verdict, wrong);
     }
 
     #[test]
-    fn many_failures_are_no_accident_and_are_not_tried_again() {
-        let mut played: Vec<_> = (0..=AGAIN_MAX).map(|_| failed("all")).collect();
-        again_alone(&mut played, |_| panic!("nothing is played again"));
-        assert!(played.iter().all(|result| *result == failed("all")));
+    fn many_failures_are_not_retried() {
+        let mut outcome: Vec<_> = (0..=RETRIED_CASES_MAX).map(|_| failed("all")).collect();
+        retry_serially(&mut outcome, |_| panic!("nothing is played again"));
+        assert!(outcome.iter().all(|result| *result == failed("all")));
     }
 }

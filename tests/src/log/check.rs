@@ -1,53 +1,53 @@
 //! Verifies that every acknowledged record is still in the log.
 
 use crate::record::Seeds;
-use crate::{place, say};
+use crate::{emit_line, storage};
 use anyhow::{Context as _, Result, ensure};
 use std::path::Path;
 
 /// Opens the log and compares it with its owners' output.
-pub(crate) fn check(log: &str, said: &Path) -> Result<()> {
-    let said = std::fs::read_to_string(said).context("read what was said")?;
-    let storage = place::open(log, false)?;
+pub(crate) fn check(log: &str, output: &Path) -> Result<()> {
+    let output = std::fs::read_to_string(output).context("read what was said")?;
+    let storage = storage::open(log, false)?;
     let mut seeds = Seeds::default();
     let found = qlog::open(storage, &mut seeds).context("open the log")?;
-    ensure!(seeds.wrong.is_none(), "{:?}", seeds.wrong);
+    ensure!(seeds.first_error.is_none(), "{:?}", seeds.first_error);
     let mut acknowledged = 0_u64;
-    let stops = stops(&said)?;
-    for (lsn, seed) in said.lines().filter_map(parse) {
+    let stops = stops(&output)?;
+    for (lsn, seed) in output.lines().filter_map(parse) {
         let index = usize::try_from(lsn).unwrap_or(usize::MAX).wrapping_sub(1);
-        let there = seeds.seeds.get(index);
+        let stored = seeds.seeds.get(index);
         ensure!(
-            there == Some(&seed),
-            "LOST: LSN {lsn} was acknowledged with the seed {seed}, and there is {there:?}; the log has {} records",
+            stored == Some(&seed),
+            "LOST: LSN {lsn} was acknowledged with the seed {seed}, and there is {stored:?}; the log has {} records",
             seeds.seeds.len()
         );
         acknowledged += 1;
     }
-    say(&format!(
+    emit_line(&format!(
         "kept {acknowledged} acknowledged of {} records, epoch {}, checkpoint {}\n",
         seeds.seeds.len(),
         found.epoch(),
         found.checkpoint_lsn()
     ));
     for (from, to) in stops {
-        say(&format!(
+        emit_line(&format!(
             "an owner's log stopped, LSN {from}..{to} unknown to it, and it acknowledged nothing later\n"
         ));
     }
     for note in found.notes() {
-        say(&format!("note: {note}\n"));
+        emit_line(&format!("note: {note}\n"));
     }
     Ok(())
 }
 
 /// Returns the indeterminate LSN ranges of owners whose logs stopped. Fails if such an owner
 /// acknowledged a record in or after its range, or after stopping.
-fn stops(said: &str) -> Result<Vec<(u64, u64)>> {
+fn stops(output: &str) -> Result<Vec<(u64, u64)>> {
     let mut stops = Vec::new();
     let mut highest = 0;
     let mut stopped = false;
-    for line in said.lines() {
+    for line in output.lines() {
         if line.starts_with("epoch ") {
             (highest, stopped) = (0, false);
         } else if let Some((lsn, _)) = parse(line) {
@@ -84,7 +84,7 @@ mod tests {
     use super::stops;
 
     #[test]
-    fn an_owner_whose_log_has_stopped_acknowledges_nothing_from_there_on() {
+    fn acknowledgement_after_a_stop_is_an_error() {
         let good = "epoch 1\nA 7 1\nA 6 2\nS 8 9\nlab-log: append\nepoch 2\nA 8 3\n";
         assert_eq!(stops(good).unwrap(), [(8, 9)]);
         assert!(stops("epoch 1\nA 7 1\nS 7 9\n").is_err());

@@ -19,8 +19,8 @@
 //! nothing from FROM onwards.
 
 mod check;
-mod place;
 mod record;
+mod storage;
 mod write;
 
 use std::process::ExitCode;
@@ -35,20 +35,20 @@ fn main() -> ExitCode {
         ["write", log, options @ ..] => {
             write::Options::parse(options).and_then(|options| write::write(log, &options))
         }
-        ["check", log, said] => check::check(log, said.as_ref()),
+        ["check", log, output_file] => check::check(log, output_file.as_ref()),
         _ => Err(anyhow::anyhow!("{USAGE}")),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(&format!("lab-log: {error:#}\n"));
+            emit_line(&format!("lab-log: {error:#}\n"));
             ExitCode::FAILURE
         }
     }
 }
 
 /// Writes to stdout with one system call, so that a line is never partly written.
-fn say(line: &str) {
+fn emit_line(line: &str) {
     use std::io::Write as _;
     // Ignore errors: without a reader, the output no longer matters.
     drop(std::io::stdout().lock().write_all(line.as_bytes()));

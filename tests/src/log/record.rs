@@ -29,7 +29,7 @@ pub(crate) const fn next(state: u64) -> u64 {
 pub(crate) struct Seeds {
     pub(crate) seeds: Vec<u64>,
     /// The first inconsistency found.
-    pub(crate) wrong: Option<String>,
+    pub(crate) first_error: Option<String>,
 }
 
 impl Seeds {
@@ -40,8 +40,8 @@ impl Seeds {
         covered.iter().flat_map(|seed| seed.to_le_bytes()).collect()
     }
 
-    fn complain(&mut self, what: String) {
-        self.wrong.get_or_insert(what);
+    fn record_error(&mut self, what: String) {
+        self.first_error.get_or_insert(what);
     }
 }
 
@@ -53,7 +53,7 @@ impl Replay for Seeds {
             .collect();
         if self.seeds.len() as u64 != upto.0 {
             let count = self.seeds.len();
-            self.complain(format!(
+            self.record_error(format!(
                 "the checkpoint up to LSN {upto} is of {count} records"
             ));
         }
@@ -62,14 +62,14 @@ impl Replay for Seeds {
     fn record(&mut self, entry: Entry<'_>) {
         if entry.lsn.0 != self.seeds.len() as u64 + 1 {
             let count = self.seeds.len();
-            self.complain(format!("LSN {} comes after {count} records", entry.lsn));
+            self.record_error(format!("LSN {} comes after {count} records", entry.lsn));
         }
         let seed = entry
             .bytes
             .first_chunk()
             .map_or(0, |bytes| u64::from_le_bytes(*bytes));
         if record(seed) != entry.bytes {
-            self.complain(format!("LSN {} is no record of its seed", entry.lsn));
+            self.record_error(format!("LSN {} is no record of its seed", entry.lsn));
         }
         self.seeds.push(seed);
     }

@@ -1,7 +1,7 @@
 //! The log's owner, which appends until it is stopped.
 
 use crate::record::{Seeds, next, record};
-use crate::{place, say};
+use crate::{emit_line, storage};
 use anyhow::{Context as _, Result, bail, ensure};
 use qlog::{Claim, Fencing, Log, Lsn, Owner, Storage, WriteError};
 use std::collections::BTreeMap;
@@ -52,11 +52,11 @@ struct Writer {
     options: Options,
     /// Number of appends started.
     begun: AtomicU64,
-    known: Mutex<Known>,
+    appended: Mutex<Appended>,
 }
 
 /// Seeds in the order of the log, and those that came out of order.
-struct Known {
+struct Appended {
     seeds: Seeds,
     early: BTreeMap<u64, u64>,
     checkpoint: u64,
@@ -64,22 +64,22 @@ struct Known {
 
 /// Claims the log and appends to it.
 pub(crate) fn write(log: &str, options: &Options) -> Result<()> {
-    let storage = place::open(log, true)?;
+    let storage = storage::open(log, true)?;
     let mut seeds = Seeds::default();
     let found = qlog::open(storage, &mut seeds).context("open the log")?;
-    ensure!(seeds.wrong.is_none(), "{:?}", seeds.wrong);
+    ensure!(seeds.first_error.is_none(), "{:?}", seeds.first_error);
     let checkpoint = found.checkpoint_lsn().0;
     let owner = Owner {
         node: std::process::id() % 255,
         key: 0,
     };
     let log = found.claim(Claim::new(owner, Fencing::Unfenced))?;
-    say(&format!("epoch {}\n", log.epoch()));
+    emit_line(&format!("epoch {}\n", log.epoch()));
     let writer = Writer {
         log,
         options: *options,
         begun: AtomicU64::new(0),
-        known: Mutex::new(Known {
+        appended: Mutex::new(Appended {
             seeds,
             early: BTreeMap::new(),
             checkpoint,
@@ -87,7 +87,7 @@ pub(crate) fn write(log: &str, options: &Options) -> Result<()> {
     };
     let ended = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..options.threads)
-            .map(|_| scope.spawn(|| writer.append_for_ever()))
+            .map(|_| scope.spawn(|| writer.append_loop()))
             .collect();
         let ends = threads.into_iter().map(|thread| thread.join());
         ends.map(|end| end.unwrap_or_else(|_| bail!("a thread panicked")))
@@ -96,7 +96,7 @@ pub(crate) fn write(log: &str, options: &Options) -> Result<()> {
     if let Err(error) = ended {
         if let Some(WriteError::Poisoned(stopped)) = error.downcast_ref() {
             let unknown = &stopped.indeterminate;
-            say(&format!("S {} {}\n", unknown.start, unknown.end));
+            emit_line(&format!("S {} {}\n", unknown.start, unknown.end));
         }
         return Err(error);
     }
@@ -104,12 +104,12 @@ pub(crate) fn write(log: &str, options: &Options) -> Result<()> {
 }
 
 impl Writer {
-    fn append_for_ever(&self) -> Result<()> {
+    fn append_loop(&self) -> Result<()> {
         let mut seed = RandomState::new().hash_one(std::process::id());
         while self.begun.fetch_add(1, Ordering::Relaxed) < self.options.count {
             seed = next(seed);
             match self.append(seed) {
-                Ok(lsn) => say(&format!("A {lsn} {seed}\n")),
+                Ok(lsn) => emit_line(&format!("A {lsn} {seed}\n")),
                 Err(WriteError::Full { .. }) if self.options.checkpoints => self.checkpoint(0)?,
                 Err(WriteError::Full { .. }) => return Ok(()),
                 Err(error) => return Err(error).context("append"),
@@ -123,10 +123,10 @@ impl Writer {
 
     fn append(&self, seed: u64) -> Result<Lsn, WriteError> {
         let ticket = {
-            let mut known = self.lock();
+            let mut appended = self.lock();
             let ticket = self.log.append(&record(seed))?;
-            known.early.insert(ticket.lsn.0, seed);
-            known.settle();
+            appended.early.insert(ticket.lsn.0, seed);
+            appended.merge_in_order();
             ticket
         };
         self.log.commit(ticket)?;
@@ -134,16 +134,16 @@ impl Writer {
     }
 
     /// Takes a checkpoint if at least `min_records` records follow the last one.
-    fn checkpoint(&self, least: u64) -> Result<()> {
+    fn checkpoint(&self, min_records: u64) -> Result<()> {
         let durable = self.log.position().durable.0 - 1;
         let (upto, state) = {
-            let mut known = self.lock();
-            let upto = durable.min(known.seeds.seeds.len() as u64);
-            if upto < known.checkpoint + least.max(1) {
+            let mut appended = self.lock();
+            let upto = durable.min(appended.seeds.seeds.len() as u64);
+            if upto < appended.checkpoint + min_records.max(1) {
                 return Ok(());
             }
-            known.checkpoint = upto;
-            (Lsn(upto), known.seeds.state(Lsn(upto)))
+            appended.checkpoint = upto;
+            (Lsn(upto), appended.seeds.state(Lsn(upto)))
         };
         match self.log.checkpoint(upto, &state) {
             // Another thread has already written a later checkpoint.
@@ -152,15 +152,15 @@ impl Writer {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Known> {
-        self.known
+    fn lock(&self) -> std::sync::MutexGuard<'_, Appended> {
+        self.appended
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }
 
-impl Known {
-    fn settle(&mut self) {
+impl Appended {
+    fn merge_in_order(&mut self) {
         while let Some(seed) = self.early.remove(&(self.seeds.seeds.len() as u64 + 1)) {
             self.seeds.seeds.push(seed);
         }

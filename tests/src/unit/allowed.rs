@@ -3,15 +3,15 @@
 //! An allowance that never matches fails the run. Either the reference has changed or our unit now
 //! emulates it, and the stale allowance could hide a new difference.
 
-use crate::both::Answer;
 use crate::operation::{Action, Operation};
+use crate::units::Answer;
 use scsi::logical_unit::Behaviour;
 use scsi::reservation::ReservationType;
 
 /// An operation to which the two units responded differently.
-pub(crate) struct Apart<'a> {
+pub(crate) struct Mismatch<'a> {
     pub(crate) operation: &'a Operation,
-    pub(crate) judge: &'a Answer,
+    pub(crate) reference: &'a Answer,
     pub(crate) ours: &'a Answer,
 }
 
@@ -22,11 +22,11 @@ pub(crate) struct Allowed {
     pub(crate) reason: &'static str,
     /// The shortest sequence that reproduces the difference.
     pub(crate) script: &'static str,
-    pub(crate) applies: fn(&Apart<'_>) -> bool,
+    pub(crate) applies: fn(&Mismatch<'_>) -> bool,
 }
 
 /// Returns the allowed differences for a behaviour.
-pub(crate) const fn of(behaviour: Behaviour) -> &'static [Allowed] {
+pub(crate) const fn for_behaviour(behaviour: Behaviour) -> &'static [Allowed] {
     match behaviour {
         Behaviour::Lio => &LIO,
         Behaviour::Tgt => &TGT,
@@ -41,7 +41,7 @@ const LIO: [Allowed; 1] = [Allowed {
     script: "a: LUN RESET; b: COMPARE AND WRITE -> 02/08/00, where any other command of b meets 06/29/03",
     applies: |apart| {
         apart.operation.action == Action::CompareAndWrite
-            && apart.judge.sense == Some((2, 8, 0))
+            && apart.reference.sense == Some((2, 8, 0))
             && apart.ours.is_attention()
     },
 }];
@@ -57,7 +57,7 @@ const TGT: [Allowed; 1] = [Allowed {
         };
         apart.operation.action == Action::Preempt
             && is_none(apart.operation.cdb[2])
-            && apart.judge.is_good()
+            && apart.reference.is_good()
             && apart.ours.sense == Some((5, 0x24, 0))
     },
 }];

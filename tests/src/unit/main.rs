@@ -14,16 +14,15 @@
 //! matrix and the allowed differences, and exits with 0 only if nothing else differed.
 
 mod allowed;
-mod both;
 mod operation;
 mod port;
 mod random;
 mod situation;
+mod units;
 mod walk;
 
-use allowed::{Allowed, Apart};
+use allowed::{Allowed, Mismatch};
 use anyhow::{Context as _, Result, bail, ensure};
-use both::{Answer, Both, NEXUSES};
 use operation::{Action, Operation, OutArguments};
 use random::Random;
 use scsi::iscsi::negotiation::DigestWish;
@@ -31,9 +30,10 @@ use scsi::logical_unit::Behaviour;
 use situation::{Matrix, Situation};
 use std::collections::{BTreeMap, VecDeque};
 use std::process::ExitCode;
+use units::{Answer, NEXUSES, Units};
 
 /// Number of distinct differences after which the run stops early.
-const TOLD_MAX: usize = 40;
+const DIFFERENCES_MAX: usize = 40;
 /// Number of preceding operations that are reported with a difference.
 const HISTORY: usize = 8;
 
@@ -46,15 +46,15 @@ struct Options {
     seed: u64,
     nexuses: Vec<(String, String)>,
     behaviour: Behaviour,
-    judge: Option<String>,
+    reference: Option<String>,
     ours: Option<String>,
     digests: DigestWish,
 }
 
 impl Options {
     /// Returns the action that the reference unit cannot handle, with the reason.
-    const fn left_out(&self) -> Option<(Action, &'static str)> {
-        match (self.behaviour, &self.judge) {
+    const fn excluded_action(&self) -> Option<(Action, &'static str)> {
+        match (self.behaviour, &self.reference) {
             (Behaviour::Tgt, _) => Some((
                 Action::RegisterAndMove,
                 "tgtd 1.0.85 dies of it (segmentation fault) where a registrant sends it while nothing is reserved",
@@ -67,7 +67,7 @@ impl Options {
 
 /// The state of a run.
 struct Run {
-    both: Both,
+    units: Units,
     allowances: &'static [Allowed],
     random: Random,
     matrix: Matrix,
@@ -83,7 +83,7 @@ fn main() -> Result<ExitCode> {
     let options = options()?;
     let mut run = Run::new(&options)?;
     while run.performed < options.operations || run.matrix.least().0 < options.minimum {
-        if run.differences.len() >= TOLD_MAX {
+        if run.differences.len() >= DIFFERENCES_MAX {
             break;
         }
         run.round()?;
@@ -95,10 +95,10 @@ fn main() -> Result<ExitCode> {
         options.seed,
         run.matrix.least().0
     );
-    if let Some((action, why)) = options.left_out() {
+    if let Some((action, why)) = options.excluded_action() {
         println!("{action:?} is left out: {why}");
     }
-    let mut is_well = run.differences.is_empty();
+    let mut passed = run.differences.is_empty();
     for allowed in run.allowances {
         let fired = run.allowed.get(allowed.name).copied().unwrap_or(0);
         println!(
@@ -107,13 +107,13 @@ fn main() -> Result<ExitCode> {
         );
         if fired == 0 {
             println!("    it never fired: it has to go");
-            is_well = false;
+            passed = false;
         }
     }
     for (kind, (times, first)) in &run.differences {
         println!("DIFFERENCE {kind}, {times} times, first {first}");
     }
-    Ok(if is_well {
+    Ok(if passed {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -122,19 +122,19 @@ fn main() -> Result<ExitCode> {
 
 impl Run {
     fn new(options: &Options) -> Result<Self> {
-        let both = match (&options.judge, &options.ours) {
-            (Some(judge), Some(ours)) => {
-                Both::on_the_wire(options.behaviour, judge, ours, options.digests)?
+        let units = match (&options.reference, &options.ours) {
+            (Some(reference), Some(ours)) => {
+                Units::on_the_wire(options.behaviour, reference, ours, options.digests)?
             }
             (None, None) => Self::in_memory(options)?,
             (Some(_), None) | (None, Some(_)) => bail!(USAGE),
         };
-        let left_out = options.left_out().map(|(action, _)| action);
+        let left_out = options.excluded_action().map(|(action, _)| action);
         let actions = Action::ALL.into_iter();
         let actions = actions.filter(|action| Some(*action) != left_out).collect();
         Ok(Self {
-            both,
-            allowances: allowed::of(options.behaviour),
+            units,
+            allowances: allowed::for_behaviour(options.behaviour),
             random: Random::new(options.seed),
             matrix: Matrix::new(actions),
             performed: 0,
@@ -144,7 +144,7 @@ impl Run {
         })
     }
 
-    fn in_memory(options: &Options) -> Result<Both> {
+    fn in_memory(options: &Options) -> Result<Units> {
         ensure!(options.nexuses.len() == NEXUSES, USAGE);
         let nodes = options.nexuses.iter().map(|(node, _)| node.clone());
         let initiators = options
@@ -152,7 +152,7 @@ impl Run {
             .iter()
             .map(|(_, id)| id.parse().with_context(|| format!("TransportID {id}")))
             .collect::<Result<Vec<_>>>()?;
-        Both::in_memory(&nodes.collect::<Vec<_>>(), &initiators)
+        Units::in_memory(&nodes.collect::<Vec<_>>(), &initiators)
     }
 
     /// Sets up a situation, performs its least covered action, then takes a few random steps.
@@ -161,44 +161,44 @@ impl Run {
         if !self.go_to(situation, nexus)? {
             return Ok(());
         }
-        let aimed = walk::draw(&self.both, nexus, action, &mut self.random);
+        let aimed = walk::draw(&self.units, nexus, action, &mut self.random);
         if !self.step(&aimed)? {
             return Ok(());
         }
         for _ in 0..self.random.below(4) {
             let nexus = self.random.below(NEXUSES);
-            let action = *self.random.of(self.matrix.actions());
-            let next = walk::draw(&self.both, nexus, action, &mut self.random);
+            let action = *self.random.choose(self.matrix.actions());
+            let next = walk::draw(&self.units, nexus, action, &mut self.random);
             if !self.step(&next)? {
                 return Ok(());
             }
         }
-        if !self.look()? || self.random.percent(98) {
+        if !self.compare_state()? || self.random.percent(98) {
             return Ok(());
         }
-        self.list_ports().map(drop)
+        self.test_spec_i_pt().map(drop)
     }
 
     /// Tests SPEC_I_PT with a list that may name the sender or repeat a port. Compares the state
     /// after registering, and after one port unregisters. Starts and ends blank, because the rest
     /// of the walk never encounters duplicate registrations.
-    fn list_ports(&mut self) -> Result<bool> {
+    fn test_spec_i_pt(&mut self) -> Result<bool> {
         let nexus = self.random.below(NEXUSES);
         let named: Vec<usize> = (0..=self.random.below(3))
             .map(|_| self.random.below(NEXUSES))
             .collect();
         let leaves = self.random.below(NEXUSES);
-        let list = walk::register_listing(&self.both, nexus, &named);
-        if !self.make_blank()? || !self.step(&list)? || !self.look()? {
+        let list = walk::register_listing(&self.units, nexus, &named);
+        if !self.make_blank()? || !self.step(&list)? || !self.compare_state()? {
             return Ok(false);
         }
-        if let Some(key) = walk::key_of(&self.both, leaves) {
+        if let Some(key) = walk::key_of(&self.units, leaves) {
             let arguments = OutArguments {
                 key,
                 ..OutArguments::default()
             };
             let leave = Operation::out(leaves, Action::Register, arguments);
-            if !self.step(&leave)? || !self.look()? {
+            if !self.step(&leave)? || !self.compare_state()? {
                 return Ok(false);
             }
         }
@@ -207,21 +207,21 @@ impl Run {
 
     /// Brings all units into a situation. Returns `false` on a mismatch.
     fn go_to(&mut self, situation: Situation, nexus: usize) -> Result<bool> {
-        if situation::of(&self.both, nexus) == situation {
+        if situation::of(&self.units, nexus) == situation {
             return Ok(true);
         }
         if !self.make_blank()? {
             return Ok(false);
         }
-        for operation in walk::way_to(situation, nexus, &mut self.random) {
+        for operation in walk::setup_operations(situation, nexus, &mut self.random) {
             if !self.step(&operation)? {
                 return Ok(false);
             }
         }
         ensure!(
-            situation::of(&self.both, nexus) == situation,
+            situation::of(&self.units, nexus) == situation,
             "the way to {situation:?} of nexus {nexus} led to {:?}",
-            situation::of(&self.both, nexus)
+            situation::of(&self.units, nexus)
         );
         // Occasionally leave the attentions pending for the next operation.
         if self.random.percent(85) {
@@ -237,14 +237,14 @@ impl Run {
             return Ok(false);
         }
         for nexus in 0..NEXUSES {
-            if self.both.unit.spc2_holder() == Some(self.both.nexus(nexus))
+            if self.units.unit.spc2_holder() == Some(self.units.nexus(nexus))
                 && !self.step(&Operation::plain(nexus, Action::Release6))?
             {
                 return Ok(false);
             }
         }
         if let Some((nexus, key)) =
-            (0..NEXUSES).find_map(|nexus| Some((nexus, walk::key_of(&self.both, nexus)?)))
+            (0..NEXUSES).find_map(|nexus| Some((nexus, walk::key_of(&self.units, nexus)?)))
         {
             let arguments = OutArguments {
                 key,
@@ -261,7 +261,12 @@ impl Run {
     /// leave them pending.
     fn drain(&mut self) -> Result<bool> {
         for nexus in 0..NEXUSES {
-            while !self.both.unit.attentions(self.both.nexus(nexus)).is_empty() {
+            while !self
+                .units
+                .unit
+                .attentions(self.units.nexus(nexus))
+                .is_empty()
+            {
                 if !self.step(&Operation::plain(nexus, Action::TestUnitReady))? {
                     return Ok(false);
                 }
@@ -271,7 +276,7 @@ impl Run {
     }
 
     /// Compares the reservation state that the units report.
-    fn look(&mut self) -> Result<bool> {
+    fn compare_state(&mut self) -> Result<bool> {
         let nexus = self.random.below(NEXUSES);
         Ok(self.step(&Operation::plain(nexus, Action::ReadFullStatus))?
             && self.step(&Operation::plain(nexus, Action::ReadReservation))?)
@@ -279,69 +284,79 @@ impl Run {
 
     /// Performs one operation on all units. On a mismatch, resets them and returns `false`.
     fn step(&mut self, operation: &Operation) -> Result<bool> {
-        let situation = situation::of(&self.both, operation.nexus);
+        let situation = situation::of(&self.units, operation.nexus);
         self.matrix.count(operation.action, situation);
         self.performed += 1;
-        let answers = self.both.perform(operation)?;
+        let answers = self.units.perform(operation)?;
         if self.history.len() == HISTORY {
             self.history.pop_front();
         }
         self.history.push_back(format!(
             "{} -> {}",
             operation.to_line(),
-            answers.judge.to_line()
+            answers.reference.to_line()
         ));
         let ours = answers.wire.as_ref().unwrap_or(&answers.unit);
-        let is_wire_true = *ours == answers.unit;
-        if answers.judge == *ours && is_wire_true {
+        let wire_matches_memory = *ours == answers.unit;
+        if answers.reference == *ours && wire_matches_memory {
             return Ok(true);
         }
-        let apart = Apart {
+        let mismatch = Mismatch {
             operation,
-            judge: &answers.judge,
+            reference: &answers.reference,
             ours,
         };
-        let allowance = self.allowances.iter().find(|one| (one.applies)(&apart));
-        if !is_wire_true {
-            self.differ(
+        let allowance = self.allowances.iter().find(|one| (one.applies)(&mismatch));
+        if !wire_matches_memory {
+            self.record_difference(
                 "wire",
                 "memory",
-                &apart_of(operation, ours, &answers.unit),
+                &mismatch_of(operation, ours, &answers.unit),
                 situation,
             );
         } else if let Some(allowed) = allowance {
             *self.allowed.entry(allowed.name).or_default() += 1;
         } else {
-            self.differ("judge", "ours", &apart, situation);
+            self.record_difference("judge", "ours", &mismatch, situation);
         }
-        self.both.start_over()?;
+        self.units.start_over()?;
         self.history.clear();
         Ok(false)
     }
 
     /// Records a difference that no allowance covers.
-    fn differ(&mut self, one: &str, other: &str, apart: &Apart<'_>, situation: Situation) {
+    fn record_difference(
+        &mut self,
+        one: &str,
+        other: &str,
+        mismatch: &Mismatch<'_>,
+        situation: Situation,
+    ) {
         let history: Vec<&str> = self.history.iter().map(String::as_str).collect();
         let first = format!(
             "in {situation:?}\n    {one}: {}\n    {other}: {}\n  after\n    {}",
-            apart.judge.to_line(),
-            apart.ours.to_line(),
+            mismatch.reference.to_line(),
+            mismatch.ours.to_line(),
             history.join("\n    ")
         );
         let kind = format!(
             "{:?}: {one} {} / {other} {}",
-            apart.operation.action,
-            apart.judge.outcome(),
-            apart.ours.outcome()
+            mismatch.operation.action,
+            mismatch.reference.outcome(),
+            mismatch.ours.outcome()
         );
         self.differences.entry(kind).or_insert((0, first)).0 += 1;
     }
 }
 
-const fn apart_of<'a>(operation: &'a Operation, judge: &'a Answer, ours: &'a Answer) -> Apart<'a> {
-    Apart {
+const fn mismatch_of<'a>(
+    operation: &'a Operation,
+    reference: &'a Answer,
+    ours: &'a Answer,
+) -> Mismatch<'a> {
+    Mismatch {
         operation,
-        judge,
+        reference,
         ours,
     }
 }
@@ -353,7 +368,7 @@ fn options() -> Result<Options> {
         seed: 1,
         nexuses: Vec::new(),
         behaviour: Behaviour::Lio,
-        judge: None,
+        reference: None,
         ours: None,
         digests: DigestWish::Unwanted,
     };
@@ -367,7 +382,7 @@ fn options() -> Result<Options> {
             "--behaviour" => {
                 options.behaviour = Behaviour::from_name(&value()?).context(USAGE)?;
             }
-            "--judge" => options.judge = Some(value()?),
+            "--judge" => options.reference = Some(value()?),
             // Require CRC32C on every header and data segment.
             "--digests" => options.digests = DigestWish::Required,
             "--ours" => options.ours = Some(value()?),

@@ -139,7 +139,7 @@ impl Action {
     }
 
     /// Returns whether the response starts with the four-byte PRGENERATION.
-    pub(crate) const fn tells_generation(self) -> bool {
+    pub(crate) const fn reports_generation(self) -> bool {
         matches!(
             self,
             Self::ReadKeys | Self::ReadReservation | Self::ReadFullStatus

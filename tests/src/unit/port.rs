@@ -17,7 +17,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::time::Duration;
 
 /// Command timeout, over a hundred times longer than any command here takes.
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to a real unit.
 pub(crate) enum Port {
@@ -30,12 +30,12 @@ pub(crate) struct Raw {
     pub(crate) status: u8,
     pub(crate) sense: Option<Sense>,
     /// The whole data-in buffer, with zeros after the received bytes.
-    pub(crate) came: Vec<u8>,
+    pub(crate) received: Vec<u8>,
 }
 
 impl Port {
     /// Opens a device node.
-    pub(crate) fn of_node(node: &str) -> Result<Self> {
+    pub(crate) fn open_node(node: &str) -> Result<Self> {
         let file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -46,7 +46,7 @@ impl Port {
     }
 
     /// Logs in to `url` as the initiator with this index.
-    pub(crate) fn of_url(url: &str, index: u8, digests: DigestWish) -> Result<Self> {
+    pub(crate) fn connect(url: &str, index: u8, digests: DigestWish) -> Result<Self> {
         let url = Url::parse(url).map_err(|why| anyhow!("{url}: {why}"))?;
         let options = Options {
             portal: url.portals[0].clone(),
@@ -61,21 +61,21 @@ impl Port {
                 ..Wishes::default()
             },
         };
-        Ok(Self::Session(IscsiDevice::connect(options, BOUND)?))
+        Ok(Self::Session(IscsiDevice::connect(options, TIMEOUT)?))
     }
 
     /// Sends the operation's command.
     pub(crate) fn execute(&mut self, operation: &Operation) -> Result<Raw> {
-        let mut came = vec![0; operation.data_in];
+        let mut received = vec![0; operation.data_in];
         match self {
             Self::Node(file) => {
                 let mut out = operation.data_out.clone();
                 let data = if !out.is_empty() {
                     bare_ioctl::Data::Out(&mut out)
-                } else if came.is_empty() {
+                } else if received.is_empty() {
                     bare_ioctl::Data::None
                 } else {
-                    bare_ioctl::Data::In(&mut came)
+                    bare_ioctl::Data::In(&mut received)
                 };
                 let ended = bare_ioctl::execute(file, &operation.cdb, data)
                     .with_context(|| format!("{operation:?}"))?;
@@ -84,25 +84,25 @@ impl Port {
                 Ok(Raw {
                     status: ended.status,
                     sense: Sense::parse(&ended.sense),
-                    came,
+                    received,
                 })
             }
             Self::Session(device) => {
                 let cdb = Cdb::new(&operation.cdb).context("a CDB of no length")?;
                 let data = if !operation.data_out.is_empty() {
                     Data::Out(&operation.data_out)
-                } else if came.is_empty() {
+                } else if received.is_empty() {
                     Data::None
                 } else {
-                    Data::In(&mut came)
+                    Data::In(&mut received)
                 };
                 let done = device
-                    .execute(&cdb, data, BOUND)
+                    .execute(&cdb, data, TIMEOUT)
                     .with_context(|| format!("{operation:?}"))?;
                 Ok(Raw {
                     status: done.status.0,
                     sense: done.sense,
-                    came,
+                    received,
                 })
             }
         }
@@ -113,7 +113,7 @@ impl Port {
         match self {
             Self::Node(file) => bare_ioctl::reset_unit(file).context("reset"),
             Self::Session(device) => device
-                .reset(ResetScope::Lun, false, BOUND)
+                .reset(ResetScope::Lun, false, TIMEOUT)
                 .context("LUN RESET"),
         }
     }

@@ -27,7 +27,7 @@ impl Random {
     }
 
     /// Returns a random item.
-    pub(crate) fn of<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+    pub(crate) fn choose<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         &items[self.below(items.len())]
     }
 }

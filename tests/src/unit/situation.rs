@@ -1,14 +1,14 @@
 //! The situation in which an operation runs: the current reservation, and the sender's role in it.
 
-use crate::both::{Both, NEXUSES};
 use crate::operation::Action;
+use crate::units::{NEXUSES, Units};
 use scsi::reservation::ReservationType;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// The kind of reservation in force.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Force {
+pub(crate) enum Reserved {
     Nothing,
     Spc2,
     Persistent(ReservationType),
@@ -23,24 +23,24 @@ pub(crate) enum Role {
 }
 
 /// A column of the matrix.
-pub(crate) type Situation = (Force, Role);
+pub(crate) type Situation = (Reserved, Role);
 
 /// Returns every possible situation. All Registrants types have no non-holding registrants, and
 /// SPC-2 has no registrants at all.
 pub(crate) fn all() -> Vec<Situation> {
     let mut all = vec![
-        (Force::Nothing, Role::Registrant),
-        (Force::Nothing, Role::Stranger),
-        (Force::Spc2, Role::Holder),
-        (Force::Spc2, Role::Stranger),
+        (Reserved::Nothing, Role::Registrant),
+        (Reserved::Nothing, Role::Stranger),
+        (Reserved::Spc2, Role::Holder),
+        (Reserved::Spc2, Role::Stranger),
     ];
     for kind in ReservationType::ALL {
-        let force = Force::Persistent(kind);
-        all.push((force, Role::Holder));
+        let reserved = Reserved::Persistent(kind);
+        all.push((reserved, Role::Holder));
         if !is_shared(kind) {
-            all.push((force, Role::Registrant));
+            all.push((reserved, Role::Registrant));
         }
-        all.push((force, Role::Stranger));
+        all.push((reserved, Role::Stranger));
     }
     all
 }
@@ -54,21 +54,21 @@ pub(crate) const fn is_shared(kind: ReservationType) -> bool {
 }
 
 /// Returns a nexus's current situation.
-pub(crate) fn of(both: &Both, nexus: usize) -> Situation {
-    let unit = &both.unit;
-    let name = both.nexus(nexus);
+pub(crate) fn of(units: &Units, nexus: usize) -> Situation {
+    let unit = &units.unit;
+    let name = units.nexus(nexus);
     if let Some(holder) = unit.spc2_holder() {
         let role = if holder == name {
             Role::Holder
         } else {
             Role::Stranger
         };
-        return (Force::Spc2, role);
+        return (Reserved::Spc2, role);
     }
-    let force = unit
+    let reserved = unit
         .persistent_state()
         .reservation
-        .map_or(Force::Nothing, |held| Force::Persistent(held.kind));
+        .map_or(Reserved::Nothing, |held| Reserved::Persistent(held.kind));
     let role = if unit.is_persistent_holder(name) {
         Role::Holder
     } else if unit.is_registered(name) {
@@ -76,7 +76,7 @@ pub(crate) fn of(both: &Both, nexus: usize) -> Situation {
     } else {
         Role::Stranger
     };
-    (force, role)
+    (reserved, role)
 }
 
 /// How often each action was done in each situation.
@@ -129,11 +129,11 @@ impl Matrix {
     /// Formats the matrix, with a row per action and a column per situation.
     pub(crate) fn to_table(&self) -> String {
         let mut table = format!("{:<20}", "action");
-        for (force, role) in all() {
-            let force = match force {
-                Force::Nothing => "none".to_owned(),
-                Force::Spc2 => "spc2".to_owned(),
-                Force::Persistent(kind) => kind.name().to_owned(),
+        for (reserved, role) in all() {
+            let reserved = match reserved {
+                Reserved::Nothing => "none".to_owned(),
+                Reserved::Spc2 => "spc2".to_owned(),
+                Reserved::Persistent(kind) => kind.name().to_owned(),
             };
             let role = match role {
                 Role::Holder => 'H',
@@ -141,7 +141,7 @@ impl Matrix {
                 Role::Stranger => 'S',
             };
             // Writing to a string cannot fail.
-            let _ = write!(table, "{:>8}", format!("{force}/{role}"));
+            let _ = write!(table, "{:>8}", format!("{reserved}/{role}"));
         }
         for &action in &self.actions {
             let _ = write!(table, "\n{:<20}", format!("{action:?}"));

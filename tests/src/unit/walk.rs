@@ -4,10 +4,10 @@
     reason = "most actions have nothing to choose"
 )]
 
-use crate::both::{BLOCKS, Both, NEXUSES};
 use crate::operation::{Action, Operation, OutArguments};
 use crate::random::Random;
-use crate::situation::{Force, Matrix, Role, Situation};
+use crate::situation::{Matrix, Reserved, Role, Situation};
+use crate::units::{BLOCKS, NEXUSES, Units};
 use scsi::reservation::{NexusId, ReservationType};
 
 /// The keys of the three nexuses, an unassigned key, and zero.
@@ -17,9 +17,9 @@ const KEYS: [u64; 5] = [0xA1, 0xB2, 0xC3, 0xD4, 0];
 const SPEC_I_PT: u8 = 8;
 
 /// Draws an operation of this action, with arguments that are usually valid.
-pub(crate) fn draw(both: &Both, nexus: usize, action: Action, random: &mut Random) -> Operation {
+pub(crate) fn draw(units: &Units, nexus: usize, action: Action, random: &mut Random) -> Operation {
     if action.is_persistent_out() {
-        return draw_out(both, nexus, action, random);
+        return draw_out(units, nexus, action, random);
     }
     let mut operation = Operation::plain(nexus, action);
     let block = u8::try_from(random.below(usize::from(BLOCKS))).unwrap_or(0);
@@ -52,26 +52,26 @@ pub(crate) fn draw(both: &Both, nexus: usize, action: Action, random: &mut Rando
     operation
 }
 
-fn draw_out(both: &Both, nexus: usize, action: Action, random: &mut Random) -> Operation {
-    let own = key_of(both, nexus);
+fn draw_out(units: &Units, nexus: usize, action: Action, random: &mut Random) -> Operation {
+    let own = key_of(units, nexus);
     let key = if random.percent(80) {
         own.unwrap_or(0)
     } else {
-        *random.of(&KEYS)
+        *random.choose(&KEYS)
     };
-    let kind = match both.unit.persistent_state().reservation {
+    let kind = match units.unit.persistent_state().reservation {
         Some(held) if random.percent(60) => held.kind,
-        _ => *random.of(&ReservationType::ALL),
+        _ => *random.choose(&ReservationType::ALL),
     };
     // Units differ most in how PREEMPT handles an invalid scope or type.
-    let odd = if matches!(action, Action::Preempt | Action::PreemptAndAbort) {
+    let invalid_percent = if matches!(action, Action::Preempt | Action::PreemptAndAbort) {
         8
     } else {
         3
     };
-    let scope_type = if random.percent(odd) {
+    let scope_type = if random.percent(invalid_percent) {
         0x10 | kind.scsi_code() // a scope that is obsolete
-    } else if random.percent(odd) {
+    } else if random.percent(invalid_percent) {
         2 // a type that is obsolete
     } else {
         kind.scsi_code()
@@ -80,9 +80,9 @@ fn draw_out(both: &Both, nexus: usize, action: Action, random: &mut Random) -> O
         // Usually register the nexus's assigned key.
         Action::Register | Action::RegisterIgnore if random.percent(75) => KEYS[nexus],
         Action::Preempt | Action::PreemptAndAbort if random.percent(70) => {
-            key_of(both, random.below(NEXUSES)).unwrap_or(0xD4)
+            key_of(units, random.below(NEXUSES)).unwrap_or(0xD4)
         }
-        _ => *random.of(&KEYS),
+        _ => *random.choose(&KEYS),
     };
     let flags = match random.below(20) {
         0 => 1,
@@ -98,7 +98,7 @@ fn draw_out(both: &Both, nexus: usize, action: Action, random: &mut Random) -> O
     let mut operation = Operation::out(nexus, action, arguments);
     if action == Action::RegisterAndMove {
         move_to(
-            both,
+            units,
             &mut operation,
             random.below(NEXUSES),
             random.percent(50),
@@ -111,7 +111,7 @@ fn draw_out(both: &Both, nexus: usize, action: Action, random: &mut Random) -> O
 }
 
 /// REGISTER with SPEC_I_PT, which names these nexuses.
-pub(crate) fn register_listing(both: &Both, nexus: usize, named: &[usize]) -> Operation {
+pub(crate) fn register_listing(units: &Units, nexus: usize, named: &[usize]) -> Operation {
     let arguments = OutArguments {
         service_action_key: KEYS[nexus],
         flags: SPEC_I_PT,
@@ -120,7 +120,7 @@ pub(crate) fn register_listing(both: &Both, nexus: usize, named: &[usize]) -> Op
     let mut operation = Operation::out(nexus, Action::Register, arguments);
     let ids: Vec<u8> = named
         .iter()
-        .flat_map(|&one| both.nexus(one).initiator.emit())
+        .flat_map(|&one| units.nexus(one).initiator.emit())
         .collect();
     let length = u32::try_from(ids.len()).unwrap_or(0);
     operation.data_out.extend(length.to_be_bytes());
@@ -130,8 +130,8 @@ pub(crate) fn register_listing(both: &Both, nexus: usize, named: &[usize]) -> Op
 }
 
 /// Turns the list into that of REGISTER AND MOVE (SPC-4 6.16.4).
-fn move_to(both: &Both, operation: &mut Operation, destination: usize, unregister: bool) {
-    let nexus = both.nexus(destination);
+fn move_to(units: &Units, operation: &mut Operation, destination: usize, unregister: bool) {
+    let nexus = units.nexus(destination);
     let id = nexus.initiator.emit();
     operation.data_out.truncate(16);
     operation.data_out.extend([0, u8::from(unregister) << 1]);
@@ -144,9 +144,10 @@ fn move_to(both: &Both, operation: &mut Operation, destination: usize, unregiste
 }
 
 /// The key that a nexus has registered, as the unit knows it.
-pub(crate) fn key_of(both: &Both, nexus: usize) -> Option<u64> {
-    let wanted = both.nexus(nexus);
-    both.unit
+pub(crate) fn key_of(units: &Units, nexus: usize) -> Option<u64> {
+    let wanted = units.nexus(nexus);
+    units
+        .unit
         .persistent_state()
         .registrations
         .iter()
@@ -166,13 +167,13 @@ pub(crate) fn key_of(both: &Both, nexus: usize) -> Option<u64> {
 /// Picks the next action, situation and nexus to cover.
 pub(crate) fn goal(matrix: &Matrix, random: &mut Random) -> (Action, Situation, usize) {
     let (_, cells) = matrix.least();
-    let &(action, situation) = random.of(&cells);
+    let &(action, situation) = random.choose(&cells);
     (action, situation, random.below(NEXUSES))
 }
 
 /// The operations that lead from a blank unit to a situation of this nexus.
-pub(crate) fn way_to(
-    (force, role): Situation,
+pub(crate) fn setup_operations(
+    (reserved, role): Situation,
     nexus: usize,
     random: &mut Random,
 ) -> Vec<Operation> {
@@ -180,7 +181,7 @@ pub(crate) fn way_to(
     let third = (0..NEXUSES)
         .find(|&index| index != nexus && index != other)
         .unwrap_or(0);
-    let mut way = Vec::new();
+    let mut operations = Vec::new();
     let register = |index: usize| {
         let arguments = OutArguments {
             service_action_key: KEYS[index],
@@ -189,28 +190,28 @@ pub(crate) fn way_to(
         Operation::out(index, Action::Register, arguments)
     };
     let holder = if role == Role::Holder { nexus } else { other };
-    match force {
-        Force::Spc2 => way.push(Operation::plain(holder, Action::Reserve6)),
-        Force::Nothing | Force::Persistent(_) => {
+    match reserved {
+        Reserved::Spc2 => operations.push(Operation::plain(holder, Action::Reserve6)),
+        Reserved::Nothing | Reserved::Persistent(_) => {
             if role != Role::Stranger {
-                way.push(register(nexus));
+                operations.push(register(nexus));
             }
-            let has_other = holder == other && force != Force::Nothing;
+            let has_other = holder == other && reserved != Reserved::Nothing;
             if has_other || random.percent(50) {
-                way.push(register(other));
+                operations.push(register(other));
             }
             if random.percent(50) {
-                way.push(register(third));
+                operations.push(register(third));
             }
-            if let Force::Persistent(kind) = force {
+            if let Reserved::Persistent(kind) = reserved {
                 let arguments = OutArguments {
                     key: KEYS[holder],
                     scope_type: kind.scsi_code(),
                     ..OutArguments::default()
                 };
-                way.push(Operation::out(holder, Action::Reserve, arguments));
+                operations.push(Operation::out(holder, Action::Reserve, arguments));
             }
         }
     }
-    way
+    operations
 }

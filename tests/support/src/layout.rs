@@ -10,20 +10,20 @@ fn members() -> Vec<(PathBuf, String)> {
     let workspace = read_to_string(root.join("Cargo.toml")).unwrap();
     let (_, rest) = workspace.split_once("members = [").unwrap();
     let (list, _) = rest.split_once(']').unwrap();
-    let folders = list
+    let dirs = list
         .split('"')
         .skip(1)
         .step_by(2)
         .map(|name| root.join(name));
-    let with_manifest = |folder: PathBuf| {
-        let manifest = read_to_string(folder.join("Cargo.toml")).unwrap();
-        (folder, manifest)
+    let with_manifest = |dir: PathBuf| {
+        let manifest = read_to_string(dir.join("Cargo.toml")).unwrap();
+        (dir, manifest)
     };
-    folders.map(with_manifest).collect()
+    dirs.map(with_manifest).collect()
 }
 
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    read_dir(folder).unwrap().map(|entry| entry.unwrap().path())
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
 }
 
 /// The Rust files at or below `path`.
@@ -53,12 +53,12 @@ fn has_doctest(path: &Path) -> bool {
 
 #[test]
 fn every_integration_test_belongs_to_a_program() {
-    for (folder, manifest) in members() {
+    for (dir, manifest) in members() {
         if !manifest.contains("autotests = false") {
             continue;
         }
-        let main = read_to_string(folder.join("tests/main.rs")).unwrap();
-        for entry in entries(&folder.join("tests")) {
+        let main = read_to_string(dir.join("tests/main.rs")).unwrap();
+        for entry in entries(&dir.join("tests")) {
             let name = entry.file_stem().unwrap().to_str().unwrap();
             let is_listed = main.contains(&format!("mod {name};"))
                 || main.contains(&format!("#[path = \"{name}/"))
@@ -74,10 +74,10 @@ fn every_integration_test_belongs_to_a_program() {
 
 #[test]
 fn targets_that_are_not_tested_have_no_tests() {
-    for (folder, manifest) in members() {
+    for (dir, manifest) in members() {
         for table in manifest.split("\n[") {
             let path = table.lines().find_map(|line| line.strip_prefix("path = "));
-            let root = folder.join(path.unwrap_or("src/lib.rs").trim_matches('"'));
+            let root = dir.join(path.unwrap_or("src/lib.rs").trim_matches('"'));
             let files = || sources(root.parent().unwrap()).into_iter();
             let is_set = |setting| table.lines().any(|line| line == setting);
             if is_set("test = false") {

@@ -1,8 +1,8 @@
 //! Kills the log's owner, or breaks its file system, while the owner writes.
 
 use crate::kills;
-use crate::owner::Story;
-use crate::volume::{Kind, Volume, folder, run};
+use crate::owner::Fixture;
+use crate::volume::{Kind, Volume, run, test_dir};
 use std::time::Duration;
 
 /// Creates a volume, or skips the test if that is impossible here.
@@ -19,123 +19,124 @@ macro_rules! volume_or_skip {
 }
 
 /// Kills one owner after another, and checks each time that no acknowledged record is lost.
-fn kill_owners(story: &Story, times: u32) {
+fn kill_owners(fixture: &Fixture, times: u32) {
     for kill in 0..times {
-        let owner = story.owner();
-        story.more(20);
+        let owner = fixture.owner();
+        fixture.wait_for_records(20);
         std::thread::sleep(Duration::from_millis(u64::from(kill * 37 % 90)));
         owner.kill();
-        story.check();
+        fixture.check();
     }
-    eprintln!("{times} owners killed: {}", story.check().trim_end());
+    eprintln!("{times} owners killed: {}", fixture.check().trim_end());
 }
 
 #[test]
-fn owners_killed_one_after_the_other() {
-    let folder = folder();
-    kill_owners(&Story::new(folder.join("q"), &folder), 2 * kills());
-    std::fs::remove_dir_all(folder).unwrap();
+fn records_survive_repeated_owner_kills() {
+    let dir = test_dir();
+    kill_owners(&Fixture::new(dir.join("q"), &dir), 2 * kills());
+    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
-fn the_check_notices_what_is_not_there() {
-    let folder = folder();
-    let story = Story::new(folder.join("q"), &folder);
-    let owner = story.owner();
-    story.more(20);
+fn check_detects_a_lost_record() {
+    let dir = test_dir();
+    let fixture = Fixture::new(dir.join("q"), &dir);
+    let owner = fixture.owner();
+    fixture.wait_for_records(20);
     owner.kill();
-    story.check();
-    story.claim_that("A 1 12345\n");
-    let refused = std::panic::catch_unwind(|| story.check());
-    let said = refused.unwrap_err();
+    fixture.check();
+    fixture.forge_output("A 1 12345\n");
+    let refused = std::panic::catch_unwind(|| fixture.check());
+    let output = refused.unwrap_err();
     assert!(
-        said.downcast_ref::<String>()
+        output
+            .downcast_ref::<String>()
             .unwrap()
             .contains("LOST: LSN 1")
     );
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
-fn owners_killed_on_ext4() {
+fn records_survive_owner_kills_on_ext4() {
     let volume = volume_or_skip!(Kind::Ext4);
     kill_owners(
-        &Story::new(volume.root().join("q"), volume.elsewhere()),
+        &Fixture::new(volume.root().join("q"), volume.outside_dir()),
         kills(),
     );
 }
 
 #[test]
-fn owners_killed_on_ntfs() {
+fn records_survive_owner_kills_on_ntfs() {
     let volume = volume_or_skip!(Kind::Ntfs);
     kill_owners(
-        &Story::new(volume.root().join("q"), volume.elsewhere()),
+        &Fixture::new(volume.root().join("q"), volume.outside_dir()),
         kills(),
     );
 }
 
 /// Checks that a full file system does not affect the log, whose space is preallocated.
-fn goes_on_when_full(kind: Kind) {
+fn continues_when_full(kind: Kind) {
     let volume = volume_or_skip!(kind);
-    let story = Story::new(volume.root().join("q"), volume.elsewhere());
-    let owner = story.owner();
-    story.more(50);
+    let fixture = Fixture::new(volume.root().join("q"), volume.outside_dir());
+    let owner = fixture.owner();
+    fixture.wait_for_records(50);
     volume.fill();
     // Write more than the ring holds, to force checkpoints.
-    story.more(3000);
+    fixture.wait_for_records(3000);
     owner.kill();
-    story.check();
+    fixture.check();
 }
 
 #[test]
-fn a_full_ext4_stops_nobody() {
-    goes_on_when_full(Kind::Ext4);
+fn owner_continues_on_a_full_ext4() {
+    continues_when_full(Kind::Ext4);
 }
 
 #[test]
-fn a_full_ntfs_stops_nobody() {
-    goes_on_when_full(Kind::Ntfs);
+fn owner_continues_on_a_full_ntfs() {
+    continues_when_full(Kind::Ntfs);
 }
 
 #[test]
 fn ext4_turns_read_only_under_load() {
     let volume = volume_or_skip!(Kind::Ext4);
-    let story = Story::new(volume.root().join("q"), volume.elsewhere());
+    let fixture = Fixture::new(volume.root().join("q"), volume.outside_dir());
     let root = volume.root().display().to_string();
     for _ in 0..3 {
-        let mut owner = story.owner();
-        story.more(50);
+        let mut owner = fixture.owner();
+        fixture.wait_for_records(50);
         // `remount,ro` fails while files are open for writing. `abort` has the same effect as a
         // disk error.
         run("mount", &["-o", "remount,abort", &root]).unwrap();
-        let status = owner.end();
-        assert_eq!(status.code(), Some(1), "{}", story.tail());
-        let said = story.tail();
-        assert!(said.contains("the log has stopped"), "{said}");
-        story.check();
+        let status = owner.wait_for_exit();
+        assert_eq!(status.code(), Some(1), "{}", fixture.tail());
+        let output = fixture.tail();
+        assert!(output.contains("the log has stopped"), "{output}");
+        fixture.check();
         volume.unmount().unwrap();
         volume.mount().unwrap();
-        story.check();
+        fixture.check();
     }
 }
 
 #[test]
 fn ntfs_loses_its_server_under_load() {
     let volume = volume_or_skip!(Kind::Ntfs);
-    let story = Story::new(volume.root().join("q"), volume.elsewhere());
+    let fixture = Fixture::new(volume.root().join("q"), volume.outside_dir());
     for _ in 0..3 {
-        let mut owner = story.owner();
-        story.more(50);
+        let mut owner = fixture.owner();
+        fixture.wait_for_records(50);
         volume.kill_server().unwrap();
-        let status = owner.end();
-        assert_eq!(status.code(), Some(1), "{}", story.tail());
+        let status = owner.wait_for_exit();
+        assert_eq!(status.code(), Some(1), "{}", fixture.tail());
         assert!(
-            story.tail().contains("the log has stopped"),
+            fixture.tail().contains("the log has stopped"),
             "{}",
-            story.tail()
+            fixture.tail()
         );
         volume.unmount().unwrap();
         volume.mount().unwrap();
-        story.check();
+        fixture.check();
     }
 }

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 const REGION: u64 = 4 << 20;
 /// A generous timeout, because a loaded machine can take seconds instead of milliseconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A log, and the output of all its owners.
-pub(crate) struct Story {
+pub(crate) struct Fixture {
     pub(crate) log: PathBuf,
-    said: PathBuf,
+    output_path: PathBuf,
 }
 
 /// A running owner.
@@ -22,43 +22,43 @@ pub(crate) struct Running {
     child: Child,
 }
 
-impl Story {
+impl Fixture {
     /// Creates a log. The owners' output is stored in `output_dir`.
-    pub(crate) fn new(log: PathBuf, elsewhere: &Path) -> Self {
+    pub(crate) fn new(log: PathBuf, output_dir: &Path) -> Self {
         let storage = FileStorage::create(&log, REGION).unwrap();
         let format = Format::for_region(REGION, 4096).unwrap();
         qlog::create(&storage, format, Cluster::default(), &mut |_| {}).unwrap();
         Self {
             log,
-            said: elsewhere.join("said"),
+            output_path: output_dir.join("said"),
         }
     }
 
     /// Starts an owner that prints its acknowledgements.
     pub(crate) fn owner(&self) -> Running {
-        let said: File = OpenOptions::new()
+        let stdout: File = OpenOptions::new()
             .create(true)
             .append(true)
-            .open(&self.said)
+            .open(&self.output_path)
             .unwrap();
         let child = Command::new(env!("CARGO_BIN_EXE_lab-log"))
             .arg("write")
             .arg(&self.log)
             .stdin(Stdio::null())
-            .stdout(said)
+            .stdout(stdout)
             .spawn()
             .unwrap();
         Running { child }
     }
 
     /// Appends a forged line to the owners' output.
-    pub(crate) fn claim_that(&self, line: &str) {
+    pub(crate) fn forge_output(&self, line: &str) {
         let text = self.text() + line;
-        std::fs::write(&self.said, text).unwrap();
+        std::fs::write(&self.output_path, text).unwrap();
     }
 
     fn text(&self) -> String {
-        std::fs::read_to_string(&self.said).unwrap_or_default()
+        std::fs::read_to_string(&self.output_path).unwrap_or_default()
     }
 
     /// How many records were acknowledged.
@@ -70,9 +70,9 @@ impl Story {
     }
 
     /// Waits for `count` more acknowledgements.
-    pub(crate) fn more(&self, count: usize) {
+    pub(crate) fn wait_for_records(&self, count: usize) {
         let wanted = self.acknowledged() + count;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while self.acknowledged() < wanted {
             assert!(
                 Instant::now() < deadline,
@@ -94,12 +94,12 @@ impl Story {
     pub(crate) fn check(&self) -> String {
         let output = Command::new(env!("CARGO_BIN_EXE_lab-log"))
             .arg("check")
-            .args([&self.log, &self.said])
+            .args([&self.log, &self.output_path])
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(output.status.success(), "{said}");
-        said
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert!(output.status.success(), "{stdout}");
+        stdout
     }
 }
 
@@ -111,8 +111,8 @@ impl Running {
     }
 
     /// Waits for the owner to exit on its own.
-    pub(crate) fn end(&mut self) -> ExitStatus {
-        let deadline = Instant::now() + PATIENCE;
+    pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;

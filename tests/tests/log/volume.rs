@@ -15,7 +15,7 @@ pub(crate) enum Kind {
 
 /// A file system mounted inside a per-test directory.
 pub(crate) struct Volume {
-    folder: PathBuf,
+    dir: PathBuf,
     node: String,
     kind: Kind,
 }
@@ -29,18 +29,18 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    Err(format!("{program} {}: {said}", arguments.join(" ")))
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    Err(format!("{program} {}: {stderr}", arguments.join(" ")))
 }
 
 /// Creates a directory for one test.
-pub(crate) fn folder() -> PathBuf {
+pub(crate) fn test_dir() -> PathBuf {
     static NUMBER: AtomicU32 = AtomicU32::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     let name = format!("log-{}-{number}", std::process::id());
-    let folder = std::env::temp_dir().join(name);
-    std::fs::create_dir_all(&folder).unwrap();
-    folder
+    let dir = std::env::temp_dir().join(name);
+    std::fs::create_dir_all(&dir).unwrap();
+    dir
 }
 
 impl Volume {
@@ -53,8 +53,8 @@ impl Volume {
         // The next mount of the device would then get the old, failed file system again.
         unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("unshare: {error}"))?;
         run("mount", &["--make-rprivate", "/"])?;
-        let folder = folder();
-        let image = folder.join("image");
+        let dir = test_dir();
+        let image = dir.join("image");
         std::fs::File::create(&image)
             .and_then(|file| file.set_len(32 << 20))
             .unwrap();
@@ -63,11 +63,11 @@ impl Volume {
         let node = match node {
             Ok(node) => node,
             Err(why) => {
-                drop(std::fs::remove_dir_all(&folder));
+                drop(std::fs::remove_dir_all(&dir));
                 return Err(why);
             }
         };
-        let volume = Self { folder, node, kind };
+        let volume = Self { dir, node, kind };
         std::fs::create_dir_all(volume.root()).unwrap();
         match kind {
             Kind::Ext4 => run("mkfs.ext4", &["-q", "-F", &volume.node])?,
@@ -79,12 +79,12 @@ impl Volume {
 
     /// Returns the mount point.
     pub(crate) fn root(&self) -> PathBuf {
-        self.folder.join("root")
+        self.dir.join("root")
     }
 
     /// Returns a directory outside the volume.
-    pub(crate) fn elsewhere(&self) -> &Path {
-        &self.folder
+    pub(crate) fn outside_dir(&self) -> &Path {
+        &self.dir
     }
 
     pub(crate) fn mount(&self) -> Result<(), String> {
@@ -139,6 +139,6 @@ impl Drop for Volume {
         // Ignore errors, since the setup may be incomplete.
         drop(run("umount", &["-l", &self.root().display().to_string()]));
         drop(run("losetup", &["--detach", &self.node]));
-        drop(std::fs::remove_dir_all(&self.folder));
+        drop(std::fs::remove_dir_all(&self.dir));
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct Client {
     /// Builds the body of a request that sets the given keys.
     body: fn(&[(String, String)]) -> String,
     /// The part of the response received so far.
-    answer: Vec<u8>,
+    response: Vec<u8>,
 }
 
 /// Size of the read buffer, which is larger than a response.
@@ -31,7 +31,7 @@ impl Client {
             stream: Box::new(stream),
             path,
             body,
-            answer: Vec::new(),
+            response: Vec::new(),
         }
     }
 
@@ -60,14 +60,14 @@ impl Client {
         if count == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        self.answer.extend_from_slice(&read[..count]);
-        if !is_whole(&self.answer)? {
+        self.response.extend_from_slice(&read[..count]);
+        if !is_complete(&self.response)? {
             return Ok(false);
         }
-        if !self.answer.starts_with(b"HTTP/1.1 200 ") {
-            return Err(io::Error::other(String::from_utf8_lossy(&self.answer)));
+        if !self.response.starts_with(b"HTTP/1.1 200 ") {
+            return Err(io::Error::other(String::from_utf8_lossy(&self.response)));
         }
-        self.answer.clear();
+        self.response.clear();
         Ok(true)
     }
 }
@@ -81,13 +81,13 @@ impl AsFd for Client {
 
 /// Returns whether the whole response has arrived. A response either has its length in a header, or
 /// is chunked and ends with an empty chunk.
-fn is_whole(answer: &[u8]) -> io::Result<bool> {
+fn is_complete(response: &[u8]) -> io::Result<bool> {
     const END: &[u8] = b"\r\n\r\n";
-    let Some(head) = answer.windows(END.len()).position(|four| four == END) else {
+    let Some(head) = response.windows(END.len()).position(|four| four == END) else {
         return Ok(false);
     };
-    let body = &answer[head + END.len()..];
-    let head = str::from_utf8(&answer[..head]).map_err(io::Error::other)?;
+    let body = &response[head + END.len()..];
+    let head = str::from_utf8(&response[..head]).map_err(io::Error::other)?;
     let length = head.lines().find_map(|line| {
         let (name, value) = line.split_once(':')?;
         let is_length = name.eq_ignore_ascii_case("content-length");

@@ -1,7 +1,7 @@
 //! Three services of `qctl` on loopback addresses, over an emulated disk in a file.
 
 use super::client::Client;
-use super::processors::Parts;
+use super::cpu_usage::UsageByThread;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
@@ -15,7 +15,7 @@ const NODES: [&str; 3] = ["a", "b", "c"];
 /// A running cluster. Dropping it kills its processes and removes its files.
 pub(crate) struct Cluster {
     program: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     targets: Vec<Child>,
     /// Distinguishes the clusters of one run.
     number: usize,
@@ -25,11 +25,11 @@ impl Cluster {
     pub(crate) fn start(program: &Path, dir: &Path, disks: u8) -> io::Result<Self> {
         static STARTED: AtomicUsize = AtomicUsize::new(0);
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
-        let folder = dir.join(format!("qctl-changes-{number}-{}", std::process::id()));
-        fs::create_dir(&folder)?;
+        let cluster_dir = dir.join(format!("qctl-changes-{number}-{}", std::process::id()));
+        fs::create_dir(&cluster_dir)?;
         let mut cluster = Self {
             program: program.to_owned(),
-            folder,
+            dir: cluster_dir,
             targets: Vec::new(),
             number,
         };
@@ -48,28 +48,28 @@ impl Cluster {
 
     /// Connects a client to the first node.
     pub(crate) fn client(&self) -> io::Result<Client> {
-        let socket = self.folder.join(NODES[0]).join("run/qctl.sock");
+        let socket = self.dir.join(NODES[0]).join("run/qctl.sock");
         let stream = UnixStream::connect(socket)?;
         Ok(Client::new(stream, "/config", body))
     }
 
     /// Starts a target that serves the disk, and returns the disk's URL.
     fn serve_disk(&mut self, number: u8) -> io::Result<String> {
-        let told = self.folder.join("listening");
+        let stdout_path = self.dir.join("listening");
         let target = Command::new(&self.program)
             .args(["--json", "target", "serve", "--size=64MiB"])
             .arg("--listen=127.0.0.1:0")
             .arg(format!(
                 "--file={}",
-                self.folder.join(format!("disk{number}")).display()
+                self.dir.join(format!("disk{number}")).display()
             ))
             .stdin(Stdio::null())
-            .stdout(File::create(&told)?)
+            .stdout(File::create(&stdout_path)?)
             .spawn()?;
         self.targets.push(target);
         let until = Instant::now() + Duration::from_secs(10);
         while Instant::now() < until {
-            let text = fs::read_to_string(&told)?;
+            let text = fs::read_to_string(&stdout_path)?;
             let url = text.split("\"url\":\"").nth(1);
             if let Some((url, _)) = url.and_then(|rest| rest.split_once('"')) {
                 return Ok(url.to_owned());
@@ -91,7 +91,7 @@ impl Cluster {
             command.args(["--name", node, "--address", &address]);
         }
         let mut child = command
-            .env("QCTL_HOST_FILES", self.folder.join(node))
+            .env("QCTL_HOST_FILES", self.dir.join(node))
             .env("QCTL_INITIATOR", format!("iqn.2026-01.local.bench:{node}"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -109,10 +109,10 @@ impl Cluster {
     }
 
     /// Returns the CPU usage so far of the threads of the nodes and the disk.
-    pub(crate) fn parts(&self) -> Parts {
-        let mut parts = Parts::default();
-        for (number, whose) in self.processes() {
-            parts.add_process(&whose, &Path::new("/proc").join(number));
+    pub(crate) fn cpu_usage(&self) -> UsageByThread {
+        let mut parts = UsageByThread::default();
+        for (number, label) in self.processes() {
+            parts.add_process(&label, &Path::new("/proc").join(number));
         }
         parts
     }
@@ -120,18 +120,18 @@ impl Cluster {
     /// Lists the cluster's services, monitors and disk targets. Their arguments contain the
     /// cluster's directory, followed by the name of their node or disk.
     fn processes(&self) -> Vec<(String, String)> {
-        let folder = format!("{}/", self.folder.display());
-        let whose = |path: &Path| {
+        let cluster_dir = format!("{}/", self.dir.display());
+        let label = |path: &Path| {
             let words = fs::read(path.join("cmdline")).unwrap_or_default();
             let words = String::from_utf8_lossy(&words);
-            let (_, behind) = words.split_once(&folder)?;
+            let (_, behind) = words.split_once(&cluster_dir)?;
             behind.split(['/', '\0']).next().map(str::to_owned)
         };
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let processes = entries.filter_map(|entry| {
             let number = entry.file_name().to_str()?.parse::<u32>().ok()?;
             let is_other = number != std::process::id();
-            is_other.then_some((number.to_string(), whose(&entry.path())?))
+            is_other.then_some((number.to_string(), label(&entry.path())?))
         });
         processes.collect()
     }
@@ -145,7 +145,7 @@ impl Drop for Cluster {
         for mut target in self.targets.drain(..) {
             drop(target.wait());
         }
-        drop(fs::remove_dir_all(&self.folder));
+        drop(fs::remove_dir_all(&self.dir));
     }
 }
 

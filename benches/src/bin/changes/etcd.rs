@@ -15,19 +15,19 @@ const PEER_PORT: u16 = 23_800;
 /// A running etcd cluster. Dropping it kills the servers and removes their files.
 pub(crate) struct Etcd {
     servers: Vec<Child>,
-    folder: PathBuf,
+    data_dir: PathBuf,
 }
 
 impl Etcd {
     /// Starts the servers. Returns `None` if etcd is not installed.
     pub(crate) fn start(dir: &Path) -> io::Result<Option<Self>> {
-        let folder = dir.join(format!("etcd-changes-{}", std::process::id()));
+        let data_dir = dir.join(format!("etcd-changes-{}", std::process::id()));
         let all: Vec<String> = (1..=3)
             .map(|number| format!("n{number}=http://127.0.0.1:{}", PEER_PORT + number))
             .collect();
         let mut etcd = Self {
             servers: Vec::new(),
-            folder,
+            data_dir,
         };
         for number in 1..=3 {
             let client = format!("http://127.0.0.1:{}", CLIENT_PORT + number);
@@ -35,7 +35,7 @@ impl Etcd {
             let server = Command::new("etcd")
                 .args(["--name", &format!("n{number}"), "--log-level", "error"])
                 .arg("--data-dir")
-                .arg(etcd.folder.join(format!("n{number}")))
+                .arg(etcd.data_dir.join(format!("n{number}")))
                 .args(["--listen-client-urls", &client])
                 .args(["--advertise-client-urls", &client])
                 .args(["--listen-peer-urls", &peer])
@@ -81,7 +81,7 @@ impl Drop for Etcd {
             drop(server.kill());
             drop(server.wait());
         }
-        drop(fs::remove_dir_all(&self.folder));
+        drop(fs::remove_dir_all(&self.data_dir));
     }
 }
 

@@ -16,13 +16,13 @@
 
 mod client;
 mod cluster;
+mod cpu_usage;
 mod etcd;
-mod processors;
 mod series;
 
 use cluster::Cluster;
+use cpu_usage::UsageByThread;
 use etcd::Etcd;
-use processors::Parts;
 use series::{Load, Series};
 use std::io::{self, Write, stdout};
 use std::path::PathBuf;
@@ -103,13 +103,13 @@ fn measure(arguments: &Arguments) -> io::Result<()> {
         return compare([("other", &other), ("this", &cluster)], arguments.rounds);
     }
     if arguments.parts {
-        return measure_parts(&cluster, arguments.rounds);
+        return measure_cpu_usage(&cluster, arguments.rounds);
     }
     let etcd = Etcd::start(&arguments.dir)?;
-    let mut page = stdout();
+    let mut out = stdout();
     if etcd.is_none() {
         writeln!(
-            page,
+            out,
             "etcd is not installed, so nothing stands beside the cluster"
         )?;
     }
@@ -121,10 +121,10 @@ fn measure(arguments: &Arguments) -> io::Result<()> {
                 theirs.add(load.run(|| etcd.client())?);
             }
         }
-        writeln!(page, "{load}")?;
-        writeln!(page, "  qctl   {ours}")?;
+        writeln!(out, "{load}")?;
+        writeln!(out, "  qctl   {ours}")?;
         if etcd.is_some() {
-            writeln!(page, "  etcd   {theirs}")?;
+            writeln!(out, "  etcd   {theirs}")?;
         }
     }
     Ok(())
@@ -132,7 +132,7 @@ fn measure(arguments: &Arguments) -> io::Result<()> {
 
 /// Measures two clusters alternately, and prints the ratio of the second's rate to the first's.
 fn compare(clusters: [(&str, &Cluster); 2], rounds: usize) -> io::Result<()> {
-    let mut page = stdout();
+    let mut out = stdout();
     for load in LOADS {
         let mut both = [Series::default(), Series::default()];
         for _ in 0..rounds {
@@ -140,26 +140,26 @@ fn compare(clusters: [(&str, &Cluster); 2], rounds: usize) -> io::Result<()> {
                 series.add(load.run(|| cluster.client())?);
             }
         }
-        writeln!(page, "{load}")?;
+        writeln!(out, "{load}")?;
         for (series, (name, _)) in both.iter().zip(clusters) {
-            writeln!(page, "  {name:<9} {series}")?;
+            writeln!(out, "  {name:<9} {series}")?;
         }
-        writeln!(page, "  ratio     {:.2}", both[1].rate() / both[0].rate())?;
+        writeln!(out, "  ratio     {:.2}", both[1].rate() / both[0].rate())?;
     }
     Ok(())
 }
 
 /// Measures the CPU time per change while both processors are busy.
-fn measure_parts(cluster: &Cluster, rounds: usize) -> io::Result<()> {
+fn measure_cpu_usage(cluster: &Cluster, rounds: usize) -> io::Result<()> {
     let [_, load, _] = LOADS;
-    let (mut series, mut parts) = (Series::default(), Parts::default());
+    let (mut series, mut parts) = (Series::default(), UsageByThread::default());
     for _ in 0..rounds {
-        let before = cluster.parts();
+        let before = cluster.cpu_usage();
         let round = load.run(|| cluster.client())?;
-        parts.add_since(&before, cluster.parts());
+        parts.add_since(&before, cluster.cpu_usage());
         parts.add("clients", "", round.clients);
         series.add(round);
     }
-    let each = parts.of_each(series.changes);
+    let each = parts.per_change(series.changes);
     writeln!(stdout(), "{load}\n  qctl   {series}{each}")
 }

@@ -1,7 +1,7 @@
 //! Generates a load of changes and records their latencies.
 
 use super::client::Client;
-use super::processors::Taken;
+use super::cpu_usage::CpuUsage;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::fmt;
 use std::io;
@@ -24,7 +24,7 @@ pub(crate) struct Round {
     latencies: Vec<Duration>,
     took: Duration,
     /// The CPU usage of the clients.
-    pub(crate) clients: Taken,
+    pub(crate) clients: CpuUsage,
 }
 
 impl Load {
@@ -43,18 +43,18 @@ impl Load {
         for client in &mut clients {
             client.set(&[("warm".to_owned(), String::new())])?;
         }
-        let (mut latencies, taken) = (Vec::new(), Taken::of_this_thread());
+        let (mut latencies, taken) = (Vec::new(), CpuUsage::of_this_thread());
         let began = Instant::now();
         let mut running = Vec::new();
         for (number, client) in clients.into_iter().enumerate() {
-            let (made, sent) = (0, Instant::now());
-            let mut one = Running {
+            let (completed, sent) = (0, Instant::now());
+            let mut one = ActiveClient {
                 number,
                 client,
-                made,
+                completed,
                 sent,
             };
-            one.ask(self.keys)?;
+            one.send_next(self.keys)?;
             running.push(one);
         }
         while !running.is_empty() {
@@ -63,47 +63,47 @@ impl Load {
                 .map(|one| PollFd::new(one.client.as_fd(), PollFlags::POLLIN))
                 .collect();
             poll(&mut fds, PollTimeout::NONE)?;
-            let has_come: Vec<bool> = fds.iter().map(|fd| fd.any() == Some(true)).collect();
-            for (one, _) in running.iter_mut().zip(has_come).filter(|(_, come)| *come) {
+            let readable: Vec<bool> = fds.iter().map(|fd| fd.any() == Some(true)).collect();
+            for (one, _) in running.iter_mut().zip(readable).filter(|(_, ready)| *ready) {
                 if !one.client.receive()? {
                     continue;
                 }
                 latencies.push(one.sent.elapsed());
-                one.made += 1;
-                if one.made < self.changes / self.clients {
-                    one.ask(self.keys)?;
+                one.completed += 1;
+                if one.completed < self.changes / self.clients {
+                    one.send_next(self.keys)?;
                 }
             }
-            running.retain(|one| one.made < self.changes / self.clients);
+            running.retain(|one| one.completed < self.changes / self.clients);
         }
         let took = began.elapsed();
         latencies.sort();
         Ok(Round {
             latencies,
             took,
-            clients: Taken::of_this_thread() - taken,
+            clients: CpuUsage::of_this_thread() - taken,
         })
     }
 }
 
 /// A client with a change in flight.
-struct Running {
+struct ActiveClient {
     number: usize,
     client: Client,
     /// Number of completed changes.
-    made: usize,
+    completed: usize,
     /// When the current request was sent.
     sent: Instant,
 }
 
-impl Running {
-    fn ask(&mut self, keys: usize) -> io::Result<()> {
+impl ActiveClient {
+    fn send_next(&mut self, keys: usize) -> io::Result<()> {
         // Use a value that the key does not have yet, because a no-op change would be cheaper.
         let value = format!(
             "{:064x}",
-            self.made + usize::from(self.made.is_multiple_of(2))
+            self.completed + usize::from(self.completed.is_multiple_of(2))
         );
-        let first = self.made * keys;
+        let first = self.completed * keys;
         let keys = (first..first + keys).map(|key| key % KEYS);
         let number = self.number;
         let entries: Vec<_> = keys
@@ -134,7 +134,7 @@ impl fmt::Display for Load {
 pub(crate) struct Series {
     rates: Vec<f64>,
     medians: Vec<Duration>,
-    nineties: Vec<Duration>,
+    p99s: Vec<Duration>,
     worst: Duration,
     /// Total number of changes in all rounds.
     pub(crate) changes: usize,
@@ -157,7 +157,7 @@ impl Series {
         self.changes += latencies.len();
         self.rates.push(f64::from(count) / took.as_secs_f64());
         self.medians.extend(at(50));
-        self.nineties.extend(at(99));
+        self.p99s.extend(at(99));
         self.worst = self
             .worst
             .max(latencies.last().copied().unwrap_or_default());
@@ -180,7 +180,7 @@ impl fmt::Display for Series {
             "{:>8.0} a second   p50 {:.3} ms   p99 {:.3} ms   worst {:.1} ms   ({} rounds)",
             self.rate(),
             ms(&self.medians),
-            ms(&self.nineties),
+            ms(&self.p99s),
             self.worst.as_secs_f64() * 1e3,
             self.rates.len()
         )

@@ -77,7 +77,7 @@ fn measure(arguments: &Arguments) -> Result<()> {
         engines: EngineUsed::list(&engines),
         rows: Vec::new(),
     };
-    report::print_head(&report);
+    report::print_header(&report);
     for row in rows::ALL {
         if arguments.rows.is_empty() || arguments.rows.iter().any(|name| name == row.name) {
             let measured =
@@ -88,7 +88,7 @@ fn measure(arguments: &Arguments) -> Result<()> {
             }
         }
     }
-    report::print_end(&report);
+    report::print_summary(&report);
     if let Some(file) = &arguments.json {
         let json = serde_json::to_string_pretty(&report)?;
         fs::write(file, json + "\n").with_context(|| file.display().to_string())?;

@@ -5,12 +5,12 @@ use serde::Serialize;
 use crate::{
     engines::OURS,
     report::{Measurement, Unit},
-    rows::{FLOORS, RAW},
+    rows::{BASELINES, RAW},
 };
 
 /// The contender that our engine is compared with.
 #[derive(Clone, Copy)]
-pub(crate) enum Other {
+pub(crate) enum Reference {
     Raw,
     BestPeer,
     Peer(&'static str),
@@ -19,9 +19,9 @@ pub(crate) enum Other {
 #[derive(Clone, Copy)]
 pub(crate) enum Goal {
     /// Our engine takes at most this multiple of the reference's time.
-    TimeAtMost(f64, Other),
+    TimeAtMost(f64, Reference),
     /// Our engine reaches at least this multiple of the reference's speed.
-    SpeedAtLeast(f64, Other),
+    SpeedAtLeast(f64, Reference),
     /// Our engine's median is at most this value, in the row's unit.
     AtMost(f64),
 }
@@ -38,7 +38,7 @@ pub(crate) struct Verdict {
 }
 
 impl Goal {
-    pub(crate) fn judge(self, unit: Unit, measurements: &[Measurement]) -> Verdict {
+    pub(crate) fn evaluate(self, unit: Unit, measurements: &[Measurement]) -> Verdict {
         let ours = find(measurements, OURS);
         let other = match self {
             Self::TimeAtMost(_, other) | Self::SpeedAtLeast(_, other) => {
@@ -48,8 +48,8 @@ impl Goal {
         };
         let pair = ours.zip(other);
         let measured = match self {
-            Self::TimeAtMost(..) => pair.map(|(ours, other)| 1.0 / unit.times_as_good(ours, other)),
-            Self::SpeedAtLeast(..) => pair.map(|(ours, other)| unit.times_as_good(ours, other)),
+            Self::TimeAtMost(..) => pair.map(|(ours, other)| 1.0 / unit.speedup(ours, other)),
+            Self::SpeedAtLeast(..) => pair.map(|(ours, other)| unit.speedup(ours, other)),
             Self::AtMost(_) => ours.map(|ours| ours.median),
         };
         let met = measured.map(|measured| match self {
@@ -77,21 +77,15 @@ impl Goal {
     }
 }
 
-impl Other {
+impl Reference {
     fn find(self, unit: Unit, measurements: &[Measurement]) -> Option<&Measurement> {
         match self {
             Self::Raw => find(measurements, RAW),
             Self::Peer(name) => find(measurements, name),
             Self::BestPeer => measurements
                 .iter()
-                .filter(|m| m.engine != OURS && !FLOORS.contains(&m.engine.as_str()))
-                .reduce(|best, m| {
-                    if unit.times_as_good(m, best) > 1.0 {
-                        m
-                    } else {
-                        best
-                    }
-                }),
+                .filter(|m| m.engine != OURS && !BASELINES.contains(&m.engine.as_str()))
+                .reduce(|best, m| if unit.speedup(m, best) > 1.0 { m } else { best }),
         }
     }
 

@@ -47,7 +47,7 @@ impl Machine {
     }
 
     /// Returns whether this process has scheduling priority over ordinary processes.
-    pub(crate) fn has_precedence(&self) -> bool {
+    pub(crate) fn has_priority(&self) -> bool {
         !self.scheduling.starts_with("SCHED_OTHER")
     }
 }

@@ -23,8 +23,6 @@ mod arguments;
 #[cfg(feature = "peers")]
 mod child;
 #[cfg(feature = "peers")]
-mod cold;
-#[cfg(feature = "peers")]
 mod engine;
 #[cfg(feature = "peers")]
 mod engines;
@@ -32,6 +30,8 @@ mod engines;
 mod goals;
 #[cfg(feature = "peers")]
 mod machine;
+#[cfg(feature = "peers")]
+mod page_cache;
 #[cfg(feature = "peers")]
 mod payload;
 #[cfg(feature = "peers")]

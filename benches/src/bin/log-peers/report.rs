@@ -66,7 +66,7 @@ impl Unit {
     }
 
     /// Returns the speed of `this` divided by the speed of `other`.
-    pub(crate) fn times_as_good(self, this: &Measurement, other: &Measurement) -> f64 {
+    pub(crate) fn speedup(self, this: &Measurement, other: &Measurement) -> f64 {
         match self {
             Self::RecordsPerSecond => this.median / other.median,
             Self::Microseconds | Self::Milliseconds | Self::Kibibytes => other.median / this.median,
@@ -129,7 +129,7 @@ impl Row {
             .collect();
         let goals = goals
             .iter()
-            .map(|goal| goal.judge(unit, &measurements))
+            .map(|goal| goal.evaluate(unit, &measurements))
             .collect();
         Self {
             name: name.into(),
@@ -152,7 +152,7 @@ impl Row {
     }
 }
 
-pub(crate) fn print_head(report: &Report) {
+pub(crate) fn print_header(report: &Report) {
     let Machine {
         directory,
         file_system,
@@ -171,7 +171,7 @@ pub(crate) fn print_head(report: &Report) {
     if report.machine.is_busy() {
         println!(
             "  BUSY: {}",
-            if report.machine.has_precedence() {
+            if report.machine.has_priority() {
                 "whose file grows also waits for the file system's journal, whose thread has no precedence: engines \
                  with 4 ms in a row are better than it says"
             } else {
@@ -221,7 +221,7 @@ pub(crate) fn print_row(row: &Row) {
     }
 }
 
-pub(crate) fn print_end(report: &Report) {
+pub(crate) fn print_summary(report: &Report) {
     let verdicts = || {
         report
             .rows

@@ -27,10 +27,10 @@ use std::time::Duration;
 
 /// Number of retries of a clean unmount. An exiting process may still be closing its files.
 const TRIES: u32 = 20;
-const BETWEEN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Number of in-use checks after the disk is lost. Nothing waits for their result.
-const LOOKS_AT_A_LOSS: u32 = 3;
+const CHECKS_AFTER_LOSS: u32 = 3;
 
 /// The error that `umount` returns if nothing is mounted at the target.
 const NOT_MOUNTED: Errno = Errno::EINVAL;
@@ -62,7 +62,7 @@ impl FromStr for Mount {
 
 impl Mount {
     /// Formats the mount as `/dev/sdb1 on /srv/q`.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         format!("{} on {}", self.source.display(), self.target.display())
     }
 
@@ -77,9 +77,9 @@ impl Mount {
     /// Returns the kernel's error. Also fails if a file system is still active on the device,
     /// because mounting it again would show its cached data instead of the disk's contents.
     pub(super) fn mount(&self) -> io::Result<String> {
-        self.nothing_lives(TRIES)?;
+        self.ensure_unused(TRIES)?;
         let mut refused = io::Error::from_raw_os_error(libc::ENODEV);
-        for kind in kinds(&fs::read_to_string("/proc/filesystems")?) {
+        for kind in block_fs_types(&fs::read_to_string("/proc/filesystems")?) {
             let flags = MsFlags::MS_NODEV | MsFlags::MS_NOSUID;
             match mount(
                 Some(&self.source),
@@ -112,7 +112,7 @@ impl Mount {
                 Ok(()) | Err(NOT_MOUNTED | Errno::ENOENT) => break,
                 Err(Errno::EBUSY) if tries > 0 => {
                     tries -= 1;
-                    std::thread::sleep(BETWEEN);
+                    std::thread::sleep(RETRY_DELAY);
                 }
                 Err(Errno::EBUSY) => {
                     return Err(io::Error::other(format!(
@@ -124,7 +124,7 @@ impl Mount {
                 Err(errno) => return Err(errno.into()),
             }
         }
-        self.nothing_lives(TRIES)
+        self.ensure_unused(TRIES)
     }
 
     /// Detaches the file system after the disk was lost. Unwritten data is deliberately discarded.
@@ -137,7 +137,7 @@ impl Mount {
             Ok(()) | Err(NOT_MOUNTED | Errno::ENOENT) => {}
             Err(errno) => return Err(errno.into()),
         }
-        self.nothing_lives(LOOKS_AT_A_LOSS)
+        self.ensure_unused(CHECKS_AFTER_LOSS)
             .map_err(|error| match shut_down {
                 Ok(()) => io::Error::other(format!("shut down, so it writes nothing, but {error}")),
                 Err(_) => error,
@@ -155,8 +155,8 @@ impl Mount {
         shutdown::shut_down(&root).map_err(io::Error::from)
     }
 
-    fn nothing_lives(&self, looks: u32) -> io::Result<()> {
-        match in_use::claimed(&self.source, looks)? {
+    fn ensure_unused(&self, attempts: u32) -> io::Result<()> {
+        match in_use::claimed(&self.source, attempts)? {
             None => Ok(()),
             Some(by) => Err(io::Error::other(by)),
         }
@@ -164,7 +164,7 @@ impl Mount {
 }
 
 /// Returns the file system types that use block devices, in the kernel's order.
-fn kinds(proc_filesystems: &str) -> Vec<String> {
+fn block_fs_types(proc_filesystems: &str) -> Vec<String> {
     let on_blocks = proc_filesystems
         .lines()
         .filter_map(|line| line.strip_prefix('\t'));
@@ -181,7 +181,7 @@ mod tests {
             .parse()
             .unwrap();
         assert_eq!(
-            mount.words(),
+            mount.describe(),
             "/dev/disk/by-path/pci-0000:00:1f.2-part1 on /srv/q"
         );
         for wrong in ["/dev/sdb", "/dev/sdb:srv", ":/srv", ""] {
@@ -192,13 +192,13 @@ mod tests {
     #[test]
     fn only_file_systems_on_block_devices_are_tried() {
         assert_eq!(
-            kinds("nodev\tproc\n\text4\nnodev\ttmpfs\n\tntfs3\n"),
+            block_fs_types("nodev\tproc\n\text4\nnodev\ttmpfs\n\tntfs3\n"),
             ["ext4", "ntfs3"]
         );
     }
 
     #[test]
-    fn what_is_not_there_is_an_error() {
+    fn missing_device_is_an_error() {
         let mount: Mount = "/nonexistent/device:/nonexistent/directory"
             .parse()
             .unwrap();

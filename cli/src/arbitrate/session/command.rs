@@ -1,6 +1,6 @@
 //! Starts the command after `--` or the shell line of `--then`, and handles their status reports.
 
-use super::{Heard, Session};
+use super::{Message, Session};
 use crate::arbitrate::record::What;
 use quorum::keeper::{AtTheEnd, Fate, Job, Kept, Own, Report, UNPROVED, unblock_signals};
 use quorum_core::tenancy::{Input, Phase};
@@ -21,10 +21,10 @@ impl Session<'_> {
         let at_the_end = AtTheEnd::Stop { grace };
         let command = self.args.command.clone();
         let job = Job::new(command, ownership.proved_until(), at_the_end).with(self.environment());
-        let heard = self.heard_in.clone();
+        let inbox = self.inbox_tx.clone();
         let kept = self.arbiter.lock_descriptors().and_then(|locks| {
             Kept::start(job.holding(locks), move |fate| {
-                let _loop_is_over = heard.send(Heard::Command(fate));
+                let _loop_is_over = inbox.send(Message::Command(fate));
             })
         });
         match kept {
@@ -39,7 +39,7 @@ impl Session<'_> {
 
     /// Starts the `--then` command. It may outlive the ownership, and its exit does not end the
     /// ownership.
-    pub(super) fn start_errand(&mut self) {
+    pub(super) fn start_then_command(&mut self) {
         let Some(line) = self.args.then.clone() else {
             return;
         };
@@ -54,12 +54,13 @@ impl Session<'_> {
                 self.print(What::Remark {
                     text: format!("--then runs as process {}: {line}", child.pid()),
                 });
-                let heard = self.heard_in.clone();
+                let inbox = self.inbox_tx.clone();
                 std::thread::spawn(move || {
                     let how = child
                         .wait()
                         .map_or_else(|e| e.to_string(), |s| s.to_string());
-                    let _loop_is_over = heard.send(Heard::Then(format!("--then has ended: {how}")));
+                    let _loop_is_over =
+                        inbox.send(Message::ThenExited(format!("--then has ended: {how}")));
                 });
             }
             Err(error) => self.print(What::Remark {
@@ -80,7 +81,7 @@ impl Session<'_> {
         environment
     }
 
-    pub(super) fn command_did(&mut self, fate: Fate) {
+    pub(super) fn on_command_report(&mut self, fate: Fate) {
         match fate {
             Fate::Told(Report::Started { pid }) => {
                 let words = self.args.command.iter().map(|word| word.to_string_lossy());
@@ -89,7 +90,7 @@ impl Session<'_> {
             }
             Fate::Told(Report::NotStarted { errno }) => {
                 self.command = None;
-                self.tell(Input::NotStarted {
+                self.step(Input::NotStarted {
                     errno: Some(errno),
                     unproved: errno == UNPROVED,
                 });
@@ -105,10 +106,10 @@ impl Session<'_> {
                 self.print(What::CommandTerminating { why });
             }
             Fate::Told(Report::Killing { processes }) => {
-                self.tell(Input::Killing);
+                self.step(Input::Killing);
                 self.print(What::CommandKilled { processes });
             }
-            Fate::Told(Report::Ended { status }) => self.ended(status),
+            Fate::Told(Report::Ended { status }) => self.on_command_exit(status),
             // The session never requests these reports.
             Fate::Told(Report::Frozen | Report::Thawed | _) => {}
             Fate::KeeperDied => {
@@ -117,14 +118,14 @@ impl Session<'_> {
                         .to_owned(),
                 });
                 // Report SIGKILL, which the kernel sent to the command.
-                self.ended(128 + 9);
+                self.on_command_exit(128 + 9);
             }
         }
     }
 
-    fn ended(&mut self, status: u8) {
+    fn on_command_exit(&mut self, status: u8) {
         self.print(What::CommandEnded { status });
         self.command = None;
-        self.tell(Input::Ended { status });
+        self.step(Input::Ended { status });
     }
 }

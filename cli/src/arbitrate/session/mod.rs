@@ -18,22 +18,22 @@
 //!   another node can become the owner.
 //! * This loop feeds the arbiter, so an owner whose `qctl` hangs stops itself.
 
-mod acts;
+mod actions;
 mod command;
 mod start;
 
 pub(super) use start::block_signals;
 
 use super::Args;
-use super::ending::Ending;
-use super::picture::Picture;
-use super::presence::Note;
+use super::event_text;
+use super::live_status::LiveStatus;
+use super::outcome::FinalState;
+use super::presence::PresenceFile;
 use super::printer::Printer;
-use super::quorum_log::{Claim, OwnedLog, Place, Where};
+use super::quorum_log::{Claim, LogAccess, LogLocation, OwnedLog};
 use super::record::{Record, What, ms};
 use super::setup::Setup;
 use super::systemd::ServiceManager;
-use super::telling;
 use crate::Context;
 use crate::clock::{self, Moment};
 use crate::exit::{Exit, Failure};
@@ -58,17 +58,17 @@ const INBOX_MAX: usize = 256;
 
 /// Window in which repeated signals count as one. `timeout` and shells signal both the process and
 /// its group.
-const ONE_SIGNAL: Duration = Duration::from_millis(500);
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// The signal that announces that another node has parked.
 const HANDED_OVER: Signal = Signal::SIGUSR1;
 
 /// A message to the main loop.
-enum Heard {
+enum Message {
     /// A notice from the arbiter.
     Notice(Notice),
     /// The arbiter has terminated.
-    ArbiterOver,
+    ArbiterExited,
     /// The process received a signal, usually a request to stop.
     Signal(Signal),
     /// A status report about the command.
@@ -84,7 +84,7 @@ enum Heard {
     /// The result of writing the hand-over mark to the log.
     Parked(Result<(), ParkError>),
     /// The command of `--then` has exited.
-    Then(String),
+    ThenExited(String),
 }
 
 struct Session<'a> {
@@ -94,10 +94,10 @@ struct Session<'a> {
     tenancy: Tenancy,
     printer: Printer,
     /// The current state, for metrics and the presence file.
-    picture: &'a Picture,
-    note: Option<Note>,
+    status: &'a LiveStatus,
+    presence_file: Option<PresenceFile>,
     manager: ServiceManager,
-    heard_in: SyncSender<Heard>,
+    inbox_tx: SyncSender<Message>,
     cluster: ClusterTag,
     node: u8,
     /// Time between TERM and KILL when the disk is lost.
@@ -105,34 +105,34 @@ struct Session<'a> {
     /// How long the timings allow for stopping.
     stop_time: Duration,
     /// Access to the quorum log, if one is configured.
-    log: Option<Place>,
+    log: Option<LogAccess>,
     /// The log, once claimed.
     claimed: Option<Arc<OwnedLog>>,
     /// The result of the log claim that is currently being handled.
-    log_news: Option<Result<Arc<OwnedLog>, LogError>>,
+    claim_result: Option<Result<Arc<OwnedLog>, LogError>>,
     command: Option<Kept>,
     signalled_at: Option<Instant>,
-    past: Past,
+    history: History,
 }
 
 /// The facts that determine the exit code, in addition to those that `Tenancy` records.
 #[derive(Default)]
-struct Past {
+struct History {
     clean_rounds: u64,
     /// The holder at the last read, if the disk reports one.
     holder: Option<Reservation>,
     /// The latest disk error since that read.
-    trouble: Option<String>,
+    last_error: Option<String>,
     watchdog: Option<String>,
     /// The log or file system failure, if any.
     failure: Option<Failure>,
 }
 
-impl Past {
+impl History {
     /// Records the latest holder or disk error, to report as the reason if the wait expires.
     fn remember(&mut self, event: &Event) {
         if let Event::Trouble { verb, why, .. } = event {
-            self.trouble = Some(format!("{verb}: {why}"));
+            self.last_error = Some(format!("{verb}: {why}"));
         } else if let Event::Found {
             reservation: holder,
             ..
@@ -144,7 +144,7 @@ impl Past {
         } = event
         {
             self.holder = *holder;
-            self.trouble = None;
+            self.last_error = None;
         }
     }
 }
@@ -153,12 +153,12 @@ impl Past {
 pub(super) fn run(
     args: &Args,
     setup: Setup,
-    picture: &Arc<Picture>,
+    status: &Arc<LiveStatus>,
     signals: SigSet,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
     let began = clock::now();
-    let (heard_in, heard) = sync_channel(INBOX_MAX);
+    let (inbox_tx, incoming) = sync_channel(INBOX_MAX);
     let Settings { config, .. } = &setup.settings;
     let (cluster, node, times) = (config.cluster, config.node.0, config.times);
     let tenancy = Tenancy::new(plan(args, config.mode, times.stop_time));
@@ -169,29 +169,29 @@ pub(super) fn run(
     }
     .map_err(|error| start::not_started(&error))?;
     if let Some(log) = &setup.log {
-        log.accompany(arbiter.companion());
+        log.set_companion(arbiter.companion());
     }
     let quiet = Output::new(context.global.json, context.global.color);
     let output = std::mem::replace(&mut context.output, quiet);
-    let shown = Arc::clone(picture);
+    let shown = Arc::clone(status);
     let mut session = Session {
         args,
         tenancy,
         printer: Printer::start(output, began.monotonic_ns),
-        note: Note::begin(&runtime_dir, move || shown.presence()),
-        picture,
-        manager: ServiceManager::of_environment(),
+        presence_file: PresenceFile::create(&runtime_dir, move || shown.presence()),
+        status,
+        manager: ServiceManager::from_env(),
         cluster,
         node,
         loss_grace: setup.loss_grace,
         stop_time: times.stop_time,
         log: setup.log,
         claimed: None,
-        log_news: None,
+        claim_result: None,
         command: None,
         signalled_at: None,
-        past: Past::default(),
-        heard_in,
+        history: History::default(),
+        inbox_tx,
         arbiter,
     };
     session.print_at(began, setup.started);
@@ -211,9 +211,9 @@ pub(super) fn run(
     session.listen(signals);
     // This thread feeds the arbiter, so it needs the same priority as the arbiter's threads. Those
     // threads already report if the priority is denied.
-    let _as_urgent_as_them = make_thread_urgent();
-    session.main_loop(&heard, times.self_stop / 4);
-    session.end(context)
+    let _best_effort = make_thread_urgent();
+    session.main_loop(&incoming, times.self_stop / 4);
+    session.finish(context)
 }
 
 /// Builds the plan for `Tenancy` from the arguments.
@@ -223,8 +223,8 @@ fn plan(args: &Args, mode: Mode, stop_time: Duration) -> Plan {
     plan.errand = args.then.is_some();
     plan.mounts = args.mount.is_some();
     plan.log = args.log.as_ref().map(|place| match place {
-        Where::Disk => LogPlace::OnTheDisk,
-        Where::Path(_) => LogPlace::Elsewhere,
+        LogLocation::Disk => LogPlace::OnTheDisk,
+        LogLocation::Path(_) => LogPlace::Elsewhere,
     });
     plan.reads_marks = mode == Mode::Persistent;
     plan.grace = args.grace;
@@ -236,47 +236,47 @@ impl Session<'_> {
     /// Starts two threads that forward arbiter notices and signals to the inbox.
     fn listen(&self, signals: SigSet) {
         let notices = self.arbiter.notices();
-        let heard = self.heard_in.clone();
+        let incoming = self.inbox_tx.clone();
         std::thread::spawn(move || {
             while let Some(notice) = notices.next() {
-                if heard.send(Heard::Notice(notice)).is_err() {
+                if incoming.send(Message::Notice(notice)).is_err() {
                     return;
                 }
             }
-            let _loop_is_over = heard.send(Heard::ArbiterOver);
+            let _loop_is_over = incoming.send(Message::ArbiterExited);
         });
-        let heard = self.heard_in.clone();
+        let incoming = self.inbox_tx.clone();
         std::thread::spawn(move || {
             while let Ok(signal) = signals.wait() {
-                if heard.send(Heard::Signal(signal)).is_err() {
+                if incoming.send(Message::Signal(signal)).is_err() {
                     return;
                 }
             }
         });
     }
 
-    fn main_loop(&mut self, heard: &Receiver<Heard>, feed_interval: Duration) {
+    fn main_loop(&mut self, incoming: &Receiver<Message>, feed_interval: Duration) {
         while !self.tenancy.is_over() {
             self.arbiter.feed();
             let due = self.tenancy.next_deadline();
             let left = due.map_or(feed_interval, |due| due.saturating_since(now()));
             // The session holds a sender, so the only possible error is a timeout.
-            if let Ok(heard) = heard.recv_timeout(left.min(feed_interval)) {
-                self.hear(heard);
+            if let Ok(incoming) = incoming.recv_timeout(left.min(feed_interval)) {
+                self.handle_message(incoming);
             }
-            self.tell(Input::Tick);
+            self.step(Input::Tick);
         }
     }
 
     /// Passes `input` to `Tenancy` and executes the outputs.
-    fn tell(&mut self, input: Input) {
+    fn step(&mut self, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             self.tenancy.sees(self.right());
             self.tenancy.handle(now(), input);
             let outputs: Vec<_> = self.tenancy.drain().collect();
             for output in outputs {
-                inputs.extend(self.carry_out(output));
+                inputs.extend(self.execute(output));
             }
         }
     }
@@ -296,45 +296,48 @@ impl Session<'_> {
         }
     }
 
-    fn hear(&mut self, heard: Heard) {
-        match heard {
-            Heard::Notice(notice) => self.noticed(&notice),
-            Heard::ArbiterOver => self.tell(Input::ArbiterOver),
-            Heard::Signal(signal) => self.signalled(signal),
-            Heard::Command(fate) => self.command_did(fate),
-            Heard::Log(news) => self.heard_of_log(news),
-            Heard::Mounted(mounted) => self.mounted(mounted),
-            Heard::Unmounted(done) => self.tell(Input::Unmounted {
+    fn handle_message(&mut self, incoming: Message) {
+        match incoming {
+            Message::Notice(notice) => self.on_notice(&notice),
+            Message::ArbiterExited => self.step(Input::ArbiterOver),
+            Message::Signal(signal) => self.on_signal(signal),
+            Message::Command(fate) => self.on_command_report(fate),
+            Message::Log(result) => self.on_claim_result(result),
+            Message::Mounted(mounted) => self.on_mount_result(mounted),
+            Message::Unmounted(done) => self.step(Input::Unmounted {
                 error: done.err().map(|error| error.to_string()),
             }),
-            Heard::Detached(done) => {
+            Message::Detached(done) => {
                 self.print_unmounted(done.err().map(|error| error.to_string()));
-                self.tell(Input::Detached);
+                self.step(Input::Detached);
             }
-            Heard::Parked(Err(ParkError::NotOwner)) => self.tell(Input::NotMarked),
-            Heard::Parked(sent) => {
+            Message::Parked(Err(ParkError::NotOwner)) => self.step(Input::NotMarked),
+            Message::Parked(sent) => {
                 // Another node may see the mark and take the disk before this node has read the
                 // mark back.
-                let arrived = self.log.as_ref().is_some_and(Place::only_a_read_failed);
+                let arrived = self.log.as_ref().is_some_and(LogAccess::only_a_read_failed);
                 let error = sent.err().map(|error| error.to_string());
-                self.tell(Input::Marked { error, arrived });
+                self.step(Input::Marked { error, arrived });
             }
-            Heard::Then(text) => self.print(What::Remark { text }),
+            Message::ThenExited(text) => self.print(What::Remark { text }),
         }
     }
 
-    fn noticed(&mut self, notice: &Notice) {
+    fn on_notice(&mut self, notice: &Notice) {
         // `Tenancy` reports the stop, because its meaning depends on what was sent to the disk
         // before.
         if let Happening::Arbitration(Event::Stopped(why)) = &notice.what {
             let (at, why) = (notice.at, why.clone());
-            return self.tell(Input::Stopped { at, why });
+            return self.step(Input::Stopped { at, why });
         }
-        self.print_at(moment(notice.at), telling::what(notice, self.cluster));
+        self.print_at(
+            moment(notice.at),
+            event_text::from_notice(notice, self.cluster),
+        );
         match &notice.what {
-            Happening::Arbitration(event) => self.arbitrated(event),
-            Happening::SelfStopTimer { .. } => self.tell(Input::Fenced),
-            Happening::WatchdogFailed { why, .. } => self.past.watchdog = Some(why.clone()),
+            Happening::Arbitration(event) => self.on_arbitration_event(event),
+            Happening::SelfStopTimer { .. } => self.step(Input::Fenced),
+            Happening::WatchdogFailed { why, .. } => self.history.watchdog = Some(why.clone()),
             Happening::Serials(_)
             | Happening::Unprivileged { .. }
             | Happening::Stalled(_)
@@ -351,28 +354,28 @@ impl Session<'_> {
         clippy::wildcard_enum_match_arm,
         reason = "most events change nothing here"
     )]
-    fn arbitrated(&mut self, event: &Event) {
-        self.past.remember(event);
+    fn on_arbitration_event(&mut self, event: &Event) {
+        self.history.remember(event);
         match event {
             Event::Held { .. } => {
-                self.past.clean_rounds += 1;
-                self.tell(Input::Held);
+                self.history.clean_rounds += 1;
+                self.step(Input::Held);
             }
-            Event::Retaken { .. } => self.tell(Input::Retaken),
-            Event::Owner { .. } => self.tell(Input::Owner),
+            Event::Retaken { .. } => self.step(Input::Retaken),
+            Event::Owner { .. } => self.step(Input::Owner),
             Event::Defended { proved_at } => {
-                self.past.clean_rounds += 1;
+                self.history.clean_rounds += 1;
                 self.manager.defended();
                 let proved_at = *proved_at;
-                self.tell(Input::Defended { proved_at });
+                self.step(Input::Defended { proved_at });
             }
             Event::Lost { .. } => self.manager.status("another node holds the disk"),
             _ => {}
         }
     }
 
-    fn heard_of_log(&mut self, news: Result<Claim, LogError>) {
-        let input = match &news {
+    fn on_claim_result(&mut self, result: Result<Claim, LogError>) {
+        let input = match &result {
             Ok(claim) => {
                 self.print(What::LogClaimed {
                     epoch: claim.log.epoch().0,
@@ -390,42 +393,42 @@ impl Session<'_> {
                 ),
             },
         };
-        self.log_news = Some(news.map(|claim| claim.log));
-        self.tell(input);
-        self.log_news = None;
+        self.claim_result = Some(result.map(|claim| claim.log));
+        self.step(input);
+        self.claim_result = None;
     }
 
-    fn mounted(&mut self, mounted: io::Result<String>) {
-        let what = self.mount_in_words();
+    fn on_mount_result(&mut self, mounted: io::Result<String>) {
+        let what = self.describe_mount();
         match mounted {
             Ok(kind) => {
                 self.print(What::Mounted { what, kind });
-                self.tell(Input::Mounted);
+                self.step(Input::Mounted);
             }
             Err(error) => {
-                self.past.failure = Some(Failure::new(
+                self.history.failure = Some(Failure::new(
                     Exit::CannotOpen,
                     format!("{what} could not be mounted: {error}"),
                     "see that the directory is there, and what `blkid` finds on the device",
                 ));
-                self.tell(Input::NotMounted);
+                self.step(Input::NotMounted);
             }
         }
     }
 
-    fn signalled(&mut self, signal: Signal) {
+    fn on_signal(&mut self, signal: Signal) {
         if signal == HANDED_OVER {
             return self.arbiter.handed_over();
         }
         let at = now();
         let before = self.signalled_at.replace(at);
-        if before.is_some_and(|before| at < before + ONE_SIGNAL) {
+        if before.is_some_and(|before| at < before + SIGNAL_DEBOUNCE) {
             return;
         }
         self.print(What::Signal {
             name: signal.as_str().to_owned(),
         });
-        self.tell(Input::AskedToStop);
+        self.step(Input::AskedToStop);
     }
 
     fn print(&mut self, what: What) {
@@ -434,28 +437,28 @@ impl Session<'_> {
 
     fn print_at(&mut self, at: Moment, what: What) {
         let record = Record::new(at, self.node, what);
-        let is_news = self.picture.note(&record, || self.arbiter.ownership());
-        if let (true, Some(note)) = (is_news, &self.note) {
-            note.renew();
+        let changed = self.status.update(&record, || self.arbiter.ownership());
+        if let (true, Some(note)) = (changed, &self.presence_file) {
+            note.refresh();
         }
         self.printer.print(record);
     }
 
-    fn end(mut self, context: &mut Context) -> Result<Exit, Failure> {
+    fn finish(mut self, context: &mut Context) -> Result<Exit, Failure> {
         let tenancy = self.tenancy.past().clone();
-        let ending = Ending {
+        let ending = FinalState {
             disk: &self.args.disk,
             stopped: tenancy.stopped.as_ref(),
             held: tenancy.held,
             had_command: !self.args.command.is_empty(),
             status: tenancy.status,
-            waited_out: tenancy.waited_out,
-            holder: self.past.holder.as_ref(),
-            trouble: self.past.trouble.as_deref(),
-            left: tenancy.left,
-            watchdog: self.past.watchdog.as_deref(),
+            wait_expired: tenancy.waited_out,
+            holder: self.history.holder.as_ref(),
+            last_error: self.history.last_error.as_deref(),
+            forced_exit: tenancy.left,
+            watchdog: self.history.watchdog.as_deref(),
             not_started: tenancy.not_started,
-            log: self.past.failure.take(),
+            log: self.history.failure.take(),
         };
         let verdict = ending.verdict();
         let code = match &verdict {
@@ -465,11 +468,11 @@ impl Session<'_> {
         let ended = What::Ended {
             code,
             owned_ms: ms(tenancy.owned),
-            clean_rounds: self.past.clean_rounds,
+            clean_rounds: self.history.clean_rounds,
         };
         self.print(ended);
-        drop(self.note.take());
-        match self.printer.end() {
+        drop(self.presence_file.take());
+        match self.printer.finish() {
             Some(output) => context.output = output,
             // The reader of stdout is stalled. Exit now, so that it cannot delay reporting a loss.
             None => std::process::exit(i32::from(code)),

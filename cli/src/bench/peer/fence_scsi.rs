@@ -8,7 +8,7 @@
 //! removed.
 
 use super::on_path;
-use crate::bench::site::Site;
+use crate::bench::test_disk::TestDisk;
 use crate::clock;
 use quorum::keeper::die_with_parent;
 use scsi::disk::{Options, Purpose, Way};
@@ -34,14 +34,14 @@ const WINNER: &str = "be0c0002";
 pub(super) const RUNS: u32 = 3;
 
 /// Timeout for each cleanup command.
-const BOUND: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn is_installed() -> bool {
     on_path(PROGRAM)
 }
 
 /// Returns the median fencing time in seconds, or the reason why the agent could not run.
-pub(super) fn fencing(site: &Site, no_abort: bool) -> Result<f64, String> {
+pub(super) fn fencing(site: &TestDisk, no_abort: bool) -> Result<f64, String> {
     let (victim, winner) = (site.name_of(1), site.name_of(2));
     if site.way != Way::SgIo || victim == winner {
         return Err("it wants a SCSI disk of this kernel, named once for each node".to_owned());
@@ -52,7 +52,7 @@ pub(super) fn fencing(site: &Site, no_abort: bool) -> Result<f64, String> {
     if let Some(file) = FILES.iter().find(|file| Path::new(file).exists()) {
         return Err(format!("{file} is there: this host may be fenced by it"));
     }
-    let _cleaning = Cleaning { victim, winner };
+    let _cleaning = CleanupGuard { victim, winner };
     let mut took = Vec::new();
     for _ in 0..RUNS {
         // The agent assumes that this host is the node that ran `on` last.
@@ -77,8 +77,8 @@ fn agent(action: &str, disk: &str, key: &str) -> Result<(), String> {
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let last = said.lines().rfind(|line| !line.trim().is_empty());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let last = stderr.lines().rfind(|line| !line.trim().is_empty());
     Err(format!(
         "{action} on {disk} failed: {}",
         last.unwrap_or("it does not say why")
@@ -86,12 +86,12 @@ fn agent(action: &str, disk: &str, key: &str) -> Result<(), String> {
 }
 
 /// Removes the agent's keys and files on drop.
-struct Cleaning<'a> {
+struct CleanupGuard<'a> {
     victim: &'a str,
     winner: &'a str,
 }
 
-impl Drop for Cleaning<'_> {
+impl Drop for CleanupGuard<'_> {
     fn drop(&mut self) {
         for file in FILES {
             // The agent may not have created the file.
@@ -107,7 +107,7 @@ impl Drop for Cleaning<'_> {
 /// resulting conflict is ignored.
 fn unregister(disk: &str, key: &str) {
     let options = Options {
-        bound: BOUND,
+        bound: TIMEOUT,
         purpose: Purpose::Verb,
         ..Options::default()
     };
@@ -123,7 +123,7 @@ fn unregister(disk: &str, key: &str) {
     for path in disk.paths.iter_mut().filter(|_| key.is_some()) {
         // The first attempts may get unit attentions.
         for _ in 0..3 {
-            let _answer = path.reservations.perform(&verb, BOUND);
+            let _answer = path.reservations.perform(&verb, TIMEOUT);
         }
     }
 }

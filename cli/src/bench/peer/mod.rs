@@ -9,10 +9,10 @@
 mod fence_scsi;
 mod sanlock;
 
-use super::series::{PARKED_TOLD, Series, short};
-use super::site::{Site, interrupted};
+use super::series::{PARKED_NOTIFIED, Series, format_value};
+use super::test_disk::{TestDisk, interrupted};
 use crate::Context;
-use crate::contest::{Contest, Heard};
+use crate::contest::{Contest, ContestMessage};
 use crate::exit::Failure;
 use serde::{Deserialize, Serialize};
 
@@ -63,21 +63,27 @@ const WATCHDOG: &str = "60 s of it are a watchdog's time, by design";
 
 impl Figure {
     /// Describes the measurement in one line.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let when = match &self.date {
             Some(date) => format!("stored, of {date}"),
             None => "measured here, in this run".to_owned(),
         };
-        let ratio = self
-            .ratio
-            .map(|ratio| format!(", {} times ours", short((ratio * 10.0).round() / 10.0)));
+        let ratio = self.ratio.map(|ratio| {
+            format!(
+                ", {} times ours",
+                format_value((ratio * 10.0).round() / 10.0)
+            )
+        });
         let took = match self.what.as_str() {
-            HAND_OVER => format!("{} ms for a hand-over", short(self.seconds * 1e3)),
+            HAND_OVER => format!("{} ms for a hand-over", format_value(self.seconds * 1e3)),
             FENCING => format!(
                 "{} s to cut off a node that is known to be dead",
-                short(self.seconds)
+                format_value(self.seconds)
             ),
-            _ => format!("{} s from a killed owner to the next", short(self.seconds)),
+            _ => format!(
+                "{} s from a killed owner to the next",
+                format_value(self.seconds)
+            ),
         };
         format!(
             "{}: {took} ({when}, n = {}){}; {}",
@@ -94,7 +100,7 @@ pub(super) fn figures(
     peers: &[Peer],
     ours: &[Series],
     contest: &Contest,
-    site: &Site,
+    site: &TestDisk,
     no_abort: bool,
     context: &mut Context,
 ) -> Result<Vec<Figure>, Failure> {
@@ -120,7 +126,7 @@ pub(super) fn figures(
 
 /// Returns the hand-over times of `peers`, with their ratios to `ours`.
 pub(super) fn hand_overs(peers: &[Peer], ours: &[Series]) -> Vec<Figure> {
-    let ours_s = median_s(ours, &format!("{PARKED_TOLD}: next held"));
+    let ours_s = median_s(ours, &format!("{PARKED_NOTIFIED}: next held"));
     let sanlock = peers.contains(&Peer::Sanlock).then(|| Figure {
         ratio: ours_s.map(|ours| 0.0109 / ours),
         ..stored(
@@ -143,7 +149,7 @@ fn median_s(series: &[Series], name: &str) -> Option<f64> {
         .map(|summary| summary.p50 / 1e3)
 }
 
-fn fence_scsi_figures(site: &Site, no_abort: bool, context: &mut Context) -> Vec<Figure> {
+fn fence_scsi_figures(site: &TestDisk, no_abort: bool, context: &mut Context) -> Vec<Figure> {
     let pacemaker = |note| {
         stored(
             TAKEOVER,
@@ -208,9 +214,10 @@ fn sanlock_figures(contest: &Contest, context: &mut Context) -> Result<Vec<Figur
     context
         .output
         .message("sanlock is installed: one takeover of it takes more than a minute");
-    let mut wait = |span| match contest.hear(span) {
-        Some(Heard::Interrupted) => Err(interrupted()),
-        Some(Heard::Event(_) | Heard::Sent(..) | Heard::Silent(..)) | None => Ok(()),
+    let mut wait = |span| match contest.receive(span) {
+        Some(ContestMessage::Interrupted) => Err(interrupted()),
+        Some(ContestMessage::Event(_) | ContestMessage::Sent(..) | ContestMessage::Exited(..))
+        | None => Ok(()),
     };
     let figure = match sanlock::takeover(&mut wait)? {
         Ok(seconds) => Figure {

@@ -4,7 +4,7 @@
 //! sanlock cannot start without CAP_SYS_RESOURCE ("cannot set the limits for memlock").
 
 use crate::clock;
-use crate::contest::folder::Folder;
+use crate::contest::temp_dir::TempDir;
 use crate::exit::Failure;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -20,13 +20,13 @@ const PROGRAM: &str = "sanlock";
 const FILE_BYTES: u64 = 4 << 20;
 
 /// Timeout for the takeover. With io_timeout 1, sanlock declares a host dead after 68 s.
-const PATIENCE: Duration = Duration::from_secs(200);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(200);
 
 /// Delay between retries.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// How long both daemons run before one is killed, enough for several lease renewals.
-const LIVE: Duration = Duration::from_secs(4);
+const WARM_UP: Duration = Duration::from_secs(4);
 
 /// A sleep function that fails if the operator interrupts the benchmark.
 pub(super) type Wait<'a> = &'a mut dyn FnMut(Duration) -> Result<(), Failure>;
@@ -38,8 +38,8 @@ pub(super) fn is_installed() -> bool {
 /// Returns the seconds from SIGKILL of the owner's daemon until the other daemon has the lease, or
 /// the reason why sanlock could not run.
 pub(super) fn takeover(wait: Wait<'_>) -> Result<Result<f64, String>, Failure> {
-    let folder = Folder::new("sanlock")?;
-    match Pair::start(folder.path()) {
+    let dir = TempDir::new("sanlock")?;
+    match Pair::start(dir.path()) {
         Ok(mut pair) => pair.takeover(wait),
         Err(error) => Ok(Err(error.to_string())),
     }
@@ -58,12 +58,12 @@ struct Pair {
 }
 
 impl Pair {
-    fn start(folder: &Path) -> io::Result<Self> {
-        let file = folder.join("leases");
+    fn start(dir: &Path) -> io::Result<Self> {
+        let file = dir.join("leases");
         std::fs::File::create(&file)?.set_len(FILE_BYTES)?;
         let file = file.display();
         Ok(Self {
-            hosts: [Host::start(folder, "a")?, Host::start(folder, "b")?],
+            hosts: [Host::start(dir, "a")?, Host::start(dir, "b")?],
             lockspace: format!("bench:0:{file}:0"),
             lease: format!("bench:lease:{file}:1048576"),
             holder: None,
@@ -100,7 +100,7 @@ impl Pair {
             Ok(holder) => self.holder = Some(holder),
             Err(error) => return Ok(Err(error.to_string())),
         }
-        wait(LIVE)?;
+        wait(WARM_UP)?;
         if other.acquires(&self.lease) {
             return Ok(Err("its owner does not hold the lease".to_owned()));
         }
@@ -111,8 +111,11 @@ impl Pair {
                 let took = clock::since_boot().saturating_sub(killed);
                 return Ok(Ok(took.as_secs_f64()));
             }
-            if clock::since_boot().saturating_sub(killed) > PATIENCE {
-                return Ok(Err(format!("no takeover within {} s", PATIENCE.as_secs())));
+            if clock::since_boot().saturating_sub(killed) > TAKEOVER_TIMEOUT {
+                return Ok(Err(format!(
+                    "no takeover within {} s",
+                    TAKEOVER_TIMEOUT.as_secs()
+                )));
             }
             wait(RETRY)?;
         }
@@ -120,8 +123,8 @@ impl Pair {
 }
 
 impl Host {
-    fn start(folder: &Path, name: &str) -> io::Result<Self> {
-        let run = folder.join(name);
+    fn start(dir: &Path, name: &str) -> io::Result<Self> {
+        let run = dir.join(name);
         std::fs::create_dir(&run)?;
         let mut command = Command::new(PROGRAM);
         command

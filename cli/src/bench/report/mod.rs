@@ -4,7 +4,7 @@
 mod page;
 mod plot;
 
-use super::told::Outcome;
+use super::events::Outcome;
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use serde_json::Value;
@@ -84,7 +84,7 @@ pub(super) fn write(path: &Path, outcomes: &[Value]) -> Result<(), Failure> {
 }
 
 /// Checks that the page can be written, before any time is spent measuring.
-pub(super) fn refuse_unwritable(path: Option<&Path>) -> Result<(), Failure> {
+pub(super) fn ensure_writable(path: Option<&Path>) -> Result<(), Failure> {
     let Some(path) = path else {
         return Ok(());
     };
@@ -116,15 +116,15 @@ fn unreadable(path: &Path, why: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use super::refuse_unwritable;
+    use super::ensure_writable;
     use std::path::Path;
 
     #[test]
-    fn a_page_that_cannot_be_written_is_refused_and_none_is_left_behind() {
+    fn writability_check_rejects_bad_paths_and_leaves_no_file() {
         let path = std::env::temp_dir().join(format!("qctl-page-{}", std::process::id()));
-        assert!(refuse_unwritable(Some(&path)).is_ok());
+        assert!(ensure_writable(Some(&path)).is_ok());
         assert!(!path.exists());
-        assert!(refuse_unwritable(Some(Path::new("/no/such/folder/page"))).is_err());
-        assert!(refuse_unwritable(None).is_ok());
+        assert!(ensure_writable(Some(Path::new("/no/such/folder/page"))).is_err());
+        assert!(ensure_writable(None).is_ok());
     }
 }

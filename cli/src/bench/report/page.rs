@@ -2,8 +2,8 @@
 
 use super::plot;
 use crate::bench::conditions::Conditions;
-use crate::bench::series::{Series, short};
-use crate::bench::told::Outcome;
+use crate::bench::events::Outcome;
+use crate::bench::series::{Series, format_value};
 use std::fmt::Write;
 
 const STYLE: &str = "body{font:15px/1.5 sans-serif;max-width:62em;margin:2em auto;padding:0 1em;color:#222}\
@@ -52,7 +52,7 @@ fn section(html: &mut String, outcome: &Outcome) -> Result<(), String> {
         );
     }
     for peer in &outcome.peers {
-        put(html, format_args!("<p>{}</p>\n", escape(&peer.words())));
+        put(html, format_args!("<p>{}</p>\n", escape(&peer.describe())));
     }
     for remark in &outcome.remarks {
         put(
@@ -83,7 +83,7 @@ fn section(html: &mut String, outcome: &Outcome) -> Result<(), String> {
 fn conditions(html: &mut String, conditions: &Conditions) {
     let load = |load: [f64; 3]| load.map(|value| format!("{value:.2}")).join(", ");
     let mut rows = vec![
-        ("conditions", conditions.words()),
+        ("conditions", conditions.describe()),
         ("revision", conditions.revision.clone().unwrap_or_default()),
         (
             "world-wide name",
@@ -98,17 +98,17 @@ fn conditions(html: &mut String, conditions: &Conditions) {
             "times",
             format!(
                 "defence every {} ms, challenge wait {} ms, settle {} ms; a takeover takes {} ms at most",
-                short(rules.defend_interval_ms),
-                short(rules.challenge_wait_ms),
-                short(rules.settle_ms),
-                short(rules.takeover_at_most_ms)
+                format_value(rules.defend_interval_ms),
+                format_value(rules.challenge_wait_ms),
+                format_value(rules.settle_ms),
+                format_value(rules.takeover_at_most_ms)
             ),
         ));
         rows.push((
             "late",
             format!(
                 "a run is late when this host's timers were later than {} ms; it is kept and counted",
-                short(rules.lateness_ms)
+                format_value(rules.lateness_ms)
             ),
         ));
     }
@@ -131,7 +131,7 @@ fn figures(html: &mut String, series: &[Series]) {
         let Some(summary) = series.summary() else {
             continue;
         };
-        let maybe = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), short);
+        let maybe = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), format_value);
         put(
             html,
             format_args!(
@@ -141,11 +141,11 @@ fn figures(html: &mut String, series: &[Series]) {
                 escape(&series.unit),
                 summary.n,
                 summary.late,
-                short(summary.min),
-                short(summary.p50),
+                format_value(summary.min),
+                format_value(summary.p50),
                 maybe(summary.p99),
                 maybe(summary.p999),
-                short(summary.max)
+                format_value(summary.max)
             ),
         );
     }
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_stands_alone_and_has_both_plots() {
+    fn page_is_self_contained_and_has_both_plots() {
         let page = page(&[outcome("V", &[900.0, 1000.0, 1100.0])]).unwrap();
         assert_eq!(page.matches("<svg").count(), 2);
         for outside in ["<script", "src=", "href=", "@import", "url("] {
@@ -234,14 +234,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_disk_names_itself_is_text_and_nothing_else() {
+    fn disk_names_are_escaped() {
         let page = page(&[outcome("<b>\"&", &[1.0])]).unwrap();
         assert!(page.contains("&lt;b&gt;&quot;&amp;"), "{page}");
         assert!(!page.contains("<b>"));
     }
 
     #[test]
-    fn odd_figures_are_drawn_too() {
+    fn extreme_values_can_be_plotted() {
         for values in [
             &[][..],
             &[0.0, 0.0],

@@ -10,15 +10,15 @@ use std::process::{Command, Stdio};
 
 /// A file that redirects a browser to the link. Only this user can read it, and it is removed on
 /// drop.
-pub(super) struct Opened(PathBuf);
+pub(super) struct RedirectFile(PathBuf);
 
-impl Opened {
+impl RedirectFile {
     /// Starts the browser. Returns `None` if there is no desktop, in which case the user still has
     /// the printed link.
     pub(super) fn show(link: &str) -> Option<Self> {
         env::var_os("WAYLAND_DISPLAY").or_else(|| env::var_os("DISPLAY"))?;
-        let folder = PathBuf::from(env::var_os("XDG_RUNTIME_DIR")?);
-        let path = folder.join(format!("qctl-console-{}.html", std::process::id()));
+        let dir = PathBuf::from(env::var_os("XDG_RUNTIME_DIR")?);
+        let path = dir.join(format!("qctl-console-{}.html", std::process::id()));
         let mut options = OpenOptions::new();
         let file = options.write(true).create_new(true).mode(0o600).open(&path);
         let (mut file, opened) = (file.ok()?, Self(path));
@@ -38,7 +38,7 @@ impl Opened {
     }
 }
 
-impl Drop for Opened {
+impl Drop for RedirectFile {
     fn drop(&mut self) {
         // A leftover file is harmless, because its link expires.
         drop(fs::remove_file(&self.0));

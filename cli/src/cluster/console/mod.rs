@@ -1,23 +1,23 @@
 //! `qctl console`: serves the web console on the local machine's loopback address.
 
 mod browser;
-mod way;
+mod connection;
 
 use super::host::Host;
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{Report, STRONG};
-use browser::Opened;
+use browser::RedirectFile;
+use connection::{Connection, ConnectionChange};
 use nix::sys::signal::{SigSet, Signal};
 use quorum::service::console::{Gateway, GatewaySettings, LINK_LIFE};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
-use way::{News, Way};
 
 /// Interval between checks that the node still responds.
-const TURN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `qctl console`.
 #[derive(clap::Args, Debug)]
@@ -52,11 +52,13 @@ pub(crate) struct Args {
 impl Args {
     /// Serves the console until a signal terminates the program.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut way = self.connect(context)?;
+        let mut connection = self.connect(context)?;
         let own = self.host.places().socket();
         let mut settings = GatewaySettings::default();
         settings.port = self.port.unwrap_or(0);
-        settings.socket = way.as_ref().map_or(own, |way| way.socket().to_owned());
+        settings.socket = connection
+            .as_ref()
+            .map_or(own, |connection| connection.socket().to_owned());
         settings.read_only = self.read_only;
         let gateway = Gateway::start(settings).map_err(|why| {
             let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
@@ -67,32 +69,34 @@ impl Args {
         let mut opened = None;
         if io::stdout().is_terminal() && !context.output.is_json() {
             if !self.no_open {
-                opened = Opened::show(&link(&gateway)?);
+                opened = RedirectFile::show(&link(&gateway)?);
             }
             let keys = "the link works once; Enter prints another one, ^C ends the console";
             context.output.message(keys);
         }
         // Keep a sender here, so that the waits below still block after stdin reaches EOF.
         let (enter, entered) = mpsc::sync_channel(0);
-        let of_reader = enter.clone();
-        std::thread::spawn(move || read_lines(&of_reader));
+        let reader_tx = enter.clone();
+        std::thread::spawn(move || read_lines(&reader_tx));
         loop {
-            if entered.recv_timeout(TURN).is_ok() {
+            if entered.recv_timeout(POLL_INTERVAL).is_ok() {
                 context.output.event(&Link(link(&gateway)?))?;
             }
             if !gateway.is_watched() {
                 continue;
             }
             drop(opened.take());
-            let Some(way) = &mut way else { continue };
-            match way.mend() {
-                News::None => {}
-                News::Switched(from, to) => {
-                    gateway.switch_to(way.socket());
+            let Some(connection) = &mut connection else {
+                continue;
+            };
+            match connection.reconnect_if_needed() {
+                ConnectionChange::None => {}
+                ConnectionChange::Switched(from, to) => {
+                    gateway.switch_to(connection.socket());
                     let text = format!("the connection to {from} was lost; {to} answers now");
                     context.output.message(&text);
                 }
-                News::Lost(tried) => context.output.message(&format!(
+                ConnectionChange::Lost(tried) => context.output.message(&format!(
                     "no machine answers at {}; still trying. If ssh knows them by other names: --fallback HOST",
                     tried.join(", ")
                 )),
@@ -101,9 +105,11 @@ impl Args {
     }
 
     /// Checks that a service responds, either through ssh or on this machine.
-    fn connect(&self, context: &Context) -> Result<Option<Way>, Failure> {
+    fn connect(&self, context: &Context) -> Result<Option<Connection>, Failure> {
         match &context.global.ssh {
-            Some(destination) => Way::open(&self.host, destination, &self.fallback).map(Some),
+            Some(destination) => {
+                Connection::open(&self.host, destination, &self.fallback).map(Some)
+            }
             None if self.fallback.is_empty() => self.host.status().map(|_| None),
             None => Err(Failure::usage(
                 "--fallback names machines for --ssh",
@@ -129,7 +135,7 @@ fn read_lines(enter: &SyncSender<()>) {
             Ok(0) => return,
             Ok(_) if enter.send(()).is_err() => return,
             Ok(_) => {}
-            Err(_) => std::thread::sleep(TURN),
+            Err(_) => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }

@@ -15,7 +15,7 @@ const MARK: &str = "QCTL_HOST_FILES";
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
     pub(super) name: &'static str,
-    folder: PathBuf,
+    dir: PathBuf,
     /// The address for heartbeats. Records use the next port.
     pub(super) address: String,
 }
@@ -24,7 +24,7 @@ impl Machine {
     pub(super) fn new(below: &Path, name: &'static str) -> Self {
         Self {
             name,
-            folder: below.join(name),
+            dir: below.join(name),
             address: format!("127.0.0.1:{}", two_free_ports()),
         }
     }
@@ -33,7 +33,7 @@ impl Machine {
     pub(super) fn run(&self, words: &[&str], input: Option<&str>) -> Result<(i32, String), String> {
         let mut child = Command::new("/proc/self/exe")
             .args(words)
-            .env(MARK, &self.folder)
+            .env(MARK, &self.dir)
             .env(
                 "QCTL_INITIATOR",
                 format!("iqn.2026-01.local.qctl:{}", self.name),
@@ -59,11 +59,11 @@ impl Machine {
     pub(super) fn power_off(&self) {
         // Repeat, because a keeper may start more processes in the meantime.
         for _ in 0..20 {
-            let there = self.processes();
-            if there.is_empty() {
+            let remaining = self.processes();
+            if remaining.is_empty() {
                 return;
             }
-            for process in there {
+            for process in remaining {
                 let _gone = kill(process, Signal::SIGKILL);
             }
             std::thread::sleep(std::time::Duration::from_millis(10));
@@ -71,8 +71,8 @@ impl Machine {
     }
 
     /// Suspends or resumes the machine's service process, without signalling its resources.
-    pub(super) fn pause_service(&self, still: bool) {
-        let signal = if still {
+    pub(super) fn pause_service(&self, paused: bool) {
+        let signal = if paused {
             Signal::SIGSTOP
         } else {
             Signal::SIGCONT
@@ -86,7 +86,7 @@ impl Machine {
     }
 
     fn processes(&self) -> Vec<Pid> {
-        let mark = format!("{MARK}={}", self.folder.display());
+        let mark = format!("{MARK}={}", self.dir.display());
         let mut found = Vec::new();
         for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
             let name = entry.file_name();
@@ -94,10 +94,10 @@ impl Machine {
                 continue;
             };
             let environment = std::fs::read(entry.path().join("environ")).unwrap_or_default();
-            let is_its = environment
+            let is_marked = environment
                 .split(|byte| *byte == 0)
                 .any(|variable| variable == mark.as_bytes());
-            if is_its && pid != std::process::id().cast_signed() {
+            if is_marked && pid != std::process::id().cast_signed() {
                 found.push(Pid::from_raw(pid));
             }
         }

@@ -11,11 +11,11 @@
 //! | [`workload`] | the demo's service, and the analysis of its file |
 
 mod machine;
-mod witness;
+mod workload;
 
 use crate::Context;
-use crate::contest::folder::Folder;
-use crate::contest::served::Served;
+use crate::contest::served::ServedTarget;
+use crate::contest::temp_dir::TempDir;
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, FAINT, GOOD, Report, STRONG};
 use machine::Machine;
@@ -23,12 +23,12 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use witness::Lives;
+use workload::Heartbeats;
 
 /// Timeout for each wait in the demo.
-const ACT_MAX: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the disk is made unresponsive.
-const SILENCE: Duration = Duration::from_secs(4);
+const DISK_OUTAGE: Duration = Duration::from_secs(4);
 
 /// `qctl demo cluster`.
 #[derive(clap::Args, Debug)]
@@ -45,34 +45,34 @@ impl Args {
     /// Runs the demo and evaluates its checks.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if let Some(file) = self.witness {
-            return witness::live(&file);
+            return workload::run(&file);
         }
-        let folder = Folder::new("demo-cluster")?;
-        let target = Served::start(folder.path())?;
+        let dir = TempDir::new("demo-cluster")?;
+        let target = ServedTarget::start(dir.path())?;
         let serve = |name: &str| {
-            let place = folder.path().join(name);
+            let place = dir.path().join(name);
             // If the directory cannot be created, starting the target reports the error.
             let _made = std::fs::create_dir(&place);
-            Served::start(&place)
+            ServedTarget::start(&place)
         };
         let more = [serve("second")?, serve("third")?];
-        let mut play = Play {
+        let mut demo = Demo {
             context,
             url: target.url().to_owned(),
-            file: folder.path().join("witness"),
-            machines: ["a", "b", "c"].map(|name| Machine::new(folder.path(), name)),
-            more: more.each_ref().map(|disk| disk.url().to_owned()),
+            file: dir.path().join("witness"),
+            machines: ["a", "b", "c"].map(|name| Machine::new(dir.path(), name)),
+            extra_disks: more.each_ref().map(|disk| disk.url().to_owned()),
             checks: Vec::new(),
         };
-        let played = play.play(&target);
+        let result = demo.run(&target);
         target.pause(false);
-        for machine in &play.machines {
+        for machine in &demo.machines {
             machine.power_off();
         }
-        if let Err(why) = played {
-            play.check("the play came to its end", false, &why);
+        if let Err(why) = result {
+            demo.check("the play came to its end", false, &why);
         }
-        play.verdict()
+        demo.verdict()
     }
 }
 
@@ -82,11 +82,11 @@ struct Check {
     detail: String,
 }
 
-struct Play<'a> {
+struct Demo<'a> {
     context: &'a mut Context,
     url: String,
     /// The disks that are added later.
-    more: [String; 2],
+    extra_disks: [String; 2],
     file: PathBuf,
     machines: [Machine; 3],
     checks: Vec<Check>,
@@ -94,18 +94,18 @@ struct Play<'a> {
 
 type Act<T = ()> = Result<T, String>;
 
-impl Play<'_> {
-    fn play(&mut self, target: &Served) -> Act {
+impl Demo<'_> {
+    fn run(&mut self, target: &ServedTarget) -> Act {
         let [a, b, c] = self.machines.clone();
-        self.say("Two more machines join a cluster that begins on one shared disk.")?;
+        self.announce("Two more machines join a cluster that begins on one shared disk.")?;
         let disk = self.url.clone();
         let address = a.address.clone();
         let create = [
             "cluster", "create", "alpha", "--disk", &disk, "--name", "a", "--yes",
         ];
-        self.type_on(&a, &[&create[..], &["--address", &address]].concat(), None)?;
+        self.run_and_show(&a, &[&create[..], &["--address", &address]].concat(), None)?;
         for machine in [&b, &c] {
-            let token = self.quietly(&a, &["cluster", "invite"])?;
+            let token = self.run_quietly(&a, &["cluster", "invite"])?;
             let join = [
                 "cluster",
                 "join",
@@ -114,56 +114,58 @@ impl Play<'_> {
                 "--address",
                 &machine.address,
             ];
-            self.type_on(machine, &join, Some(&token))?;
+            self.run_and_show(machine, &join, Some(&token))?;
         }
 
-        self.say("A service that the cluster keeps running, moved by hand.")?;
-        let witness = self.file.display().to_string();
+        self.announce("A service that the cluster keeps running, moved by hand.")?;
+        let heartbeat_file = self.file.display().to_string();
         let program = std::fs::read_link("/proc/self/exe").map_err(|why| why.to_string())?;
         let program = program.display().to_string();
-        let service = ["demo", "cluster", "--witness", &witness];
+        let service = ["demo", "cluster", "--witness", &heartbeat_file];
         let create = [&["group", "create", "web", "--", &program], &service[..]].concat();
-        self.type_on(&a, &create, None)?;
-        self.wait_for("a sign of life of web", |play| {
-            play.lives().last_on().is_some()
+        self.run_and_show(&a, &create, None)?;
+        self.wait_for("a sign of life of web", |demo| {
+            demo.heartbeats().last_on().is_some()
         })?;
-        self.type_on(&c, &["group", "move", "web", "b"], None)?;
-        self.wait_for("web to run on b", |play| {
-            play.lives().last_on() == Some("b")
+        self.run_and_show(&c, &["group", "move", "web", "b"], None)?;
+        self.wait_for("web to run on b", |demo| {
+            demo.heartbeats().last_on() == Some("b")
         })?;
-        let moved = self.lives();
+        let moved = self.heartbeats();
         self.check(
             "a planned move",
             moved.changes() == 1 && moved.last_on() == Some("b"),
             &format!("{:.0?} without the service", moved.longest_gap()),
         );
 
-        self.say("The disk says nothing for four seconds: nothing is stopped.")?;
+        self.announce("The disk says nothing for four seconds: nothing is stopped.")?;
         let before = Instant::now();
         target.pause(true);
-        std::thread::sleep(SILENCE);
+        std::thread::sleep(DISK_OUTAGE);
         target.pause(false);
-        let silent = self.lives().since(before.elapsed());
+        let during_outage = self.heartbeats().since(before.elapsed());
         self.check(
             "a silent disk stops no service",
-            silent.changes() == 0 && silent.longest_gap() < Duration::from_secs(1),
-            &format!("longest pause {:.0?}", silent.longest_gap()),
+            during_outage.changes() == 0 && during_outage.longest_gap() < Duration::from_secs(1),
+            &format!("longest pause {:.0?}", during_outage.longest_gap()),
         );
-        self.wait_for("an owner", |play| play.quietly(&c, &["status"]).is_ok())?;
+        self.wait_for("an owner", |demo| demo.run_quietly(&c, &["status"]).is_ok())?;
 
-        self.say("Two more quorum disks, while web runs. Then the first one is lost for good.")?;
-        let [second, third] = self.more.clone();
-        self.type_on(&a, &["cluster", "disk", "add", &second, &third], None)?;
+        self.announce(
+            "Two more quorum disks, while web runs. Then the first one is lost for good.",
+        )?;
+        let [second, third] = self.extra_disks.clone();
+        self.run_and_show(&a, &["cluster", "disk", "add", &second, &third], None)?;
         let before = Instant::now();
         target.pause(true);
-        self.type_on(&c, &["config", "set", "apps/demo=on"], None)?;
+        self.run_and_show(&c, &["config", "set", "apps/demo=on"], None)?;
         let took = before.elapsed();
-        self.wait_for("the lost disk to be reported", |play| {
-            let list = play.quietly(&c, &["cluster", "disk", "list"]);
+        self.wait_for("the lost disk to be reported", |demo| {
+            let list = demo.run_quietly(&c, &["cluster", "disk", "list"]);
             list.is_ok_and(|list| list.contains("does not respond"))
         })?;
-        self.type_on(&c, &["cluster", "disk", "list"], None)?;
-        let lost = self.lives().since(before.elapsed());
+        self.run_and_show(&c, &["cluster", "disk", "list"], None)?;
+        let lost = self.heartbeats().since(before.elapsed());
         self.check(
             "the loss of one disk of three stops nothing",
             lost.changes() == 0 && lost.longest_gap() < Duration::from_secs(1),
@@ -173,27 +175,27 @@ impl Play<'_> {
             ),
         );
 
-        self.say(
+        self.announce(
             "The cluster's own process on b stands still: web moves, and b stops it without that process.",
         )?;
         b.pause_service(true);
-        let second = self.runs_elsewhere("b", "a node that stands still loses its groups")?;
+        let second = self.wait_for_failover("b", "a node that stands still loses its groups")?;
         b.pause_service(false);
-        self.wait_for("b to be a member again", |play| {
-            let nodes = play.quietly(&b, &["node", "list"]);
+        self.wait_for("b to be a member again", |demo| {
+            let nodes = demo.run_quietly(&b, &["node", "list"]);
             nodes.is_ok_and(|nodes| nodes.contains("owner") && !nodes.contains("offline"))
         })?;
 
-        self.say(&format!(
+        self.announce(&format!(
             "Machine {second} loses its power; nobody tells the others."
         ))?;
         let machines = self.machines.clone();
         let lost = machines.iter().find(|machine| machine.name == second);
         lost.ok_or("nowhere")?.power_off();
-        let third = self.runs_elsewhere(&second, "a lost machine's service runs elsewhere")?;
+        let third = self.wait_for_failover(&second, "a lost machine's service runs elsewhere")?;
         let watcher = machines.iter().find(|machine| machine.name == third);
-        self.type_on(watcher.ok_or("nowhere")?, &["status"], None)?;
-        let overlap = self.lives().overlap();
+        self.run_and_show(watcher.ok_or("nowhere")?, &["status"], None)?;
+        let overlap = self.heartbeats().overlap();
         self.check(
             "never two at once",
             overlap.is_none(),
@@ -203,25 +205,26 @@ impl Play<'_> {
     }
 
     /// Waits until the service runs on a machine other than `before`, and returns that machine.
-    fn runs_elsewhere(&mut self, before: &str, name: &'static str) -> Act<String> {
-        let is_elsewhere = |play: &Self| play.lives().last_on().is_some_and(|now| now != before);
+    fn wait_for_failover(&mut self, before: &str, name: &'static str) -> Act<String> {
+        let is_elsewhere =
+            |demo: &Self| demo.heartbeats().last_on().is_some_and(|now| now != before);
         self.wait_for("web to run elsewhere", is_elsewhere)?;
-        let lives = self.lives();
-        let elsewhere = lives.last_on().unwrap_or_default().to_owned();
-        let detail = format!("on {elsewhere} after {:.1?}", lives.last_gap());
+        let heartbeats = self.heartbeats();
+        let elsewhere = heartbeats.last_on().unwrap_or_default().to_owned();
+        let detail = format!("on {elsewhere} after {:.1?}", heartbeats.last_gap());
         self.check(name, true, &detail);
         Ok(elsewhere)
     }
 
-    fn lives(&self) -> Lives {
-        Lives::read(&self.file)
+    fn heartbeats(&self) -> Heartbeats {
+        Heartbeats::read(&self.file)
     }
 
-    fn say(&mut self, text: &str) -> Act {
-        self.tell(&Line::Act(text.to_owned()))
+    fn announce(&mut self, text: &str) -> Act {
+        self.emit(&Line::Act(text.to_owned()))
     }
 
-    fn tell(&mut self, line: &Line) -> Act {
+    fn emit(&mut self, line: &Line) -> Act {
         self.context
             .output
             .event(line)
@@ -237,9 +240,14 @@ impl Play<'_> {
     }
 
     /// Runs a command on `machine`, and prints the command and its output.
-    fn type_on(&mut self, machine: &Machine, words: &[&str], input: Option<&str>) -> Act<String> {
+    fn run_and_show(
+        &mut self,
+        machine: &Machine,
+        words: &[&str],
+        input: Option<&str>,
+    ) -> Act<String> {
         let (code, text) = machine.run(words, input)?;
-        let [second, third] = &self.more;
+        let [second, third] = &self.extra_disks;
         let names = [(&self.url, "DISK1"), (second, "DISK2"), (third, "DISK3")];
         let short = |text: String| {
             names
@@ -247,7 +255,7 @@ impl Play<'_> {
                 .fold(text, |text, (url, name)| text.replace(*url, name))
         };
         let shown = short(words.join(" "));
-        self.tell(&Line::Typed {
+        self.emit(&Line::Typed {
             machine: machine.name,
             command: format!("qctl {shown}"),
             output: short(text.clone()),
@@ -264,7 +272,7 @@ impl Play<'_> {
         }
     }
 
-    fn quietly(&self, machine: &Machine, words: &[&str]) -> Act<String> {
+    fn run_quietly(&self, machine: &Machine, words: &[&str]) -> Act<String> {
         let (code, text) = machine.run(words, None)?;
         if code == 0 {
             Ok(text)
@@ -277,11 +285,11 @@ impl Play<'_> {
         }
     }
 
-    fn wait_for(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) -> Act {
-        let until = Instant::now() + ACT_MAX;
-        while !is_so(self) {
+    fn wait_for(&mut self, what: &str, condition: impl Fn(&Self) -> bool) -> Act {
+        let until = Instant::now() + WAIT_TIMEOUT;
+        while !condition(self) {
             if Instant::now() >= until {
-                return Err(format!("waited {ACT_MAX:?} for {what}"));
+                return Err(format!("waited {WAIT_TIMEOUT:?} for {what}"));
             }
             std::thread::sleep(Duration::from_millis(50));
         }

@@ -1,8 +1,8 @@
 //! Reads and writes blocks over the nexus under test.
 
-use super::moved::Moved;
-use super::node;
-use crate::disk::session::{Met, Session};
+use super::block_device;
+use super::io_outcome::IoOutcome;
+use crate::disk::session::{PathAttention, Session};
 use quorum::block::content;
 use scsi::device::Data;
 use scsi::reservation::Verb;
@@ -22,13 +22,16 @@ pub(super) struct Ends {
 
 impl Ends {
     /// Reads both ends of the disk.
-    pub(super) fn read(session: &mut Session, met: &mut Vec<Met>) -> Result<Self, Moved> {
+    pub(super) fn read(
+        session: &mut Session,
+        attentions: &mut Vec<PathAttention>,
+    ) -> Result<Self, IoOutcome> {
         let block_bytes = block_bytes(session)?;
         let count = session.disk.identity.block_count.unwrap_or(0);
         let window = u64::try_from(content::WINDOW_BYTES.div_ceil(block_bytes)).unwrap_or(0);
         Ok(Self {
-            head: read_range(session, 0..window.min(count), met)?,
-            tail: read_range(session, count.saturating_sub(window)..count, met)?,
+            head: read_range(session, 0..window.min(count), attentions)?,
+            tail: read_range(session, count.saturating_sub(window)..count, attentions)?,
             disk_bytes: count.saturating_mul(u64::try_from(block_bytes).unwrap_or(0)),
         })
     }
@@ -42,14 +45,14 @@ impl Ends {
 fn read_range(
     session: &mut Session,
     range: Range<u64>,
-    met: &mut Vec<Met>,
-) -> Result<Vec<u8>, Moved> {
+    attentions: &mut Vec<PathAttention>,
+) -> Result<Vec<u8>, IoOutcome> {
     let at_once = u64::try_from(TRANSFER_BYTES_MAX / block_bytes(session)?).unwrap_or(1);
     let mut bytes = Vec::new();
     let mut lba = range.start;
     while lba < range.end {
         let blocks = u32::try_from((range.end - lba).min(at_once)).unwrap_or(1);
-        bytes.append(&mut read(session, 0, lba, blocks, met)?);
+        bytes.append(&mut read(session, 0, lba, blocks, attentions)?);
         lba += u64::from(blocks);
     }
     Ok(bytes)
@@ -61,28 +64,28 @@ pub(super) fn read(
     path: usize,
     lba: u64,
     blocks: u32,
-    met: &mut Vec<Met>,
-) -> Result<Vec<u8>, Moved> {
-    drain(session, path, met);
+    attentions: &mut Vec<PathAttention>,
+) -> Result<Vec<u8>, IoOutcome> {
+    drain(session, path, attentions);
     let block_bytes = block_bytes(session)?;
     let wanted = usize::try_from(blocks)
         .ok()
         .and_then(|blocks| blocks.checked_mul(block_bytes))
         .filter(|bytes| *bytes <= TRANSFER_BYTES_MAX)
-        .ok_or_else(|| Moved::Failed("more than one read moves".to_owned()))?;
+        .ok_or_else(|| IoOutcome::Failed("more than one read moves".to_owned()))?;
     if let Some(node) = node(session, path) {
-        let bound = session.bound();
-        return node::read(&node, offset(lba, block_bytes), wanted, bound);
+        let timeout = session.timeout();
+        return block_device::read(&node, offset(lba, block_bytes), wanted, timeout);
     }
     let mut buffer = vec![0; wanted];
     let command = Command::Read {
         range: BlockRange::new(lba, blocks),
         access: Access::default(),
     };
-    let moved = execute(session, path, &command, Data::In(&mut buffer), wanted);
-    match moved {
-        Moved::Done => Ok(buffer),
-        Moved::Refused | Moved::Failed(_) => Err(moved),
+    let outcome = execute(session, path, &command, Data::In(&mut buffer), wanted);
+    match outcome {
+        IoOutcome::Done => Ok(buffer),
+        IoOutcome::Refused | IoOutcome::Failed(_) => Err(outcome),
     }
 }
 
@@ -92,19 +95,19 @@ pub(super) fn write(
     path: usize,
     lba: u64,
     bytes: &[u8],
-    met: &mut Vec<Met>,
-) -> Moved {
-    drain(session, path, met);
+    attentions: &mut Vec<PathAttention>,
+) -> IoOutcome {
+    drain(session, path, attentions);
     let block_bytes = match block_bytes(session) {
         Ok(block_bytes) => block_bytes,
-        Err(moved) => return moved,
+        Err(outcome) => return outcome,
     };
     if let Some(node) = node(session, path) {
-        let bound = session.bound();
-        return node::write(&node, offset(lba, block_bytes), bytes, bound);
+        let timeout = session.timeout();
+        return block_device::write(&node, offset(lba, block_bytes), bytes, timeout);
     }
     let Ok(blocks) = u32::try_from(bytes.len() / block_bytes) else {
-        return Moved::Failed("more than one write moves".to_owned());
+        return IoOutcome::Failed("more than one write moves".to_owned());
     };
     let range = BlockRange::new(lba, blocks);
     let access = Access::default();
@@ -113,10 +116,10 @@ pub(super) fn write(
 }
 
 /// Flushes the disk's write cache.
-pub(super) fn flush(session: &mut Session, path: usize) -> Moved {
+pub(super) fn flush(session: &mut Session, path: usize) -> IoOutcome {
     if node(session, path).is_some() {
         // The kernel already flushed after the write.
-        return Moved::Done;
+        return IoOutcome::Done;
     }
     // Flush the whole disk, as the log does, because some targets reject a partial range.
     let command = Command::SynchronizeCache {
@@ -137,11 +140,12 @@ fn offset(lba: u64, block_bytes: usize) -> u64 {
     lba.saturating_mul(u64::try_from(block_bytes).unwrap_or(u64::MAX))
 }
 
-fn block_bytes(session: &Session) -> Result<usize, Moved> {
-    let told = session.disk.identity.block_bytes;
-    told.and_then(|bytes| usize::try_from(bytes).ok())
+fn block_bytes(session: &Session) -> Result<usize, IoOutcome> {
+    let reported = session.disk.identity.block_bytes;
+    reported
+        .and_then(|bytes| usize::try_from(bytes).ok())
         .filter(|bytes| *bytes > 0 && *bytes <= TRANSFER_BYTES_MAX)
-        .ok_or_else(|| Moved::Failed("the size of a block is not known".to_owned()))
+        .ok_or_else(|| IoOutcome::Failed("the size of a block is not known".to_owned()))
 }
 
 fn execute(
@@ -150,31 +154,31 @@ fn execute(
     command: &Command,
     data: Data<'_>,
     wanted: usize,
-) -> Moved {
-    let bound = session.bound();
+) -> IoOutcome {
+    let timeout = session.timeout();
     let Some(device) = &mut session.disk.paths[path].device else {
-        return Moved::Failed("this way to the disk moves no blocks".to_owned());
+        return IoOutcome::Failed("this way to the disk moves no blocks".to_owned());
     };
-    match device.execute(&command.cdb(), data, bound) {
-        Ok(done) if done.status == Status::RESERVATION_CONFLICT => Moved::Refused,
-        Ok(done) if done.status == Status::GOOD && done.transferred == wanted => Moved::Done,
+    match device.execute(&command.cdb(), data, timeout) {
+        Ok(done) if done.status == Status::RESERVATION_CONFLICT => IoOutcome::Refused,
+        Ok(done) if done.status == Status::GOOD && done.transferred == wanted => IoOutcome::Done,
         Ok(done) => {
             let sense = done
                 .sense
                 .map_or_else(String::new, |sense| format!(", {sense}"));
-            Moved::Failed(format!(
+            IoOutcome::Failed(format!(
                 "{} ended with {}{sense}, {} of {wanted} bytes",
                 command.name(),
                 done.status,
                 done.transferred
             ))
         }
-        Err(error) => Moved::Failed(error.to_string()),
+        Err(error) => IoOutcome::Failed(error.to_string()),
     }
 }
 
 /// Drains and records pending attentions, which would otherwise make the next command fail.
-fn drain(session: &mut Session, path: usize, met: &mut Vec<Met>) {
+fn drain(session: &mut Session, path: usize, attentions: &mut Vec<PathAttention>) {
     let exchange = session.perform(path, &Verb::TestUnitReady);
-    session.note(path, &exchange, met);
+    session.collect_attentions(path, &exchange, attentions);
 }

@@ -26,7 +26,7 @@ pub(super) struct Cache {
 
 impl Cache {
     pub(super) fn read(session: &mut Session) -> Self {
-        let bound = session.bound();
+        let timeout = session.timeout();
         let Some(device) = &mut session.disk.paths[0].device else {
             return Self::default();
         };
@@ -41,7 +41,7 @@ impl Cache {
         };
         let mode = (0..ATTEMPTS).find_map(|_| {
             let mut data = [0; u8::MAX as usize];
-            let done = device.execute(&command.cdb(), Data::In(&mut data), bound);
+            let done = device.execute(&command.cdb(), Data::In(&mut data), timeout);
             let done = done.ok().filter(|done| done.status == Status::GOOD)?;
             ModeData::parse(ModeForm::Six, data.get(..done.transferred)?).ok()
         });
@@ -55,7 +55,7 @@ impl Cache {
         json!({ "write_cache": self.is_on, "fua": self.has_fua })
     }
 
-    pub(super) fn words(self) -> &'static str {
+    pub(super) fn describe(self) -> &'static str {
         match (self.is_on, self.has_fua) {
             (Some(true), Some(true)) => {
                 "on, with FUA; neither is relied on, each durable write is flushed"

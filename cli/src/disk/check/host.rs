@@ -3,10 +3,10 @@
 //!
 //! No request carries data to write: each side writes back the block that it has read itself.
 
-use super::moved::Moved;
+use super::io_outcome::IoOutcome;
 use super::{blocks, keys};
 use crate::clock;
-use crate::disk::session::{Met, Session};
+use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
 use crate::exit::Failure;
 use scsi::disk::Way;
@@ -216,7 +216,7 @@ impl Command {
 
 impl Status {
     /// Describes the outcome, as the reason in a check result.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         match self {
             Self::Done => "it was done".to_owned(),
             Self::Conflict(why) | Self::Unsupported(why) | Self::Failed(why) => why.clone(),
@@ -224,12 +224,12 @@ impl Status {
     }
 }
 
-impl From<Moved> for Status {
-    fn from(moved: Moved) -> Self {
-        match moved {
-            Moved::Done => Self::Done,
-            Moved::Refused => Self::Conflict(moved.words()),
-            Moved::Failed(why) => Self::Failed(why),
+impl From<IoOutcome> for Status {
+    fn from(outcome: IoOutcome) -> Self {
+        match outcome {
+            IoOutcome::Done => Self::Done,
+            IoOutcome::Refused => Self::Conflict(outcome.describe()),
+            IoOutcome::Failed(why) => Self::Failed(why),
         }
     }
 }
@@ -251,11 +251,15 @@ impl Response {
     }
 
     /// Appends the drained attentions to `attentions`, and returns the status.
-    pub(super) fn noted_in(self, met: &mut Vec<Met>) -> Status {
-        met.extend(self.attentions.into_iter().map(|(path, asc, ascq)| Met {
-            path,
-            attention: Attention { asc, ascq },
-        }));
+    pub(super) fn into_status(self, attentions: &mut Vec<PathAttention>) -> Status {
+        attentions.extend(
+            self.attentions
+                .into_iter()
+                .map(|(path, asc, ascq)| PathAttention {
+                    path,
+                    attention: Attention { asc, ascq },
+                }),
+        );
         self.status
     }
 }
@@ -266,20 +270,20 @@ pub(super) struct Local<'a> {
     pub(super) lba: u64,
     /// The content of the block before the check.
     pub(super) original: Vec<u8>,
-    met: Vec<Met>,
+    attentions: Vec<PathAttention>,
 }
 
 impl<'a> Local<'a> {
     /// Creates the local side and saves the block's current content.
     pub(super) fn new(session: &'a mut Session, lba: u64) -> Result<Self, Failure> {
-        let mut met = Vec::new();
-        let original = blocks::read(session, 0, lba, 1, &mut met)
-            .map_err(|moved| moved.failure(session.name()))?;
+        let mut attentions = Vec::new();
+        let original = blocks::read(session, 0, lba, 1, &mut attentions)
+            .map_err(|outcome| outcome.failure(session.name()))?;
         Ok(Self {
             session,
             lba,
             original,
-            met,
+            attentions,
         })
     }
 
@@ -299,7 +303,7 @@ impl<'a> Local<'a> {
             Request::Unregister { aptpl } => Ok(keys::unregister_own(self.session, aptpl)?),
             Request::FindKey(key) => {
                 let mut reading = self.session.read()?;
-                self.met.append(&mut reading.met);
+                self.attentions.append(&mut reading.attentions);
                 let found = Key::new(key).is_some_and(|key| reading.state.has_key(key));
                 let missing = || Status::Failed(format!("{key:#x} is not among the keys there"));
                 found.then_some(()).ok_or_else(missing)
@@ -315,11 +319,14 @@ impl<'a> Local<'a> {
         let verb = command.verb().ok_or_else(invalid)?;
         if !verb.is_read() {
             let drained = self.session.perform(path, &Verb::TestUnitReady);
-            self.session.note(path, &drained, &mut self.met);
+            self.session
+                .collect_attentions(path, &drained, &mut self.attentions);
         }
         let exchange = self.session.perform(path, &verb);
-        self.session.note(path, &exchange, &mut self.met);
-        let Some(failure) = Failure::of_answer(&verb, &exchange.answer, self.session.name()) else {
+        self.session
+            .collect_attentions(path, &exchange, &mut self.attentions);
+        let Some(failure) = Failure::from_answer(&verb, &exchange.answer, self.session.name())
+        else {
             return Ok(());
         };
         Err(if matches!(exchange.answer, Answer::Conflict { .. }) {
@@ -353,7 +360,7 @@ impl<'a> Local<'a> {
             path,
             self.lba,
             1,
-            &mut self.met,
+            &mut self.attentions,
         )?)
     }
 
@@ -361,21 +368,27 @@ impl<'a> Local<'a> {
         if !self.session.working().contains(&path) {
             return Err(Status::Failed(format!("there is no path {path}")));
         }
-        let wrote = blocks::write(self.session, path, self.lba, &self.original, &mut self.met);
-        if wrote != Moved::Done {
+        let wrote = blocks::write(
+            self.session,
+            path,
+            self.lba,
+            &self.original,
+            &mut self.attentions,
+        );
+        if wrote != IoOutcome::Done {
             return Err(wrote.into());
         }
         // The write was accepted, so a conflict from here on must not count as a refusal.
         let after_write =
             |what: String| Status::Failed(format!("it was written, but then: {what}"));
         let flushed = blocks::flush(self.session, path);
-        if flushed != Moved::Done {
-            return Err(after_write(flushed.words()));
+        if flushed != IoOutcome::Done {
+            return Err(after_write(flushed.describe()));
         }
         match self.read(path) {
             Ok(bytes) if bytes == self.original => Ok(()),
             Ok(_) => Err(Status::Failed("other bytes were read back".to_owned())),
-            Err(status) => Err(after_write(status.words())),
+            Err(status) => Err(after_write(status.describe())),
         }
     }
 }
@@ -385,12 +398,18 @@ impl Host for Local<'_> {
         let began = clock::since_boot();
         let status = self.serve(request).err().unwrap_or(Status::Done);
         let took = clock::since_boot().saturating_sub(began);
-        let met = self.met.drain(..);
+        let attentions = self.attentions.drain(..);
         Response {
             status,
             took_us: u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
-            attentions: met
-                .map(|met| (met.path, met.attention.asc, met.attention.ascq))
+            attentions: attentions
+                .map(|attentions| {
+                    (
+                        attentions.path,
+                        attentions.attention.asc,
+                        attentions.attention.ascq,
+                    )
+                })
                 .collect(),
         }
     }

@@ -26,7 +26,7 @@ pub(super) fn compare(session: &mut Session) -> Option<Point> {
     let mut point = None;
     for _ in 0..ROUNDS {
         let mut reading = session.read().ok()?;
-        session.carry_over(std::mem::take(&mut reading.met));
+        session.carry_over(std::mem::take(&mut reading.attentions));
         let entries = reading.state.registrations;
         if entries.iter().any(|entry| entry.nexus.is_none()) {
             return None;
@@ -59,7 +59,7 @@ fn distinct(mut keys: Vec<Key>) -> Vec<Key> {
 }
 
 fn read_keys(session: &mut Session) -> Option<RegisteredKeys> {
-    let bound = session.bound();
+    let timeout = session.timeout();
     let device = session.disk.paths[0].device.as_mut()?;
     let command = Command::PersistentReserveIn {
         action: PrInAction::ReadKeys,
@@ -67,7 +67,7 @@ fn read_keys(session: &mut Session) -> Option<RegisteredKeys> {
     };
     let mut buffer = vec![0; usize::from(ALLOCATION_BYTES)];
     let done = device
-        .execute(&command.cdb(), Data::In(&mut buffer), bound)
+        .execute(&command.cdb(), Data::In(&mut buffer), timeout)
         .ok()?;
     let arrived = buffer
         .get(..done.transferred)

@@ -6,7 +6,7 @@ use crate::disk::temporary_key::{self, fresh, register};
 use crate::exit::Failure;
 use scsi::reservation::{Key, PersistentState, ReservationType, Verb};
 
-fn is_ours(key: Key) -> bool {
+fn is_test_key(key: Key) -> bool {
     temporary_key::is_mark(key) || temporary_key::is_temporary(key)
 }
 
@@ -15,7 +15,7 @@ fn is_ours(key: Key) -> bool {
 pub(super) fn clean_up(session: &mut Session, aptpl: bool) -> Result<Vec<Key>, Failure> {
     unregister_own(session, aptpl)?;
     let state = session.read()?.state;
-    let mut others: Vec<Key> = ours(&state);
+    let mut others: Vec<Key> = test_keys(&state);
     if others.is_empty() {
         return Ok(others);
     }
@@ -38,18 +38,21 @@ pub(super) fn clean_up(session: &mut Session, aptpl: bool) -> Result<Vec<Key>, F
         session.perform(0, &preempt);
     }
     send(session, 0, register(Some(key), None, aptpl))?;
-    Ok(ours(&session.read()?.state))
+    Ok(test_keys(&session.read()?.state))
 }
 
 /// Unregisters every path of this host that has a test key.
 pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), Failure> {
     let reading = session.read()?;
     let mut mine = Vec::new();
-    let mut perhaps = Vec::new();
-    for (entry, own) in reading.entries().filter(|(entry, _)| is_ours(entry.key)) {
+    let mut unattributed = Vec::new();
+    for (entry, own) in reading
+        .entries()
+        .filter(|(entry, _)| is_test_key(entry.key))
+    {
         match own {
             Own::Path(path) => mine.push((path, entry.key)),
-            Own::Unknown => perhaps.push(entry.key),
+            Own::Unknown => unattributed.push(entry.key),
             Own::Other => {}
         }
     }
@@ -58,9 +61,9 @@ pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), F
     }
     // The disk does not report who registered these keys, so try each. Another host's key only
     // causes a conflict.
-    perhaps.sort_unstable();
-    perhaps.dedup();
-    for key in perhaps {
+    unattributed.sort_unstable();
+    unattributed.dedup();
+    for key in unattributed {
         for path in session.working() {
             drop(send(session, path, register(Some(key), None, aptpl)));
         }
@@ -69,12 +72,12 @@ pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), F
 }
 
 /// Returns the registered test keys.
-pub(super) fn ours(state: &PersistentState) -> Vec<Key> {
+pub(super) fn test_keys(state: &PersistentState) -> Vec<Key> {
     state
         .registrations
         .iter()
         .map(|entry| entry.key)
-        .filter(|key| is_ours(*key))
+        .filter(|key| is_test_key(*key))
         .collect()
 }
 
@@ -82,11 +85,11 @@ pub(super) fn ours(state: &PersistentState) -> Vec<Key> {
 pub(super) fn send(session: &mut Session, path: usize, verb: Verb) -> Result<(), Failure> {
     // Releasing through one path raises an attention on the others.
     let drained = session.perform(path, &Verb::TestUnitReady);
-    let mut met = Vec::new();
-    session.note(path, &drained, &mut met);
-    session.carry_over(met);
+    let mut attentions = Vec::new();
+    session.collect_attentions(path, &drained, &mut attentions);
+    session.carry_over(attentions);
     let answer = session.perform(path, &verb).answer;
-    match Failure::of_answer(&verb, &answer, session.name()) {
+    match Failure::from_answer(&verb, &answer, session.name()) {
         None => Ok(()),
         Some(failure) => Err(failure),
     }

@@ -1,7 +1,7 @@
 //! Measures the latency of state reads and of this host's timers, and determines which timing
 //! profiles they support.
 
-use crate::bench::witness::Witness;
+use crate::bench::timer_probe::TimerProbe;
 use crate::clock;
 use crate::disk::session::Session;
 use crate::exit::Failure;
@@ -19,7 +19,7 @@ const TOTAL_MAX: Duration = Duration::from_secs(10);
 
 /// Minimum time to observe the timers. Sampling a fast disk takes only milliseconds, which is too
 /// short to reveal timer delays.
-const WATCHED_MIN: Duration = Duration::from_millis(500);
+const PROBE_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// Round-trip times of the state read that a defence round performs.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,7 +32,7 @@ pub(super) struct Latency {
 
 /// Whether a timing profile is valid at the measured latency.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Carried {
+pub(super) struct ProfileFit {
     profile: Profile,
     mode: Mode,
     /// The timing inequality with the least slack, which is in `slack_us`.
@@ -43,24 +43,24 @@ pub(super) struct Carried {
 impl Latency {
     /// Measures one command over the first path.
     pub(super) fn measure(session: &mut Session, verb: &Verb) -> Result<Self, Failure> {
-        let witness = Witness::as_a_defender();
+        let probe = TimerProbe::start_realtime();
         let begin = clock::since_boot();
         let mut samples = Vec::with_capacity(SAMPLES);
         while samples.len() < SAMPLES && clock::since_boot().saturating_sub(begin) < TOTAL_MAX {
             let sent = clock::since_boot();
             let exchange = session.perform(0, verb);
             let took = clock::since_boot().saturating_sub(sent);
-            if let Some(failure) = Failure::of_answer(verb, &exchange.answer, session.name()) {
+            if let Some(failure) = Failure::from_answer(verb, &exchange.answer, session.name()) {
                 return Err(failure);
             }
             samples.push(took);
         }
         samples.sort_unstable();
         let watched = clock::since_boot().saturating_sub(begin);
-        std::thread::sleep(WATCHED_MIN.saturating_sub(watched));
+        std::thread::sleep(PROBE_TIME_MIN.saturating_sub(watched));
         Ok(Self {
             samples,
-            lateness: witness.worst(),
+            lateness: probe.worst(),
         })
     }
 
@@ -76,7 +76,7 @@ impl Latency {
 
     /// Evaluates each profile's inequalities, with the worst measured round trip and timer delay in
     /// place of the profile's assumptions.
-    pub(super) fn carried(&self, modes: &[Mode]) -> Vec<Carried> {
+    pub(super) fn profile_fits(&self, modes: &[Mode]) -> Vec<ProfileFit> {
         let mut list = Vec::new();
         for &mode in modes {
             for profile in Profile::ALL {
@@ -89,7 +89,7 @@ impl Latency {
                     .check(mode)
                     .into_iter()
                     .min_by_key(|inequality| (inequality.holds(), inequality.slack_us()));
-                list.extend(tightest.map(|inequality| Carried {
+                list.extend(tightest.map(|inequality| ProfileFit {
                     profile,
                     mode,
                     tightest: inequality.name,
@@ -116,19 +116,19 @@ impl Latency {
     }
 
     /// Summarises the latencies in one line.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         format!(
             "median {}, 99% within {}, worst of {}: {}; this host's timers were up to {} late",
-            short(self.percentile(50)),
-            short(self.percentile(99)),
+            format_duration(self.percentile(50)),
+            format_duration(self.percentile(99)),
             self.samples.len(),
-            short(self.worst()),
-            short(self.lateness)
+            format_duration(self.worst()),
+            format_duration(self.lateness)
         )
     }
 }
 
-impl Carried {
+impl ProfileFit {
     /// Returns whether all inequalities hold.
     pub(super) const fn holds(&self) -> bool {
         self.slack_us >= 0
@@ -145,16 +145,16 @@ impl Carried {
     }
 
     /// Describes the result in one line.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let (profile, mode) = (self.profile.name(), self.mode.name());
         if self.holds() {
-            let room = short(Duration::from_micros(self.slack_us.unsigned_abs()));
+            let room = format_duration(Duration::from_micros(self.slack_us.unsigned_abs()));
             format!(
                 "{profile} ({mode}): yes, with {room} to spare in {}",
                 self.tightest
             )
         } else {
-            let over = short(Duration::from_micros(self.slack_us.unsigned_abs()));
+            let over = format_duration(Duration::from_micros(self.slack_us.unsigned_abs()));
             format!(
                 "{profile} ({mode}): no, {} is missed by {over}",
                 self.tightest
@@ -163,7 +163,7 @@ impl Carried {
     }
 }
 
-fn short(span: Duration) -> String {
+fn format_duration(span: Duration) -> String {
     if span < Duration::from_millis(10) {
         format!("{} us", span.as_micros())
     } else {
@@ -192,37 +192,35 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_carries_slow_times_only() {
-        let carries = |millis| -> Vec<&str> {
+    fn slow_disk_supports_only_slow_profiles() {
+        let supported = |millis| -> Vec<&str> {
             latency(&[millis])
-                .carried(&[Mode::Persistent])
+                .profile_fits(&[Mode::Persistent])
                 .iter()
-                .filter(|carried| carried.holds())
-                .map(|carried| carried.profile.name())
+                .filter(|fit| fit.holds())
+                .map(|fit| fit.profile.name())
                 .collect()
         };
-        assert_eq!(carries(1), ["classic", "default", "fast"]);
-        assert_eq!(carries(20), ["classic", "default"]);
-        assert_eq!(carries(60), ["classic"]);
-        assert_eq!(carries(2000), [""; 0]);
+        assert_eq!(supported(1), ["classic", "default", "fast"]);
+        assert_eq!(supported(20), ["classic", "default"]);
+        assert_eq!(supported(60), ["classic"]);
+        assert_eq!(supported(2000), [""; 0]);
     }
 
     #[test]
-    fn a_host_whose_timers_are_late_carries_slow_times_only() {
-        let carries = |lateness| {
+    fn host_with_late_timers_supports_only_slow_profiles() {
+        let supported = |lateness| {
             let host = Latency {
                 lateness: Duration::from_millis(lateness),
                 ..latency(&[1])
             };
-            let carried = host.carried(&[Mode::Persistent]);
-            let carried = carried.iter().filter(|carried| carried.holds());
-            carried
-                .map(|carried| carried.profile.name())
-                .collect::<Vec<_>>()
+            let fit = host.profile_fits(&[Mode::Persistent]);
+            let fit = fit.iter().filter(|fit| fit.holds());
+            fit.map(|fit| fit.profile.name()).collect::<Vec<_>>()
         };
-        assert_eq!(carries(1), ["classic", "default", "fast"]);
-        assert_eq!(carries(50), ["classic", "default"]);
-        assert_eq!(carries(400), ["classic"]);
-        assert_eq!(carries(5000), [""; 0]);
+        assert_eq!(supported(1), ["classic", "default", "fast"]);
+        assert_eq!(supported(50), ["classic", "default"]);
+        assert_eq!(supported(400), ["classic"]);
+        assert_eq!(supported(5000), [""; 0]);
     }
 }

@@ -5,28 +5,28 @@
 //! reservation rules. Anything untested is *not proven*, and a disk is *fit* only if everything was
 //! tested.
 
+mod block_device;
 mod blocks;
 mod boot;
 mod cache;
 mod host;
+mod io_outcome;
 mod key_lists;
 mod keys;
 mod latency;
-mod moved;
-mod node;
 mod pair;
 mod point;
 mod provider;
+mod read_only;
 mod remote;
 mod second;
-mod survey;
 mod trial;
 
 pub(super) use remote::serve;
 
 use super::aptpl::Aptpl as AptplBit;
 use super::condition::Condition;
-use super::session::{About, DiskArg, Met, Session};
+use super::session::{DiskArg, DiskInfo, PathAttention, Session};
 use super::{capabilities, temporary_key, view};
 use crate::Context;
 use crate::audit;
@@ -36,18 +36,18 @@ use crate::output::{BAD, GOOD, Report, STRONG, WARN};
 use crate::words::quoted;
 use cache::Cache;
 use host::Local;
-use latency::{Carried, Latency};
+use latency::{Latency, ProfileFit};
 use pair::Validation;
 use point::{Answer, Point, Verdict};
 use quorum::block::content;
 use quorum_core::arbitration::Mode;
+use read_only::Aptpl;
 use remote::Remote;
 use scsi::disk::Way;
 use scsi::reservation::{Capabilities, ReservationType, Support, Verb};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;
-use survey::Aptpl;
 use trial::{Findings, Second, Trial};
 
 /// `qctl disk check`.
@@ -119,11 +119,11 @@ impl Args {
         if self.cleanup {
             return clean_up(&mut session, &interrupts, context);
         }
-        let mut check = Check::survey(&mut session)?;
+        let mut check = Check::read_only(&mut session)?;
         let before = Condition::read(&mut session);
         if self.after_power_cycle {
             interrupts.arm();
-            check.look_for_mark(&mut session)?;
+            check.verify_mark(&mut session)?;
         }
         if self.destructive {
             self.refuse_in_use(&mut session, &check)?;
@@ -131,7 +131,7 @@ impl Args {
                 self.trial(&mut session, second.as_mut(), &check, &interrupts, context)?;
             check.was_tried = true;
             check.points.extend(findings.points);
-            check.met.extend(findings.met);
+            check.attentions.extend(findings.attentions);
             check.types = findings.types;
             check.validation = findings.validation;
         } else {
@@ -144,7 +144,7 @@ impl Args {
                 .because("it takes --destructive, and a second nexus"),
             );
         }
-        if self.leave_mark && !interrupts.came() {
+        if self.leave_mark && !interrupts.is_interrupted() {
             let mark = trial::leave_mark(&mut session)?;
             check.remarks.push(format!(
                 "the mark {mark} is registered and holds; power-cycle the target, then run \
@@ -155,11 +155,13 @@ impl Args {
         if self.destructive || self.after_power_cycle {
             check.audit = Some(audit(&mut session, "CHECK", &before));
         }
-        let verdict = Verdict::over(&check.points);
+        let verdict = Verdict::from_points(&check.points);
         context.output.report(&check)?;
         Ok(match verdict {
             Verdict::Unfit => Exit::No,
-            Verdict::Fit | Verdict::NotProven if self.destructive && interrupts.came() => {
+            Verdict::Fit | Verdict::NotProven
+                if self.destructive && interrupts.is_interrupted() =>
+            {
                 Exit::Aborted
             }
             Verdict::Fit | Verdict::NotProven => Exit::Done,
@@ -180,7 +182,7 @@ impl Args {
             (second.as_deref()).is_some_and(|second| second::is_one_initiator(session, second));
         let first = Local::new(session, lba)?;
         if content::is_written(&first.original) && !self.scratch {
-            return Err(carries(first.session.name(), content::UNKNOWN));
+            return Err(has_content_error(first.session.name(), content::UNKNOWN));
         }
         let Some(destination) = &self.with else {
             let mut local = second.map(|second| Local::new(second, lba)).transpose()?;
@@ -190,7 +192,14 @@ impl Args {
                 one_initiator,
             });
             interrupts.arm();
-            return Ok(Trial::new(first, second, interrupts, check.can, !self.no_abort).run());
+            return Ok(Trial::new(
+                first,
+                second,
+                interrupts,
+                check.capabilities,
+                !self.no_abort,
+            )
+            .run());
         };
         let (mut remote, description) =
             Remote::open(destination, self.second.as_deref(), &first, context)?;
@@ -200,7 +209,14 @@ impl Args {
             one_initiator,
         };
         interrupts.arm();
-        let findings = Trial::new(first, Some(second), interrupts, check.can, !self.no_abort).run();
+        let findings = Trial::new(
+            first,
+            Some(second),
+            interrupts,
+            check.capabilities,
+            !self.no_abort,
+        )
+        .run();
         if remote.is_lost() {
             // Tests that failed because of the lost connection prove nothing about the disk.
             return Err(Failure::new(
@@ -223,8 +239,8 @@ impl Args {
             return Ok(None);
         }
         let Some(name) = &self.second else {
-            let by_itself = self.destructive && first.disk.paths[0].way == Way::Iscsi;
-            let second = by_itself.then(|| second::over_iscsi(first, &self.disk, context));
+            let is_automatic = self.destructive && first.disk.paths[0].way == Way::Iscsi;
+            let second = is_automatic.then(|| second::over_iscsi(first, &self.disk, context));
             return second.transpose();
         };
         let arg = DiskArg {
@@ -232,7 +248,7 @@ impl Args {
             ..self.disk.clone()
         };
         let second = Session::open(&arg, context)?;
-        second::refuse_other(first, &second)?;
+        second::validate_pair(first, &second)?;
         Ok(Some(second))
     }
 
@@ -254,7 +270,7 @@ impl Args {
                 "find out whose disk it is; a LUN reset ends the reservation",
             ));
         }
-        if check.can.persistent == Support::Yes {
+        if check.capabilities.persistent == Support::Yes {
             let state = session.read()?.state;
             let keys: Vec<_> = state.registrations.iter().map(|entry| entry.key).collect();
             if !keys.is_empty() || state.reservation.is_some() {
@@ -263,7 +279,7 @@ impl Args {
                     format!(
                         "{disk} is not tried out: somebody uses it; registered: {}; reservation: {}",
                         crate::args::list(&keys),
-                        view::reservation_words(state.reservation.as_ref())
+                        view::describe_reservation(state.reservation.as_ref())
                     ),
                     format!(
                         "qctl disk show {0}   (who); keys of a killed check go with \
@@ -275,7 +291,7 @@ impl Args {
         }
         match &check.content {
             Ok(found) if found.is_empty() || self.scratch => Ok(()),
-            Ok(found) => Err(carries(&disk, &found.join(", "))),
+            Ok(found) => Err(has_content_error(&disk, &found.join(", "))),
             Err(_) if self.scratch => Ok(()),
             Err(why) => Err(Failure::new(
                 Exit::Unsafe,
@@ -307,7 +323,7 @@ impl Args {
 }
 
 /// Returns the error for a disk that has content.
-fn carries(disk: &str, what: &str) -> Failure {
+fn has_content_error(disk: &str, what: &str) -> Failure {
     Failure::new(
         Exit::Unsafe,
         format!("{disk} is not tried out: it carries {what}"),
@@ -324,7 +340,7 @@ fn clean_up(
     let condition = Condition::of_reading(session.read()?);
     let before = condition
         .reading()
-        .map_or_else(Vec::new, |reading| keys::ours(&reading.state));
+        .map_or_else(Vec::new, |reading| keys::test_keys(&reading.state));
     let left = if before.is_empty() {
         Vec::new()
     } else {
@@ -358,8 +374,8 @@ fn audit(session: &mut Session, verb: &str, before: &Condition) -> audit::Event 
 
 /// The results of a check.
 struct Check {
-    about: About,
-    can: Capabilities,
+    about: DiskInfo,
+    capabilities: Capabilities,
     aptpl: Aptpl,
     points: Vec<Point>,
     quirks: Vec<String>,
@@ -367,9 +383,9 @@ struct Check {
     content: Result<Vec<&'static str>, String>,
     cache: Cache,
     latency: Latency,
-    carried: Vec<Carried>,
+    profiles: Vec<ProfileFit>,
     remarks: Vec<String>,
-    met: Vec<Met>,
+    attentions: Vec<PathAttention>,
     /// Whether the destructive tests ran.
     was_tried: bool,
     /// The reservation types that were tested.
@@ -382,8 +398,8 @@ struct Check {
 
 impl Check {
     /// Runs the read-only tier.
-    fn survey(session: &mut Session) -> Result<Self, Failure> {
-        let (can, mut met) = session.capabilities()?;
+    fn read_only(session: &mut Session) -> Result<Self, Failure> {
+        let (can, mut attentions) = session.capabilities()?;
         let (verb, modes): (Verb, &[Mode]) = match (can.persistent, can.spc2) {
             (Support::No, _) => (Verb::TestUnitReady, &[Mode::Spc2]),
             (Support::Yes | Support::Unknown, Support::Yes) => {
@@ -394,25 +410,26 @@ impl Check {
             }
         };
         let latency = Latency::measure(session, &verb)?;
-        let ends = blocks::Ends::read(session, &mut met).map_err(|moved| moved.words());
+        let ends =
+            blocks::Ends::read(session, &mut attentions).map_err(|outcome| outcome.describe());
         let dangers = boot::Host::real().dangers(
             &session.disk,
             &boot::nodes(&session.disk),
             ends.as_ref().map_or(&[], |ends| &ends.head),
         );
-        let mut points = survey::points(session, &can);
+        let mut points = read_only::points(session, &can);
         if can.persistent == Support::Yes {
             points.extend(key_lists::compare(session));
         }
-        let carried = latency.carried(modes);
-        let slow = !carried.iter().any(Carried::holds);
+        let fit = latency.profile_fits(modes);
+        let slow = !fit.iter().any(ProfileFit::holds);
         points.push(
             Point::new(
                 "fast-enough",
                 "its slowest answer leaves room for the times of a profile",
                 if slow { Answer::Failed } else { Answer::Passed },
             )
-            .because(latency.words()),
+            .because(latency.describe()),
         );
         let mut remarks = session.disk.remarks.clone();
         remarks.extend(provider::note(&session.disk.identity));
@@ -420,15 +437,15 @@ impl Check {
             about: session.about(),
             aptpl: Aptpl::declared(&can),
             points,
-            quirks: survey::quirks(&can),
+            quirks: read_only::quirks(&can),
             dangers,
             content: ends.map(|ends| ends.content()),
             cache: Cache::read(session),
-            carried,
+            profiles: fit,
             latency,
             remarks,
-            met,
-            can,
+            attentions,
+            capabilities: can,
             was_tried: false,
             types: Vec::new(),
             validation: None,
@@ -478,10 +495,10 @@ impl Check {
 
     /// Checks that the mark left before the power cycle is still registered and holds the
     /// reservation.
-    fn look_for_mark(&mut self, session: &mut Session) -> Result<(), Failure> {
+    fn verify_mark(&mut self, session: &mut Session) -> Result<(), Failure> {
         let claim = "the mark of the run before the power cycle is registered and holds";
         let state = session.read()?.state;
-        let mark = keys::ours(&state)
+        let mark = keys::test_keys(&state)
             .into_iter()
             .find(|key| temporary_key::is_mark(*key));
         let point = match mark {
@@ -496,7 +513,7 @@ impl Check {
             ),
         };
         self.points.push(point);
-        let left = keys::clean_up(session, self.can.aptpl_active == Support::Yes)?;
+        let left = keys::clean_up(session, self.capabilities.aptpl_active == Support::Yes)?;
         if !left.is_empty() {
             self.remarks
                 .push(format!("not removed: {}", crate::args::list(&left)));
@@ -512,14 +529,14 @@ impl Report for Check {
 
     fn json(&self) -> Value {
         let points: Vec<Value> = self.points.iter().map(Point::json).collect();
-        let carried: Vec<Value> = self.carried.iter().map(Carried::json).collect();
+        let fit: Vec<Value> = self.profiles.iter().map(ProfileFit::json).collect();
         let (content, unreadable) = match &self.content {
             Ok(found) => (json!(found), Value::Null),
             Err(why) => (Value::Null, json!(why)),
         };
         json!({
-            "disk": view::about_json(&self.about),
-            "verdict": Verdict::over(&self.points).name(),
+            "disk": view::disk_json(&self.about),
+            "verdict": Verdict::from_points(&self.points).name(),
             "conclusion": self.conclusion(),
             "passed": point::count(&self.points, Answer::Passed),
             "failed": point::count(&self.points, Answer::Failed),
@@ -534,20 +551,20 @@ impl Report for Check {
             "content_unreadable": unreadable,
             "cache": self.cache.json(),
             "latency": self.latency.json(),
-            "profiles": carried,
-            "capabilities": capabilities::json(&self.can),
+            "profiles": fit,
+            "capabilities": capabilities::json(&self.capabilities),
             "remarks": self.remarks,
-            "attentions": view::met_json(&self.met),
+            "attentions": view::attentions_json(&self.attentions),
             "audit": self.audit.as_ref().map(audit::Event::summary),
         })
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        view::about_text(page, &self.about)?;
+        view::disk_text(page, &self.about)?;
         writeln!(
             page,
             "size        {}",
-            view::size_words(&self.about.identity)
+            view::describe_size(&self.about.identity)
         )?;
         if let Some(validation) = &self.validation {
             let revision = self.about.identity.revision.as_deref();
@@ -570,10 +587,10 @@ impl Report for Check {
             }
         }
         writeln!(page, "APTPL       {}", self.aptpl.name())?;
-        writeln!(page, "write cache {}", self.cache.words())?;
-        writeln!(page, "latency     {}", self.latency.words())?;
-        for carried in &self.carried {
-            writeln!(page, "profile     {}", carried.words())?;
+        writeln!(page, "write cache {}", self.cache.describe())?;
+        writeln!(page, "latency     {}", self.latency.describe())?;
+        for fit in &self.profiles {
+            writeln!(page, "profile     {}", fit.describe())?;
         }
         for quirk in &self.quirks {
             writeln!(page, "quirk       {quirk}")?;
@@ -593,7 +610,7 @@ impl Report for Check {
         for remark in &self.remarks {
             writeln!(page, "note        {remark}")?;
         }
-        let verdict = match Verdict::over(&self.points) {
+        let verdict = match Verdict::from_points(&self.points) {
             Verdict::Fit => format!("{GOOD}fit{GOOD:#}"),
             Verdict::Unfit => format!("{BAD}UNFIT{BAD:#}"),
             Verdict::NotProven => format!("{WARN}not proven{WARN:#}"),
@@ -611,7 +628,7 @@ impl Report for Check {
 
 /// The result of `--cleanup`.
 struct Cleaned {
-    about: About,
+    about: DiskInfo,
     removed: Vec<String>,
     left: Vec<String>,
     audit: Option<audit::Event>,
@@ -624,7 +641,7 @@ impl Report for Cleaned {
 
     fn json(&self) -> Value {
         json!({
-            "disk": view::about_json(&self.about),
+            "disk": view::disk_json(&self.about),
             "removed": self.removed,
             "left": self.left,
             "audit": self.audit.as_ref().map(audit::Event::summary),

@@ -9,7 +9,7 @@
 
 use super::host::{Command, Description, Host, Request, Status};
 use super::point::{Answer, Point};
-use crate::disk::session::Met;
+use crate::disk::session::PathAttention;
 use crate::interrupt::Interrupts;
 use scsi::reservation::{Key, ReservationType};
 use serde::Serialize;
@@ -28,8 +28,8 @@ const PATHS_REFUSED: (&str, &str) = ("paths-refused", "the other host is refused
 const TAKEOVER: (&str, &str) = ("takeover", "each host takes the disk from the other");
 
 /// The index of each host in [`Pair::hosts`].
-const HERE: usize = 0;
-const THERE: usize = 1;
+const LOCAL: usize = 0;
+const REMOTE: usize = 1;
 
 /// The two hosts during the trial.
 pub(super) struct Pair<'a> {
@@ -39,7 +39,7 @@ pub(super) struct Pair<'a> {
     pub(super) aptpl: bool,
     pub(super) abort: bool,
     pub(super) interrupts: &'a Interrupts,
-    pub(super) met: &'a mut Vec<Met>,
+    pub(super) attentions: &'a mut Vec<PathAttention>,
 }
 
 /// Everything that was tried, in enough detail for the array's vendor.
@@ -96,14 +96,14 @@ impl Pair<'_> {
             key: first.get(),
             aptpl: self.aptpl,
         };
-        self.expect(HERE, &register)?;
-        let seen = self.expect(THERE, &Request::FindKey(first.get()));
+        self.expect(LOCAL, &register)?;
+        let seen = self.expect(REMOTE, &Request::FindKey(first.get()));
         validation.same_disk = Some(seen.clone());
         seen?;
-        self.expect(HERE, &Request::Send(Command::reserve(first, KIND)))?;
-        self.try_writes(HERE, validation);
-        for (host, key, victim) in [(THERE, second, first), (HERE, third, second)] {
-            if self.interrupts.came() {
+        self.expect(LOCAL, &Request::Send(Command::reserve(first, KIND)))?;
+        self.try_writes(LOCAL, validation);
+        for (host, key, victim) in [(REMOTE, second, first), (LOCAL, third, second)] {
+            if self.interrupts.is_interrupted() {
                 return Err("interrupted".to_owned());
             }
             let response = self.hosts[host].ask(&Request::TakeOver {
@@ -112,8 +112,8 @@ impl Pair<'_> {
                 preempt: Command::preempt(key, victim, KIND, self.abort),
             });
             let took_us = response.took_us;
-            let status = response.noted_in(self.met);
-            let error = (status != Status::Done).then(|| status.words());
+            let status = response.into_status(self.attentions);
+            let error = (status != Status::Done).then(|| status.describe());
             validation.takeovers.push(Takeover {
                 host: validation.hosts[host].host.clone(),
                 took_us,
@@ -126,10 +126,10 @@ impl Pair<'_> {
     }
 
     fn expect(&mut self, host: usize, request: &Request) -> Result<(), String> {
-        match self.hosts[host].ask(request).noted_in(self.met) {
+        match self.hosts[host].ask(request).into_status(self.attentions) {
             Status::Done => Ok(()),
             other @ (Status::Conflict(_) | Status::Unsupported(_) | Status::Failed(_)) => {
-                Err(other.words())
+                Err(other.describe())
             }
         }
     }
@@ -140,7 +140,7 @@ impl Pair<'_> {
             let description = &validation.hosts[host];
             for (index, path) in description.paths.iter().enumerate() {
                 let response = self.hosts[host].ask(&Request::Write { path: index });
-                let result = match response.noted_in(self.met) {
+                let result = match response.into_status(self.attentions) {
                     Status::Done => "written".to_owned(),
                     Status::Conflict(_) => "refused".to_owned(),
                     Status::Unsupported(why) | Status::Failed(why) => why,

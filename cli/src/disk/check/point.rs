@@ -78,7 +78,7 @@ impl Point {
 
 impl Verdict {
     /// Returns the verdict for `points`. An empty list is not proven.
-    pub(super) fn over(points: &[Point]) -> Self {
+    pub(super) fn from_points(points: &[Point]) -> Self {
         let any = |answer| points.iter().any(|point| point.answer == answer);
         if any(Answer::Failed) {
             Self::Unfit
@@ -116,12 +116,18 @@ mod tests {
             point(Answer::Failed),
             point(Answer::NotProven),
         );
-        assert_eq!(Verdict::over(&[]), Verdict::NotProven);
-        assert_eq!(Verdict::over(std::slice::from_ref(&passed)), Verdict::Fit);
+        assert_eq!(Verdict::from_points(&[]), Verdict::NotProven);
         assert_eq!(
-            Verdict::over(&[passed.clone(), open.clone()]),
+            Verdict::from_points(std::slice::from_ref(&passed)),
+            Verdict::Fit
+        );
+        assert_eq!(
+            Verdict::from_points(&[passed.clone(), open.clone()]),
             Verdict::NotProven
         );
-        assert_eq!(Verdict::over(&[passed, open, failed]), Verdict::Unfit);
+        assert_eq!(
+            Verdict::from_points(&[passed, open, failed]),
+            Verdict::Unfit
+        );
     }
 }

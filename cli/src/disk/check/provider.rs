@@ -60,14 +60,14 @@ const PROVIDERS: [Provider; 7] = [
 /// Returns the operator's note for this disk model, if there is one.
 pub(super) fn note(identity: &Identity) -> Option<String> {
     let model = identity.model.as_deref()?.to_ascii_lowercase();
-    let is_it = |provider: &&Provider| {
+    let is_match = |provider: &&Provider| {
         let vendor = identity.vendor.as_deref().unwrap_or_default();
         model.starts_with(&provider.model.to_ascii_lowercase())
             && provider
                 .vendor
                 .is_none_or(|own| own.eq_ignore_ascii_case(vendor))
     };
-    let note = PROVIDERS.iter().find(is_it)?.note;
+    let note = PROVIDERS.iter().find(is_match)?.note;
     Some(format!("this is {note} (docs/clouds.md)"))
 }
 

@@ -68,7 +68,7 @@ pub(super) struct Remote {
     ssh: Child,
     lines: Receiver<String>,
     /// Timeout for one request.
-    bound: Duration,
+    timeout: Duration,
 }
 
 impl Remote {
@@ -94,7 +94,7 @@ impl Remote {
             name: name.or(is_url.then(|| session.name())).map(str::to_owned),
             wwid,
             initiator: second::other_name(context),
-            timeout: session.bound(),
+            timeout: session.timeout(),
             lba: local.lba,
         };
         let unreachable = |why: String| {
@@ -108,7 +108,7 @@ impl Remote {
                 ),
             )
         };
-        let bound = session.bound() * COMMANDS_PER_REQUEST;
+        let bound = session.timeout() * COMMANDS_PER_REQUEST;
         let mut remote = Self::start(destination, bound)
             .map_err(|error| unreachable(format!("ssh: {error}")))?;
         let opened: Result<Description, Refusal> = remote
@@ -127,7 +127,7 @@ impl Remote {
         Ok((remote, description))
     }
 
-    fn start(destination: &str, bound: Duration) -> io::Result<Self> {
+    fn start(destination: &str, timeout: Duration) -> io::Result<Self> {
         let mut command = ssh::program()?;
         command.args(SSH_OPTIONS).args(["--", destination, AGENT]);
         die_with_parent(&mut command);
@@ -149,7 +149,7 @@ impl Remote {
             destination: destination.to_owned(),
             ssh,
             lines,
-            bound,
+            timeout,
         })
     }
 
@@ -158,24 +158,24 @@ impl Remote {
     fn exchange<T: DeserializeOwned>(
         &mut self,
         request: &impl Serialize,
-        bound: Duration,
+        timeout: Duration,
     ) -> Result<T, String> {
         let closed = || "the connection is closed".to_owned();
         let mut input = self.ssh.stdin.take().ok_or_else(closed)?;
         let line = serde_json::to_string(request).map_err(|error| error.to_string())?;
         let sent = input.write_all(format!("{line}\n").as_bytes());
         sent.map_err(|_| closed())?;
-        let answer = self
+        let response = self
             .lines
-            .recv_timeout(bound)
+            .recv_timeout(timeout)
             .map_err(|error| match error {
-                mpsc::RecvTimeoutError::Timeout => format!("no answer within {bound:?}"),
+                mpsc::RecvTimeoutError::Timeout => format!("no answer within {timeout:?}"),
                 mpsc::RecvTimeoutError::Disconnected => closed(),
             })?;
-        let answer =
-            serde_json::from_str(&answer).map_err(|error| format!("bad answer: {error}"))?;
+        let response =
+            serde_json::from_str(&response).map_err(|error| format!("bad answer: {error}"))?;
         self.ssh.stdin = Some(input);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns whether a request has failed to reach the other machine.
@@ -186,7 +186,7 @@ impl Remote {
 
 impl Host for Remote {
     fn ask(&mut self, request: &Request) -> Response {
-        let response = self.exchange(request, self.bound);
+        let response = self.exchange(request, self.timeout);
         response.unwrap_or_else(|why| Response::failed(format!("{}: {why}", self.destination)))
     }
 }
@@ -195,7 +195,7 @@ impl Drop for Remote {
     fn drop(&mut self) {
         if self.ssh.stdin.take().is_some() {
             // The agent's output ends when it has cleaned up.
-            let _ended = self.lines.recv_timeout(self.bound);
+            let _ended = self.lines.recv_timeout(self.timeout);
         }
         let _gone = self.ssh.kill();
         let _reaped = self.ssh.wait();
@@ -263,7 +263,7 @@ fn open_disk(open: &Open, context: &mut Context) -> Result<(Session, Description
     if context.global.initiator.is_none() {
         context.global.initiator.clone_from(&open.initiator);
     }
-    let arg: DiskArg = Session::options_of(names.remove(0), open.timeout);
+    let arg: DiskArg = Session::disk_arg(names.remove(0), open.timeout);
     opening::refuse_missing(&arg.disk)?;
     let mut session = Session::open(&arg, context)?;
     capacity::complete(&mut session);

@@ -7,7 +7,7 @@ use scsi::reservation::NexusId;
 use scsi::wire::transport_id::TransportId;
 
 /// The suffix added to this host's initiator name for the second session.
-const ENDING: &str = ":check";
+const NAME_SUFFIX: &str = ":check";
 
 /// Opens a second session under another initiator name. If the target admits only known initiators,
 /// falls back to this host's name. That is still a separate nexus, but not every target treats it
@@ -19,22 +19,22 @@ pub(super) fn over_iscsi(
 ) -> Result<Session, Failure> {
     let name = other_name(context);
     let other = name.and_then(|name| Session::open_as(name, disk, context).ok());
-    if let Some(other) = other.filter(|other| refuse_other(first, other).is_ok()) {
+    if let Some(other) = other.filter(|other| validate_pair(first, other).is_ok()) {
         return Ok(other);
     }
     let second = Session::open(disk, context)?;
-    refuse_other(first, &second)?;
+    validate_pair(first, &second)?;
     Ok(second)
 }
 
 /// Returns the initiator name of the second session.
 pub(super) fn other_name(context: &Context) -> Option<String> {
     let own = context.global.initiator.as_ref();
-    own.map(|own| format!("{own}{ENDING}"))
+    own.map(|own| format!("{own}{NAME_SUFFIX}"))
 }
 
 /// Checks that both sessions reach the same disk through different nexuses.
-pub(super) fn refuse_other(first: &Session, second: &Session) -> Result<(), Failure> {
+pub(super) fn validate_pair(first: &Session, second: &Session) -> Result<(), Failure> {
     let (ours, theirs) = (&first.disk.identity.wwid, &second.disk.identity.wwid);
     let name = second.name();
     if ours.is_none() || ours != theirs {

@@ -9,7 +9,7 @@ use super::host::{Command, Description, Host, Local, Request, Status};
 use super::pair::{self, Pair, Validation};
 use super::point::{Answer as Verdict, Point};
 use super::{blocks, key_lists, keys};
-use crate::disk::session::{Met, Session};
+use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
 use crate::exit::Failure;
 use crate::interrupt::Interrupts;
@@ -100,14 +100,14 @@ const ONE_INITIATOR: &str = "both sessions have this host's initiator name, and 
      the initiator in that has `:check` behind this host's name, or name another path with --second";
 
 /// Returns whether the named test needs two nexuses.
-fn takes_two(name: &str) -> bool {
+fn needs_two_nexuses(name: &str) -> bool {
     let mut rules = PERSISTENT.iter().chain(&SPC2);
     rules.any(|(known, _, needs_two)| *known == name && *needs_two)
 }
 
 /// The nexus that performs a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Who {
+enum Side {
     /// The nexus of the disk named on the command line.
     First,
     /// The second nexus.
@@ -127,7 +127,7 @@ pub(super) struct Second<'a> {
 /// The results of a trial.
 pub(super) struct Findings {
     pub(super) points: Vec<Point>,
-    pub(super) met: Vec<Met>,
+    pub(super) attentions: Vec<PathAttention>,
     /// The reservation types under which a write was tried.
     pub(super) types: Vec<ReservationType>,
     pub(super) validation: Option<Validation>,
@@ -138,16 +138,16 @@ pub(super) struct Trial<'a> {
     first: Local<'a>,
     second: Option<Second<'a>>,
     interrupts: &'a Interrupts,
-    can: Capabilities,
+    capabilities: Capabilities,
     abort: bool,
     points: Vec<Point>,
     types: Vec<ReservationType>,
     /// The test whose failure ended the trial.
     halted_by: Option<&'static str>,
     /// The error, if the disk's state could not be read between tests.
-    unread: Option<String>,
+    read_error: Option<String>,
     /// The unit attentions observed so far.
-    met: Vec<Met>,
+    attentions: Vec<PathAttention>,
 }
 
 /// Stops the trial after a test failed or could not run, because later tests would prove nothing.
@@ -166,36 +166,36 @@ impl<'a> Trial<'a> {
             second,
             halted_by: None,
             interrupts,
-            can,
+            capabilities: can,
             abort,
             points: Vec::new(),
             types: Vec::new(),
-            unread: None,
-            met: Vec::new(),
+            read_error: None,
+            attentions: Vec::new(),
         }
     }
 
     /// Runs all tests, cleans up, and verifies that the disk is unchanged.
     pub(super) fn run(mut self) -> Findings {
         let mut validation = None;
-        if self.can.persistent == Support::Yes {
+        if self.capabilities.persistent == Support::Yes {
             validation = self.between_machines();
             // The failure behind a halt is already recorded in the results.
             let _halted: Result<(), Halt> = self.persistent();
-            self.fill(&PERSISTENT);
+            self.mark_untested(&PERSISTENT);
             // Keys left after a halt would distort the SPC-2 tests.
             let _left: Vec<String> = self.remove_keys();
         }
-        if self.can.spc2 == Support::Yes {
+        if self.capabilities.spc2 == Support::Yes {
             let _halted: Result<(), Halt> = self.spc2();
-            self.fill(&SPC2);
+            self.mark_untested(&SPC2);
         }
-        self.as_before();
+        self.verify_unchanged();
         self.types.sort_unstable();
         self.types.dedup();
         Findings {
             points: self.points,
-            met: self.met,
+            attentions: self.attentions,
             types: self.types,
             validation,
         }
@@ -225,7 +225,7 @@ impl<'a> Trial<'a> {
             aptpl,
             abort,
             interrupts: self.interrupts,
-            met: &mut self.met,
+            attentions: &mut self.attentions,
         };
         let validation = pair.run(hosts);
         self.points.extend(validation.points());
@@ -240,51 +240,51 @@ impl<'a> Trial<'a> {
     }
 
     fn uses_aptpl(&self) -> bool {
-        self.can.aptpl_capable == Support::Yes
+        self.capabilities.aptpl_capable == Support::Yes
     }
 
     fn uses_abort(&self) -> bool {
-        self.abort && self.can.preempt_and_abort != Support::No
+        self.abort && self.capabilities.preempt_and_abort != Support::No
     }
 
     /// Returns the APTPL state before the trial, which the last REGISTER restores.
     fn had_aptpl(&self) -> bool {
-        self.can.aptpl_active == Support::Yes
+        self.capabilities.aptpl_active == Support::Yes
     }
 
     fn persistent(&mut self) -> Result<(), Halt> {
         use ReservationType::{WriteExclusive, WriteExclusiveRegistrantsOnly};
-        use Who::{First, Second};
+        use Side::{First, Second};
         let key = temporary_key::fresh(&self.state()?);
         let aptpl = self.uses_aptpl();
-        self.done("register", First, Command::register(None, Some(key), aptpl))?;
+        self.expect_success("register", First, Command::register(None, Some(key), aptpl))?;
         let registered = self.state()?.has_key(key);
         self.points.extend(key_lists::compare(self.first.session));
-        self.rule("register", registered, "the key does not read back")?;
+        self.record_result("register", registered, "the key does not read back")?;
         if aptpl {
             self.aptpl_is_active();
         }
         let reserve = Command::reserve;
-        self.done("reserve", First, reserve(key, WriteExclusive))?;
+        self.expect_success("reserve", First, reserve(key, WriteExclusive))?;
         let held = self.holds(key, WriteExclusive)?;
-        self.rule("reserve", held, "the reservation does not read back")?;
+        self.record_result("reserve", held, "the reservation does not read back")?;
         self.types.push(WriteExclusive);
-        self.writes("holder-writes", First, true)?;
+        self.test_write("holder-writes", First, true)?;
         let other = if self.second.is_some() {
-            self.writes("stranger-refused", Second, false)?;
-            self.reads("stranger-reads");
+            self.test_write("stranger-refused", Second, false)?;
+            self.test_read("stranger-reads");
             let other = temporary_key::fresh(&self.state()?);
             let verb = Command::register(None, Some(other), aptpl);
-            self.done("second-registers", Second, verb)?;
+            self.expect_success("second-registers", Second, verb)?;
             let registered = self.state()?.has_key(other);
-            self.rule("second-registers", registered, "the key does not read back")?;
-            self.writes("registrant-refused", Second, false)?;
+            self.record_result("second-registers", registered, "the key does not read back")?;
+            self.test_write("registrant-refused", Second, false)?;
             let kind = WriteExclusive;
-            self.done("registrants-only", First, Command::release(key, kind))?;
+            self.expect_success("registrants-only", First, Command::release(key, kind))?;
             let verb = reserve(key, WriteExclusiveRegistrantsOnly);
-            self.done("registrants-only", First, verb)?;
+            self.expect_success("registrants-only", First, verb)?;
             self.types.push(WriteExclusiveRegistrantsOnly);
-            self.writes("registrants-only", Second, true)?;
+            self.test_write("registrants-only", Second, true)?;
             Some(other)
         } else {
             None
@@ -293,29 +293,34 @@ impl<'a> Trial<'a> {
             .state()?
             .reservation
             .map_or(WriteExclusive, |held| held.kind);
-        self.reset_keeps(key, kind)?;
+        self.test_reset(key, kind)?;
         if let Some(other) = other {
-            let other = self.removes(key, other, kind)?;
-            self.takeovers(key, other, kind)?;
+            let other = self.test_key_removal(key, other, kind)?;
+            self.test_takeovers(key, other, kind)?;
         }
-        self.unregisters()
+        self.test_unregister()
     }
 
     /// Tests that PREEMPT removes a registrant's key, as an owner does to every challenger. If a
     /// target returns GOOD but keeps the key, the challenger sees it survive and deposes a healthy
     /// owner. Returns the second nexus's new key.
-    fn removes(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<Key, Halt> {
+    fn test_key_removal(
+        &mut self,
+        key: Key,
+        other: Key,
+        kind: ReservationType,
+    ) -> Result<Key, Halt> {
         const NAME: &str = "preempt-removes";
         let preempt = Command::preempt(key, other, kind, false);
-        self.done(NAME, Who::First, preempt)?;
+        self.expect_success(NAME, Side::First, preempt)?;
         let removed = !self.state()?.has_key(other);
         let why = "it was answered GOOD, and the key is still registered: no owner could defend this disk";
-        self.rule(NAME, removed, why)?;
+        self.record_result(NAME, removed, why)?;
         let again = temporary_key::fresh(&self.state()?);
         let aptpl = self.uses_aptpl();
-        self.done(
+        self.expect_success(
             "preempt-takes",
-            Who::Second,
+            Side::Second,
             Command::register(None, Some(again), aptpl),
         )?;
         Ok(again)
@@ -323,16 +328,16 @@ impl<'a> Trial<'a> {
 
     /// Tests a takeover by the second nexus with PREEMPT, and back by the first with PREEMPT AND
     /// ABORT.
-    fn takeovers(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<(), Halt> {
-        use Who::{First, Second};
+    fn test_takeovers(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<(), Halt> {
+        use Side::{First, Second};
         let preempt = |key, victim, abort| Command::preempt(key, victim, kind, abort);
-        self.done("preempt-takes", Second, preempt(other, key, false))?;
+        self.expect_success("preempt-takes", Second, preempt(other, key, false))?;
         let took = self.holds(other, kind)? && !self.state()?.has_key(key);
-        self.rule("preempt-takes", took, "the second nexus does not hold")?;
-        self.writes("preempted-refused", First, false)?;
+        self.record_result("preempt-takes", took, "the second nexus does not hold")?;
+        self.test_write("preempted-refused", First, false)?;
         let old = Command::register(Some(key), Some(key), self.uses_aptpl());
         let refused = matches!(self.act(First, old), Status::Conflict(_));
-        self.rule(
+        self.record_result(
             "old-key-refused",
             refused,
             "REGISTER with the old key was not refused",
@@ -341,92 +346,94 @@ impl<'a> Trial<'a> {
             return Ok(());
         }
         let again = temporary_key::fresh(&self.state()?);
-        self.done(
+        self.expect_success(
             "abort-takes",
             First,
             Command::register(None, Some(again), self.uses_aptpl()),
         )?;
-        self.done("abort-takes", First, preempt(again, other, true))?;
+        self.expect_success("abort-takes", First, preempt(again, other, true))?;
         let took = self.holds(again, kind)?;
-        self.rule("abort-takes", took, "the first nexus does not hold")
+        self.record_result("abort-takes", took, "the first nexus does not hold")
     }
 
-    fn unregisters(&mut self) -> Result<(), Halt> {
+    fn test_unregister(&mut self) -> Result<(), Halt> {
         let aptpl = self.had_aptpl();
-        for who in [Who::First, Who::Second] {
-            if who == Who::First || self.second.is_some() {
-                let status = self.ask(who, &Request::Unregister { aptpl });
+        for side in [Side::First, Side::Second] {
+            if side == Side::First || self.second.is_some() {
+                let status = self.ask(side, &Request::Unregister { aptpl });
                 if status != Status::Done {
-                    return self.rule("unregister", false, &status.words());
+                    return self.record_result("unregister", false, &status.describe());
                 }
             }
         }
-        let left = keys::ours(&self.state()?);
-        self.rule("unregister", left.is_empty(), "a key is still registered")
+        let left = keys::test_keys(&self.state()?);
+        self.record_result("unregister", left.is_empty(), "a key is still registered")
     }
 
-    fn reset_keeps(&mut self, key: Key, kind: ReservationType) -> Result<(), Halt> {
-        match self.act(Who::First, Command::LunReset) {
+    fn test_reset(&mut self, key: Key, kind: ReservationType) -> Result<(), Halt> {
+        match self.act(Side::First, Command::LunReset) {
             Status::Done => {
                 let kept = self.holds(key, kind)?;
-                self.rule("reset-keeps", kept, "the reservation is gone")
+                self.record_result("reset-keeps", kept, "the reservation is gone")
             }
             Status::Unsupported(_) => Ok(()),
-            Status::Conflict(why) | Status::Failed(why) => self.rule("reset-keeps", false, &why),
+            Status::Conflict(why) | Status::Failed(why) => {
+                self.record_result("reset-keeps", false, &why)
+            }
         }
     }
 
     fn spc2(&mut self) -> Result<(), Halt> {
-        use Who::{First, Second};
-        self.done("spc2-reserve", First, Command::Spc2Reserve)?;
-        self.rule("spc2-reserve", true, "")?;
+        use Side::{First, Second};
+        self.expect_success("spc2-reserve", First, Command::Spc2Reserve)?;
+        self.record_result("spc2-reserve", true, "")?;
         if self.second.is_some() {
             let shut = |status: Status| matches!(status, Status::Conflict(_));
             let excluded = shut(self.act(Second, Command::TestUnitReady));
-            self.rule(
+            self.record_result(
                 "spc2-excludes",
                 excluded,
                 "TEST UNIT READY was answered GOOD there",
             )?;
             if self.act(Second, Command::LunReset) == Status::Done {
                 let open = !shut(self.act(Second, Command::TestUnitReady));
-                self.rule(
+                self.record_result(
                     "spc2-reset-opens",
                     open,
                     "the other nexus is still shut out",
                 )?;
             }
         }
-        self.done("spc2-release", First, Command::Spc2Release)?;
-        self.rule("spc2-release", true, "")
+        self.expect_success("spc2-release", First, Command::Spc2Release)?;
+        self.record_result("spc2-release", true, "")
     }
 
     /// Verifies, by reading both again, that no test key remains and that the block is unchanged.
-    fn as_before(&mut self) {
+    fn verify_unchanged(&mut self) {
         let claim = "no key of this check is left, and the bytes are the same";
-        let mut wrong = Vec::new();
-        if self.can.spc2 == Support::Yes {
+        let mut errors = Vec::new();
+        if self.capabilities.spc2 == Support::Yes {
             self.first.session.perform(0, &Verb::Spc2Release);
         }
-        if self.can.persistent == Support::Yes {
-            wrong.extend(self.remove_keys());
+        if self.capabilities.persistent == Support::Yes {
+            errors.extend(self.remove_keys());
         }
         let lba = self.first.lba;
-        match blocks::read(self.first.session, 0, lba, 1, &mut self.met) {
+        match blocks::read(self.first.session, 0, lba, 1, &mut self.attentions) {
             Ok(bytes) if bytes == self.first.original => {}
-            Ok(_) => wrong.push(format!("block {lba} reads differently")),
-            Err(moved) => wrong.push(moved.words()),
+            Ok(_) => errors.push(format!("block {lba} reads differently")),
+            Err(outcome) => errors.push(outcome.describe()),
         }
-        let answer = if wrong.is_empty() {
+        let answer = if errors.is_empty() {
             Verdict::Passed
         } else {
             Verdict::Failed
         };
         let mut point = Point::new("as-before", claim, answer);
-        if !wrong.is_empty() {
+        if !errors.is_empty() {
             point = point.because(format!(
                 "{}; `qctl disk check --cleanup` removes keys",
-                wrong.join("; ")
+                errors.join("; ")
             ));
         }
         self.points.push(point);
@@ -434,18 +441,18 @@ impl<'a> Trial<'a> {
 
     /// Removes all test keys from both nexuses, and returns any errors.
     fn remove_keys(&mut self) -> Vec<String> {
-        let mut wrong = Vec::new();
+        let mut errors = Vec::new();
         let aptpl = self.had_aptpl();
         if self.second.is_some() {
-            let status = self.ask(Who::Second, &Request::Unregister { aptpl });
-            wrong.extend((status != Status::Done).then(|| status.words()));
+            let status = self.ask(Side::Second, &Request::Unregister { aptpl });
+            errors.extend((status != Status::Done).then(|| status.describe()));
         }
         match keys::clean_up(self.first.session, aptpl) {
             Ok(left) if left.is_empty() => {}
-            Ok(left) => wrong.push(format!("left: {}", crate::args::list(&left))),
-            Err(failure) => wrong.push(failure.message),
+            Ok(left) => errors.push(format!("left: {}", crate::args::list(&left))),
+            Err(failure) => errors.push(failure.message),
         }
-        wrong
+        errors
     }
 
     fn aptpl_is_active(&mut self) {
@@ -464,61 +471,66 @@ impl<'a> Trial<'a> {
     }
 
     /// Tests that rewriting the block succeeds if `allowed`, and otherwise fails with a conflict.
-    fn writes(&mut self, name: &'static str, who: Who, allowed: bool) -> Result<(), Halt> {
-        let status = self.ask(who, &Request::Write { path: 0 });
+    fn test_write(&mut self, name: &'static str, side: Side, allowed: bool) -> Result<(), Halt> {
+        let status = self.ask(side, &Request::Write { path: 0 });
         let holds = if allowed {
             status == Status::Done
         } else {
             matches!(status, Status::Conflict(_))
         };
-        self.rule(name, holds, &status.words())
+        self.record_result(name, holds, &status.describe())
     }
 
     /// Tests that the second nexus can read. A target that refuses is overly strict, but not
     /// unsafe.
-    fn reads(&mut self, name: &'static str) {
-        let status = self.ask(Who::Second, &Request::Read);
+    fn test_read(&mut self, name: &'static str) {
+        let status = self.ask(Side::Second, &Request::Read);
         if status == Status::Done {
             self.add(name, Verdict::Passed, None);
         } else {
-            self.add(name, Verdict::Failed, Some(status.words()));
+            self.add(name, Verdict::Failed, Some(status.describe()));
         }
     }
 
     /// Sends `command`, and fails the test `name` unless it succeeds.
-    fn done(&mut self, name: &'static str, who: Who, command: Command) -> Result<(), Halt> {
-        if self.interrupts.came() {
+    fn expect_success(
+        &mut self,
+        name: &'static str,
+        side: Side,
+        command: Command,
+    ) -> Result<(), Halt> {
+        if self.interrupts.is_interrupted() {
             return Err(Halt);
         }
-        match self.act(who, command) {
+        match self.act(side, command) {
             Status::Done => Ok(()),
             Status::Conflict(why) | Status::Unsupported(why) | Status::Failed(why) => {
-                self.rule(name, false, &why)
+                self.record_result(name, false, &why)
             }
         }
     }
 
-    fn act(&mut self, who: Who, command: Command) -> Status {
-        self.ask(who, &Request::Send(command))
+    fn act(&mut self, side: Side, command: Command) -> Status {
+        self.ask(side, &Request::Send(command))
     }
 
-    fn ask(&mut self, who: Who, request: &Request) -> Status {
-        let response = match (who, &mut self.second) {
-            (Who::First, _) => self.first.ask(request),
-            (Who::Second, Some(second)) => second.host.ask(request),
-            (Who::Second, None) => unreachable!("asked only where there is a second nexus"),
+    fn ask(&mut self, side: Side, request: &Request) -> Status {
+        let response = match (side, &mut self.second) {
+            (Side::First, _) => self.first.ask(request),
+            (Side::Second, Some(second)) => second.host.ask(request),
+            (Side::Second, None) => unreachable!("asked only where there is a second nexus"),
         };
-        response.noted_in(&mut self.met)
+        response.into_status(&mut self.attentions)
     }
 
     fn state(&mut self) -> Result<PersistentState, Halt> {
         match self.first.session.read() {
             Ok(mut reading) => {
-                self.met.append(&mut reading.met);
+                self.attentions.append(&mut reading.attentions);
                 Ok(reading.state)
             }
             Err(failure) => {
-                self.unread = Some(failure.message);
+                self.read_error = Some(failure.message);
                 Err(Halt)
             }
         }
@@ -530,7 +542,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Records a test result. A failure halts the trial.
-    fn rule(&mut self, name: &'static str, holds: bool, why: &str) -> Result<(), Halt> {
+    fn record_result(&mut self, name: &'static str, holds: bool, why: &str) -> Result<(), Halt> {
         if holds {
             self.add(name, Verdict::Passed, None);
             return Ok(());
@@ -540,7 +552,7 @@ impl<'a> Trial<'a> {
             .second
             .as_ref()
             .is_some_and(|second| second.one_initiator);
-        if one_initiator && takes_two(name) {
+        if one_initiator && needs_two_nexuses(name) {
             let why = format!("{why}, but {ONE_INITIATOR}");
             self.add(name, Verdict::NotProven, Some(why));
         } else {
@@ -563,7 +575,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Records every test that was not reached, or whose prerequisites are missing, as not proven.
-    fn fill(&mut self, table: &[(&'static str, &'static str, bool)]) {
+    fn mark_untested(&mut self, table: &[(&'static str, &'static str, bool)]) {
         for (name, claim, needs_two) in table {
             if self.points.iter().any(|point| point.name == *name) {
                 continue;
@@ -572,9 +584,9 @@ impl<'a> Trial<'a> {
                 "it takes a second nexus: --second DISK, or --with HOST".to_owned()
             } else if *name == "abort-takes" && !self.abort {
                 "left out by --no-abort".to_owned()
-            } else if self.interrupts.came() {
+            } else if self.interrupts.is_interrupted() {
                 "interrupted".to_owned()
-            } else if let Some(why) = &self.unread {
+            } else if let Some(why) = &self.read_error {
                 why.clone()
             } else if let Some(rule) = self.halted_by {
                 format!("not tried after {rule}")
@@ -584,27 +596,31 @@ impl<'a> Trial<'a> {
             let point = Point::new(name, claim, Verdict::NotProven).because(why);
             self.points.push(point);
         }
-        self.victim_was_told();
+        self.note_missing_attention();
     }
 
     /// Adds a note if the preempted nexus got no attention. That is unusual, but safety never
     /// depends on attentions.
-    fn victim_was_told(&mut self) {
+    fn note_missing_attention(&mut self) {
         let preempted = self
             .points
             .iter()
             .any(|point| point.name == "preempt-takes" && point.answer == Verdict::Passed);
-        let told = self.met.iter().any(|met| match met.attention.kind() {
-            AttentionKind::RegistrationsPreempted | AttentionKind::ReservationsPreempted => true,
-            AttentionKind::PowerOn
-            | AttentionKind::Reset
-            | AttentionKind::NexusLoss
-            | AttentionKind::ReservationsReleased
-            | AttentionKind::CommandsCleared
-            | AttentionKind::Other => false,
-        });
+        let notified =
+            self.attentions
+                .iter()
+                .any(|observed| match observed.attention.kind() {
+                    AttentionKind::RegistrationsPreempted
+                    | AttentionKind::ReservationsPreempted => true,
+                    AttentionKind::PowerOn
+                    | AttentionKind::Reset
+                    | AttentionKind::NexusLoss
+                    | AttentionKind::ReservationsReleased
+                    | AttentionKind::CommandsCleared
+                    | AttentionKind::Other => false,
+                });
         if preempted
-            && !told
+            && !notified
             && let Some(point) = self
                 .points
                 .iter_mut()

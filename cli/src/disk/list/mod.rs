@@ -6,7 +6,7 @@
 mod privileges;
 mod reservations;
 
-use super::session::About;
+use super::session::DiskInfo;
 use super::view;
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -90,11 +90,11 @@ impl Args {
     /// Prints the disks.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.reservations {
-            let named = self.disks.into_iter().map(|name| About {
+            let named = self.disks.into_iter().map(|name| DiskInfo {
                 name,
                 identity: Identity::default(),
             });
-            let mut disks: Vec<About> = named.collect();
+            let mut disks: Vec<DiskInfo> = named.collect();
             if disks.is_empty() {
                 disks = whole_disks();
             }
@@ -114,13 +114,13 @@ fn disks() -> Vec<Entry> {
 }
 
 /// Returns this host's disks, except those that are paths of a multipath map.
-pub(super) fn whole_disks() -> Vec<About> {
+pub(super) fn whole_disks() -> Vec<DiskInfo> {
     let listed = scsi::linux::list(&Roots::default());
     let paths: BTreeSet<String> = listed.iter().flat_map(|disk| disk.paths.clone()).collect();
     let whole = listed
         .into_iter()
         .filter(|disk| !paths.contains(&disk.node));
-    let about = |disk: Listed| About {
+    let about = |disk: Listed| DiskInfo {
         name: disk.node,
         identity: disk.identity,
     };
@@ -212,11 +212,11 @@ impl Report for List {
 }
 
 fn entry_json(disk: &Entry) -> Value {
-    let about = About {
+    let about = DiskInfo {
         name: disk.name.clone(),
         identity: disk.identity.clone(),
     };
-    let mut value = view::about_json(&about);
+    let mut value = view::disk_json(&about);
     value["kind"] = json!(disk.kind);
     value["generic"] = json!(disk.generic);
     value["paths"] = json!(disk.paths);
@@ -233,7 +233,7 @@ fn entry_text(page: &mut dyn Write, disk: &Entry) -> io::Result<()> {
     }
     let size = identity
         .size_bytes()
-        .map_or_else(|| "size unknown".to_owned(), view::bytes_words);
+        .map_or_else(|| "size unknown".to_owned(), view::format_bytes);
     write!(page, "  {size}")?;
     if let Some(transport) = &identity.transport {
         write!(page, "  {transport}")?;

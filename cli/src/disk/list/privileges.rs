@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 /// An operation and its required capabilities, by number (capability.h) and name.
-struct Need {
+struct Requirement {
     what: &'static str,
     capabilities: &'static [(u8, &'static str)],
     also: &'static str,
@@ -18,38 +18,38 @@ const LOCK: (u8, &str) = (14, "CAP_IPC_LOCK");
 const NICE: (u8, &str) = (23, "CAP_SYS_NICE");
 
 /// The requirements, in the order in which users typically need them.
-const NEEDS: [Need; 7] = [
-    Need {
+const REQUIREMENTS: [Requirement; 7] = [
+    Requirement {
         what: "listing disks",
         capabilities: &[],
         also: "nothing",
     },
-    Need {
+    Requirement {
         what: "SCSI reservations by SG_IO, reading them too",
         capabilities: &[RAWIO],
         also: "the node opens for reading",
     },
-    Need {
+    Requirement {
         what: "resets",
         capabilities: &[RAWIO, ADMIN],
         also: "the node opens for reading",
     },
-    Need {
+    Requirement {
         what: "NVMe reservations by passthrough",
         capabilities: &[ADMIN],
         also: "the node opens for reading",
     },
-    Need {
+    Requirement {
         what: "reading reservations by IOC_PR (Linux 6.19 and later)",
         capabilities: &[],
         also: "the node opens for reading",
     },
-    Need {
+    Requirement {
         what: "changing reservations by IOC_PR",
         capabilities: &[],
         also: "the node opens for writing",
     },
-    Need {
+    Requirement {
         what: "locked memory and real-time priority (arbitrate)",
         capabilities: &[LOCK, NICE],
         also: "else it goes on without",
@@ -72,7 +72,7 @@ impl Privileges {
         }
     }
 
-    fn missing(&self, need: &Need) -> Vec<&'static str> {
+    fn missing(&self, need: &Requirement) -> Vec<&'static str> {
         let has = |bit: u8| {
             self.effective
                 .is_some_and(|effective| effective >> bit & 1 == 1)
@@ -85,7 +85,7 @@ impl Privileges {
     }
 
     pub(super) fn json(&self) -> Value {
-        NEEDS
+        REQUIREMENTS
             .iter()
             .map(|need| {
                 let names: Vec<&str> = need.capabilities.iter().map(|(_, name)| *name).collect();
@@ -102,7 +102,7 @@ impl Privileges {
     /// Writes the privileges as text.
     pub(super) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         writeln!(page, "{STRONG}privileges of this process{STRONG:#}")?;
-        for need in &NEEDS {
+        for need in &REQUIREMENTS {
             let missing = self.missing(need);
             if missing.is_empty() {
                 writeln!(page, "  {GOOD}yes{GOOD:#}  {} ({})", need.what, need.also)?;
@@ -120,14 +120,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_capabilities_are_named() {
         let rawio_only = Privileges {
             effective: Some(1 << 17),
         };
-        assert_eq!(rawio_only.missing(&NEEDS[1]), [""; 0]);
-        assert_eq!(rawio_only.missing(&NEEDS[2]), ["CAP_SYS_ADMIN"]);
+        assert_eq!(rawio_only.missing(&REQUIREMENTS[1]), [""; 0]);
+        assert_eq!(rawio_only.missing(&REQUIREMENTS[2]), ["CAP_SYS_ADMIN"]);
         let unreadable = Privileges { effective: None };
-        assert_eq!(unreadable.missing(&NEEDS[1]), ["CAP_SYS_RAWIO"]);
-        assert_eq!(unreadable.missing(&NEEDS[0]), [""; 0]);
+        assert_eq!(unreadable.missing(&REQUIREMENTS[1]), ["CAP_SYS_RAWIO"]);
+        assert_eq!(unreadable.missing(&REQUIREMENTS[0]), [""; 0]);
     }
 }

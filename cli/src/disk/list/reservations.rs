@@ -1,6 +1,6 @@
 //! `qctl disk list --reservations`: shows each disk's holder, reading all disks in parallel.
 
-use crate::disk::session::{About, DiskArg, Reading, Session};
+use crate::disk::session::{DiskArg, DiskInfo, Reading, Session};
 use crate::disk::{parallel, view};
 use crate::exit::{Exit, Failure};
 use crate::output::{BAD, FAINT, Report, STRONG};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// One disk and the result of reading its state.
 struct Row {
-    about: About,
+    about: DiskInfo,
     state: Result<Reading, Unreadable>,
 }
 
@@ -24,13 +24,13 @@ struct Unreadable {
 
 /// Reads and prints the state of these disks. Text is printed without waiting for slow disks.
 pub(super) fn print(
-    disks: &[About],
+    disks: &[DiskInfo],
     timeout: Duration,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
     let Context { output, global } = context;
     let name_width = disks.iter().map(|disk| disk.name.len()).max().unwrap_or(0);
-    let ask = |disk: &About| read(disk, timeout, global);
+    let ask = |disk: &DiskInfo| read(disk, timeout, global);
     let table = |rows| Table { rows, name_width };
     if output.is_json() || disks.is_empty() {
         let table = table(parallel::map(disks, ask));
@@ -52,8 +52,8 @@ pub(super) fn print(
     failure(&rows).map_or(Ok(Exit::Done), Err)
 }
 
-fn read(disk: &About, timeout: Duration, global: &Global) -> Row {
-    let arg: DiskArg = Session::options_of(disk.name.clone(), timeout);
+fn read(disk: &DiskInfo, timeout: Duration, global: &Global) -> Row {
+    let arg: DiskArg = Session::disk_arg(disk.name.clone(), timeout);
     let mut about = disk.clone();
     let state = Session::open_to_list(&arg, global).and_then(|mut session| {
         if about.identity == Identity::default() {
@@ -97,8 +97,8 @@ impl Report for Table {
 
     fn json(&self) -> Value {
         let disks = self.rows.iter().map(|row| {
-            let (code, state, met) = match &row.state {
-                Ok(reading) => (0, view::state_json(reading), reading.met.as_slice()),
+            let (code, state, attentions) = match &row.state {
+                Ok(reading) => (0, view::state_json(reading), reading.attentions.as_slice()),
                 Err(why) => (
                     why.exit.code(),
                     json!({ "unreadable": why.message }),
@@ -106,10 +106,10 @@ impl Report for Table {
                 ),
             };
             json!({
-                "disk": view::about_json(&row.about),
+                "disk": view::disk_json(&row.about),
                 "code": code,
                 "state": state,
-                "attentions": view::met_json(met),
+                "attentions": view::attentions_json(attentions),
             })
         });
         json!({ "disks": disks.collect::<Value>() })
@@ -126,7 +126,7 @@ impl Report for Table {
             match state {
                 Ok(reading) => {
                     writeln!(page, "{}", summary(reading))?;
-                    view::met_text(page, &reading.met)?;
+                    view::attentions_text(page, &reading.attentions)?;
                 }
                 Err(why) if is_unsupported(why.exit) => {
                     writeln!(page, "{FAINT}no persistent reservations{FAINT:#}")?;

@@ -148,7 +148,7 @@ impl Runner<'_> {
             operation.send(sender, &prepared)?;
             (prepared.aptpl).map_or(Ok(()), |aptpl| aptpl.verify_off(sender.session))
         };
-        match change::carry_out_by(session, self.interrupts, before, &prepared.change, send) {
+        match change::execute_with(session, self.interrupts, before, &prepared.change, send) {
             Ok(report) => Ok((Box::new(report), Exit::Done)),
             Err(mut failure) => {
                 if may_forget && failure.exit == Exit::Conflict {

@@ -64,7 +64,9 @@ pub(super) fn find(
     }
     match given {
         Some(key) => Ok(Actor { path: 0, key }),
-        None if reading.own.contains(&Own::Unknown) => Err(cannot_tell(session.name())),
+        None if reading.own.contains(&Own::Unknown) => {
+            Err(unknown_registrant_error(session.name()))
+        }
         None => Err(Failure::new(
             Exit::Conflict,
             format!("this host is not registered on {}", session.name()),
@@ -98,7 +100,7 @@ pub(super) fn paths_with_key(session: &Session, reading: &Reading, actor: Actor)
 }
 
 /// Returns the error for a disk that does not report each key's registrant.
-pub(super) fn cannot_tell(disk: &str) -> Failure {
+pub(super) fn unknown_registrant_error(disk: &str) -> Failure {
     Failure::usage(
         format!(
             "{disk} does not tell which nexus registered which key, so this host's own key is not known"

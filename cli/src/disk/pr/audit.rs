@@ -4,7 +4,7 @@
 
 use super::action::{Done, Query};
 use crate::disk::own::Own;
-use crate::disk::session::{About, Reading, Session};
+use crate::disk::session::{DiskInfo, Reading, Session};
 use crate::disk::view;
 use crate::exit::{Exit, Failure};
 use crate::output::{GOOD, Report, WARN};
@@ -51,7 +51,7 @@ pub(super) enum Finding {
         earlier_session: bool,
     },
     /// The disk does not report which nexus registered which key.
-    CannotTell,
+    UnknownRegistrants,
 }
 
 impl Query for Args {
@@ -88,7 +88,7 @@ pub(super) fn own_key(reading: &Reading) -> Option<Key> {
 /// Returns all problems, first in path order and then in the order of the disk's registrations.
 pub(super) fn findings(session: &Session, reading: &Reading) -> Vec<Finding> {
     if reading.own.contains(&Own::Unknown) {
-        return vec![Finding::CannotTell];
+        return vec![Finding::UnknownRegistrants];
     }
     let Some(key) = own_key(reading) else {
         return Vec::new();
@@ -117,7 +117,7 @@ pub(super) fn findings(session: &Session, reading: &Reading) -> Vec<Finding> {
     findings.extend(elsewhere.map(|(entry, _)| {
         Finding::KeyElsewhere {
             key,
-            nexus: view::nexus_words(entry),
+            nexus: view::describe_nexus(entry),
             earlier_session: entry
                 .nexus
                 .as_ref()
@@ -151,12 +151,12 @@ impl Finding {
             Self::PathUnregistered { .. } => "path-unregistered",
             Self::PathDiffers { .. } => "path-differs",
             Self::KeyElsewhere { .. } => "key-elsewhere",
-            Self::CannotTell => "cannot-tell",
+            Self::UnknownRegistrants => "cannot-tell",
         }
     }
 
     /// Describes the finding for the user.
-    pub(super) fn words(&self, paths: &[String]) -> String {
+    pub(super) fn describe(&self, paths: &[String]) -> String {
         match self {
             Self::PathUnregistered { path } => format!(
                 "{} is not registered: writes over it fail; `repair` registers it",
@@ -179,7 +179,7 @@ impl Finding {
                 nexus,
                 earlier_session: false,
             } => format!("{key} is registered at {nexus} too: two nodes share a key"),
-            Self::CannotTell => {
+            Self::UnknownRegistrants => {
                 "the disk or this way to it does not tell which nexus registered which key"
                     .to_owned()
             }
@@ -188,7 +188,7 @@ impl Finding {
 }
 
 struct AuditReport {
-    about: About,
+    about: DiskInfo,
     paths: Vec<String>,
     key: Option<Key>,
     findings: Vec<Finding>,
@@ -204,21 +204,21 @@ impl Report for AuditReport {
         let findings: Vec<Value> = self
             .findings
             .iter()
-            .map(|finding| json!({ "finding": finding.name(), "text": finding.words(&self.paths) }))
+            .map(|finding| json!({ "finding": finding.name(), "text": finding.describe(&self.paths) }))
             .collect();
         json!({
-            "disk": view::about_json(&self.about),
+            "disk": view::disk_json(&self.about),
             "paths": self.paths,
             "key": self.key.map(|key| key.to_string()),
             "findings": findings,
             "state": view::state_json(&self.reading),
-            "attentions": view::met_json(&self.reading.met),
+            "attentions": view::attentions_json(&self.reading.attentions),
         })
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        view::about_text(page, &self.about)?;
-        view::met_text(page, &self.reading.met)?;
+        view::disk_text(page, &self.about)?;
+        view::attentions_text(page, &self.reading.attentions)?;
         view::state_text(page, &self.reading)?;
         if self.findings.is_empty() {
             let verdict = match self.key {
@@ -231,7 +231,7 @@ impl Report for AuditReport {
             writeln!(
                 page,
                 "{WARN}finding{WARN:#}     {}",
-                finding.words(&self.paths)
+                finding.describe(&self.paths)
             )?;
         }
         Ok(())

@@ -180,7 +180,7 @@ impl Args {
             // Only a read that was sent after the wait shows that the key has survived it.
             let left = end.saturating_sub(clock::since_boot());
             let state = sender.read()?.state;
-            let (exit, why) = if sender.interrupts.came() {
+            let (exit, why) = if sender.interrupts.is_interrupted() {
                 (Exit::Aborted, "interrupted")
             } else if !state.has_key(key) {
                 let why = "the holder is alive and defends the disk: it removed this host's key";
@@ -207,8 +207,8 @@ impl Args {
 /// Fails if another nexus has a SCSI-2 reservation. Some targets then report an empty state, and
 /// CLEAR cannot remove the reservation.
 fn refuse_scsi2_reservation(session: &mut Session) -> Result<(), Failure> {
-    let (admission, met) = condition::admission(session, 0);
-    session.carry_over(met);
+    let (admission, attentions) = condition::admission(session, 0);
+    session.carry_over(attentions);
     if admission != Admission::ShutOut {
         return Ok(());
     }
@@ -285,12 +285,12 @@ fn losses(reading: &Reading) -> Vec<String> {
                 Own::Path(_) => " (this host)",
                 Own::Other | Own::Unknown => "",
             };
-            let nexus = view::nexus_words(entry);
+            let nexus = view::describe_nexus(entry);
             format!("{} at {nexus}{whose} loses its registration", entry.key)
         })
         .collect();
     if held.is_some() {
-        let held = view::reservation_words(held);
+        let held = view::describe_reservation(held);
         losses.push(format!(
             "the reservation is gone: {held}; anybody may write"
         ));
@@ -303,14 +303,14 @@ fn is_cleared(after: &Condition, disk: &str) -> Result<(), Failure> {
     // Other hosts may register again at once, so their keys prove nothing.
     let mut keys = state.registrations.iter().map(|entry| entry.key);
     let what = if state.reservation.is_some() {
-        let held = view::reservation_words(state.reservation.as_ref());
+        let held = view::describe_reservation(state.reservation.as_ref());
         format!("a reservation is there (another may have taken it just now): {held}")
     } else if let Some(key) = keys.find(|key| temporary_key::is_temporary(*key)) {
         format!("the temporary key {key} is still registered")
     } else {
         return Ok(());
     };
-    Err(change::reads_otherwise(&what, disk))
+    Err(change::read_back_mismatch(&what, disk))
 }
 
 #[cfg(test)]

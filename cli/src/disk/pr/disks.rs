@@ -10,8 +10,8 @@ use super::action::{Action, Done, Login, Operation, Runner};
 use super::results::{DiskResult, Results};
 use crate::Context;
 use crate::disk::plan::{self, Consent};
-use crate::disk::session::{DiskArg, Met, Session, Via};
-use crate::disk::{parallel, turn};
+use crate::disk::session::{DiskArg, PathAttention, Session, Via};
+use crate::disk::{nexus_lock, parallel};
 use crate::exit::{Exit, Failure};
 use crate::interrupt::Interrupts;
 use scsi::iscsi::initiator::Url;
@@ -44,8 +44,11 @@ impl DisksArg {
             interrupts: &interrupts,
             login: Login::OneVerb,
         };
-        let _turn = match (action, self.disks.iter().find(|disk| turn::is_needed(disk))) {
-            (Action::Operation(_), Some(disk)) => turn::take_if_needed(disk, self.timeout)?,
+        let _nexus_lock = match (
+            action,
+            self.disks.iter().find(|disk| nexus_lock::is_needed(disk)),
+        ) {
+            (Action::Operation(_), Some(disk)) => nexus_lock::take_if_needed(disk, self.timeout)?,
             _ => None,
         };
         let disks: Vec<DiskArg> = (self.disks.into_iter())
@@ -57,14 +60,14 @@ impl DisksArg {
             .collect();
         let (report, exit) = match disks.as_slice() {
             [disk] => runner.run(action, &mut action.open(disk, runner.global)?)?,
-            disks => Several::new(runner, action, disks)?.run()?,
+            disks => MultiDisk::new(runner, action, disks)?.run()?,
         };
         context.output.report(&*report)?;
         Ok(exit)
     }
 }
 
-struct Several<'a> {
+struct MultiDisk<'a> {
     runner: Runner<'a>,
     action: &'a Action,
     disks: &'a [DiskArg],
@@ -79,10 +82,10 @@ struct Planned<'a> {
     wwid: Option<String>,
     /// The token of the disk's own plan, or `None` if the subcommand cannot run on this disk.
     token: Option<String>,
-    met: Vec<Met>,
+    attentions: Vec<PathAttention>,
 }
 
-impl<'a> Several<'a> {
+impl<'a> MultiDisk<'a> {
     fn new(runner: Runner<'a>, action: &'a Action, disks: &'a [DiskArg]) -> Result<Self, Failure> {
         refuse_duplicates(disks.iter().map(|disk| (&disk.disk, &disk.disk)))?;
         let targets = disks.iter().filter_map(target_of);
@@ -135,7 +138,7 @@ impl<'a> Several<'a> {
                 return one.result.clone();
             };
             self.on_disk(one.disk, |session| {
-                session.carry_over(one.met.clone());
+                session.carry_over(one.attentions.clone());
                 self.runner.operate(operation, session, |session, plan| {
                     consent.check_wwid_prefix(session)?;
                     let token = consent.token.as_ref().map(|_| token.as_str());
@@ -153,14 +156,14 @@ impl<'a> Several<'a> {
         consent: &Consent,
         disk: &'d DiskArg,
     ) -> Planned<'d> {
-        let (mut wwid, mut token, mut met) = (None, None, Vec::new());
+        let (mut wwid, mut token, mut attentions) = (None, None, Vec::new());
         let result = self.on_disk(disk, |session| {
             wwid.clone_from(&session.disk.identity.wwid);
             self.runner.operate(operation, session, |session, plan| {
                 consent.check_wwid_prefix(session)?;
                 let plan = plan.in_group().permitted()?;
                 token = Some(plan.token().to_owned());
-                met = plan.attentions().to_vec();
+                attentions = plan.attentions().to_vec();
                 Ok(Some(plan.into_dry_run()))
             })
         });
@@ -169,7 +172,7 @@ impl<'a> Several<'a> {
             result,
             wwid,
             token,
-            met,
+            attentions,
         }
     }
 
@@ -205,7 +208,7 @@ impl<'a> Several<'a> {
         let lock = target_of(disk).filter(|_| changes);
         let lock = lock.and_then(|target| self.targets.get(&target));
         let _login = lock.map(|lock| lock.lock().unwrap_or_else(PoisonError::into_inner));
-        let result = if self.runner.interrupts.came() {
+        let result = if self.runner.interrupts.is_interrupted() {
             Err(Failure::new(
                 Exit::Aborted,
                 "interrupted before anything was sent to this disk",

@@ -76,7 +76,7 @@ impl Operation for MoveArgs {
     fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
         let actor = actor::find(session, reading, self.key.as_ref())?;
         let new = self.new_key.resolve(&reading.state, session.name())?;
-        let held = view::reservation_words(reading.state.reservation.as_ref());
+        let held = view::describe_reservation(reading.state.reservation.as_ref());
         if !reading.state.is_held_by(actor.key) {
             return Err(Failure::new(
                 Exit::Conflict,
@@ -127,9 +127,9 @@ fn is_moved(after: &Condition, new: Key, disk: &str) -> Result<(), Failure> {
     if state.is_held_by(new) {
         return Ok(());
     }
-    let held = view::reservation_words(state.reservation.as_ref());
+    let held = view::describe_reservation(state.reservation.as_ref());
     let what = format!("{new} does not hold; in force: {held}");
-    Err(change::reads_otherwise(&what, disk))
+    Err(change::read_back_mismatch(&what, disk))
 }
 
 impl Operation for ReplaceLostArgs {
@@ -142,7 +142,7 @@ impl Operation for ReplaceLostArgs {
         let losses = reading
             .entries()
             .map(|(entry, _)| {
-                let nexus = view::nexus_words(entry);
+                let nexus = view::describe_nexus(entry);
                 format!("{} at {nexus} loses its registration", entry.key)
             })
             .collect();

@@ -88,13 +88,16 @@ pub(super) fn is_held(
         return Ok(());
     }
     let Some(held) = state.reservation else {
-        return Err(change::reads_otherwise("nobody holds a reservation", disk));
+        return Err(change::read_back_mismatch(
+            "nobody holds a reservation",
+            disk,
+        ));
     };
     Err(Failure::new(
         Exit::Conflict,
         format!(
             "the disk answered GOOD, but the reservation reads: {}",
-            view::reservation_words(Some(&held))
+            view::describe_reservation(Some(&held))
         ),
         format!(
             "qctl disk show {}   (another may have taken it just now)",
@@ -121,7 +124,7 @@ impl Operation for ReleaseArgs {
                         "this host ({}) holds no reservation on {}; in force: {}",
                         actor.key,
                         session.name(),
-                        view::reservation_words(other.as_ref())
+                        view::describe_reservation(other.as_ref())
                     ),
                     next,
                 ));
@@ -180,7 +183,7 @@ impl Operation for ReleaseArgs {
                 Err(held_elsewhere(&disk, actor.key, is_shared).outcome(Outcome::Done))
             } else {
                 let what = "the reservation is still there";
-                Err(change::reads_otherwise(what, &disk))
+                Err(change::read_back_mismatch(what, &disk))
             }
         };
         let change = Change {

@@ -40,7 +40,7 @@ pub(super) struct OwnPreempt<'a> {
 impl OwnPreempt<'_> {
     /// Prepares the whole change: preempt, then register every working path.
     pub(super) fn prepare(&self, name: &'static str) -> Prepared {
-        let (actor, kind, takes) = (self.actor, self.kind(), self.takes());
+        let (actor, kind, takes) = (self.actor, self.kind(), self.takes_reservation());
         let mut steps = self.preempt_steps();
         steps.extend(self.register_steps());
         let paths: Vec<usize> = steps.iter().map(|step| step.path).collect();
@@ -60,7 +60,7 @@ impl OwnPreempt<'_> {
                 || knows_paths && with_key().count() > working
             {
                 let what = format!("{} is still registered at another nexus", actor.key);
-                return Err(change::reads_otherwise(&what, &disk));
+                return Err(change::read_back_mismatch(&what, &disk));
             }
             register::is_registered(after, actor.key, &paths, &disk)?;
             if takes {
@@ -97,7 +97,7 @@ impl OwnPreempt<'_> {
             new: Some(new),
             options: register::options_for(self.reading, path, &self.aptpl),
         };
-        let verbs = if self.takes() {
+        let verbs = if self.takes_reservation() {
             vec![preempt(key)]
         } else if self.registrations().count() > 1 {
             let temporary = temporary_key::fresh(&self.reading.state);
@@ -117,7 +117,7 @@ impl OwnPreempt<'_> {
         register_other_paths(self.session, self.reading, self.actor, &self.aptpl)
     }
 
-    fn takes(&self) -> bool {
+    fn takes_reservation(&self) -> bool {
         let held = self.reading.state.reservation;
         held.is_some_and(|held| held.key == Some(self.actor.key))
     }
@@ -163,10 +163,10 @@ impl OwnPreempt<'_> {
                             .to_owned()
                     }
                 };
-                format!("{key} at {} {fate}", view::nexus_words(entry))
+                format!("{key} at {} {fate}", view::describe_nexus(entry))
             })
             .collect();
-        if self.takes() {
+        if self.takes_reservation() {
             losses.push(format!(
                 "the reservation passes to {} without a gap, as {}",
                 paths[path],
@@ -188,7 +188,7 @@ pub(super) fn register_other_paths(
     aptpl: &Aptpl,
 ) -> Vec<Step> {
     let options: RegisterOptions = register::options_for(reading, actor.path, aptpl);
-    if aptpl.can.host_registration {
+    if aptpl.capabilities.host_registration {
         return Vec::new();
     }
     // With the kernel's ioctls, one path stands for all paths of a multipath map.
@@ -347,7 +347,7 @@ pub(super) fn refuse_type_change(
             Err(Failure::usage(
                 format!(
                     "preempting {key} cannot change the type; in force: {}",
-                    view::reservation_words(Some(&held))
+                    view::describe_reservation(Some(&held))
                 ),
                 "--victim holder takes the reservation over with the new type",
             ))

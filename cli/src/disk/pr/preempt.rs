@@ -107,7 +107,7 @@ impl Victim {
             (Self::Zero, held) => Err(Failure::usage(
                 format!(
                     "key 0 can be preempted only under an All Registrants type; in force: {}",
-                    view::reservation_words(held.as_ref())
+                    view::describe_reservation(held.as_ref())
                 ),
                 "name a key, or use --victim holder",
             )),
@@ -131,7 +131,7 @@ impl Operation for Args {
             None => Victim::Key(KeyArg::Value(actor.key)).resolve(reading, session.name())?,
         };
         let Some(victim) = victim else {
-            return self.of_all_registrants(session, reading, actor);
+            return self.prepare_for_all_registrants(session, reading, actor);
         };
         let own_keys = reading.entries().filter_map(|(entry, own)| match own {
             Own::Path(_) => Some(entry.key),
@@ -155,7 +155,7 @@ impl Operation for Args {
                 return Ok(preempt.prepare(self.step(reading, actor, None).verb.name()));
             }
         }
-        let mut prepared = self.of_key(session, reading, actor, victim);
+        let mut prepared = self.prepare_for_key(session, reading, actor, victim);
         if let Some(why) = is_own.filter(|_| !self.own_key) {
             if prepared.refusals.is_empty() {
                 let remedy = "add --own-key, which also registers the working paths again";
@@ -168,9 +168,18 @@ impl Operation for Args {
 }
 
 impl Args {
-    fn of_key(&self, session: &Session, reading: &Reading, actor: Actor, victim: Key) -> Prepared {
+    fn prepare_for_key(
+        &self,
+        session: &Session,
+        reading: &Reading,
+        actor: Actor,
+        victim: Key,
+    ) -> Prepared {
         let kind = self.kind_to_hold(reading);
-        let Effect { words, takes } = effect_of_preempt(reading, victim, !self.no_abort);
+        let Effect {
+            losses: words,
+            takes,
+        } = effect_of_preempt(reading, victim, !self.no_abort);
         let mut remarks = session.disk.remarks.clone();
         if !takes && (reading.state.reservation).is_some_and(|held| held.kind != kind) {
             remarks.push(format!(
@@ -198,7 +207,7 @@ impl Args {
 
     /// Prepares a PREEMPT of key 0, which unregisters every other nexus, including this host's
     /// other paths.
-    fn of_all_registrants(
+    fn prepare_for_all_registrants(
         &self,
         session: &mut Session,
         reading: &Reading,
@@ -223,7 +232,7 @@ impl Args {
                     }
                     Own::Path(_) | Own::Other | Own::Unknown => "",
                 };
-                let nexus = view::nexus_words(entry);
+                let nexus = view::describe_nexus(entry);
                 format!("{} at {nexus} loses its registration{exception}", entry.key)
             })
             .collect();
@@ -238,7 +247,7 @@ impl Args {
             let mut victims = before.registrations.iter().map(|entry| entry.key);
             if let Some(key) = victims.find(|key| *key != actor.key && now.has_key(*key)) {
                 let what = format!("{key} is registered (still, or again)");
-                return Err(change::reads_otherwise(&what, &disk));
+                return Err(change::read_back_mismatch(&what, &disk));
             }
             register::is_registered(after, actor.key, &paths, &disk)?;
             hold::is_held(after, actor, kind, &disk)
@@ -282,7 +291,7 @@ impl Args {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Effect {
     /// A description of each loss, one per line.
-    pub(crate) words: Vec<String>,
+    pub(crate) losses: Vec<String>,
     /// Whether the reservation would be taken over.
     pub(crate) takes: bool,
 }
@@ -293,7 +302,7 @@ pub(crate) fn effect_of_preempt(reading: &Reading, victim: Key, abort: bool) -> 
     let takes = held.is_some_and(|held| held.key == Some(victim));
     let mut words = Vec::new();
     for (entry, own) in reading.entries().filter(|(entry, _)| entry.key == victim) {
-        let nexus = view::nexus_words(entry);
+        let nexus = view::describe_nexus(entry);
         let whose = match own {
             Own::Path(_) => " (this host!)",
             Own::Other | Own::Unknown => "",
@@ -315,10 +324,13 @@ pub(crate) fn effect_of_preempt(reading: &Reading, victim: Key, abort: bool) -> 
         }
         Some(held) => format!(
             "the reservation stays: {}; nothing is taken over",
-            view::reservation_words(Some(&held))
+            view::describe_reservation(Some(&held))
         ),
     });
-    Effect { words, takes }
+    Effect {
+        losses: words,
+        takes,
+    }
 }
 
 fn is_preempted(
@@ -332,7 +344,7 @@ fn is_preempted(
     let state = &change::read_back_of(after, disk)?.state;
     if state.has_key(victim) {
         let what = format!("{victim} is registered (still, or again)");
-        return Err(change::reads_otherwise(&what, disk));
+        return Err(change::read_back_mismatch(&what, disk));
     }
     if takes {
         hold::is_held(after, actor, kind, disk)

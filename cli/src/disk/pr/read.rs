@@ -1,7 +1,7 @@
 //! The read-only subcommands: `keys`, `holder`, `status`, `capabilities`.
 
 use super::action::{Done, Query};
-use crate::disk::session::{About, Met, Reading, Session};
+use crate::disk::session::{DiskInfo, PathAttention, Reading, Session};
 use crate::disk::{capabilities, view};
 use crate::exit::{Exit, Failure};
 use crate::output::Report;
@@ -75,11 +75,11 @@ impl Query for StatusArgs {
 
 impl Query for CapabilitiesArgs {
     fn ask(&self, session: &mut Session) -> Result<Done, Failure> {
-        let (capabilities, met) = session.capabilities()?;
-        let report = Can {
+        let (capabilities, attentions) = session.capabilities()?;
+        let report = CapabilitiesReport {
             about: session.about(),
             capabilities,
-            met,
+            attentions,
         };
         Ok((Box::new(report), Exit::Done))
     }
@@ -94,7 +94,7 @@ fn read(session: &mut Session, part: Part) -> Result<StateReport, Failure> {
 }
 
 struct StateReport {
-    about: About,
+    about: DiskInfo,
     part: Part,
     reading: Reading,
 }
@@ -110,8 +110,8 @@ impl Report for StateReport {
 
     fn json(&self) -> Value {
         let state = &self.reading.state;
-        let disk = view::about_json(&self.about);
-        let attentions = view::met_json(&self.reading.met);
+        let disk = view::disk_json(&self.about);
+        let attentions = view::attentions_json(&self.reading.attentions);
         match self.part {
             Part::Keys => {
                 let keys: Vec<String> = state
@@ -142,7 +142,7 @@ impl Report for StateReport {
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        view::met_text(page, &self.reading.met)?;
+        view::attentions_text(page, &self.reading.attentions)?;
         let state = &self.reading.state;
         match self.part {
             Part::Keys => {
@@ -157,34 +157,34 @@ impl Report for StateReport {
             Part::Holder => writeln!(
                 page,
                 "{}",
-                view::reservation_words(state.reservation.as_ref())
+                view::describe_reservation(state.reservation.as_ref())
             ),
             Part::Status => view::state_text(page, &self.reading),
         }
     }
 }
 
-struct Can {
-    about: About,
+struct CapabilitiesReport {
+    about: DiskInfo,
     capabilities: Capabilities,
-    met: Vec<Met>,
+    attentions: Vec<PathAttention>,
 }
 
-impl Report for Can {
+impl Report for CapabilitiesReport {
     fn schema(&self) -> &'static str {
         "disk-pr-capabilities"
     }
 
     fn json(&self) -> Value {
         json!({
-            "disk": view::about_json(&self.about),
+            "disk": view::disk_json(&self.about),
             "capabilities": capabilities::json(&self.capabilities),
-            "attentions": view::met_json(&self.met),
+            "attentions": view::attentions_json(&self.attentions),
         })
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        view::met_text(page, &self.met)?;
+        view::attentions_text(page, &self.attentions)?;
         capabilities::text(page, &self.capabilities)
     }
 }

@@ -6,7 +6,7 @@ use crate::args::{self, KeyArg};
 use crate::disk::aptpl::{self, Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::Condition;
-use crate::disk::own::{self, CannotTell, Own};
+use crate::disk::own::{self, Own, UnknownRegistrant};
 use crate::disk::session::{Reading, Session};
 use crate::exit::{Exit, Failure};
 use scsi::reservation::{Key, RegisterOptions, Support, Verb};
@@ -62,8 +62,8 @@ impl Operation for Args {
         }
         self.refuse_unsupported(session, &aptpl)?;
         let mut remarks = session.disk.remarks.clone();
-        if aptpl.can.aptpl_capable == Support::Yes
-            && aptpl.can.aptpl_active == Support::No
+        if aptpl.capabilities.aptpl_capable == Support::Yes
+            && aptpl.capabilities.aptpl_active == Support::No
             && !aptpl.bit
         {
             remarks.push(
@@ -170,18 +170,18 @@ impl Args {
                 match reported {
                     Ok(None) if is_registered => None,
                     Ok(Some(found)) if found == key && !has(path, old) => Some(key),
-                    Ok(_) | Err(CannotTell) => Some(old),
+                    Ok(_) | Err(UnknownRegistrant) => Some(old),
                 }
             }
             (None, Ok(existing)) => existing,
-            (None, Err(CannotTell)) if self.replace => {
-                let mut failure = actor::cannot_tell(session.name());
+            (None, Err(UnknownRegistrant)) if self.replace => {
+                let mut failure = actor::unknown_registrant_error(session.name());
                 failure.next = "name the key to replace with --old-key".to_owned();
                 return Err(failure);
             }
             // Let the disk decide: REGISTER with reservation key 0 conflicts if the path is already
             // registered.
-            (None, Err(CannotTell)) => None,
+            (None, Err(UnknownRegistrant)) => None,
         };
         match existing {
             Some(existing) if existing != key && !self.replace => {
@@ -206,14 +206,16 @@ impl Args {
     }
 
     fn refuse_unsupported(&self, session: &Session, aptpl: &Aptpl) -> Result<(), Failure> {
-        if self.all_target_ports && aptpl.can.all_target_ports == Support::No {
+        if self.all_target_ports && aptpl.capabilities.all_target_ports == Support::No {
             return Err(aptpl::unsupported(
                 session,
                 "--all-target-ports",
                 "ATP_C is 0",
             ));
         }
-        if !self.spec_initiator.is_empty() && aptpl.can.specify_initiator_ports == Support::No {
+        if !self.spec_initiator.is_empty()
+            && aptpl.capabilities.specify_initiator_ports == Support::No
+        {
             return Err(aptpl::unsupported(
                 session,
                 "--spec-initiator",
@@ -230,7 +232,7 @@ pub(super) fn options_for(reading: &Reading, path: usize, aptpl: &Aptpl) -> Regi
     let mut entries = reading.entries();
     RegisterOptions {
         aptpl: aptpl.bit,
-        all_target_ports: !aptpl.can.host_registration
+        all_target_ports: !aptpl.capabilities.host_registration
             && entries.any(|(entry, own)| own == Own::Path(path) && entry.all_target_ports),
         also: Vec::new(),
     }
@@ -249,7 +251,7 @@ pub(super) fn is_registered(
     let has_key = |path: &usize| reading.covering(*path).any(|entry| entry.key == key);
     if !may_be_ours && !paths.iter().all(has_key) {
         let what = format!("{key} is not registered for every path now");
-        return Err(change::reads_otherwise(&what, disk));
+        return Err(change::read_back_mismatch(&what, disk));
     }
     Ok(())
 }

@@ -75,7 +75,7 @@ impl Operation for Args {
             }
         }
         let findings = audit::findings(session, reading);
-        if findings.contains(&Finding::CannotTell) {
+        if findings.contains(&Finding::UnknownRegistrants) {
             return Err(Failure::new(
                 Exit::Unsupported,
                 format!("{} does not tell which path is registered", session.name()),
@@ -98,7 +98,7 @@ impl Operation for Args {
         for finding in &findings {
             match step(reading, finding, key, &aptpl) {
                 Some(step) => steps.push(step),
-                None => remarks.push(finding.words(&reading.paths)),
+                None => remarks.push(finding.describe(&reading.paths)),
             }
         }
         if steps.is_empty() && aptpl.needs_register() {
@@ -129,7 +129,7 @@ fn step(reading: &Reading, finding: &Finding, key: Key, aptpl: &Aptpl) -> Option
     let (path, existing) = match finding {
         Finding::PathUnregistered { path } => (*path, None),
         Finding::PathDiffers { path, has, .. } => (*path, Some(*has)),
-        Finding::KeyElsewhere { .. } | Finding::CannotTell => return None,
+        Finding::KeyElsewhere { .. } | Finding::UnknownRegistrants => return None,
     };
     Some(register_step(reading, path, existing, key, aptpl))
 }
@@ -151,16 +151,16 @@ fn register_step(
 
 fn is_repaired(after: &Condition, paths: &[usize], key: Key, disk: &str) -> Result<(), Failure> {
     let reading = change::read_back_of(after, disk)?;
-    let mended = |path: usize| {
+    let has_key = |path: usize| {
         reading
             .entries()
             .any(|(entry, own)| own == Own::Path(path) && entry.key == key)
     };
-    if paths.iter().all(|path| mended(*path)) {
+    if paths.iter().all(|path| has_key(*path)) {
         return Ok(());
     }
     let what = format!("{key} is not registered on every path now");
-    Err(change::reads_otherwise(&what, disk))
+    Err(change::read_back_mismatch(&what, disk))
 }
 
 #[cfg(test)]
@@ -180,7 +180,7 @@ mod tests {
     }
 
     /// Returns the findings of `audit` before and after a repair.
-    fn found_and_left(session: &mut Session) -> (Vec<Finding>, Vec<Finding>) {
+    fn findings_before_and_after(session: &mut Session) -> (Vec<Finding>, Vec<Finding>) {
         let aptpl = Aptpl::keep(session).ok().unwrap();
         let reading = session
             .read()
@@ -206,14 +206,14 @@ mod tests {
         let mut session = sessions::multipath(&directory, &["a", "b"]);
         register(&mut session, 0, 0xa);
         assert_eq!(
-            found_and_left(&mut session),
+            findings_before_and_after(&mut session),
             (vec![Finding::PathUnregistered { path: 1 }], vec![])
         );
         std::fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
-    fn a_path_with_another_key_gets_the_holders() {
+    fn path_with_another_key_gets_the_key_of_the_holder() {
         let directory = sessions::directory("repair-differs");
         let mut session = sessions::multipath(&directory, &["a", "b"]);
         register(&mut session, 0, 0xa);
@@ -222,7 +222,7 @@ mod tests {
         let kind = scsi::reservation::ReservationType::WriteExclusive;
         session.perform(1, &Verb::Reserve { key, kind });
         assert_eq!(
-            found_and_left(&mut session),
+            findings_before_and_after(&mut session),
             (
                 vec![Finding::PathDiffers {
                     path: 0,
@@ -236,13 +236,13 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_another_nexus_is_told_and_left_alone() {
+    fn foreign_registration_is_reported_but_not_changed() {
         let directory = sessions::directory("repair-elsewhere");
         let mut session = sessions::multipath(&directory, &["a"]);
         let mut other = sessions::multipath(&directory, &["other"]);
         register(&mut session, 0, 0xa);
         register(&mut other, 0, 0xa);
-        let (found, left) = found_and_left(&mut session);
+        let (found, left) = findings_before_and_after(&mut session);
         assert_eq!(found, left);
         assert!(matches!(found.as_slice(), [Finding::KeyElsewhere { .. }]));
         std::fs::remove_dir_all(directory).unwrap();

@@ -64,12 +64,12 @@ impl Args {
             interrupts: &interrupts,
             login: Login::Shared,
         };
-        let mut last_answer = Exit::Done;
+        let mut last_exit = Exit::Done;
         for action in actions {
             let Some(action) = action? else { continue };
             let (report, exit) = runner.run(&action, &mut session)?;
             context.output.event(&*report)?;
-            last_answer = exit;
+            last_exit = exit;
             if interrupts.disarm() {
                 return Err(Failure::new(
                     Exit::Aborted,
@@ -78,7 +78,7 @@ impl Args {
                 ));
             }
         }
-        Ok(last_answer)
+        Ok(last_exit)
     }
 }
 

@@ -74,8 +74,8 @@ impl Operation for Args {
         let mut foreign = Vec::new();
         for (entry, own) in reading.entries() {
             if keys.contains(&entry.key) && own_key::is_foreign(session, entry, own) {
-                let (key, nexus) = (entry.key, view::nexus_words(entry));
-                let holds = holder_words(entry.holder == Some(true));
+                let (key, nexus) = (entry.key, view::describe_nexus(entry));
+                let holds = holder_suffix(entry.holder == Some(true));
                 remarks.push(format!(
                     "{key} stays registered at another initiator ({nexus}){holds}"
                 ));
@@ -92,7 +92,7 @@ impl Operation for Args {
                     own_key::is_dead_path(session, entry, *own)
                         || own_key::has_twin(session, reading, entry.key, *own)
                 })
-                .map(|(entry, _)| view::nexus_words(entry))
+                .map(|(entry, _)| view::describe_nexus(entry))
                 .collect(),
             lacks_paths: session.lacks_paths(),
             names_key: self.key.is_some(),
@@ -129,7 +129,7 @@ impl Args {
         let mut actors = Vec::new();
         for path in session.working() {
             let key = own::key_of_path(&reading.state, &reading.own, path)
-                .map_err(|_| actor::cannot_tell(session.name()))?;
+                .map_err(|_| actor::unknown_registrant_error(session.name()))?;
             actors.extend(key.map(|key| Actor { path, key }));
         }
         Ok(actors)
@@ -141,7 +141,7 @@ fn count(reading: &Reading, key: Key) -> usize {
     entries.filter(|(entry, _)| entry.key == key).count()
 }
 
-const fn holder_words(holds: bool) -> &'static str {
+const fn holder_suffix(holds: bool) -> &'static str {
     if holds {
         ", and holds the reservation"
     } else {
@@ -167,14 +167,14 @@ struct Expected {
 impl Expected {
     fn check(&self, after: &Condition) -> Result<(), Failure> {
         let reading = change::read_back_of(after, &self.disk)?;
-        let is_dead = |entry: &Registration| self.dead_paths.contains(&view::nexus_words(entry));
+        let is_dead = |entry: &Registration| self.dead_paths.contains(&view::describe_nexus(entry));
         let is_sent = |(entry, own)| {
             matches!(own, Own::Path(path) if self.paths.contains(&path)) && !is_dead(entry)
         };
         let is_kept = |&(key, before): &(Key, usize)| before > 0 && count(reading, key) >= before;
         if reading.entries().any(is_sent) || self.counts.iter().any(is_kept) {
             let what = "this host is still registered";
-            return Err(change::reads_otherwise(what, &self.disk));
+            return Err(change::read_back_mismatch(what, &self.disk));
         }
         let holder = reading.state.reservation.and_then(|held| held.key);
         let may_hold =
@@ -183,7 +183,7 @@ impl Expected {
             let is_dead = is_dead(entry);
             if self
                 .foreign
-                .contains(&(entry.key, view::nexus_words(entry)))
+                .contains(&(entry.key, view::describe_nexus(entry)))
             {
                 false
             } else if self.counts.iter().any(|(key, _)| *key == entry.key) {
@@ -195,12 +195,12 @@ impl Expected {
         let Some(entry) = left else {
             return Ok(());
         };
-        let holds = holder_words(may_hold(entry));
+        let holds = holder_suffix(may_hold(entry));
         let message = format!(
             "the working paths are unregistered, but {} is still registered at another nexus \
              ({}){holds}",
             entry.key,
-            view::nexus_words(entry)
+            view::describe_nexus(entry)
         );
         let next = if self.foreign.iter().any(|(key, _)| *key == entry.key) {
             own_key::shared_key_step(&self.disk, entry.key)

@@ -13,7 +13,7 @@ const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// How long to wait for the keeper after its KILL was due, before assuming that it is stopped or
 /// broken.
-const KEEPER_LATE: Duration = Duration::from_secs(2);
+const KEEPER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The shell's exit status for SIGKILL.
 const KILLED: u8 = 128 + 9;
@@ -21,7 +21,7 @@ const KILLED: u8 = 128 + 9;
 /// A running command.
 pub(super) struct Child {
     kept: Kept,
-    fates: Receiver<Fate>,
+    reports: Receiver<Fate>,
     status: Option<u8>,
 }
 
@@ -37,11 +37,11 @@ impl Child {
         command.extend_from_slice(arguments);
         let until = Instant::since_zero(FOR_EVER);
         let job = Job::new(command, until, AtTheEnd::Stop { grace }).with([("QCTL_DISK", disk)]);
-        let (fates_in, fates) = channel();
+        let (reports_tx, reports) = channel();
         let kept = Kept::start(job, move |fate| {
-            let _nobody_waits = fates_in.send(fate);
+            let _receiver_gone = reports_tx.send(fate);
         })?;
-        match fates.recv() {
+        match reports.recv() {
             Ok(Fate::Told(Report::NotStarted { errno })) => {
                 return Err(io::Error::from_raw_os_error(errno));
             }
@@ -50,15 +50,15 @@ impl Child {
         }
         Ok(Self {
             kept,
-            fates,
+            reports,
             status: None,
         })
     }
 
     /// Returns the exit status if the command and all its descendants have exited.
-    pub(super) fn ended(&mut self) -> Option<u8> {
+    pub(super) fn try_wait(&mut self) -> Option<u8> {
         while self.status.is_none() {
-            match self.fates.try_recv() {
+            match self.reports.try_recv() {
                 Ok(fate) => self.status = status(fate),
                 Err(TryRecvError::Empty) => break,
                 Err(TryRecvError::Disconnected) => self.status = Some(KILLED),
@@ -69,15 +69,15 @@ impl Child {
 
     /// Stops the command with TERM, followed by KILL after `grace`, and returns its exit status.
     pub(super) fn stop(&mut self, grace: Duration) -> u8 {
-        if let Some(status) = self.ended() {
+        if let Some(status) = self.try_wait() {
             return status;
         }
         self.kept.stop(grace);
-        let mut patience = grace + KEEPER_LATE;
+        let mut timeout = grace + KEEPER_TIMEOUT;
         loop {
-            match self.fates.recv_timeout(patience) {
+            match self.reports.recv_timeout(timeout) {
                 // A process that survives KILL is stuck in the kernel, so keep waiting for it.
-                Ok(Fate::Told(Report::Killing { .. })) => patience = FOR_EVER,
+                Ok(Fate::Told(Report::Killing { .. })) => timeout = FOR_EVER,
                 Ok(fate) => self.status = status(fate),
                 Err(_) => self.kept.kill_keeper(),
             }

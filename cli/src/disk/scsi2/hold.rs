@@ -13,7 +13,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 /// Interval between checks of the reservation.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a command may take to stop after TERM, before KILL.
 const GRACE: Duration = Duration::from_secs(5);
@@ -63,7 +63,7 @@ fn not_started(
     why: &std::io::Error,
 ) -> Failure {
     let released = session.perform(path, &Verb::Spc2Release).answer;
-    let then = match Failure::of_answer(&Verb::Spc2Release, &released, session.name()) {
+    let then = match Failure::from_answer(&Verb::Spc2Release, &released, session.name()) {
         None => "the reservation was released".to_owned(),
         Some(failure) => failure.message,
     };
@@ -80,30 +80,30 @@ fn watch(
     path: usize,
     mut child: Option<&mut Child>,
 ) -> Ended {
-    let mut next_look = crate::clock::since_boot() + LOOK_INTERVAL;
+    let mut next_check = crate::clock::since_boot() + CHECK_INTERVAL;
     loop {
-        if let Some(status) = child.as_deref_mut().and_then(Child::ended) {
+        if let Some(status) = child.as_deref_mut().and_then(Child::try_wait) {
             return Ended::Command(status);
         }
-        if interrupts.came() {
+        if interrupts.is_interrupted() {
             match child.as_deref_mut() {
                 None => return Ended::Signal,
                 // Stop the command, and finish with its exit status.
                 Some(child) => return Ended::Command(child.stop(GRACE)),
             }
         }
-        if crate::clock::since_boot() >= next_look {
-            if let Some(why) = look(session, path) {
+        if crate::clock::since_boot() >= next_check {
+            if let Some(why) = detect_loss(session, path) {
                 return Ended::Lost(why);
             }
-            next_look = crate::clock::since_boot() + LOOK_INTERVAL;
+            next_check = crate::clock::since_boot() + CHECK_INTERVAL;
         }
         interrupts.wait(CHILD_INTERVAL);
     }
 }
 
 /// Returns why the reservation was lost, if it was.
-fn look(session: &mut Session, path: usize) -> Option<String> {
+fn detect_loss(session: &mut Session, path: usize) -> Option<String> {
     let exchange = session.perform(path, &Verb::TestUnitReady);
     let ending = exchange
         .attentions

@@ -96,8 +96,8 @@ impl ReserveArgs {
         let interrupts = Interrupts::catch(context.output.is_json());
         program::refuse_unknown(&self.command).map_err(|failure| {
             // Use the same exit code as for any other failure to start the command.
-            let is_slip = failure.exit == Exit::Usage;
-            let exit = if is_slip {
+            let is_usage_error = failure.exit == Exit::Usage;
+            let exit = if is_usage_error {
                 Exit::Usage
             } else {
                 Exit::CannotOpen
@@ -114,7 +114,7 @@ impl ReserveArgs {
         }
         let before = Condition::with_admission(&mut session, PATH);
         let change = reserve(&session);
-        let reserved = change::carry_out(&mut session, &interrupts, before, &change)?;
+        let reserved = change::execute(&mut session, &interrupts, before, &change)?;
         if !stays {
             context.output.report(&reserved)?;
             return Ok(Exit::Done);
@@ -136,7 +136,7 @@ impl ReserveArgs {
         }
         let before = Condition::with_admission(&mut session, PATH);
         let change = release(&session);
-        let released = change::carry_out(&mut session, &interrupts, before, &change)?;
+        let released = change::execute(&mut session, &interrupts, before, &change)?;
         if self.hold {
             context.output.event(&released)?;
         }
@@ -213,5 +213,5 @@ fn is_admitted(after: &Condition, disk: &str) -> Result<(), Failure> {
 }
 
 fn unread(why: &str, disk: &str) -> Failure {
-    change::reads_otherwise(&format!("that could not be read back: {why}"), disk)
+    change::read_back_mismatch(&format!("that could not be read back: {why}"), disk)
 }

@@ -164,7 +164,7 @@ impl<'a> Cib<'a> {
     }
 
     /// Expands a resource reference to the ids in the tag that it names, or else to itself.
-    pub(super) fn referred(&self, reference: &'a str) -> Vec<&'a str> {
+    pub(super) fn expand_reference(&self, reference: &'a str) -> Vec<&'a str> {
         match self.get(reference).filter(|one| name(*one) == "tag") {
             Some(tag) => children(tag).map(id).take(PAIRS_MAX).collect(),
             None => vec![reference],

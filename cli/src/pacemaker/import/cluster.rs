@@ -140,7 +140,7 @@ fn alert<'a>(cib: &Cib<'a>, draft: &mut Draft, alert: Element<'a>) {
         } else {
             *recipient
         };
-        let above = format!("alerts/{}", draft.name("alert", id(own)));
+        let prefix = format!("alerts/{}", draft.name("alert", id(own)));
         let mut values = vec![("program".to_owned(), Value::from(program))];
         values.extend(
             recipient
@@ -160,7 +160,7 @@ fn alert<'a>(cib: &Cib<'a>, draft: &mut Draft, alert: Element<'a>) {
         let parameters = parameters.into_iter();
         values.extend(parameters.map(|(name, value)| (format!("parameters/{name}"), value.into())));
         for (field, value) in values {
-            draft.set(id(own), &format!("{above}/{field}"), value);
+            draft.set(id(own), &format!("{prefix}/{field}"), value);
         }
     }
     for owner in [alert].into_iter().chain(named(alert, "recipient")) {

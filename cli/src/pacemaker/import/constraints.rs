@@ -25,7 +25,7 @@ pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
     for colocation in together.into_iter().chain(others) {
         let score = score_of(colocation);
         let pairs = colocated(cib, colocation, score);
-        each(
+        translate_pairs(
             cib,
             draft,
             colocation,
@@ -39,7 +39,7 @@ pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
             Some(kind) => kind == "Mandatory",
             None => order.attribute("score").and_then(score) != Some(0),
         };
-        each(
+        translate_pairs(
             cib,
             draft,
             order,
@@ -61,7 +61,7 @@ pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
 }
 
 /// Translates each pair. If a mandatory pair fails, its dependent resource is held back.
-fn each<'a>(
+fn translate_pairs<'a>(
     cib: &Cib<'a>,
     draft: &mut Draft,
     constraint: Element<'a>,
@@ -95,18 +95,20 @@ pub(super) fn dependents<'a>(cib: &Cib<'a>, constraint: Element<'a>) -> Vec<&'a 
         .into_iter()
         .filter_map(|name| constraint.attribute(name));
     let in_sets = named(constraint, "resource_set").flat_map(children).map(id);
-    let all = own.chain(in_sets).flat_map(|one| cib.referred(one));
+    let all = own.chain(in_sets).flat_map(|one| cib.expand_reference(one));
     all.take(PAIRS_MAX).collect()
 }
 
 /// Returns the resources named by one attribute of a constraint.
-fn side<'a>(cib: &Cib<'a>, constraint: Element<'a>, name: &str) -> Vec<&'a str> {
+fn resources_in_attribute<'a>(cib: &Cib<'a>, constraint: Element<'a>, name: &str) -> Vec<&'a str> {
     let reference = constraint.attribute(name);
-    reference.map(|one| cib.referred(one)).unwrap_or_default()
+    reference
+        .map(|one| cib.expand_reference(one))
+        .unwrap_or_default()
 }
 
 fn members<'a>(cib: &Cib<'a>, set: Element<'a>) -> Vec<&'a str> {
-    let all = children(set).flat_map(|one| cib.referred(id(one)));
+    let all = children(set).flat_map(|one| cib.expand_reference(id(one)));
     all.take(PAIRS_MAX).collect()
 }
 
@@ -115,14 +117,18 @@ fn is_sequential(set: Element<'_>) -> bool {
 }
 
 /// Adds a pair for every combination of a dependent and a dependency.
-fn join<'a>(pairs: &mut Vec<Pair<'a>>, these: &[&'a str], those: &[&'a str]) -> Result<(), String> {
-    if pairs.len() + these.len() * those.len() > PAIRS_MAX {
+fn join<'a>(
+    pairs: &mut Vec<Pair<'a>>,
+    dependent_ids: &[&'a str],
+    dependency_ids: &[&'a str],
+) -> Result<(), String> {
+    if pairs.len() + dependent_ids.len() * dependency_ids.len() > PAIRS_MAX {
         return Err(format!(
             "it relates more than {PAIRS_MAX} pairs of resources"
         ));
     }
-    for this in these {
-        pairs.extend(those.iter().map(|that| (*this, *that)));
+    for this in dependent_ids {
+        pairs.extend(dependency_ids.iter().map(|that| (*this, *that)));
     }
     Ok(())
 }
@@ -151,8 +157,8 @@ fn colocated<'a>(
     let mut pairs = Vec::new();
     join(
         &mut pairs,
-        &side(cib, constraint, "rsc"),
-        &side(cib, constraint, "with-rsc"),
+        &resources_in_attribute(cib, constraint, "rsc"),
+        &resources_in_attribute(cib, constraint, "with-rsc"),
     )?;
     let mut earlier: Vec<&str> = Vec::new();
     for set in named(constraint, "resource_set") {
@@ -201,8 +207,8 @@ fn ordered<'a>(cib: &Cib<'a>, constraint: Element<'a>) -> Result<Vec<Pair<'a>>, 
     let mut pairs = Vec::new();
     join(
         &mut pairs,
-        &side(cib, constraint, "then"),
-        &side(cib, constraint, "first"),
+        &resources_in_attribute(cib, constraint, "then"),
+        &resources_in_attribute(cib, constraint, "first"),
     )?;
     let mut earlier: Vec<&str> = Vec::new();
     for set in sets() {
@@ -284,10 +290,10 @@ fn merge(draft: &mut Draft, from: usize, into: usize) -> Result<(), String> {
 fn order(draft: &mut Draft, pair: Pair<'_>, is_mandatory: bool) -> Result<(), String> {
     let (group, before) = groups_of(draft, pair)?;
     let (then, first) = pair;
-    let circle = || format!("{then} and {first} would wait for each other");
+    let cycle_error = || format!("{then} and {first} would wait for each other");
     if group != before {
         if reaches(before, group, |one| &draft.groups[one].after) {
-            return Err(circle());
+            return Err(cycle_error());
         }
         draft.groups[group].after.insert(before);
         return Ok(());
@@ -297,7 +303,7 @@ fn order(draft: &mut Draft, pair: Pair<'_>, is_mandatory: bool) -> Result<(), St
         for earlier in earlier.iter().rev().copied() {
             let needs = |one: usize| &draft.members[one].needs;
             if reaches(earlier, later, needs) {
-                return Err(circle());
+                return Err(cycle_error());
             }
             if reaches(later, earlier, needs) {
                 continue;

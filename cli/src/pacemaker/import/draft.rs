@@ -152,10 +152,10 @@ impl Draft {
 
     /// Adds a group to the file. Returns `false` if the group is incomplete.
     fn write(&mut self, group: &Group, members: &[Member]) -> bool {
-        let above = format!("groups/{}", group.name);
+        let prefix = format!("groups/{}", group.name);
         let mut is_complete = !group.is_incomplete;
         for (field, value) in &group.values {
-            is_complete &= self.set(&group.name, &format!("{above}/{field}"), value.clone());
+            is_complete &= self.set(&group.name, &format!("{prefix}/{field}"), value.clone());
         }
         let own = || group.members.iter().map(|member| &members[*member]);
         let is_stopped = own().all(|member| member.is_stopped);
@@ -169,12 +169,12 @@ impl Draft {
                 values.insert("wanted".to_owned(), false.into());
             }
             for (field, value) in values {
-                let key = format!("{above}/resources/{}/{field}", member.name);
+                let key = format!("{prefix}/resources/{}/{field}", member.name);
                 is_complete &= self.set(&member.id, &key, value);
             }
         }
         if is_stopped || !is_complete {
-            self.set(&group.name, &format!("{above}/wanted"), false.into());
+            self.set(&group.name, &format!("{prefix}/wanted"), false.into());
         }
         is_complete
     }

@@ -100,7 +100,7 @@ fn scores(draft: &Draft, location: Element<'_>) -> Result<Scores, String> {
         let other = "its rule depends on more than the name of the node";
         let score = score_of(rule).ok_or(other)?;
         for (node, uname) in nodes() {
-            if holds(rule, uname).ok_or(other)? {
+            if evaluate_rule(rule, uname).ok_or(other)? {
                 let sum = scores.entry(node).or_default();
                 *sum = add(*sum, score);
             }
@@ -111,9 +111,11 @@ fn scores(draft: &Draft, location: Element<'_>) -> Result<Scores, String> {
 
 /// Evaluates a rule for the node `uname`. Returns `None` unless it is a supported rule about node
 /// names.
-fn holds(rule: Element<'_>, uname: &str) -> Option<bool> {
+fn evaluate_rule(rule: Element<'_>, uname: &str) -> Option<bool> {
     if name(rule) == "rule" {
-        let parts: Option<Vec<bool>> = children(rule).map(|part| holds(part, uname)).collect();
+        let parts: Option<Vec<bool>> = children(rule)
+            .map(|part| evaluate_rule(part, uname))
+            .collect();
         let parts = parts.filter(|parts| !parts.is_empty())?;
         return Some(match rule.attribute("boolean-op") {
             Some("or") => parts.contains(&true),

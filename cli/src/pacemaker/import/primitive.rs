@@ -172,7 +172,7 @@ impl Translation {
     /// Returns the type for an `ocf:heartbeat` agent. Addresses and file systems use a built-in
     /// type if it is equivalent.
     fn heartbeat(&mut self, agent: &str) -> String {
-        let (kind, made, used): (_, _, &[&str]) = match agent {
+        let (kind, translated, used): (_, _, &[&str]) = match agent {
             "IPaddr" | "IPaddr2" => ("address", self.address(), &["ip", "cidr_netmask", "nic"]),
             "Filesystem" => (
                 "filesystem",
@@ -181,11 +181,16 @@ impl Translation {
             ),
             _ => ("", None, &[]),
         };
-        if let Some(made) = made.filter(|made| kinds::check(kind, made).is_ok()) {
-            if made.get("disk").is_some_and(|disk| !is_whole_disk(disk)) {
+        if let Some(translated) =
+            translated.filter(|translated| kinds::check(kind, translated).is_ok())
+        {
+            if translated
+                .get("disk")
+                .is_some_and(|disk| !is_whole_disk(disk))
+            {
                 self.hold_back("its fence: the device may be a volume, so name the disk below it in parameters.fence");
             }
-            return self.built_in(kind, made, used);
+            return self.built_in(kind, translated, used);
         }
         let fstype = self.parameters.get("fstype");
         let is_remote = fstype.is_some_and(|fstype| REMOTE.contains(&fstype.as_str()));
@@ -197,8 +202,8 @@ impl Translation {
 
     /// Switches to a built-in type's parameters, and lists the agent's unused parameters as
     /// omitted.
-    fn built_in(&mut self, kind: &str, made: Parameters, used: &[&str]) -> String {
-        let of_agent = std::mem::replace(&mut self.parameters, made);
+    fn built_in(&mut self, kind: &str, translated: Parameters, used: &[&str]) -> String {
+        let of_agent = std::mem::replace(&mut self.parameters, translated);
         for name in of_agent
             .keys()
             .filter(|name| !used.contains(&name.as_str()))
@@ -223,22 +228,22 @@ impl Translation {
             self.parameters.get("ip")?,
             self.parameters.get("cidr_netmask")?,
         );
-        let mut made = Parameters::from([("address".to_owned(), format!("{ip}/{mask}"))]);
+        let mut translated = Parameters::from([("address".to_owned(), format!("{ip}/{mask}"))]);
         let interface = self.parameters.get("nic");
-        made.extend(interface.map(|nic| ("interface".to_owned(), nic.clone())));
-        Some(made)
+        translated.extend(interface.map(|nic| ("interface".to_owned(), nic.clone())));
+        Some(translated)
     }
 
     fn file_system(&self) -> Option<Parameters> {
         let get = |name: &str| self.parameters.get(name).cloned();
         get("fstype").filter(|fstype| LOCAL.contains(&fstype.as_str()))?;
         let disk = get("device").filter(|device| device.starts_with("/dev/"))?;
-        let mut made = Parameters::from([
+        let mut translated = Parameters::from([
             ("disk".to_owned(), disk),
             ("at".to_owned(), get("directory")?),
         ]);
-        made.extend(get("options").map(|options| ("options".to_owned(), options)));
-        Some(made)
+        translated.extend(get("options").map(|options| ("options".to_owned(), options)));
+        Some(translated)
     }
 
     fn meta(&mut self, meta: &Pairs<'_>, defaults: &Defaults<'_>) {

@@ -91,7 +91,7 @@ impl FullDisk {
     }
 
     /// Returns whether the state file `name` contains `text`.
-    pub(crate) fn has(&self, name: &str, text: &str) -> bool {
+    pub(crate) fn file_contains(&self, name: &str, text: &str) -> bool {
         let bytes = std::fs::read(self.file(name)).unwrap();
         String::from_utf8_lossy(&bytes).contains(text)
     }

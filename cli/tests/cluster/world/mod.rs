@@ -5,14 +5,14 @@ mod output;
 mod processes;
 mod target;
 
-pub(crate) use output::Said;
+pub(crate) use output::CommandOutput;
 pub(crate) use target::Target;
 
 use crate::folder::Folder;
 use crate::namespace::shell;
-use crate::schema::hold_to_schema;
+use crate::schema::assert_schema_valid;
 use nix::unistd::Pid;
-use output::said;
+use output::parse_output;
 use quorum::service::store;
 use quorum_core::ids::Position;
 use serde_json::Value;
@@ -26,13 +26,13 @@ use std::time::{Duration, Instant};
 use test_support::{NO_PROGRESS, SAFETY_VIOLATION};
 
 /// Timeout for every wait. On an idle host, none takes a tenth of this.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Every host that a test may have.
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 
 pub(crate) struct World {
-    folder: Folder,
+    directory: Folder,
     target: Option<Target>,
     pub(crate) disk: String,
     number: u8,
@@ -51,10 +51,10 @@ impl World {
 
     fn listening(address: &str) -> Self {
         static NUMBER: AtomicU8 = AtomicU8::new(0);
-        let folder = Folder::for_quorum_disks();
-        let target = Target::serve(&folder.file("disk"), address);
+        let directory = Folder::for_quorum_disks();
+        let target = Target::serve(&directory.file("disk"), address);
         Self {
-            folder,
+            directory,
             disk: target.disk.clone(),
             target: Some(target),
             number: NUMBER.fetch_add(1, Ordering::Relaxed),
@@ -84,18 +84,18 @@ impl World {
         }
         let mut world = Self::listening("10.8.0.254:0");
         world.networks = &["10.9.0", "10.7.0"];
-        world.begin(hosts);
+        world.form_cluster(hosts);
         world
     }
 
     /// Creates a cluster on the first host and joins the others.
     pub(crate) fn cluster(hosts: &[&str]) -> Self {
         let world = Self::new();
-        world.begin(hosts);
+        world.form_cluster(hosts);
         world
     }
 
-    fn begin(&self, hosts: &[&str]) {
+    fn form_cluster(&self, hosts: &[&str]) {
         let (first, others) = hosts.split_first().unwrap();
         let created = self.create(first, "alpha").done();
         assert_eq!(created["cluster"], "alpha");
@@ -106,7 +106,7 @@ impl World {
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.folder.file(name)
+        self.directory.file(name)
     }
 
     /// Returns a loopback address that no other test host uses.
@@ -137,12 +137,12 @@ impl World {
             command.arg(program);
             command
         };
-        let mut folders = vec![self.programs(host)];
-        folders.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
+        let mut directories = vec![self.programs(host)];
+        directories.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
         command
             .arg("--json")
             .args(args)
-            .env("PATH", std::env::join_paths(folders).unwrap())
+            .env("PATH", std::env::join_paths(directories).unwrap())
             .env("QCTL_HOST_FILES", self.file(host))
             .env("QCTL_INITIATOR", format!("iqn.2026-01.test:{host}"))
             .env_remove("QCTL_CHAP_FILE")
@@ -169,13 +169,13 @@ impl World {
     }
 
     /// Stops the quorum disk's target. Returns the address needed to restart it.
-    pub(crate) fn silence_disk(&mut self) -> String {
+    pub(crate) fn stop_disk(&mut self) -> String {
         let target = self.target.take().unwrap();
         target.address().to_owned()
     }
 
     /// Restarts the quorum disk's target at `address`.
-    pub(crate) fn bring_disk_back(&mut self, address: &str) {
+    pub(crate) fn restart_disk(&mut self, address: &str) {
         self.target = Some(Target::serve(&self.file("disk"), address));
     }
 
@@ -185,7 +185,7 @@ impl World {
     }
 
     /// Waits for an event containing `words` in the host's journal, and returns its text.
-    pub(crate) fn hears(&self, host: &str, words: &str) -> String {
+    pub(crate) fn wait_for_event(&self, host: &str, words: &str) -> String {
         let mut events = self.watch(host, &["events", "--follow"]);
         loop {
             let event = events.next();
@@ -208,11 +208,11 @@ impl World {
 
     /// Runs `qctl --json ARGS` on `host` to completion, and validates the output against its
     /// schema.
-    pub(crate) fn run(&self, host: &str, args: &[&str]) -> Said {
-        said(&self.qctl(host, args).output().unwrap())
+    pub(crate) fn run(&self, host: &str, args: &[&str]) -> CommandOutput {
+        parse_output(&self.qctl(host, args).output().unwrap())
     }
 
-    pub(crate) fn create(&self, host: &str, cluster: &str) -> Said {
+    pub(crate) fn create(&self, host: &str, cluster: &str) -> CommandOutput {
         let disk = self.disk.as_str();
         let args = [
             "cluster", "create", cluster, "--disk", disk, "--name", host, "--yes",
@@ -242,11 +242,17 @@ impl World {
     }
 
     /// Joins `host` to the cluster as `name`.
-    pub(crate) fn join(&self, host: &str, name: &str, token: &str) -> Said {
+    pub(crate) fn join(&self, host: &str, name: &str, token: &str) -> CommandOutput {
         self.join_by(host, name, token, &self.addresses(host))
     }
 
-    pub(crate) fn join_at(&self, host: &str, name: &str, token: &str, address: &str) -> Said {
+    pub(crate) fn join_at(
+        &self,
+        host: &str,
+        name: &str,
+        token: &str,
+        address: &str,
+    ) -> CommandOutput {
         self.join_by(host, name, token, &[format!("--address={address}")])
     }
 
@@ -256,23 +262,23 @@ impl World {
         name: &str,
         token: &str,
         addresses: &[String],
-    ) -> Said {
+    ) -> CommandOutput {
         let args = ["cluster", "join", "--name", name];
         let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
         self.run_with_token(host, &[&args[..], &addresses].concat(), token)
     }
 
     /// As [`Self::run`], with this token on standard input.
-    pub(crate) fn run_with_token(&self, host: &str, args: &[&str], token: &str) -> Said {
+    pub(crate) fn run_with_token(&self, host: &str, args: &[&str], token: &str) -> CommandOutput {
         let mut join = self.qctl(host, args);
         let mut join = join.stdin(Stdio::piped()).spawn().unwrap();
         // A command that rejects its arguments may exit without reading the token.
         let _ended = writeln!(join.stdin.take().unwrap(), "{token}");
-        said(&join.wait_with_output().unwrap())
+        parse_output(&join.wait_with_output().unwrap())
     }
 
     /// Creates a group that keeps appending its node and PID to a file.
-    pub(crate) fn create_witness(&self, host: &str, group: &str) -> Said {
+    pub(crate) fn create_workload(&self, host: &str, group: &str) -> CommandOutput {
         self.workloads.lock().unwrap().push(group.to_owned());
         let script = format!(
             "while :; do echo \"$QCTL_NODE $$\" >> {}; sleep 0.01; done",
@@ -309,20 +315,20 @@ impl World {
     }
 
     /// Installs a shell as the program `name`, on this host only.
-    pub(crate) fn program(&self, host: &str, name: &str) {
-        let folder = self.programs(host);
-        std::fs::create_dir_all(&folder).unwrap();
-        std::os::unix::fs::symlink("/bin/sh", folder.join(name)).unwrap();
+    pub(crate) fn install_program(&self, host: &str, name: &str) {
+        let directory = self.programs(host);
+        std::fs::create_dir_all(&directory).unwrap();
+        std::os::unix::fs::symlink("/bin/sh", directory.join(name)).unwrap();
     }
 
     /// Installs a new copy of `qctl` and restarts the service from it.
     pub(crate) fn upgrade(&self, host: &str) -> Watch {
-        let folder = self.programs(host);
-        std::fs::create_dir_all(&folder).unwrap();
+        let directory = self.programs(host);
+        std::fs::create_dir_all(&directory).unwrap();
         // If this process wrote the file, a child of another test could inherit it: ETXTBSY.
         let mut copy = Command::new("cp");
         copy.arg(env!("CARGO_BIN_EXE_qctl"))
-            .arg(folder.join("qctl"));
+            .arg(directory.join("qctl"));
         assert!(copy.status().unwrap().success());
         self.kill_service(host);
         let service = self.serve(host);
@@ -365,9 +371,9 @@ pub(crate) struct Watch {
 impl Watch {
     /// Waits for the next document and validates it against its schema.
     pub(crate) fn next(&mut self) -> Value {
-        let line = self.lines.recv_timeout(PATIENCE).expect(NO_PROGRESS);
+        let line = self.lines.recv_timeout(WAIT_TIMEOUT).expect(NO_PROGRESS);
         let document = serde_json::from_str(&line).unwrap();
-        hold_to_schema(&document);
+        assert_schema_valid(&document);
         document
     }
 }
@@ -380,14 +386,14 @@ impl Drop for Watch {
 }
 
 /// Calls `poll` until it returns a value, and panics on timeout.
-pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
-        if let Some(seen) = look() {
+        if let Some(seen) = poll() {
             return seen;
         }
         assert!(
-            began.elapsed() < PATIENCE,
+            began.elapsed() < WAIT_TIMEOUT,
             "{NO_PROGRESS}: waited for {what} in vain"
         );
         std::thread::sleep(Duration::from_millis(10));

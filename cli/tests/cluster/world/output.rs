@@ -1,18 +1,18 @@
 //! The exit code and the JSON document of a finished command.
 
-use crate::schema::hold_to_schema;
+use crate::schema::assert_schema_valid;
 use serde_json::Value;
 use std::process::Output;
 use test_support::NO_PROGRESS;
 
 /// The result of running `qctl --json`.
 #[derive(Debug)]
-pub(crate) struct Said {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) document: Value,
 }
 
-impl Said {
+impl CommandOutput {
     /// Asserts that the command succeeded, and returns its document.
     #[track_caller]
     pub(crate) fn done(self) -> Value {
@@ -47,12 +47,12 @@ impl Said {
     }
 }
 
-pub(super) fn said(output: &Output) -> Said {
+pub(super) fn parse_output(output: &Output) -> CommandOutput {
     let document = serde_json::from_slice(&output.stdout).unwrap_or_else(|why| {
         let stderr = String::from_utf8_lossy(&output.stderr);
         panic!("{why}: {output:?}: {stderr}")
     });
-    hold_to_schema(&document);
+    assert_schema_valid(&document);
     let code = output.status.code().unwrap();
-    Said { code, document }
+    CommandOutput { code, document }
 }

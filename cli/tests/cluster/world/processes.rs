@@ -13,7 +13,7 @@ impl World {
     pub(crate) fn keeper_of(&self, group: &str) -> PathBuf {
         let instance = self.runs_on(group);
         let process = instance.split(' ').nth(1).unwrap().parse().unwrap();
-        let (_, keeper) = standing(Pid::from_raw(process)).unwrap();
+        let (_, keeper) = state_and_parent(Pid::from_raw(process)).unwrap();
         std::fs::read_link(format!("/proc/{keeper}/exe")).unwrap()
     }
 
@@ -46,7 +46,7 @@ impl World {
         processes.extend(listener(&self.file(host).join("run/witness/witness.sock")));
         for monitor in self.monitors(host).iter().filter_map(|one| listener(one)) {
             processes.push(monitor);
-            processes.extend(below(monitor));
+            processes.extend(descendants(monitor));
         }
         Self::kill(&processes);
     }
@@ -84,8 +84,8 @@ impl World {
     pub(crate) fn signal_monitors_and_keepers(&self, host: &str, signal: Signal) {
         for monitor in self.monitors(host).iter().filter_map(|one| listener(one)) {
             let is_keeper =
-                |one: &Pid| standing(*one).is_some_and(|(_, of)| of == monitor.as_raw());
-            for process in below(monitor)
+                |one: &Pid| state_and_parent(*one).is_some_and(|(_, of)| of == monitor.as_raw());
+            for process in descendants(monitor)
                 .into_iter()
                 .filter(is_keeper)
                 .chain([monitor])
@@ -140,7 +140,7 @@ fn listener(socket: &Path) -> Option<Pid> {
     Some(Pid::from_raw(peer.pid()))
 }
 
-fn standing(process: Pid) -> Option<(char, i32)> {
+fn state_and_parent(process: Pid) -> Option<(char, i32)> {
     let text = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     let mut words = text.rsplit_once(')')?.1.split_whitespace();
     Some((words.next()?.chars().next()?, words.next()?.parse().ok()?))
@@ -150,17 +150,17 @@ fn standing(process: Pid) -> Option<(char, i32)> {
 /// exits, but holds its locks and ports until the last one does.
 fn is_gone(process: Pid) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{process}/task"));
-    let has_ended = standing(process).is_none_or(|(state, _)| matches!(state, 'Z' | 'X'));
+    let has_ended = state_and_parent(process).is_none_or(|(state, _)| matches!(state, 'Z' | 'X'));
     has_ended && threads.map_or(0, Iterator::count) <= 1
 }
 
-fn below(process: Pid) -> Vec<Pid> {
+fn descendants(process: Pid) -> Vec<Pid> {
     let entries = std::fs::read_dir("/proc").unwrap().map_while(Result::ok);
     let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let all: Vec<(Pid, i32)> = numbers
         .filter_map(|number| {
             let one = Pid::from_raw(number);
-            Some((one, standing(one)?.1))
+            Some((one, state_and_parent(one)?.1))
         })
         .collect();
     let mut found = vec![process];

@@ -64,7 +64,7 @@ fn unfenced() -> Claim {
 
 /// Builds a log with two epochs, a checkpoint at record 1, an object, and records 2 to 6 without a
 /// seal.
-fn whole_log() -> Arc<MemoryStorage> {
+fn intact_log() -> Arc<MemoryStorage> {
     let storage = Arc::new(MemoryStorage::new(REGION, 4096));
     create(&storage, format(), Cluster::default(), &mut |_| {}).unwrap();
     for epoch in 1..=2 {
@@ -84,7 +84,7 @@ fn whole_log() -> Arc<MemoryStorage> {
 /// Runs `pass` with reads failing from the first on, then from the second on, and so on until it
 /// completes. Every earlier attempt must be inconclusive.
 fn fail_each_read(pass: impl Fn(Arc<Faulty>) -> Result<(), OpenError>) {
-    let log = whole_log();
+    let log = intact_log();
     let errors: [fn() -> io::Error; 3] = [
         || ErrorKind::PermissionDenied.into(),
         // ENOLINK, as from a failed transport; and EIO for every block, as from an offline device.
@@ -137,10 +137,10 @@ fn a_salvage_with_a_failed_read_writes_nothing() {
 }
 
 #[test]
-fn a_read_that_times_out_is_repeated_in_smaller_pieces_and_not_for_ever() {
+fn timed_out_read_is_retried_in_smaller_pieces_up_to_a_limit() {
     let timing_out = |fault: fn(usize, usize) -> bool| {
         let fault = move |number, bytes| fault(number, bytes).then(|| ErrorKind::TimedOut.into());
-        Faulty(whole_log(), AtomicUsize::new(0), Box::new(fault))
+        Faulty(intact_log(), AtomicUsize::new(0), Box::new(fault))
     };
     let mut lsns = Lsns::default();
     let busy = timing_out(|number, bytes| bytes > 16 << 10 || number % 20 == 0);
@@ -154,7 +154,7 @@ fn a_read_that_times_out_is_repeated_in_smaller_pieces_and_not_for_ever() {
 
 #[test]
 fn a_log_is_claimed_from_its_outline_as_from_its_blocks() {
-    let storage = whole_log();
+    let storage = intact_log();
     let outline = open(Arc::clone(&storage), &mut ()).unwrap().outline();
     for length in 0..outline.len() {
         assert!(Recovered::from_outline(Arc::clone(&storage), &outline[..length]).is_none());

@@ -1,7 +1,7 @@
 //! Every checksum covers the identity of its frame, head or superblock: the offset, lap, log and
 //! predecessor.
 
-use crate::sim::history::{History, SCALED, Verdict, told};
+use crate::sim::history::{History, SCALED, Verdict, error_text};
 use crate::sim::oracle::{Found, Tolerance};
 use crate::sim::tape::Tape;
 use crate::sim::world::claim_of;
@@ -14,12 +14,15 @@ pub(super) fn a_partition_is_not_taken_for_the_whole_disk(guards: Guards) -> Ver
     let log = history.owner(1)?;
     history
         .append(&log, b"acknowledged")
-        .map_err(|e| told(&e))?;
+        .map_err(|e| error_text(&e))?;
     let mut disk = vec![0; 1 << 20];
     disk.extend(history.disk.image());
     match Found::open(Tape::new(disk, 256), guards) {
         Err(_) => Ok(()),
-        Ok((found, _)) => history.oracle.judge(&found, Tolerance::Nothing).map(|_| ()),
+        Ok((found, _)) => history
+            .oracle
+            .validate(&found, Tolerance::Nothing)
+            .map(|_| ()),
     }
 }
 
@@ -30,11 +33,13 @@ pub(super) fn a_second_lap_of_the_ring_is_told_from_the_first(guards: Guards) ->
         match history.append(&log, &[number; 700]) {
             Err(WriteError::Full { .. }) => {
                 let upto = history.oracle.submitted();
-                history.checkpoint(&log, upto, 16).map_err(|e| told(&e))?;
+                history
+                    .checkpoint(&log, upto, 16)
+                    .map_err(|e| error_text(&e))?;
             }
-            other => other.map_err(|e| told(&e))?,
+            other => other.map_err(|e| error_text(&e))?,
         }
-        history.serves()?;
+        history.check_recovers()?;
     }
     Ok(())
 }
@@ -45,7 +50,9 @@ pub(super) fn a_late_segment_of_the_log_that_was_here_before_is_void(guards: Gua
     let mut after = before.fork();
     after.create();
     let log = after.owner(1)?;
-    after.append(&log, b"acknowledged").map_err(|e| told(&e))?;
+    after
+        .append(&log, b"acknowledged")
+        .map_err(|e| error_text(&e))?;
     let in_use = |offset: usize| {
         let writes = after.disk.writes_since(0);
         writes
@@ -55,14 +62,16 @@ pub(super) fn a_late_segment_of_the_log_that_was_here_before_is_void(guards: Gua
     let mut before = before;
     for node in 1..=4 {
         let log = before.owner(node)?;
-        before.put(&log, "name", b"alpha").map_err(|e| told(&e))?;
+        before
+            .put(&log, "name", b"alpha")
+            .map_err(|e| error_text(&e))?;
         let mut writes = before.disk.writes_since(0).into_iter();
         let (offset, bytes) = writes
             .rfind(|(_, bytes)| bytes.starts_with(b"QSEG"))
             .expect("it begins a segment");
         if node > 1 && !in_use(offset) {
             after.disk.put(offset, &bytes);
-            after.serves()?;
+            after.check_recovers()?;
         }
     }
     Ok(())
@@ -85,17 +94,17 @@ pub(super) fn an_owner_that_was_set_back_does_not_go_on_with_what_it_wrote_befor
     };
     let mut first = History::of(format, guards);
     let mut again = first.fork();
-    let log = first.owner_by(claim_of(1, 7))?;
+    let log = first.owner_with_claim(claim_of(1, 7))?;
     for record in [b"...", b"...", b"one", b"two", b"3rd"] {
-        first.append(&log, record).map_err(|e| told(&e))?;
+        first.append(&log, record).map_err(|e| error_text(&e))?;
     }
     let (offset, third) = first.disk.writes_since(0).pop().expect("the third");
-    let log = again.owner_by(claim_of(1, 7))?;
+    let log = again.owner_with_claim(claim_of(1, 7))?;
     for record in [b"...", b"...", b"one", b"TWO"] {
-        again.append(&log, record).map_err(|e| told(&e))?;
+        again.append(&log, record).map_err(|e| error_text(&e))?;
     }
     let (last, _) = again.disk.writes_since(0).pop().expect("the second");
     assert!(last < offset, "they are in different slots");
     again.disk.put(offset, &third);
-    again.serves()
+    again.check_recovers()
 }

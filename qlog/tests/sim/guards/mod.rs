@@ -62,7 +62,7 @@ histories! {
 }
 
 #[test]
-fn without_a_guard_its_history_goes_wrong() {
+fn each_history_fails_without_its_guard() {
     let mut unnoticed = Vec::new();
     for guard in Guard::ALL {
         let (name, history) = history_of(*guard);

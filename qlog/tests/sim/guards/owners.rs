@@ -1,7 +1,7 @@
 //! Concurrent owners, and late writes by the older one. There is no fencing here, so the disk
 //! accepts writes from both.
 
-use crate::sim::history::{History, Verdict, told};
+use crate::sim::history::{History, Verdict, error_text};
 use crate::sim::oracle::{Found, Tolerance};
 use crate::sim::tape::{Act, Op};
 use crate::sim::world::claim_of;
@@ -17,7 +17,7 @@ pub(super) fn a_late_superblock_hits_none_of_the_next_owner(guards: Guards) -> V
     let older = history.owner(1)?;
     history
         .append(&older, b"of the older")
-        .map_err(|e| told(&e))?;
+        .map_err(|e| error_text(&e))?;
     let (send, newer) = channel();
     let (disk, ends) = (Arc::clone(&history.disk), history.layout);
     history.disk.script(move |op| {
@@ -34,13 +34,13 @@ pub(super) fn a_late_superblock_hits_none_of_the_next_owner(guards: Guards) -> V
     });
     let mut late = history.fork();
     let _void = older.checkpoint(qlog::Lsn(1), &late.oracle.state(1, 16));
-    history.disk.as_it_is();
+    history.disk.clear_script();
     let (_newer, committed) = newer.try_recv().map_err(|e| e.to_string())?;
-    let lsn = committed.map_err(|e| told(&e))?;
+    let lsn = committed.map_err(|e| error_text(&e))?;
     late.oracle.submit(lsn, b"of the newer");
     late.oracle.acknowledge(lsn);
     history.oracle = late.oracle;
-    history.serves()
+    history.check_recovers()
 }
 
 /// Before the first claim is written, a second owner claims the same epoch and a third claims the
@@ -65,16 +65,16 @@ pub(super) fn a_claim_that_others_have_overtaken_ends(guards: Guards) -> Verdict
         Act::Do
     });
     let first = first.claim(claim_of(1, 11));
-    history.disk.as_it_is();
+    history.disk.clear_script();
     let (_third, committed) = newer.try_recv().map_err(|e| e.to_string())?;
-    let lsn = committed.map_err(|e| told(&e))?;
+    let lsn = committed.map_err(|e| error_text(&e))?;
     for record in [&b"of the second"[..], b"of the third"] {
         history
             .oracle
             .submit(qlog::Lsn(history.oracle.submitted() + 1), record);
     }
     history.oracle.acknowledge(lsn);
-    history.serves()?;
+    history.check_recovers()?;
     match first {
         Err(_) => Ok(()),
         Ok(_) => Err("CLAIMED: both own the log".into()),
@@ -90,20 +90,20 @@ pub(super) fn a_late_first_write_of_a_segment_hits_none_of_the_next_owner(
     for number in 1..=2 {
         history
             .append(&older, &[number; 700])
-            .map_err(|e| told(&e))?;
+            .map_err(|e| error_text(&e))?;
     }
     history.disk.script(|_| Act::Fail);
     let refused = history.append(&older, &[3; 700]);
-    history.disk.as_it_is();
+    history.disk.clear_script();
     assert!(refused.is_err(), "the disk refuses it");
     let (offset, late) = history.disk.writes_since(0).pop().expect("the third");
     assert!(late.starts_with(b"QSEG"), "it begins a segment");
     let newer = history.owner(2)?;
     history
         .append(&newer, b"of the newer")
-        .map_err(|e| told(&e))?;
+        .map_err(|e| error_text(&e))?;
     history.disk.put(offset, &late);
-    history.serves()
+    history.check_recovers()
 }
 
 pub(super) fn an_owner_that_was_deposed_stores_nothing(guards: Guards) -> Verdict {
@@ -112,10 +112,10 @@ pub(super) fn an_owner_that_was_deposed_stores_nothing(guards: Guards) -> Verdic
     let _newer = history.owner(2)?;
     match history.put(&older, "disk", b"a value") {
         Err(WriteError::Poisoned(poisoned)) if poisoned.fenced => {}
-        Err(error) => return Err(told(&error)),
+        Err(error) => return Err(error_text(&error)),
         Ok(()) => {}
     }
-    history.serves()
+    history.check_recovers()
 }
 
 #[derive(Debug)]
@@ -137,7 +137,7 @@ pub(super) fn what_was_written_while_ownership_ended_is_not_acknowledged(
 ) -> Verdict {
     let mut history = History::new(guards);
     let reservation = Arc::new(Reservation(AtomicBool::new(true)));
-    let older = history.owner_by(Claim {
+    let older = history.owner_with_claim(Claim {
         fencing: Fencing::Proved(Arc::clone(&reservation) as Arc<dyn Proof>),
         ..claim_of(1, 8)
     })?;
@@ -149,8 +149,11 @@ pub(super) fn what_was_written_while_ownership_ended_is_not_acknowledged(
         }
         Act::Do
     });
-    let _told = history.append(&older, b"of the older");
-    history.disk.as_it_is();
+    let _result = history.append(&older, b"of the older");
+    history.disk.clear_script();
     let (found, _) = history.open()?;
-    history.oracle.judge(&found, Tolerance::Nothing).map(|_| ())
+    history
+        .oracle
+        .validate(&found, Tolerance::Nothing)
+        .map(|_| ())
 }

@@ -1,6 +1,6 @@
 //! Valid data is never overwritten before its replacement is durable.
 
-use crate::sim::history::{History, Verdict, told};
+use crate::sim::history::{History, Verdict, error_text};
 use crate::sim::tape::{Act, Op};
 use qlog::{Guards, WriteError};
 
@@ -11,12 +11,12 @@ pub(super) fn a_torn_write_behind_an_acknowledged_record_leaves_it_alone(
     let log = history.owner(1)?;
     history
         .append(&log, b"acknowledged")
-        .map_err(|e| told(&e))?;
+        .map_err(|e| error_text(&e))?;
     // Power fails during the next append, leaving garbage in every sector of its write.
     let torn = history.fork();
-    history.append(&log, b"torn").map_err(|e| told(&e))?;
+    history.append(&log, b"torn").map_err(|e| error_text(&e))?;
     torn.disk.garble(history.last_write());
-    torn.serves()
+    torn.check_recovers()
 }
 
 pub(super) fn a_catalogue_that_the_disk_did_not_write_is_not_named(guards: Guards) -> Verdict {
@@ -24,7 +24,7 @@ pub(super) fn a_catalogue_that_the_disk_did_not_write_is_not_named(guards: Guard
     let log = history.owner(1)?;
     history
         .put(&log, "disk", b"its first value")
-        .map_err(|e| told(&e))?;
+        .map_err(|e| error_text(&e))?;
     let is_catalogue = {
         let layout = history.layout;
         move |offset: usize| (layout.catalogue(0)..layout.chunk(0)).contains(&(offset as u64))
@@ -34,8 +34,8 @@ pub(super) fn a_catalogue_that_the_disk_did_not_write_is_not_named(guards: Guard
         Op::Write { .. } | Op::Flush => Act::Do,
     });
     let put = history.put(&log, "disk", b"its second value");
-    history.disk.as_it_is();
-    history.serves()?;
+    history.disk.clear_script();
+    history.check_recovers()?;
     match put {
         Err(WriteError::Poisoned(_)) => Ok(()),
         other => Err(format!("ACKNOWLEDGED: {other:?}")),
@@ -48,24 +48,30 @@ pub(super) fn a_damaged_checkpoint_is_replaced_by_the_one_before_it(guards: Guar
     let mut chunks = Vec::new();
     for upto in [2, 4] {
         for _ in 0..2 {
-            history.append(&log, b"a record").map_err(|e| told(&e))?;
+            history
+                .append(&log, b"a record")
+                .map_err(|e| error_text(&e))?;
         }
         let before = history.disk.now();
-        history.checkpoint(&log, upto, 300).map_err(|e| told(&e))?;
+        history
+            .checkpoint(&log, upto, 300)
+            .map_err(|e| error_text(&e))?;
         let writes = history.disk.writes_since(before).into_iter();
         chunks = writes
             .filter(|(offset, _)| history.is_chunk(*offset))
             .collect();
     }
     // The next record starts a segment, and the previous segment is freed once it is not needed.
-    history.append(&log, b"behind it").map_err(|e| told(&e))?;
+    history
+        .append(&log, b"behind it")
+        .map_err(|e| error_text(&e))?;
     history
         .put(&log, "disk", b"a value")
-        .map_err(|e| told(&e))?;
+        .map_err(|e| error_text(&e))?;
     for (offset, bytes) in chunks {
         history.disk.garble(offset..offset + bytes.len());
     }
-    history.serves()
+    history.check_recovers()
 }
 
 pub(super) fn a_torn_superblock_leaves_the_one_before_it(guards: Guards) -> Verdict {
@@ -73,18 +79,20 @@ pub(super) fn a_torn_superblock_leaves_the_one_before_it(guards: Guards) -> Verd
     let log = history.owner(1)?;
     history
         .append(&log, b"acknowledged")
-        .map_err(|e| told(&e))?;
+        .map_err(|e| error_text(&e))?;
     // Power fails while a checkpoint's superblock is written: every sector of both copies is
     // garbage.
     let torn = history.fork();
     let before = history.disk.now();
-    history.checkpoint(&log, 1, 16).map_err(|e| told(&e))?;
+    history
+        .checkpoint(&log, 1, 16)
+        .map_err(|e| error_text(&e))?;
     for (offset, bytes) in history.disk.writes_since(before) {
         if history.is_superblock(offset) {
             torn.disk.garble(offset..offset + bytes.len());
         }
     }
-    torn.serves()
+    torn.check_recovers()
 }
 
 pub(super) fn a_full_log_has_a_segment_for_the_next_owner(guards: Guards) -> Verdict {
@@ -94,7 +102,7 @@ pub(super) fn a_full_log_has_a_segment_for_the_next_owner(guards: Guards) -> Ver
         match history.append(&log, &[1; 700]) {
             Ok(()) => {}
             Err(WriteError::Full { .. }) => break,
-            Err(error) => return Err(told(&error)),
+            Err(error) => return Err(error_text(&error)),
         }
     }
     history.owner(2).map(|_| ())
@@ -106,15 +114,15 @@ pub(super) fn a_failed_write_is_not_forgiven_by_the_next_flush(guards: Guards) -
     let log = history.owner(1)?;
     history
         .append(&log, b"acknowledged")
-        .map_err(|e| told(&e))?;
+        .map_err(|e| error_text(&e))?;
     history.disk.script(|op| match op {
         Op::Write { .. } => Act::Fail,
         Op::Flush => Act::Do,
     });
-    let told = history.append(&log, b"not written");
-    history.disk.as_it_is();
-    history.serves()?;
-    match told {
+    let appended = history.append(&log, b"not written");
+    history.disk.clear_script();
+    history.check_recovers()?;
+    match appended {
         Err(WriteError::Poisoned(_)) => Ok(()),
         other => Err(format!("ACKNOWLEDGED: {other:?}")),
     }

@@ -12,7 +12,7 @@ mod states;
 mod workload;
 
 use crate::sim::oracle::{Found, Oracle, Tolerance};
-use crate::sim::overlay::{Moment, Over, Overlay, Patch};
+use crate::sim::overlay::{CrashPoint, Layer, Overlay, Patch};
 use crate::sim::rng::Rng;
 use crate::sim::world::{Shared, claim_of, lock};
 use qlog::{Guard, Guards, Layout};
@@ -21,14 +21,14 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use workload::{Life, STEPS, Start, Step};
+use workload::{Runner, STEPS, Start, Step};
 
 /// Statistics of the explored states.
 #[derive(Clone, Copy, Default, Debug)]
 struct Counts {
     workloads: u64,
     /// Number of flushes with pending writes.
-    moments: u64,
+    crash_points: u64,
     /// Number of flushes that had too many states and were only sampled.
     sampled: u64,
     crashes: u64,
@@ -39,7 +39,7 @@ struct Counts {
 impl Counts {
     fn add(&mut self, other: Self) {
         self.workloads += other.workloads;
-        self.moments += other.moments;
+        self.crash_points += other.crash_points;
         self.sampled += other.sampled;
         self.crashes += other.crashes;
         self.second += other.second;
@@ -47,12 +47,12 @@ impl Counts {
 }
 
 /// Explores the crash states of one world.
-struct Look<'a> {
+struct Explorer<'a> {
     start: &'a Start,
     guards: Guards,
     layout: Layout,
     /// Recovery is itself crashed for one in this many crashes.
-    second_of: u64,
+    second_crash_interval: u64,
     counts: Counts,
     /// Recovery crashes already explored at the current crash point: the disk's digest, the
     /// expected next LSN, and whether all writes survived.
@@ -61,12 +61,17 @@ struct Look<'a> {
 }
 
 /// Explores every crash during the last operation of this workload.
-fn look(start: &Start, steps: &[Step], second_of: u64, guards: Guards) -> Result<Counts, String> {
-    let mut look = Look {
+fn explore(
+    start: &Start,
+    steps: &[Step],
+    second_crash_interval: u64,
+    guards: Guards,
+) -> Result<Counts, String> {
+    let mut explorer = Explorer {
         start,
         guards,
         layout: start.format.layout().expect("it is possible"),
-        second_of,
+        second_crash_interval,
         counts: Counts {
             workloads: 1,
             ..Counts::default()
@@ -74,26 +79,26 @@ fn look(start: &Start, steps: &[Step], second_of: u64, guards: Guards) -> Result
         seen: HashSet::new(),
         rng: Rng::new(7),
     };
-    let mut life = Life::begin(start, guards);
+    let mut runner = Runner::begin(start, guards);
     let mut before = 0;
     for step in steps {
-        before = life.disk.moments().len();
+        before = runner.disk.crash_points().len();
         // An operation that finds the log full has no effect.
-        let _full = life.step(*step);
+        let _full = runner.step(*step);
     }
-    let moments = life.disk.moments();
-    let over = life.disk.over();
+    let moments = runner.disk.crash_points();
+    let layer = runner.disk.layer();
     for moment in &moments[before..] {
-        let (durable, pending) = over.patches[..moment.upto].split_at(moment.flushed);
-        look.crash(durable, pending, &moment.oracle)?;
+        let (durable, pending) = layer.patches[..moment.upto].split_at(moment.flushed);
+        explorer.crash(durable, pending, &moment.oracle)?;
     }
     // Also crash with no write in flight.
-    let oracle = lock(&life.oracle).clone();
-    look.crash(&over.patches, &[], &oracle)?;
-    Ok(look.counts)
+    let oracle = lock(&runner.oracle).clone();
+    explorer.crash(&layer.patches, &[], &oracle)?;
+    Ok(explorer.counts)
 }
 
-impl Look<'_> {
+impl Explorer<'_> {
     fn states(
         &mut self,
         base: &[u8],
@@ -117,18 +122,21 @@ impl Look<'_> {
     ) -> Result<(), String> {
         let (states, chosen) = self.states(&self.start.base, durable, pending);
         self.seen.clear();
-        self.counts.moments += 1;
-        self.counts.sampled += u64::from(states.all > chosen.len());
+        self.counts.crash_points += 1;
+        self.counts.sampled += u64::from(states.total > chosen.len());
         for choice in &chosen {
             for missing in [Missing::AsBefore, Missing::Garbage, Missing::Unreadable] {
-                if missing != Missing::AsBefore && states.is_whole(choice) {
+                if missing != Missing::AsBefore && states.is_complete(choice) {
                     continue;
                 }
-                let over = states.over(choice, missing);
+                let layer = states.layer(choice, missing);
                 let again = missing == Missing::AsBefore
-                    && self.counts.crashes.is_multiple_of(self.second_of);
+                    && self
+                        .counts
+                        .crashes
+                        .is_multiple_of(self.second_crash_interval);
                 self.counts.crashes += 1;
-                self.recover(&states.durable, over, oracle, again)
+                self.recover(&states.durable, layer, oracle, again)
                     .map_err(|why| format!("{choice:?} {missing:?}: {why}"))?;
             }
         }
@@ -140,21 +148,21 @@ impl Look<'_> {
     fn recover(
         &mut self,
         durable: &Arc<Vec<u8>>,
-        over: Over,
+        layer: Layer,
         oracle: &Oracle,
         again: bool,
     ) -> Result<(), String> {
         let known = Shared::default();
         *lock(&known) = oracle.clone();
         let block = self.start.format.block_bytes;
-        let there = over.patches.len();
-        let disk = Overlay::new(durable, block, over, &known);
-        let (found, opened) = self.served(&disk, oracle)?;
+        let existing_patches = layer.patches.len();
+        let disk = Overlay::new(durable, block, layer, &known);
+        let (found, opened) = self.open_and_validate(&disk, oracle)?;
         let claim = claim_of(77, 77_777);
         let log = opened
             .claim(claim)
             .map_err(|error| format!("REFUSED: a claim: {error}"))?;
-        let claimed = disk.moments().len();
+        let claimed = disk.crash_points().len();
         let mut after = oracle.clone();
         after.settle(&found);
         let ticket = log.append(b"after all").map_err(|error| error.to_string());
@@ -164,13 +172,15 @@ impl Look<'_> {
             log.commit(ticket).map_err(|error| error.to_string())?;
             after.acknowledge(ticket.lsn);
         }
-        self.served(&disk, &after)
+        self.open_and_validate(&disk, &after)
             .map_err(|why| format!("after a claim: {why}"))?;
         if again {
-            let moments = &disk.moments()[..claimed];
+            let moments = &disk.crash_points()[..claimed];
             // Writes from before the claim are already covered by the first crash.
-            let of_the_claim = moments.iter().filter(|moment| moment.upto > there);
-            for moment in of_the_claim {
+            let claim_points = moments
+                .iter()
+                .filter(|moment| moment.upto > existing_patches);
+            for moment in claim_points {
                 self.crash_again(durable, &disk, moment, oracle, &found)?;
             }
         }
@@ -184,49 +194,53 @@ impl Look<'_> {
         &mut self,
         base: &[u8],
         claimed: &Overlay,
-        moment: &Moment,
+        moment: &CrashPoint,
         oracle: &Oracle,
         first: &Found,
     ) -> Result<(), String> {
-        let patches = claimed.over().patches;
+        let patches = claimed.layer().patches;
         let (durable, pending) = patches[..moment.upto].split_at(moment.flushed);
         let (states, chosen) = self.states(base, durable, pending);
         for choice in &chosen {
-            let is_whole = states.is_whole(choice);
+            let is_whole = states.is_complete(choice);
             if !self
                 .seen
                 .insert((states.digest(choice), first.next, is_whole))
             {
                 continue;
             }
-            let over = states.over(choice, Missing::AsBefore);
+            let layer = states.layer(choice, Missing::AsBefore);
             let known = Shared::default();
             let block = self.start.format.block_bytes;
-            let disk = Overlay::new(&states.durable, block, over, &known);
+            let disk = Overlay::new(&states.durable, block, layer, &known);
             self.counts.second += 1;
-            let told = |why| format!("crash of the claim, {choice:?}: {why}");
-            let (found, opened) = self.served(&disk, oracle).map_err(told)?;
+            let with_context = |why| format!("crash of the claim, {choice:?}: {why}");
+            let (found, opened) = self
+                .open_and_validate(&disk, oracle)
+                .map_err(with_context)?;
             if found.next != first.next {
                 let (then, now) = (first.next, found.next);
-                return Err(told(format!("CHANGED: LSN {then} was next, now {now}")));
+                return Err(with_context(format!(
+                    "CHANGED: LSN {then} was next, now {now}"
+                )));
             }
             if is_whole {
                 let claim = opened.claim(claim_of(78, 78_787));
-                claim.map_err(|error| told(format!("REFUSED: a second claim: {error}")))?;
+                claim.map_err(|error| with_context(format!("REFUSED: a second claim: {error}")))?;
             }
         }
         Ok(())
     }
 
-    fn served(
+    fn open_and_validate(
         &self,
         disk: &Arc<Overlay>,
         oracle: &Oracle,
     ) -> Result<(Found, qlog::Recovered<Arc<Overlay>>), String> {
         let (found, opened) = Found::open(Arc::clone(disk), self.guards)
             .map_err(|error| format!("REFUSED: {error}"))?;
-        oracle.judge(&found, Tolerance::Nothing)?;
-        Oracle::objects_are_whole(&found)?;
+        oracle.validate(&found, Tolerance::Nothing)?;
+        Oracle::check_objects_intact(&found)?;
         Ok((found, opened))
     }
 }
@@ -252,10 +266,14 @@ fn workloads(most: usize) -> Vec<Vec<Step>> {
 }
 
 /// Interval between progress reports.
-const REPORT: Duration = Duration::from_secs(30);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Explores all worlds on two threads, and stops at the first failure.
-fn worlds(most: usize, second_of: u64, guards: Guards) -> Result<Counts, String> {
+fn explore_worlds(
+    most: usize,
+    second_crash_interval: u64,
+    guards: Guards,
+) -> Result<Counts, String> {
     let begun = Instant::now();
     let starts = [Start::new(), Start::used(), Start::larger_blocks()];
     let all = workloads(most);
@@ -272,13 +290,13 @@ fn worlds(most: usize, second_of: u64, guards: Guards) -> Result<Counts, String>
             if result.lock().unwrap().1.is_some() {
                 return;
             }
-            let looked = look(start, steps, second_of, guards);
+            let explored = explore(start, steps, second_crash_interval, guards);
             let mut result = result.lock().unwrap();
-            match looked {
+            match explored {
                 Ok(counts) => {
                     result.0.add(counts);
                     let mut reported = reported.lock().unwrap();
-                    if reported.elapsed() >= REPORT {
+                    if reported.elapsed() >= REPORT_INTERVAL {
                         *reported = Instant::now();
                         let (all, so_far) = (all.len() * starts.len(), result.0);
                         println!("{:?}, of {all} workloads: {so_far:?}", begun.elapsed());
@@ -303,19 +321,19 @@ fn worlds(most: usize, second_of: u64, guards: Guards) -> Result<Counts, String>
 
 #[test]
 fn every_crash_of_two_operations_leaves_what_was_acknowledged() {
-    let counts = worlds(2, 2, Guards::ALL_ON).unwrap();
+    let counts = explore_worlds(2, 2, Guards::ALL_ON).unwrap();
     assert!(counts.crashes > 1_000 && counts.second > 1_000);
 }
 
 /// Shows that the worlds can find bugs: they fail when a crash-safety guard is disabled.
 #[test]
-fn a_guard_against_crashes_that_is_off_is_noticed_by_small_worlds() {
+fn small_worlds_detect_a_disabled_crash_guard() {
     for (guard, operations) in [
         (Guard::TailShadow, 2),
         (Guard::SuperblockBanks, 2),
         (Guard::Reserve, 3),
     ] {
-        let wrong = worlds(operations, u64::MAX, Guards::without(guard)).unwrap_err();
+        let wrong = explore_worlds(operations, u64::MAX, Guards::without(guard)).unwrap_err();
         println!("{guard:?}: {wrong}");
     }
 }
@@ -324,5 +342,5 @@ fn a_guard_against_crashes_that_is_off_is_noticed_by_small_worlds() {
 #[ignore = "by command: minutes"]
 fn every_small_world() {
     let most = std::env::var("QLOG_OPERATIONS").map_or(4, |most| most.parse().unwrap());
-    worlds(most, 1, Guards::ALL_ON).unwrap();
+    explore_worlds(most, 1, Guards::ALL_ON).unwrap();
 }

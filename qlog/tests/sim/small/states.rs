@@ -7,14 +7,14 @@
 //! partial. A partial copy is never valid, because its checksums cover every byte. Without its
 //! first sector it looks either like any other partial copy or like an absent one.
 
-use crate::sim::overlay::{Over, Patch, SECTOR};
+use crate::sim::overlay::{Layer, Patch, SECTOR};
 use crate::sim::rng::Rng;
 use std::ops::Range;
 use std::sync::Arc;
 
 /// Maximum number of states explored per crash point. Larger sets are sampled at random, always
 /// including the states in which no write and every write survives.
-pub(super) const MOST: usize = 4096;
+pub(super) const MAX_STATES: usize = 4096;
 
 /// The result of reading a sector whose write was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +42,7 @@ pub(super) struct States {
     digest: u64,
     units: Vec<Unit>,
     /// Total number of states.
-    pub(super) all: usize,
+    pub(super) total: usize,
 }
 
 impl States {
@@ -86,14 +86,14 @@ impl States {
             durable: Arc::new(image),
             digest,
             units,
-            all: all.unwrap_or(usize::MAX),
+            total: all.unwrap_or(usize::MAX),
         }
     }
 
     /// Selects the states to explore.
     pub(super) fn chosen(&self, rng: &mut Rng) -> Vec<Vec<usize>> {
         let radix: Vec<usize> = self.units.iter().map(|it| it.alternatives.len()).collect();
-        if self.all <= MOST {
+        if self.total <= MAX_STATES {
             let one = |mut number: usize| {
                 radix
                     .iter()
@@ -104,52 +104,54 @@ impl States {
                     })
                     .collect()
             };
-            return (0..self.all).map(one).collect();
+            return (0..self.total).map(one).collect();
         }
         let mut chosen = vec![vec![0; radix.len()], vec![1; radix.len()]];
-        chosen.extend((2..MOST).map(|_| radix.iter().map(|radix| rng.below(*radix)).collect()));
+        chosen
+            .extend((2..MAX_STATES).map(|_| radix.iter().map(|radix| rng.below(*radix)).collect()));
         chosen
     }
 
     /// Returns the layer on top of `durable` for the state `choice`. The surviving writes are
     /// unflushed, as if a killed process had left them in the disk's cache.
-    pub(super) fn over(&self, choice: &[usize], missing: Missing) -> Over {
-        let mut over = Over::default();
+    pub(super) fn layer(&self, choice: &[usize], missing: Missing) -> Layer {
+        let mut layer = Layer::default();
         for (unit, choice) in self.units.iter().zip(choice) {
-            let there = unit.alternatives[*choice].clone();
-            over.patches
-                .extend(self.write_of(&unit.sectors[there.clone()]));
+            let surviving = unit.alternatives[*choice].clone();
+            layer
+                .patches
+                .extend(self.merge_sectors(&unit.sectors[surviving.clone()]));
             for (index, sector) in unit.sectors.iter().enumerate() {
-                if there.contains(&index) {
+                if surviving.contains(&index) {
                     continue;
                 }
                 match missing {
                     Missing::AsBefore => {}
-                    Missing::Garbage => over.patches.push(Patch {
+                    Missing::Garbage => layer.patches.push(Patch {
                         offset: sector.offset,
                         bytes: sector.bytes.iter().map(|byte| byte ^ 0xa5).collect(),
                     }),
                     Missing::Unreadable => {
-                        over.broken.insert(sector.offset / SECTOR);
+                        layer.broken.insert(sector.offset / SECTOR);
                     }
                 }
             }
         }
-        over
+        layer
     }
 
     /// Returns a digest that identifies the disk's contents among all states with the same base
     /// image.
     pub(super) fn digest(&self, choice: &[usize]) -> u64 {
-        let there = self.units.iter().zip(choice);
-        let there =
-            there.flat_map(|(unit, choice)| &unit.digests[unit.alternatives[*choice].clone()]);
-        there.fold(self.digest, |all, one| all.wrapping_add(*one))
+        let surviving = self.units.iter().zip(choice);
+        let surviving =
+            surviving.flat_map(|(unit, choice)| &unit.digests[unit.alternatives[*choice].clone()]);
+        surviving.fold(self.digest, |all, one| all.wrapping_add(*one))
     }
 
     /// Merges the sectors and the gaps between them, so that the next crash also treats them as one
     /// write.
-    fn write_of(&self, sectors: &[Patch]) -> Option<Patch> {
+    fn merge_sectors(&self, sectors: &[Patch]) -> Option<Patch> {
         let (first, last) = (sectors.first()?, sectors.last()?);
         if sectors.len() == 1 {
             return Some(first.clone());
@@ -165,7 +167,7 @@ impl States {
     }
 
     /// Returns whether all pending writes survive in the state `choice`.
-    pub(super) fn is_whole(&self, choice: &[usize]) -> bool {
+    pub(super) fn is_complete(&self, choice: &[usize]) -> bool {
         choice.iter().all(|choice| *choice == 1)
     }
 }

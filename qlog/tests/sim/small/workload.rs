@@ -2,8 +2,8 @@
 
 use crate::sim::history::{SCALED, sized};
 use crate::sim::oracle::{Found, Oracle};
-use crate::sim::overlay::{Over, Overlay};
-use crate::sim::world::{Shared, claim_by_right_of, image, lock};
+use crate::sim::overlay::{Layer, Overlay};
+use crate::sim::world::{Shared, claim_maybe_with_proof, image, lock};
 use qlog::{Format, Guards, Log, Lsn, WriteError};
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub(super) const STEPS: [Step; 8] = [
 ];
 
 /// Returns a format with four segments of four blocks of four sectors. Two frames fit into a block.
-fn four_a_block() -> Format {
+fn four_sector_blocks() -> Format {
     sized(Format {
         segment_bytes: 4 * 256,
         catalogue_bytes: 512,
@@ -50,7 +50,7 @@ fn four_a_block() -> Format {
 
 /// Returns a format with eight sectors per block. Several frames fit into a block, so its images
 /// alternate between both shadow slots.
-fn eight_a_block() -> Format {
+fn eight_sector_blocks() -> Format {
     sized(Format {
         block_bytes: 512,
         segment_bytes: 4 * 512,
@@ -72,12 +72,12 @@ pub(super) struct Start {
 impl Start {
     /// Returns a newly created log.
     pub(super) fn new() -> Self {
-        Self::of("new", four_a_block())
+        Self::of("new", four_sector_blocks())
     }
 
     /// Returns a newly created log with larger blocks.
     pub(super) fn larger_blocks() -> Self {
-        Self::of("larger blocks", eight_a_block())
+        Self::of("larger blocks", eight_sector_blocks())
     }
 
     fn of(name: &'static str, format: Format) -> Self {
@@ -94,7 +94,7 @@ impl Start {
     /// two checkpoints and two objects, and its last owner was killed with the tail in a shadow
     /// slot.
     pub(super) fn used() -> Self {
-        let mut life = Life::begin(&Self::new(), Guards::ALL_ON);
+        let mut runner = Runner::begin(&Self::new(), Guards::ALL_ON);
         let turn = [
             Step::Small,
             Step::Large,
@@ -104,28 +104,28 @@ impl Start {
             Step::Owner,
         ];
         for step in turn.iter().cycle().take(8 * turn.len()) {
-            let _full = life.step(*step);
+            let _full = runner.step(*step);
         }
         for step in [Step::Checkpoint, Step::Large, Step::Small] {
-            life.step(step).expect("there is room");
+            runner.step(step).expect("there is room");
         }
-        let mut base = life.base.to_vec();
-        for patch in life.disk.over().patches {
+        let mut base = runner.base.to_vec();
+        for patch in runner.disk.layer().patches {
             base[patch.offset..][..patch.bytes.len()].copy_from_slice(&patch.bytes);
         }
-        let oracle = lock(&life.oracle).clone();
+        let oracle = lock(&runner.oracle).clone();
         Self {
             name: "used",
-            format: four_a_block(),
+            format: four_sector_blocks(),
             base: Arc::new(base),
             oracle,
-            owners: life.owners,
+            owners: runner.owners,
         }
     }
 }
 
 /// Runs successive owners on one disk from an initial state.
-pub(super) struct Life {
+pub(super) struct Runner {
     guards: Guards,
     base: Arc<Vec<u8>>,
     pub(super) disk: Arc<Overlay>,
@@ -135,23 +135,23 @@ pub(super) struct Life {
     log: Option<Log<Arc<Overlay>>>,
 }
 
-impl Life {
+impl Runner {
     /// Starts a run by claiming the log as the first owner.
     pub(super) fn begin(start: &Start, guards: Guards) -> Self {
         let oracle = Shared::default();
         *lock(&oracle) = start.oracle.clone();
         let block = start.format.block_bytes;
-        let mut life = Self {
+        let mut runner = Self {
             guards,
             base: Arc::clone(&start.base),
-            disk: Overlay::new(&start.base, block, Over::default(), &oracle),
+            disk: Overlay::new(&start.base, block, Layer::default(), &oracle),
             oracle,
             owners: start.owners,
             appended: 0,
             log: None,
         };
-        life.claim();
-        life
+        runner.claim();
+        runner
     }
 
     fn claim(&mut self) {
@@ -159,7 +159,7 @@ impl Life {
         self.owners += 1;
         let (found, opened) =
             Found::open(Arc::clone(&self.disk), self.guards).expect("all is well");
-        let claim = claim_by_right_of(self.owners, u64::from(self.owners) * 1001);
+        let claim = claim_maybe_with_proof(self.owners, u64::from(self.owners) * 1001);
         let log = opened.claim(claim).expect("all is well");
         lock(&self.oracle).settle(&found);
         self.log = Some(log);
@@ -175,9 +175,9 @@ impl Life {
             Step::Object => self.object(),
             Step::Seal => {
                 let log = self.log.as_ref().expect("there is an owner");
-                let before = self.disk.over().patches.len();
+                let before = self.disk.layer().patches.len();
                 log.seal()?;
-                if self.disk.over().patches.len() > before {
+                if self.disk.layer().patches.len() > before {
                     lock(&self.oracle).sealed();
                 }
                 Ok(())

@@ -73,7 +73,7 @@ impl Config {
     /// Returns this node's back-off after a lost race. It depends on the node number, so that two
     /// losers do not collide again, and wraps after sixteen nodes, so that high numbers are not
     /// slow.
-    pub(super) fn own_turn(&self) -> Duration {
+    pub(super) fn rechallenge_delay(&self) -> Duration {
         let order = u32::from(self.node.0.saturating_sub(1) % 16);
         self.times.rechallenge_interval * order
     }

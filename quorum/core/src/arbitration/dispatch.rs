@@ -28,9 +28,9 @@ pub(super) struct Dispatch {
     pub(super) now: Instant,
     outbox: VecDeque<Output>,
     next_id: u64,
-    out: BTreeMap<CommandId, Sent>,
+    outstanding: BTreeMap<CommandId, Sent>,
     /// The outstanding log query, if any.
-    question: Option<CommandId>,
+    log_query: Option<CommandId>,
 }
 
 impl Dispatch {
@@ -40,12 +40,12 @@ impl Dispatch {
             now: Instant::ZERO,
             outbox: VecDeque::new(),
             next_id: 1,
-            out: BTreeMap::new(),
-            question: None,
+            outstanding: BTreeMap::new(),
+            log_query: None,
         }
     }
 
-    pub(super) fn stands(&self, guard: Guard) -> bool {
+    pub(super) fn is_enabled(&self, guard: Guard) -> bool {
         self.config.guards.stands(guard)
     }
 
@@ -63,7 +63,7 @@ impl Dispatch {
         } else {
             times.command_bound
         };
-        self.out.insert(
+        self.outstanding.insert(
             id,
             Sent {
                 path,
@@ -81,15 +81,15 @@ impl Dispatch {
     }
 
     /// Sends a log query, which supersedes any earlier one.
-    pub(super) fn question(&mut self, output: impl FnOnce(CommandId) -> Output) {
+    pub(super) fn query_log(&mut self, output: impl FnOnce(CommandId) -> Output) {
         let id = self.fresh_id();
-        self.question = Some(id);
+        self.log_query = Some(id);
         self.outbox.push_back(output(id));
     }
 
     /// Completes the outstanding log query if it has this id, and returns whether it did.
-    pub(super) fn is_answered(&mut self, id: CommandId) -> bool {
-        self.question.take_if(|question| *question == id).is_some()
+    pub(super) fn complete_log_query(&mut self, id: CommandId) -> bool {
+        self.log_query.take_if(|question| *question == id).is_some()
     }
 
     fn fresh_id(&mut self) -> CommandId {
@@ -99,19 +99,19 @@ impl Dispatch {
     }
 
     /// Removes a completed command. Returns `None` if the id is unknown or has already completed.
-    pub(super) fn take_back(&mut self, id: CommandId) -> Option<Sent> {
-        self.out.remove(&id)
+    pub(super) fn complete(&mut self, id: CommandId) -> Option<Sent> {
+        self.outstanding.remove(&id)
     }
 
     pub(super) fn is_busy(&self, path: PathId) -> bool {
-        self.out.values().any(|sent| sent.path == path)
+        self.outstanding.values().any(|sent| sent.path == path)
     }
 
     pub(super) fn push(&mut self, output: Output) {
         self.outbox.push_back(output);
     }
 
-    pub(super) fn tell(&mut self, event: Event) {
+    pub(super) fn emit(&mut self, event: Event) {
         self.outbox.push_back(Output::Event(event));
     }
 
@@ -124,18 +124,18 @@ impl Dispatch {
     pub(super) fn normalize(&mut self) -> Vec<(CommandId, CommandId)> {
         assert!(self.outbox.is_empty(), "drain the outputs first");
         let now = self.now;
-        let old = std::mem::take(&mut self.out);
+        let old = std::mem::take(&mut self.outstanding);
         let mut renamed = Vec::with_capacity(old.len());
         for (number, (id, mut sent)) in (1..).zip(old) {
             sent.sent_at = normal(sent.sent_at, now);
             renamed.push((id, CommandId(number)));
-            self.out.insert(CommandId(number), sent);
+            self.outstanding.insert(CommandId(number), sent);
         }
-        self.next_id = 1 + self.out.len() as u64;
-        if let Some(question) = self.question {
+        self.next_id = 1 + self.outstanding.len() as u64;
+        if let Some(question) = self.log_query {
             let id = self.fresh_id();
             renamed.push((question, id));
-            self.question = Some(id);
+            self.log_query = Some(id);
         }
         self.now = NORMAL_NOW;
         renamed
@@ -153,17 +153,17 @@ pub(super) fn normal(at: Instant, now: Instant) -> Instant {
 
 /// The state of a sequence of commands that are sent one at a time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Errand {
+pub(super) struct CommandSequence {
     pub(super) awaited: Option<CommandId>,
     /// When to resume the phase after a command without a definite outcome.
     pub(super) retry_at: Option<Instant>,
     /// Number of consecutive commands without a definite outcome.
-    pub(super) stumbles: u32,
+    pub(super) failures: u32,
 }
 
 /// Describes a failed command for the operator. Returns `None` for a success, a conflict or a unit
 /// attention.
-pub(super) fn trouble(answer: &Answer) -> Option<String> {
+pub(super) fn failure_text(answer: &Answer) -> Option<String> {
     match answer {
         Answer::Done(_) | Answer::Conflict { .. } | Answer::Attention(_) => None,
         Answer::Refused(Refusal::Sense(sense)) => Some(format!(

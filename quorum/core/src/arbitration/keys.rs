@@ -209,7 +209,7 @@ impl Serials {
     }
 
     /// Makes future keys indicate whether this node is reachable over a network.
-    pub(super) const fn say(&mut self, is_reached: bool) {
+    pub(super) const fn set_reached(&mut self, is_reached: bool) {
         (self.mask, self.marks) = (KeyMarks::REACHED, KeyMarks::new(is_reached));
     }
 
@@ -265,7 +265,7 @@ mod tests {
     use scsi::reservation::Registration;
 
     #[test]
-    fn a_key_lies_on_the_wire_as_the_picture_says() {
+    fn key_encoding_matches_the_documented_layout() {
         let key = KeyParts {
             cluster: ClusterTag::from_bits(0x12_3456),
             node: NodeNumber(7),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn clusters_are_told_apart_by_their_ids_and_from_a_name_alone() {
+    fn cluster_tag_depends_on_id_and_name() {
         let times = Profile::Default.times(Mode::Persistent);
         let tag = ClusterTag::with_id("alpha", 7, &times);
         assert_eq!(tag, ClusterTag::with_id("alpha", 7, &times));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_a_log_has_room_for_the_id_whatever_the_cluster_is_called() {
+    fn long_cluster_name_is_truncated_to_fit_the_id() {
         let long = "ü".repeat(64);
         let (one, two) = (log_name_with_id(&long, 1), log_name_with_id(&long, 2));
         assert!(one.len() <= LOG_NAME_BYTES && one != two, "{one}");
@@ -335,9 +335,9 @@ mod tests {
         assert_eq!(serials.take(cluster, node, Some(&seen)), Some(key(12)));
         assert_eq!(serials.take(cluster, node, Some(&seen)), None);
         serials.refill(20, 4);
-        serials.say(true);
+        serials.set_reached(true);
         assert_eq!(serials.take(cluster, node, None), Some(key(21)));
-        serials.say(false);
+        serials.set_reached(false);
         assert_eq!(serials.take(cluster, node, None), Some(key(22)));
         assert!(serials.should_ask());
         assert!(!serials.should_ask(), "asked once for each refill");
@@ -357,14 +357,14 @@ mod tests {
     }
 
     #[test]
-    fn the_first_key_already_says_whether_a_network_leads_here() {
-        for says in [true, false] {
+    fn first_key_carries_the_reachability_mark() {
+        for reached in [true, false] {
             let mut serials = Serials::default();
-            serials.say(says);
+            serials.set_reached(reached);
             serials.refill(10, 4);
             let key = serials.take(ClusterTag::from_bits(1), NodeNumber(1), None);
             let parts = key.and_then(KeyParts::decode).unwrap();
-            assert_eq!(parts.is_reached(), says);
+            assert_eq!(parts.is_reached(), reached);
         }
     }
 }

@@ -36,7 +36,7 @@ mod keys;
 mod persistent;
 mod spc2;
 mod stage;
-mod tenure;
+mod term;
 
 pub use crate::ids::{ClusterTag, Mode, NodeNumber};
 pub use config::{Config, ParkedMark, Policy};
@@ -46,7 +46,7 @@ pub use guards::{Guard, Guards};
 pub use io::{BarrierKind, CommandId, Input, Output, PathId};
 pub use keys::{KeyMarks, KeyOwner, KeyParts, log_name_with_id};
 pub use stage::Stage;
-pub use tenure::Succession;
+pub use term::Succession;
 
 use crate::Instant;
 use persistent::Persistent;
@@ -155,10 +155,10 @@ impl Arbitration {
     }
 
     /// Makes this node's future keys indicate whether it is reachable over a network: see
-    /// [`KeyParts::is_reached`]. SCSI-2 has no keys.
+    /// [`KeyParts::set_reached`]. SCSI-2 has no keys.
     pub const fn is_reached(&mut self, is_reached: bool) {
         match &mut self.0 {
-            Machine::Persistent(machine) => machine.is_reached(is_reached),
+            Machine::Persistent(machine) => machine.set_reached(is_reached),
             Machine::Spc2(_) => {}
         }
     }

@@ -1,12 +1,12 @@
 //! Changes to individual database keys: `qctl config`.
 
 use super::code;
-use super::judge::{Judge, Judged, refuse};
+use super::validator::{Validated, Validator, refuse};
 use crate::database::{Database, Key, Refusal, Value};
 use crate::views::{By, Field, form_of};
 
-impl Judge<'_> {
-    pub(super) fn set_config(&self, entries: &[(String, Value)]) -> Judged {
+impl Validator<'_> {
+    pub(super) fn set_config(&self, entries: &[(String, Value)]) -> Validated {
         let mut edit = self.edit();
         for (key, value) in entries {
             let key = parse(key)?;
@@ -14,20 +14,20 @@ impl Judge<'_> {
                 edit.set(key, value.clone());
                 continue;
             }
-            let field = self.open_field(&key)?;
-            let value = fit(&key, field, value)?;
+            let field = self.settable_field(&key)?;
+            let value = coerce(&key, field, value)?;
             edit.set(key, value);
         }
         Ok(edit.into_effects())
     }
 
-    pub(super) fn delete_config(&self, key: &str) -> Judged {
+    pub(super) fn delete_config(&self, key: &str) -> Validated {
         let key = parse(key)?;
         // Nothing refers to these objects, so each can be deleted as a whole.
         let names: Vec<&str> = key.names().collect();
         let is_whole = matches!(names[..], ["alerts" | "access" | "tokens", _]);
         if !is_whole && !Key::is_an_applications(key.as_str()) {
-            self.open_field(&key)?;
+            self.settable_field(&key)?;
         }
         let mut edit = self.edit();
         edit.delete(key);
@@ -35,7 +35,7 @@ impl Judge<'_> {
     }
 
     /// Returns the key's field if operators may set it and its object exists.
-    fn open_field(&self, key: &Key) -> Judged<Field> {
+    fn settable_field(&self, key: &Key) -> Validated<Field> {
         let Some(field) = form_of(key.as_str()) else {
             let text = format!(
                 "there is no key {key}. qctl config list shows the existing keys; applications keep theirs below apps/"
@@ -51,7 +51,7 @@ impl Judge<'_> {
         }
         let object: Vec<&str> = key.names().take(2).collect();
         let exists = ["types", "alerts", "access", "tokens", "witnesses"].contains(&object[0])
-            || has(self.database, &object.join("/"));
+            || has_keys_below(self.database, &object.join("/"));
         exists.then_some(field).ok_or_else(|| {
             let text = format!("there is no {}", object.join("/"));
             refuse(code::NO_SUCH, text)
@@ -59,7 +59,7 @@ impl Judge<'_> {
     }
 
     /// Imports operator-defined configuration from an export of this or another cluster.
-    pub(super) fn import(&self, entries: &[(String, Value)]) -> Judged {
+    pub(super) fn import(&self, entries: &[(String, Value)]) -> Validated {
         let mut edit = self.edit();
         for (key, value) in entries {
             let key = parse(key)?;
@@ -72,7 +72,7 @@ impl Judge<'_> {
                     return Err(refuse(code::USAGE, text));
                 };
                 if field.by != By::Cluster {
-                    let value = fit(&key, field, value)?;
+                    let value = coerce(&key, field, value)?;
                     edit.set(key, value);
                 }
             }
@@ -81,13 +81,13 @@ impl Judge<'_> {
     }
 }
 
-fn parse(key: &str) -> Judged<Key> {
+fn parse(key: &str) -> Validated<Key> {
     key.parse()
         .map_err(|why| refuse(code::USAGE, format!("{key:?} is not a valid key: {why}")))
 }
 
 /// Converts the value to the key's type. Text is parsed as user input.
-fn fit(key: &Key, field: Field, value: &Value) -> Result<Value, Refusal> {
+fn coerce(key: &Key, field: Field, value: &Value) -> Result<Value, Refusal> {
     let fitting = match value.text() {
         Some(typed) => field.form.parse(typed),
         None => field.form.check(value).map(|()| value.clone()),
@@ -95,6 +95,6 @@ fn fit(key: &Key, field: Field, value: &Value) -> Result<Value, Refusal> {
     fitting.map_err(|why| refuse(code::USAGE, format!("{key} {why}")))
 }
 
-fn has(database: &Database, above: &str) -> bool {
+fn has_keys_below(database: &Database, above: &str) -> bool {
     database.below(above).next().is_some()
 }

@@ -5,7 +5,7 @@
 //! another operator's change does.
 
 use super::code;
-use super::judge::{Judge, Judged, new_name, refuse};
+use super::validator::{Validated, Validator, check_new_name, refuse};
 use crate::database::{Database, Effect, Key, Value};
 use crate::views::{By, form_of};
 use crate::wire;
@@ -74,14 +74,14 @@ pub fn digest(database: &Database, object: &str) -> u32 {
     crc32fast::hash(&wire::to_bytes(&configured(database, object)))
 }
 
-impl Judge<'_> {
-    pub(super) fn configure(&self, revisions: &[Revision]) -> Judged {
+impl Validator<'_> {
+    pub(super) fn configure(&self, revisions: &[Revision]) -> Validated {
         let mut effects = Vec::new();
         // Removing a group edits other groups' lists, so each revision is validated with the
         // earlier ones applied.
         let mut database = self.database.picture();
         for revision in revisions {
-            let more = Judge::new(&database, self.seen, self.position).revise(revision)?;
+            let more = Validator::new(&database, self.seen, self.position).revise(revision)?;
             if more.is_empty() {
                 continue;
             }
@@ -98,7 +98,7 @@ impl Judge<'_> {
         Ok(effects)
     }
 
-    fn revise(&self, revision: &Revision) -> Judged {
+    fn revise(&self, revision: &Revision) -> Validated {
         let object = parse(&revision.object)?;
         let names: Vec<&str> = object.names().collect();
         match names[..] {
@@ -120,7 +120,7 @@ impl Judge<'_> {
     }
 
     /// Unlike `config delete`, this keeps the keys below a removed key.
-    fn revise_application(&self, key: Key, revision: &Revision) -> Judged {
+    fn revise_application(&self, key: Key, revision: &Revision) -> Validated {
         let mut edit = self.edit();
         match &revision.changes[..] {
             [(changed, Some(value))] if changed == key.as_str() => edit.set(key, value.clone()),
@@ -137,8 +137,8 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    fn revise_group(&self, name: &str, revision: &Revision) -> Judged {
-        new_name("group", name)?;
+    fn revise_group(&self, name: &str, revision: &Revision) -> Validated {
+        check_new_name("group", name)?;
         if self.database.below(&revision.object).next().is_none() {
             return self.write(revision, |_| true);
         }
@@ -147,16 +147,16 @@ impl Judge<'_> {
         let resources = format!("groups/{name}/resources/");
         let mut effects = self.write(revision, |key| key.starts_with(&resources))?;
         if !effects.is_empty() || group.deleting {
-            self.free_group(name)?;
+            self.changeable_group(name)?;
         }
         if !effects.is_empty() {
-            effects.extend(self.forget_failures(group));
+            effects.extend(self.reset_failures(group));
         }
         effects.extend(self.write(revision, |key| {
             key != wanted && !key.starts_with(&resources)
         })?);
-        let wish = revision.changes.iter().find(|(key, _)| *key == wanted);
-        match wish.and_then(|(_, value)| value.as_ref()?.flag()) {
+        let wanted_change = revision.changes.iter().find(|(key, _)| *key == wanted);
+        match wanted_change.and_then(|(_, value)| value.as_ref()?.flag()) {
             Some(true) if !group.wanted => effects.extend(self.start(name)?),
             Some(false) if group.wanted => effects.extend(self.stop(name)?),
             Some(_) | None => {}
@@ -165,7 +165,7 @@ impl Judge<'_> {
     }
 
     /// Writes the chosen changes, each checked against its field.
-    fn write(&self, revision: &Revision, is_chosen: impl Fn(&str) -> bool) -> Judged {
+    fn write(&self, revision: &Revision, is_chosen: impl Fn(&str) -> bool) -> Validated {
         let mut edit = self.edit();
         for (text, value) in revision.changes.iter().filter(|(key, _)| is_chosen(key)) {
             let key = parse(text)?;
@@ -196,7 +196,7 @@ impl Judge<'_> {
     }
 }
 
-fn parse(key: &str) -> Judged<Key> {
+fn parse(key: &str) -> Validated<Key> {
     key.parse()
         .map_err(|why| refuse(code::USAGE, format!("{key:?} is not a valid key: {why}")))
 }

@@ -1,18 +1,18 @@
 //! Updates a replicated group's record of copies, and refuses changes that would invalidate it.
 
 use super::code;
-use super::judge::{Judge, Judged, names, refuse};
-use super::moves::{of, send};
-use crate::copies::{Question, marks_of_texts};
+use super::moves::{group_key, release_to};
+use super::validator::{Validated, Validator, names, refuse};
+use crate::copies::{Question, parse_marks};
 use crate::database::Effect;
 use crate::level::Level;
 use crate::views::{Copies, Edit, Failure, Group, Object, Quorum, Replication, Resource, Views};
 use std::collections::BTreeSet;
 
 /// The parameters that locate a copy. Changing them would make the record describe other data.
-const PLACES: [&str; 4] = ["volume", "minor", "resource", "data"];
+const LOCATION_PARAMETERS: [&str; 4] = ["volume", "minor", "resource", "data"];
 
-impl Judge<'_> {
+impl Validator<'_> {
     /// Records the current copies, as reported by the group's node. Every request gets its own log
     /// entry, even for an unchanged set, because that invalidates all earlier requests.
     pub(super) fn record_copies(
@@ -22,11 +22,11 @@ impl Judge<'_> {
         marks: &[String],
         quorum: Option<&Quorum>,
         at_ms: u64,
-    ) -> Judged {
+    ) -> Validated {
         let group = self.group(name)?;
         let refused = |why: &str| Err(refuse(code::REFUSED, format!("{name}: {why}")));
         let assignment = group.assignment.as_ref();
-        let Some(asker) = assignment.filter(|one| one.at == question.assignment) else {
+        let Some(requester) = assignment.filter(|one| one.at == question.assignment) else {
             return refused("the node that asks no longer has the group");
         };
         let record = group.copies.as_ref();
@@ -35,33 +35,33 @@ impl Judge<'_> {
         }
         let current = &question.current;
         let is_named = |node: &String| record.is_some_and(|record| record.names(node));
-        let may_add = record.is_none() || is_named(&asker.node);
-        let may_be = |node: &String| {
+        let may_add = record.is_none() || is_named(&requester.node);
+        let may_be_current = |node: &String| {
             let is_node = self.views().nodes.get(node).is_some_and(|one| !one.evicted);
             is_named(node) || may_add && is_node && group.has_copy_on(node)
         };
         let is_set = !current.is_empty() && current.is_sorted_by(|one, next| one < next);
-        if !is_set || !current.iter().all(may_be) {
+        if !is_set || !current.iter().all(may_be_current) {
             return refused("these copies cannot be the current ones");
         }
-        if marks_of_texts(marks).is_err() || quorum.is_some_and(|one| one.misses == 0) {
+        if parse_marks(marks).is_err() || quorum.is_some_and(|one| one.misses == 0) {
             return refused("the record is malformed");
         }
         let mut edit = self.edit();
         self.write_record(&mut edit, group, current, at_ms);
         if marks.is_empty() {
-            edit.delete(of(group, "marks"));
+            edit.delete(group_key(group, "marks"));
         } else {
             let cluster = &self.views().cluster;
             cluster.require_level(Level::THREE, "a mark")?;
-            edit.set(of(group, "marks"), marks.to_vec());
+            edit.set(group_key(group, "marks"), marks.to_vec());
         }
         write_quorum(&mut edit, group, quorum);
         Ok(edit.into_effects())
     }
 
     /// Makes the operator's chosen copy the only current one, and starts the group on its node.
-    pub(super) fn start_from(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
+    pub(super) fn start_from(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Validated {
         let group = self.group_with_copy_on(name, node)?;
         let refused = |text: String| Err(refuse(code::REFUSED, text));
         let record = group.copies.as_ref();
@@ -78,7 +78,7 @@ impl Judge<'_> {
         }
         let effects = self.start(name)?;
         if !yes {
-            let loss = loss(group, node, is_doubted, at_ms);
+            let loss = data_loss_text(group, node, is_doubted, at_ms);
             return refused(format!(
                 "{loss} Every other copy is overwritten with the one on {node}. To accept that, add --yes"
             ));
@@ -87,7 +87,7 @@ impl Judge<'_> {
     }
 
     /// Starts the group from a copy that the operator has replaced with a backup.
-    pub(super) fn restore(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
+    pub(super) fn restore(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Validated {
         let cluster = &self.views().cluster;
         cluster.require_level(Level::THREE, "group restore")?;
         let group = self.group_with_copy_on(name, node)?;
@@ -114,7 +114,7 @@ impl Judge<'_> {
 
     /// Requests a full resynchronisation of a standby. Its node detaches from the primary, and
     /// overwrites the copy only once the record no longer lists it.
-    pub(super) fn refill(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
+    pub(super) fn refill(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Validated {
         let cluster = &self.views().cluster;
         cluster.require_level(Level::THREE, "group refill")?;
         let group = self.group_with_copy_on(name, node)?;
@@ -146,21 +146,21 @@ impl Judge<'_> {
             ));
         }
         let earlier = record.refills.iter().find(|one| one.node == node);
-        let asked = Failure {
+        let request = Failure {
             // The node distinguishes requests by their timestamps.
             at_ms: earlier.map_or(at_ms, |one| at_ms.max(one.at_ms.saturating_add(1))),
             node: node.to_owned(),
         };
         let others = record.refills.iter().filter(|one| one.node != node);
-        let all: Vec<String> = others.chain([&asked]).map(ToString::to_string).collect();
+        let all: Vec<String> = others.chain([&request]).map(ToString::to_string).collect();
         let mut edit = self.edit();
-        edit.set(of(group, "refills"), all);
+        edit.set(group_key(group, "refills"), all);
         Ok(edit.into_effects())
     }
 
     /// Returns the named group if `node` is online and keeps a copy of its data.
-    fn group_with_copy_on(&self, name: &str, node: &str) -> Judged<&Group> {
-        let group = self.free_group(name)?;
+    fn group_with_copy_on(&self, name: &str, node: &str) -> Validated<&Group> {
+        let group = self.changeable_group(name)?;
         self.node(node)?;
         let refused = |text: String| Err(refuse(code::REFUSED, text));
         if !group.has_copy_on(node) {
@@ -186,13 +186,13 @@ impl Judge<'_> {
         let started = self.database.with(&effects);
         let mut edit = Edit::new(&started);
         self.write_record(&mut edit, group, &[node.to_owned()], at_ms);
-        edit.delete(of(group, "marks"));
+        edit.delete(group_key(group, "marks"));
         write_quorum(&mut edit, group, None);
         for key in keys {
-            edit.set(of(group, key), self.position.to_string());
+            edit.set(group_key(group, key), self.position.to_string());
         }
         if group.assignment.is_some() {
-            send(&mut edit, group, node);
+            release_to(&mut edit, group, node);
         }
         effects.extend(edit.into_effects());
         effects
@@ -213,22 +213,22 @@ impl Judge<'_> {
         };
         let stale: Vec<String> = stale.filter(is_stale).map(|one| one.to_string()).collect();
         if stale.is_empty() {
-            edit.delete(of(group, "stale"));
+            edit.delete(group_key(group, "stale"));
         } else {
-            edit.set(of(group, "stale"), stale);
+            edit.set(group_key(group, "stale"), stale);
         }
-        edit.set(of(group, "current"), current.to_vec());
-        edit.set(of(group, "current_at"), self.position.to_string());
+        edit.set(group_key(group, "current"), current.to_vec());
+        edit.set(group_key(group, "current_at"), self.position.to_string());
         let cluster = &self.views().cluster;
         if group.copies.is_none() && cluster.has_level(Level::THREE) {
-            edit.set(of(group, "first_level"), i64::from(cluster.level));
+            edit.set(group_key(group, "first_level"), i64::from(cluster.level));
         }
         let recovered_ms = cluster.disk_since.recovered_ms;
         if recovered_ms != 0 {
             let recovered_ms = i64::try_from(recovered_ms).unwrap_or(i64::MAX);
-            edit.set(of(group, "current_log"), recovered_ms);
+            edit.set(group_key(group, "current_log"), recovered_ms);
         } else {
-            edit.delete(of(group, "current_log"));
+            edit.delete(group_key(group, "current_log"));
         }
     }
 
@@ -236,8 +236,8 @@ impl Judge<'_> {
     pub(super) fn forget_copies_on(&self, edit: &mut Edit<'_>, node: &str) {
         for group in self.views().groups.values() {
             if let Some(record) = group.copies.as_ref().filter(|record| record.names(node)) {
-                self.forget(edit, of(group, "current"), &record.current, node);
-                edit.set(of(group, "current_at"), self.position.to_string());
+                self.remove_from_list(edit, group_key(group, "current"), &record.current, node);
+                edit.set(group_key(group, "current_at"), self.position.to_string());
             }
         }
     }
@@ -256,7 +256,7 @@ impl Judge<'_> {
 
     /// Refuses effects after which a record would be wrong. Returns the effects that delete the
     /// records of groups which are no longer replicated.
-    pub(super) fn keep_records_true(&self, effects: &[Effect], after: &Views) -> Judged {
+    pub(super) fn validate_copy_records(&self, effects: &[Effect], after: &Views) -> Validated {
         let objects = effects.iter().filter_map(|effect| {
             let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
             Object::of(key)
@@ -274,7 +274,7 @@ impl Judge<'_> {
             check_modes(before, group, after)?;
             if group.copies.is_some() && group.replicated().next().is_none() {
                 for key in Copies::KEYS {
-                    edit.delete(of(group, key));
+                    edit.delete(group_key(group, key));
                 }
             }
         }
@@ -284,16 +284,16 @@ impl Judge<'_> {
 
 fn write_quorum(edit: &mut Edit<'_>, group: &Group, quorum: Option<&Quorum>) {
     if let Some(quorum) = quorum {
-        edit.set(of(group, "quorum_primary"), quorum.primary.as_str());
-        edit.set(of(group, "quorum_misses"), i64::from(quorum.misses));
+        edit.set(group_key(group, "quorum_primary"), quorum.primary.as_str());
+        edit.set(group_key(group, "quorum_misses"), i64::from(quorum.misses));
     } else {
-        edit.delete(of(group, "quorum_primary"));
-        edit.delete(of(group, "quorum_misses"));
+        edit.delete(group_key(group, "quorum_primary"));
+        edit.delete(group_key(group, "quorum_misses"));
     }
 }
 
 /// Refuses standby settings that the group or the cluster cannot honour.
-fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Judged<()> {
+fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validated<()> {
     let (name, modes) = (&group.name, &group.replication);
     let refused = |text: String| Err(refuse(code::REFUSED, text));
     let leader = group.standby_of.as_ref();
@@ -341,7 +341,7 @@ fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Judged<(
 }
 
 /// Describes the data loss if the group continues from this node's copy.
-fn loss(group: &Group, node: &str, is_doubted: bool, at_ms: u64) -> String {
+fn data_loss_text(group: &Group, node: &str, is_doubted: bool, at_ms: u64) -> String {
     let name = &group.name;
     let Some(record) = &group.copies else {
         return format!("{name} has never run.");
@@ -383,7 +383,7 @@ fn check(before: Option<&Group>, after: &Group) -> Result<(), String> {
     };
     let is_same = |old: &Resource, new: &Resource| {
         let is_kept = |place: &&str| old.parameters.get(*place) == new.parameters.get(*place);
-        old.is_replicated() && old.kind == new.kind && PLACES.iter().all(is_kept)
+        old.is_replicated() && old.kind == new.kind && LOCATION_PARAMETERS.iter().all(is_kept)
     };
     for new in after.replicated() {
         let old = before.resources.get(&new.name);

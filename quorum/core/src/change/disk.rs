@@ -9,13 +9,13 @@
 //! a log names it.
 
 use super::code;
-use super::judge::{Judge, Judged, names, refuse};
+use super::validator::{Validated, Validator, names, refuse};
 use crate::database::{Effect, Transaction, What};
 use crate::ids::Position;
 use crate::views::{DISK, DISK_SINCE, DiskPlace, Edit, NEXT_DISK, key};
 
-impl Judge<'_> {
-    pub(super) fn want_disk(&self, disk: &DiskPlace) -> Judged {
+impl Validator<'_> {
+    pub(super) fn want_disk(&self, disk: &DiskPlace) -> Validated {
         let cluster = &self.views().cluster;
         if let Some(set) = &cluster.disks {
             let known = set.place(&disk.wwid).unwrap_or(disk);
@@ -29,7 +29,7 @@ impl Judge<'_> {
                  With every node stopped: qctl cluster recover --disk";
             return Err(refuse(code::REFUSED, text));
         }
-        self.leaves_no_files()?;
+        self.check_no_groups_on_quorum_disk()?;
         let mut edit = self.edit();
         write(&mut edit, "next_disk", NEXT_DISK, disk)?;
         if cluster.next_disk.as_ref() != Some(disk) {
@@ -42,27 +42,27 @@ impl Judge<'_> {
     }
 
     /// Refuses while groups keep their files on the quorum disk.
-    pub(super) fn leaves_no_files(&self) -> Judged<()> {
+    pub(super) fn check_no_groups_on_quorum_disk(&self) -> Validated<()> {
         let groups = self.views().groups.values();
-        let there = groups.filter(|group| group.is_on_quorum_disk());
-        let there: Vec<&str> = there.map(|group| group.name.as_str()).collect();
-        if there.is_empty() {
+        let on_disk = groups.filter(|group| group.is_on_quorum_disk());
+        let on_disk: Vec<&str> = on_disk.map(|group| group.name.as_str()).collect();
+        if on_disk.is_empty() {
             return Ok(());
         }
         let text = format!(
             "{} is on the present quorum disk, and its files would stay behind: give it another disk first",
-            names(there)
+            names(on_disk)
         );
         Err(refuse(code::REFUSED, text))
     }
 
     pub(super) fn keep_disk(&self) -> Vec<Effect> {
         let mut edit = self.edit();
-        forget_next(&mut edit);
+        clear_next_disk(&mut edit);
         edit.into_effects()
     }
 
-    pub(super) fn move_to_disk(&self, wwid: &str, since: Position) -> Judged {
+    pub(super) fn move_to_disk(&self, wwid: &str, since: Position) -> Validated {
         let cluster = &self.views().cluster;
         if cluster.disk.as_deref() == Some(wwid) {
             return Ok(Vec::new());
@@ -77,18 +77,18 @@ impl Judge<'_> {
         write(&mut edit, "disk", DISK, next)?;
         let [position, _] = DISK_SINCE;
         edit.set(key(&["cluster", position]), self.position.to_string());
-        forget_next(&mut edit);
+        clear_next_disk(&mut edit);
         Ok(edit.into_effects())
     }
 }
 
-fn forget_next(edit: &mut Edit<'_>) {
+fn clear_next_disk(edit: &mut Edit<'_>) {
     for name in ["next_disk", "next_disk_since"].iter().chain(&NEXT_DISK) {
         edit.delete(key(&["cluster", name]));
     }
 }
 
-fn write(edit: &mut Edit<'_>, wwid: &str, rest: [&str; 3], disk: &DiskPlace) -> Judged<()> {
+fn write(edit: &mut Edit<'_>, wwid: &str, rest: [&str; 3], disk: &DiskPlace) -> Validated<()> {
     let [name, from, end] = rest;
     for (field, text) in [(wwid, &disk.wwid), (name, &disk.name)] {
         let key = key(&["cluster", field]);

@@ -5,18 +5,18 @@
 //! a set of one, after which earlier versions no longer find a quorum disk in the database.
 
 use super::code;
-use super::judge::{Judge, Judged, refuse};
+use super::validator::{Validated, Validator, refuse};
 use crate::database::{Database, Effect};
 use crate::ids::DiskSince;
 use crate::views::{DISK, DiskPlace, DiskSet, Edit, form_of, key};
 
-impl Judge<'_> {
+impl Validator<'_> {
     pub(super) fn want_disks(
         &self,
         disks: &[DiskPlace],
         spares: &[DiskPlace],
         single: &DiskPlace,
-    ) -> Judged {
+    ) -> Validated {
         check(disks, spares)?;
         let cluster = &self.views().cluster;
         let mut edit = self.edit();
@@ -46,7 +46,7 @@ impl Judge<'_> {
     }
 
     /// Converts the single quorum disk into a set of one.
-    fn first_set(&self, single: &DiskPlace, edit: &mut Edit<'_>) -> Judged<DiskSet> {
+    fn first_set(&self, single: &DiskPlace, edit: &mut Edit<'_>) -> Validated<DiskSet> {
         let cluster = &self.views().cluster;
         check(std::slice::from_ref(single), &[])?;
         if cluster.mode.as_deref() == Some("scsi2") {
@@ -57,7 +57,7 @@ impl Judge<'_> {
             let text = "the cluster is moving to another quorum disk: wait for that, then the same command again";
             return Err(refuse(code::REFUSED, text));
         }
-        self.leaves_no_files()?;
+        self.check_no_groups_on_quorum_disk()?;
         let [name, from, end] = DISK;
         edit.set(key(&["cluster", "disk"]), DiskSet::NO_SINGLE_DISK);
         edit.set(key(&["cluster", name]), DiskSet::NO_SINGLE_DISK);
@@ -75,7 +75,7 @@ impl Judge<'_> {
     }
 
     /// Refuses a group that would keep its files on one of several quorum disks.
-    pub(super) fn keeps_off_the_set(name: &str, after: &Database) -> Judged<()> {
+    pub(super) fn check_not_on_disk_set(name: &str, after: &Database) -> Validated<()> {
         let views = after.views();
         let group = views.groups.get(name);
         if views.cluster.disks.is_none() || group.is_none_or(|group| !group.is_on_quorum_disk()) {
@@ -93,7 +93,7 @@ fn are_same(these: &[DiskPlace], those: &[DiskPlace]) -> bool {
     these.len() == those.len() && these.iter().all(has)
 }
 
-fn check(disks: &[DiskPlace], spares: &[DiskPlace]) -> Judged<()> {
+fn check(disks: &[DiskPlace], spares: &[DiskPlace]) -> Validated<()> {
     if !DiskSet::SIZES.contains(&disks.len()) {
         let text = format!(
             "that would make {} quorum disks. A set has 1, 3 or 5: an even number survives no more losses than the odd one below it",

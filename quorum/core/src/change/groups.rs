@@ -1,19 +1,19 @@
 //! Creates, configures and deletes groups.
 
-use super::judge::{Judge, Judged, apply, new_name, refuse};
-use super::moves::of;
+use super::moves::group_key;
+use super::validator::{Validated, Validator, apply, check_new_name, refuse};
 use super::{NewResource, Setting, code};
 use crate::views::{Group, Named, fields_of, key};
 use std::collections::BTreeSet;
 
-impl Judge<'_> {
+impl Validator<'_> {
     pub(super) fn create_group(
         &self,
         name: &str,
         settings: &[Setting],
         resources: &[NewResource],
-    ) -> Judged {
-        new_name("group", name)?;
+    ) -> Validated {
+        check_new_name("group", name)?;
         let mut edit = self.edit();
         apply(&mut edit, &["groups", name], fields_of("groups"), settings)?;
         for resource in resources {
@@ -28,14 +28,14 @@ impl Judge<'_> {
             edit.set(key(&["groups", name, "wanted"]), true);
             return Ok(edit.into_effects());
         }
-        let group = self.free_group(name)?;
+        let group = self.changeable_group(name)?;
         let given: BTreeSet<&String> = resources.iter().map(|resource| &resource.name).collect();
         let same = edit.into_effects().is_empty()
             && group.resources.keys().collect::<BTreeSet<_>>() == given;
         if same {
             return Ok(Vec::new());
         }
-        let text = match changed(group, resources) {
+        let text = match suggest_set_command(group, resources) {
             Some(next) => {
                 format!("there is a group {name} already. To change what it runs: {next}")
             }
@@ -46,7 +46,7 @@ impl Judge<'_> {
         Err(refuse(code::REFUSED, text))
     }
 
-    pub(super) fn set_group(&self, name: &str, settings: &[Setting]) -> Judged {
+    pub(super) fn set_group(&self, name: &str, settings: &[Setting]) -> Validated {
         self.group(name)?;
         let mut edit = self.edit();
         apply(&mut edit, &["groups", name], fields_of("groups"), settings)?;
@@ -55,7 +55,7 @@ impl Judge<'_> {
 
     /// Deletes a group. It is stopped first and removed once its node reports the stop. Until then
     /// its name stays in use.
-    pub(super) fn delete_group(&self, name: &str, yes: bool) -> Judged {
+    pub(super) fn delete_group(&self, name: &str, yes: bool) -> Validated {
         let Some(group) = self.views().groups.get(name) else {
             let known = self
                 .database
@@ -68,7 +68,7 @@ impl Judge<'_> {
         if group.deleting {
             return Ok(Vec::new());
         }
-        let group = self.free_group(name)?;
+        let group = self.changeable_group(name)?;
         if !yes {
             let runs = group
                 .node()
@@ -82,7 +82,7 @@ impl Judge<'_> {
         let views = self.views();
         for named in [Named::After, Named::Apart, Named::With] {
             let named = named(name.to_owned());
-            let naming = views.index.naming(&named);
+            let naming = views.index.referrers(&named);
             for other in naming.filter_map(|other| views.groups.get(other)) {
                 let (field, names) = match &named {
                     Named::After(_) => ("after", &other.after),
@@ -91,12 +91,12 @@ impl Judge<'_> {
                         ("apart", &other.apart)
                     }
                 };
-                self.forget(&mut edit, of(other, field), names, name);
+                self.remove_from_list(&mut edit, group_key(other, field), names, name);
             }
         }
         if group.assignment.is_some() {
-            edit.set(of(group, "deleting"), true);
-            edit.set(of(group, "released"), true);
+            edit.set(group_key(group, "deleting"), true);
+            edit.set(group_key(group, "released"), true);
         } else {
             edit.delete(key(&["groups", name]));
         }
@@ -104,7 +104,7 @@ impl Judge<'_> {
     }
 
     /// Removes `name` from the list stored at `key`.
-    pub(super) fn forget(
+    pub(super) fn remove_from_list(
         &self,
         edit: &mut crate::views::Edit<'_>,
         key: crate::database::Key,
@@ -130,7 +130,7 @@ impl Judge<'_> {
 
 /// Returns the command that would update an existing resource, if `resources` gives one of its
 /// parameters a different value.
-fn changed(group: &Group, resources: &[NewResource]) -> Option<String> {
+fn suggest_set_command(group: &Group, resources: &[NewResource]) -> Option<String> {
     resources.iter().find_map(|new| {
         let old = group.resources.get(&new.name)?;
         let differs = |setting: &&Setting| {

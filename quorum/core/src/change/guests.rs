@@ -1,42 +1,44 @@
 //! Validates changes that affect guests and migrating groups.
 
 use super::code;
-use super::judge::{Judge, Judged, refuse};
-use super::moves::{of, send};
+use super::moves::{group_key, release_to};
+use super::validator::{Validated, Validator, refuse};
 use crate::database::Effect;
 use crate::guest::{LEVEL_THREE, NETWORK};
 use crate::level::Level;
 use crate::migration::{GUEST, Stage};
 use crate::views::{Edit, Group, Views, key};
 
-impl Judge<'_> {
+impl Validator<'_> {
     /// Moves the group to another node. A guest that may be running is not released, because the
     /// planner migrates it.
-    pub(super) fn send_gently(&self, edit: &mut Edit<'_>, group: &Group, to: &str) {
+    pub(super) fn move_or_migrate(&self, edit: &mut Edit<'_>, group: &Group, to: &str) {
         let present = group.assignment.as_ref();
         let runs = present.is_some_and(|one| !one.released && !self.seen.is_over(&one.node));
         if runs && group.failed.is_none() && group.live_guest().is_some() {
-            edit.set(of(group, "target"), to);
+            edit.set(group_key(group, "target"), to);
         } else {
-            send(edit, group, to);
+            release_to(edit, group, to);
         }
     }
 
     /// Handles a move request for a group that is already moving. A move to its current node
     /// cancels the earlier one.
-    pub(super) fn move_again(&self, group: &Group, to: Option<&str>) -> Option<Judged> {
+    pub(super) fn redirect_move(&self, group: &Group, to: Option<&str>) -> Option<Validated> {
         let present = group.assignment.as_ref().filter(|one| !one.released)?;
         let heads_for = group.copy_on().or(group.target.as_deref())?;
         let (name, from) = (&group.name, present.node.as_str());
         let stage = group.migration.as_ref().map(|open| open.stage);
         let mut edit = self.edit();
         if to == Some(from) {
-            edit.delete(of(group, "target"));
+            edit.delete(group_key(group, "target"));
             match stage {
-                Some(Stage::Copy) => edit.set(of(group, "migration_stage"), Stage::Cancel.word()),
+                Some(Stage::Copy) => {
+                    edit.set(group_key(group, "migration_stage"), Stage::Cancel.word());
+                }
                 Some(Stage::Check | Stage::Quiet) => {
                     for field in Group::MIGRATION {
-                        edit.delete(of(group, field));
+                        edit.delete(group_key(group, field));
                     }
                 }
                 Some(Stage::Cancel | Stage::Resume | Stage::Switched) | None => {}
@@ -52,7 +54,7 @@ impl Judge<'_> {
     }
 
     /// Refuses to move a group away from its leader, since it would return immediately.
-    pub(super) fn stays_with_leader(&self, group: &Group, to: &str) -> Judged<()> {
+    pub(super) fn check_stays_with_leader(&self, group: &Group, to: &str) -> Validated<()> {
         let leader = group.with.first();
         let leader = leader.and_then(|name| self.views().groups.get(name));
         let is_left = |one: &&Group| one.node() == group.node() && one.node() != Some(to);
@@ -68,7 +70,7 @@ impl Judge<'_> {
 
     /// Refuses effects that a running migration or an older node could not handle, or that put one
     /// guest in two groups.
-    pub(super) fn check_guests(&self, effects: &[Effect], after: &Views) -> Judged<()> {
+    pub(super) fn check_guests(&self, effects: &[Effect], after: &Views) -> Validated<()> {
         for effect in effects {
             let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
             let is_set = matches!(effect, Effect::Set(..));
@@ -78,11 +80,11 @@ impl Judge<'_> {
                     _,
                     field @ ("memory" | "processors" | "with"),
                 ] if is_set => {
-                    self.all_know(&format!("the setting {field}"))?;
+                    self.require_guest_support(&format!("the setting {field}"))?;
                 }
                 ["groups", _, "resources", _, "files"] => {}
                 ["groups", group, "resources", resource, ref rest @ ..] => {
-                    self.is_at_rest(group)?;
+                    self.check_not_migrating(group)?;
                     if is_set && matches!(rest, ["kind"] | ["parameters", "name"]) {
                         self.check_guest(after, group, resource)?;
                     }
@@ -96,7 +98,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    pub(super) fn is_at_rest(&self, name: &str) -> Judged<()> {
+    pub(super) fn check_not_migrating(&self, name: &str) -> Validated<()> {
         let group = self.views().groups.get(name);
         match group.and_then(|group| group.migration.as_ref()) {
             Some(open) => {
@@ -108,23 +110,23 @@ impl Judge<'_> {
         }
     }
 
-    fn check_guest(&self, after: &Views, group: &str, resource: &str) -> Judged<()> {
+    fn check_guest(&self, after: &Views, group: &str, resource: &str) -> Validated<()> {
         let new = after.groups.get(group);
         let new = new.and_then(|group| group.resources.get(resource));
         let Some(new) = new.filter(|new| new.kind == GUEST) else {
             return Ok(());
         };
-        self.all_know("guests")?;
+        self.require_guest_support("guests")?;
         let Some(guest) = new.parameters.get("name") else {
             return Ok(());
         };
         for other in after.groups.values() {
             let mut guests = other.resources.values().filter(|one| one.kind == GUEST);
-            let twin = guests.find(|one| {
+            let duplicate = guests.find(|one| {
                 let is_itself = other.name == group && one.name == resource;
                 !is_itself && one.parameters.get("name") == Some(guest)
             });
-            if twin.is_some() {
+            if duplicate.is_some() {
                 let other = &other.name;
                 let text = format!("the group {other} has a guest with the name {guest} already");
                 return Err(refuse(code::REFUSED, text));
@@ -139,7 +141,7 @@ impl Judge<'_> {
         group: &str,
         resource: &str,
         name: &str,
-    ) -> Judged<()> {
+    ) -> Validated<()> {
         let guests = after.groups.get(group).into_iter().flat_map(Group::guests);
         let mut guests = guests.filter(|_| LEVEL_THREE.contains(&name));
         let Some(guest) = guests.find(|one| one.name == resource) else {
@@ -172,7 +174,7 @@ impl Judge<'_> {
         edit.into_effects()
     }
 
-    fn all_know(&self, what: &str) -> Judged<()> {
+    fn require_guest_support(&self, what: &str) -> Validated<()> {
         let mut nodes = self.seen.nodes.iter();
         match nodes.find(|(_, seen)| seen.member && seen.predates_guests) {
             Some((node, _)) => {

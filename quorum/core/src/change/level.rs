@@ -1,12 +1,12 @@
 //! The record that raises the cluster's [protocol level](crate::level).
 
 use super::code;
-use super::judge::{Judge, Judged, refuse};
+use super::validator::{Validated, Validator, refuse};
 use crate::level::{FINGERPRINT_PREFIX, Level};
 use crate::views::{Edit, key};
 
-impl Judge<'_> {
-    pub(super) fn raise_level(&self, level: Level) -> Judged {
+impl Validator<'_> {
+    pub(super) fn raise_level(&self, level: Level) -> Validated {
         if self.views().cluster.has_level(level) {
             return Ok(Vec::new());
         }
@@ -34,13 +34,13 @@ impl Judge<'_> {
         level: Level,
         node: &str,
         fingerprint: &str,
-    ) -> Judged<()> {
+    ) -> Validated<()> {
         let prefix = if level > Level::ONE {
             FINGERPRINT_PREFIX
         } else {
             ""
         };
         let stored = format!("{prefix}{fingerprint}");
-        self.typed(edit, &["nodes", node, "fingerprint"], &stored)
+        self.set_parsed(edit, &["nodes", node, "fingerprint"], &stored)
     }
 }

@@ -19,7 +19,6 @@ mod disk;
 mod disk_set;
 mod groups;
 mod guests;
-mod judge;
 mod level;
 mod moves;
 mod nodes;
@@ -27,6 +26,7 @@ mod problems;
 mod renaming;
 mod resources;
 mod running_guest;
+mod validator;
 mod verb;
 
 pub use configure::{Revision, configured, digest, is_configuration};
@@ -38,10 +38,10 @@ use crate::ids::Position;
 use crate::placement::{Seen, needed_for};
 use crate::views::Views;
 use crate::wire;
-use judge::{Judge, refuse};
 use minicbor::{Decode, Encode};
 use problems::{Scope, problems};
 use std::collections::BTreeSet;
+use validator::{Validator, refuse};
 
 /// The exit codes of refusals.
 pub mod code {
@@ -131,7 +131,7 @@ impl Change {
         matches!(&self.verb, Verb::DeleteConfig { key } if own(key))
     }
 
-    /// Returns the groups whose observed state [`Self::judge`] needs.
+    /// Returns the groups whose observed state [`Self::validator`] needs.
     #[must_use]
     pub fn goes_by(&self, views: &Views) -> BTreeSet<String> {
         if let Verb::MoveGroup { group, .. }
@@ -184,12 +184,12 @@ impl Change {
                 ),
             ));
         }
-        let judge = Judge::new(newest, seen, position);
-        let mut effects = judge.effects(&self.verb)?;
+        let validator = Validator::new(newest, seen, position);
+        let mut effects = validator.effects(&self.verb)?;
         if effects.is_empty() {
             return Ok(effects);
         }
-        if wire::to_bytes(&effects).len() > Transaction::BYTES_MAX - ROOM_FOR_THE_REST {
+        if wire::to_bytes(&effects).len() > Transaction::BYTES_MAX - TRANSACTION_OVERHEAD {
             let why = "this changes too much at once: do it in several steps";
             return Err(refuse(code::USAGE, why));
         }
@@ -199,7 +199,7 @@ impl Change {
         let after = newest.with(&effects);
         // `RecordGuest` reports a fact, so it must not wait for a migration to finish.
         if !matches!(self.verb, Verb::RecordGuest { .. }) {
-            judge.check_guests(&effects, after.views())?;
+            validator.check_guests(&effects, after.views())?;
         }
         let mut scope = Scope::of(&effects, newest.views(), after.views());
         if let Verb::Configure { awaited, .. } = &self.verb {
@@ -213,34 +213,34 @@ impl Change {
             return Err(refuse(problem.code, problem.text));
         }
         if let Verb::AddResource { group, .. } | Verb::SetResource { group, .. } = &self.verb {
-            judge.follows_disk(group, &after)?;
+            validator.check_can_follow_disk(group, &after)?;
         }
         if let Verb::AddResource { group, .. }
         | Verb::SetResource { group, .. }
         | Verb::CreateGroup { group, .. } = &self.verb
         {
-            Judge::keeps_off_the_set(group, &after)?;
+            Validator::check_not_on_disk_set(group, &after)?;
         }
         if let Verb::Configure { revisions, .. } = &self.verb {
             for group in revisions.iter().filter_map(Revision::group) {
-                judge.follows_disk(group, &after)?;
-                Judge::keeps_off_the_set(group, &after)?;
+                validator.check_can_follow_disk(group, &after)?;
+                Validator::check_not_on_disk_set(group, &after)?;
             }
         }
-        effects.extend(judge.keep_records_true(&effects, after.views())?);
-        effects.extend(judge.mark_new_guests(&effects));
+        effects.extend(validator.validate_copy_records(&effects, after.views())?);
+        effects.extend(validator.mark_new_guests(&effects));
         if !matches!(
             self.verb,
             Verb::RecordGuest { .. } | Verb::RedefineGuest { .. }
         ) {
-            effects.extend(judge.force_restarts(after.views()));
+            effects.extend(validator.force_restarts(after.views()));
         }
         Ok(effects)
     }
 }
 
 /// Bytes reserved in a transaction for everything except its effects: author, reason and request.
-const ROOM_FOR_THE_REST: usize = 16 * 1024;
+const TRANSACTION_OVERHEAD: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests;

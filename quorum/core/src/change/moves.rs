@@ -1,58 +1,58 @@
 //! Starts, stops, restarts, moves, holds and releases groups.
 
 use super::code;
-use super::judge::{Judge, Judged, names, refuse};
+use super::validator::{Validated, Validator, names, refuse};
 use crate::placement::Obstacle;
 use crate::views::{Edit, Group, key};
 
-impl Judge<'_> {
-    pub(super) fn start(&self, name: &str) -> Judged {
-        let group = self.free_group(name)?;
+impl Validator<'_> {
+    pub(super) fn start(&self, name: &str) -> Validated {
+        let group = self.changeable_group(name)?;
         if self.views().cluster.stopped {
             return Err(stopped_cluster());
         }
         let mut edit = self.edit();
-        edit.set(of(group, "wanted"), true);
+        edit.set(group_key(group, "wanted"), true);
         for forgotten in Group::FAILURES {
-            edit.delete(of(group, forgotten));
+            edit.delete(group_key(group, forgotten));
         }
         // Restart a failed group from scratch on the same node, where the operator has presumably
         // fixed the cause.
         if let Some(node) = group.node().filter(|_| group.failed.is_some()) {
-            send(&mut edit, group, node);
+            release_to(&mut edit, group, node);
         }
         Ok(edit.into_effects())
     }
 
-    pub(super) fn stop(&self, name: &str) -> Judged {
-        let group = self.free_group(name)?;
+    pub(super) fn stop(&self, name: &str) -> Validated {
+        let group = self.changeable_group(name)?;
         let mut edit = self.edit();
-        edit.set(of(group, "wanted"), false);
-        edit.delete(of(group, "target"));
+        edit.set(group_key(group, "wanted"), false);
+        edit.delete(group_key(group, "target"));
         if group.assignment.is_some() {
-            edit.set(of(group, "released"), true);
+            edit.set(group_key(group, "released"), true);
         }
         Ok(edit.into_effects())
     }
 
-    pub(super) fn restart(&self, name: &str) -> Judged {
-        let group = self.running(name)?;
+    pub(super) fn restart(&self, name: &str) -> Validated {
+        let group = self.started_group(name)?;
         let mut edit = self.edit();
         if let Some(present) = group
             .assignment
             .as_ref()
             .filter(|present| !present.released)
         {
-            send(&mut edit, group, &present.node);
+            release_to(&mut edit, group, &present.node);
         }
         Ok(edit.into_effects())
     }
 
-    pub(super) fn move_group(&self, name: &str, to: Option<&str>) -> Judged {
-        let group = self.running(name)?;
+    pub(super) fn move_group(&self, name: &str, to: Option<&str>) -> Validated {
+        let group = self.started_group(name)?;
         let to = to.map(|to| self.node(to)).transpose()?;
-        if let Some(judged) = self.move_again(group, to.map(|to| to.name.as_str())) {
-            return judged;
+        if let Some(result) = self.redirect_move(group, to.map(|to| to.name.as_str())) {
+            return result;
         }
         let Some(present) = &group.assignment else {
             let state = self.standing(group).state;
@@ -60,7 +60,7 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         };
         let standing = self.standing(group);
-        let told = |(node, why): &(String, Obstacle)| format!("{node} {why}");
+        let describe = |(node, why): &(String, Obstacle)| format!("{node} {why}");
         let to = match to {
             Some(node) => node.name.as_str(),
             None => {
@@ -68,10 +68,10 @@ impl Judge<'_> {
                     .choices
                     .iter()
                     .filter(|node| **node != present.node);
-                let heir = || standing.obstacles.iter().find(|(_, why)| is_disk(why));
-                let best = others.next().or_else(|| heir().map(|(node, _)| node));
+                let next_owner = || standing.obstacles.iter().find(|(_, why)| is_disk(why));
+                let best = others.next().or_else(|| next_owner().map(|(node, _)| node));
                 best.ok_or_else(|| {
-                    let why = names(standing.obstacles.iter().map(told));
+                    let why = names(standing.obstacles.iter().map(describe));
                     refuse(
                         code::REFUSED,
                         format!("{name} has nowhere else to go: {why}"),
@@ -79,18 +79,18 @@ impl Judge<'_> {
                 })?
             }
         };
-        let there = if present.released {
+        let destination = if present.released {
             group.target.as_deref()
         } else {
             group.node()
         };
-        if there == Some(to) {
+        if destination == Some(to) {
             return Ok(Vec::new());
         }
         match standing.obstacles.iter().find(|(node, _)| node == to) {
             Some((_, why)) if is_disk(why) => return self.hand_over(group, to),
             Some(obstacle) => {
-                let why = told(obstacle);
+                let why = describe(obstacle);
                 let text = format!(
                     "{name} cannot go to {to}: {why}. Nodes that can take it: {}",
                     { names(&standing.choices) }
@@ -100,23 +100,23 @@ impl Judge<'_> {
             None => {}
         }
         let mut edit = self.edit();
-        self.stays_with_leader(group, to)?;
-        self.send_gently(&mut edit, group, to);
-        edit.delete(of(group, "displaced"));
-        edit.delete(of(group, "away_from"));
+        self.check_stays_with_leader(group, to)?;
+        self.move_or_migrate(&mut edit, group, to);
+        edit.delete(group_key(group, "displaced"));
+        edit.delete(group_key(group, "away_from"));
         Ok(edit.into_effects())
     }
 
     /// Moves a group that is stored on the quorum disk by handing over the disk with all its
     /// groups.
-    fn hand_over(&self, group: &Group, to: &str) -> Judged {
-        let on_it = self
+    fn hand_over(&self, group: &Group, to: &str) -> Validated {
+        let on_disk = self
             .views()
             .groups
             .values()
             .filter(|group| group.is_on_quorum_disk());
-        if let Some(held) = on_it.clone().find(|group| group.held) {
-            let (_, next) = self.hold_of(held);
+        if let Some(held) = on_disk.clone().find(|group| group.held) {
+            let (_, next) = self.describe_hold(held);
             let (name, held) = (&group.name, &held.name);
             let text =
                 format!("{name} is on the quorum disk, and so is {held}, which is held: {next}");
@@ -124,9 +124,9 @@ impl Judge<'_> {
         }
         let mut edit = self.edit();
         self.order_hand_over(&mut edit, to);
-        for group in on_it.filter(|group| group.assignment.is_some()) {
-            edit.set(of(group, "released"), true);
-            edit.delete(of(group, "target"));
+        for group in on_disk.filter(|group| group.assignment.is_some()) {
+            edit.set(group_key(group, "released"), true);
+            edit.delete(group_key(group, "target"));
         }
         Ok(edit.into_effects())
     }
@@ -141,9 +141,9 @@ impl Judge<'_> {
         }
     }
 
-    pub(super) fn hold(&self, name: &str) -> Judged {
+    pub(super) fn hold(&self, name: &str) -> Validated {
         let group = self.group(name)?;
-        self.is_at_rest(name)?;
+        self.check_not_migrating(name)?;
         let moves = group
             .assignment
             .as_ref()
@@ -153,20 +153,20 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();
-        edit.set(of(group, "hold"), true);
+        edit.set(group_key(group, "hold"), true);
         Ok(edit.into_effects())
     }
 
-    pub(super) fn unhold(&self, name: &str) -> Judged {
+    pub(super) fn unhold(&self, name: &str) -> Validated {
         let group = self.group(name)?;
         let mut edit = self.edit();
-        edit.delete(of(group, "hold"));
+        edit.delete(group_key(group, "hold"));
         Ok(edit.into_effects())
     }
 
     /// Records the operator's confirmation that the node runs no part of the group.
-    pub(super) fn vouch(&self, name: &str, node: &str, yes: bool) -> Judged {
-        let group = self.free_group(name)?;
+    pub(super) fn confirm_released(&self, name: &str, node: &str, yes: bool) -> Validated {
+        let group = self.changeable_group(name)?;
         self.node(node)?;
         let Some(present) = group
             .assignment
@@ -199,12 +199,12 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();
-        edit.set(of(group, "freed"), present.at.to_string());
+        edit.set(group_key(group, "freed"), present.at.to_string());
         Ok(edit.into_effects())
     }
 
-    fn running(&self, name: &str) -> Judged<&Group> {
-        let group = self.free_group(name)?;
+    fn started_group(&self, name: &str) -> Validated<&Group> {
+        let group = self.changeable_group(name)?;
         if self.views().cluster.stopped {
             return Err(stopped_cluster());
         }
@@ -217,19 +217,19 @@ impl Judge<'_> {
 }
 
 /// Makes the current node stop the group, which then moves to `to`.
-pub(super) fn send(edit: &mut Edit<'_>, group: &Group, to: &str) {
-    edit.set(of(group, "released"), true);
-    edit.set(of(group, "target"), to);
+pub(super) fn release_to(edit: &mut Edit<'_>, group: &Group, to: &str) {
+    edit.set(group_key(group, "released"), true);
+    edit.set(group_key(group, "target"), to);
     if let Some(present) = group
         .assignment
         .as_ref()
         .filter(|present| !present.released)
     {
-        edit.set(of(group, "back"), present.node.as_str());
+        edit.set(group_key(group, "back"), present.node.as_str());
     }
 }
 
-pub(super) fn of(group: &Group, field: &str) -> crate::database::Key {
+pub(super) fn group_key(group: &Group, field: &str) -> crate::database::Key {
     key(&["groups", &group.name, field])
 }
 

@@ -1,22 +1,22 @@
 //! Changes to the cluster, its nodes and its networks.
 
-use super::judge::{Judge, Judged, apply, names, new_name, refuse};
-use super::moves::of;
+use super::moves::group_key;
+use super::validator::{Validated, Validator, apply, check_new_name, names, refuse};
 use super::{Setting, code};
 use crate::ids::NodeNumber;
 use crate::level::Level;
 use crate::placement::{can_own, may_run};
 use crate::views::{Edit, Group, Named, fields_of, key};
 
-impl Judge<'_> {
+impl Validator<'_> {
     pub(super) fn create_cluster(
         &self,
         [name, disk, mode, profile]: [&String; 4],
         node: &str,
         fingerprint: &str,
         addresses: &[String],
-    ) -> Judged {
-        new_name("cluster", name)?;
+    ) -> Validated {
+        check_new_name("cluster", name)?;
         if !self.views().cluster.name.is_empty() {
             let text = format!("this is the cluster {} already", self.views().cluster.name);
             return Err(refuse(code::REFUSED, text));
@@ -28,7 +28,7 @@ impl Judge<'_> {
             ("mode", mode),
             ("profile", profile),
         ] {
-            self.typed(&mut edit, &["cluster", field], value)?;
+            self.set_parsed(&mut edit, &["cluster", field], value)?;
         }
         edit.set(key(&["cluster", "level"]), 1);
         self.write_node(&mut edit, node, NodeNumber(1), fingerprint, addresses)?;
@@ -37,7 +37,12 @@ impl Judge<'_> {
 
     /// Parses `value` according to its field and sets it. Used for keys that have a dedicated
     /// command.
-    pub(super) fn typed(&self, edit: &mut Edit<'_>, names: &[&str], value: &str) -> Judged<()> {
+    pub(super) fn set_parsed(
+        &self,
+        edit: &mut Edit<'_>,
+        names: &[&str],
+        value: &str,
+    ) -> Validated<()> {
         let key = key(names);
         let field = crate::views::form_of(key.as_str()).expect("only known keys are set");
         let value = field.form.parse(value);
@@ -54,12 +59,12 @@ impl Judge<'_> {
         number: NodeNumber,
         fingerprint: &str,
         addresses: &[String],
-    ) -> Judged<()> {
-        new_name("node", node)?;
+    ) -> Validated<()> {
+        check_new_name("node", node)?;
         edit.set(key(&["nodes", node, "number"]), i64::from(number.0));
         let level = Level::new(self.views().cluster.level);
         self.write_fingerprint(edit, level, node, fingerprint)?;
-        self.typed(edit, &["nodes", node, "addresses"], &addresses.join(","))
+        self.set_parsed(edit, &["nodes", node, "addresses"], &addresses.join(","))
     }
 
     /// Sets or clears the cluster's `stopped` flag. While it is set, groups keep their desired
@@ -92,16 +97,16 @@ impl Judge<'_> {
         fingerprint: &str,
         addresses: &[String],
         replaces: bool,
-    ) -> Judged {
-        new_name("node", name)?;
+    ) -> Validated {
+        check_new_name("node", name)?;
         let nodes = self.views().nodes.values();
-        let twin = nodes
+        let duplicate = nodes
             .clone()
             .find(|node| node.name != name && node.fingerprint.as_deref() == Some(fingerprint));
-        if let Some(twin) = twin {
+        if let Some(duplicate) = duplicate {
             let text = format!(
                 "this machine has the key of the node {}: it may be a copy of it. Give it a key of its own, or call it {}",
-                twin.name, twin.name
+                duplicate.name, duplicate.name
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -156,12 +161,12 @@ impl Judge<'_> {
         }
         for group in self.groups_on(node) {
             if !group.stayed.is_empty() {
-                edit.delete(of(group, "stayed"));
+                edit.delete(group_key(group, "stayed"));
             }
         }
     }
 
-    pub(super) fn pause(&self, name: &str, keep: bool) -> Judged {
+    pub(super) fn pause(&self, name: &str, keep: bool) -> Validated {
         self.node(name)?;
         let mut edit = self.edit();
         self.try_all_targets_again(&mut edit, name);
@@ -171,15 +176,15 @@ impl Judge<'_> {
         } else {
             edit.delete(key(&["nodes", name, "keep"]));
         }
-        if let Some(heir) = self.heir_of(name, keep) {
-            self.order_hand_over(&mut edit, heir);
+        if let Some(successor) = self.successor_of(name, keep) {
+            self.order_hand_over(&mut edit, successor);
         }
         Ok(edit.into_effects())
     }
 
     /// Returns the node that gets the quorum disk when `name` is paused. Returns `None` if `name`
     /// is not the owner, a group on the disk must stay, or no other node can take over.
-    fn heir_of(&self, name: &str, keep: bool) -> Option<&str> {
+    fn successor_of(&self, name: &str, keep: bool) -> Option<&str> {
         let views = self.views();
         let groups = views.groups.values();
         let on_disk = groups.filter(|group| group.is_on_quorum_disk() && group.node().is_some());
@@ -187,17 +192,17 @@ impl Judge<'_> {
         if self.seen.owner != name || stays {
             return None;
         }
-        let heirs = views.nodes.values().filter(|node| {
+        let candidates = views.nodes.values().filter(|node| {
             let may_own = node.admitted.is_none() && !node.evicted && !node.leaving;
             let is_able = node.name != name && can_own(views, self.seen, &node.name);
             let may_run = |group| may_run(self.database, self.seen, group, node);
             may_own && is_able && !node.paused && on_disk.clone().all(may_run)
         });
-        let heir = heirs.min_by_key(|node| node.number)?;
-        Some(&heir.name)
+        let successor = candidates.min_by_key(|node| node.number)?;
+        Some(&successor.name)
     }
 
-    pub(super) fn resume(&self, name: &str, failback: bool) -> Judged {
+    pub(super) fn resume(&self, name: &str, failback: bool) -> Validated {
         self.node(name)?;
         let mut edit = self.edit();
         for flag in ["paused", "keep", "leaving"] {
@@ -208,33 +213,34 @@ impl Judge<'_> {
             return Ok(effects);
         }
         let resumed = self.database.with(&effects);
-        let resumed = Judge::new(&resumed, self.seen, self.position);
+        let resumed = Validator::new(&resumed, self.seen, self.position);
         let away = self.views().groups.values().filter(|group| {
             let runs_elsewhere = group
                 .assignment
                 .as_ref()
                 .is_some_and(|present| !present.released && present.node != name);
-            let comes = runs_elsewhere && group.wanted && !group.held && group.copy_on().is_none();
-            comes && group.was_moved_from(name) && !group.is_on_quorum_disk()
+            let can_return =
+                runs_elsewhere && group.wanted && !group.held && group.copy_on().is_none();
+            can_return && group.was_moved_from(name) && !group.is_on_quorum_disk()
         });
         let mut edit = self.edit();
         for group in away {
             // Do not stop a group that could not run on the resumed node.
             let obstacles = resumed.standing(group).obstacles;
             if !obstacles.iter().any(|(node, _)| node == name) {
-                self.send_gently(&mut edit, group, name);
+                self.move_or_migrate(&mut edit, group, name);
             }
         }
         effects.extend(edit.into_effects());
         Ok(effects)
     }
 
-    pub(super) fn leave(&self, name: &str) -> Judged {
+    pub(super) fn leave(&self, name: &str) -> Validated {
         self.node(name)?;
         let held = self.groups_on(name).filter(|group| group.held);
         let held: Vec<&Group> = held.collect();
         if let Some(first) = held.first() {
-            let (_, next) = self.hold_of(first);
+            let (_, next) = self.describe_hold(first);
             let text = format!(
                 "{name} has groups that are held, and would stop with it: {}. To let them move: {next}",
                 names(held.iter().map(|group| &group.name))
@@ -246,13 +252,16 @@ impl Judge<'_> {
         edit.set(key(&["nodes", name, "leaving"]), true);
         // Record the incarnation that is leaving. If it were first recorded later, it would look
         // like the node's return.
-        if let Some(life) = self.seen.nodes.get(name).and_then(|seen| seen.life) {
-            edit.set(key(&["nodes", name, "life"]), format!("{:016x}", life.0));
+        if let Some(incarnation) = self.seen.nodes.get(name).and_then(|seen| seen.life) {
+            edit.set(
+                key(&["nodes", name, "life"]),
+                format!("{:016x}", incarnation.0),
+            );
         }
         Ok(edit.into_effects())
     }
 
-    pub(super) fn evict(&self, name: &str, yes: bool) -> Judged {
+    pub(super) fn evict(&self, name: &str, yes: bool) -> Validated {
         let Some(node) = self.views().nodes.get(name) else {
             let known = self
                 .database
@@ -272,10 +281,10 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         if !yes {
-            let there = names(self.groups_on(name).map(|group| &group.name));
+            let assigned = names(self.groups_on(name).map(|group| &group.name));
             let copies = self.last_copies_on(name);
             let text = format!(
-                "{name} could not return without a new invitation. Its groups start elsewhere: {there}. \
+                "{name} could not return without a new invitation. Its groups start elsewhere: {assigned}. \
                  {copies}To confirm, add --yes"
             );
             return Err(refuse(code::REFUSED, text));
@@ -286,7 +295,7 @@ impl Judge<'_> {
         self.forget_copies_on(&mut edit, name);
         let views = self.views();
         let naming = Named::Node(name.to_owned());
-        let naming = views.index.naming(&naming);
+        let naming = views.index.referrers(&naming);
         for group in naming.filter_map(|group| views.groups.get(group)) {
             if group.only == [name] {
                 let group = &group.name;
@@ -295,11 +304,11 @@ impl Judge<'_> {
                 );
                 return Err(refuse(code::REFUSED, text));
             }
-            self.forget(&mut edit, of(group, "only"), &group.only, name);
-            self.forget(&mut edit, of(group, "prefer"), &group.prefer, name);
+            self.remove_from_list(&mut edit, group_key(group, "only"), &group.only, name);
+            self.remove_from_list(&mut edit, group_key(group, "prefer"), &group.prefer, name);
         }
         for kind in self.views().types.values() {
-            self.forget(
+            self.remove_from_list(
                 &mut edit,
                 key(&["types", &kind.name, "only"]),
                 &kind.only,
@@ -309,15 +318,15 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    pub(super) fn clear_node(&self, name: &str) -> Judged {
+    pub(super) fn clear_node(&self, name: &str) -> Validated {
         self.node(name)?;
         let mut edit = self.edit();
         edit.delete(key(&["nodes", name, "losses"]));
         Ok(edit.into_effects())
     }
 
-    pub(super) fn add_network(&self, name: &str, prefix: &str) -> Judged {
-        new_name("network", name)?;
+    pub(super) fn add_network(&self, name: &str, prefix: &str) -> Validated {
+        check_new_name("network", name)?;
         let mut networks = self.views().networks.values();
         let known =
             networks.find(|known| (known.name == name) != (known.prefix.to_string() == prefix));
@@ -329,7 +338,7 @@ impl Judge<'_> {
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();
-        self.typed(&mut edit, &["networks", name, "prefix"], prefix)?;
+        self.set_parsed(&mut edit, &["networks", name, "prefix"], prefix)?;
         Ok(edit.into_effects())
     }
 
@@ -343,7 +352,7 @@ impl Judge<'_> {
         edit.into_effects()
     }
 
-    pub(super) fn set_network(&self, name: &str, settings: &[Setting]) -> Judged {
+    pub(super) fn set_network(&self, name: &str, settings: &[Setting]) -> Validated {
         if !self.views().networks.contains_key(name) {
             return Err(self.missing("network", "networks", name));
         }

@@ -37,15 +37,15 @@ impl Scope {
         let objects: BTreeSet<Object> = objects.collect();
         for views in [before, after] {
             for object in &objects {
-                scope.take(views, object);
+                scope.add_object(views, object);
             }
         }
         scope
     }
 
-    fn take(&mut self, views: &Views, object: &Object) {
+    fn add_object(&mut self, views: &Views, object: &Object) {
         let mut naming = |named| {
-            let naming = views.index.naming(&named);
+            let naming = views.index.referrers(&named);
             self.groups.extend(naming.map(str::to_owned));
         };
         match object {
@@ -67,8 +67,9 @@ impl Scope {
             Object::Network(name) => {
                 if let Some(network) = views.networks.get(name) {
                     let all = views.index.holders_from(network.prefix.first());
-                    let there = all.take_while(|(address, _)| network.prefix.has(*address));
-                    self.addresses.extend(there.map(|(address, _)| address));
+                    let in_network = all.take_while(|(address, _)| network.prefix.has(*address));
+                    self.addresses
+                        .extend(in_network.map(|(address, _)| address));
                 }
             }
             Object::Cluster | Object::Type(_) | Object::Other => {}
@@ -80,7 +81,7 @@ impl Scope {
 pub(super) fn problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
     let mut found = Findings(BTreeSet::new(), &scope.awaited);
     for broken in &views.broken {
-        found.tell(code::USAGE, broken.to_string());
+        found.report(code::USAGE, broken.to_string());
     }
     for (what, count, most) in [
         ("nodes", views.nodes.len(), NODES_MAX),
@@ -88,7 +89,7 @@ pub(super) fn problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
         ("networks", views.networks.len(), NETWORKS_MAX),
     ] {
         if count > most {
-            found.tell(
+            found.report(
                 code::REFUSED,
                 format!("a cluster has at most {most} {what}"),
             );
@@ -99,7 +100,7 @@ pub(super) fn problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
             found.group(views, group);
         }
     }
-    found.nodes_are_heard(views);
+    found.check_nodes_reachable(views);
     for address in &scope.addresses {
         found.address(views, *address);
     }
@@ -111,9 +112,9 @@ pub(super) fn problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
             &kind.only,
         );
     }
-    if let Some(circle) = circle(&started_before(views, scope)) {
-        let text = format!("these groups would wait for each other: {circle}");
-        found.tell(code::USAGE, text);
+    if let Some(cycle) = find_cycle(&dependency_graph(views, scope)) {
+        let text = format!("these groups would wait for each other: {cycle}");
+        found.report(code::USAGE, text);
     }
     found.0
 }
@@ -124,7 +125,7 @@ fn present<'a>(views: &'a Views, name: &str) -> Option<&'a Group> {
 }
 
 /// Returns the transitive `after` dependencies of the groups in `scope`, as an adjacency map.
-fn started_before<'a>(views: &'a Views, scope: &Scope) -> BTreeMap<&'a str, &'a [String]> {
+fn dependency_graph<'a>(views: &'a Views, scope: &Scope) -> BTreeMap<&'a str, &'a [String]> {
     let mut found = BTreeMap::new();
     let groups = scope.groups.iter();
     let mut open: Vec<&Group> = groups.filter_map(|name| present(views, name)).collect();
@@ -144,7 +145,7 @@ fn started_before<'a>(views: &'a Views, scope: &Scope) -> BTreeMap<&'a str, &'a 
 struct Findings<'a>(BTreeSet<Problem>, &'a BTreeSet<String>);
 
 impl Findings<'_> {
-    fn tell(&mut self, code: u8, text: String) {
+    fn report(&mut self, code: u8, text: String) {
         self.0.insert(Problem { code, text });
     }
 
@@ -155,7 +156,7 @@ impl Findings<'_> {
         let odd = |node: &&String| !group.only.is_empty() && !group.only.contains(node);
         if let Some(node) = group.prefer.iter().find(odd) {
             let text = format!("{name} prefers {node}, which is not one of its possible nodes");
-            self.tell(code::USAGE, text);
+            self.report(code::USAGE, text);
         }
         for leader in group.with.iter().filter_map(|name| present(views, name)) {
             let other = &leader.name;
@@ -163,10 +164,10 @@ impl Findings<'_> {
                 let text = format!(
                     "{name} would follow {other}, which follows {next}: all groups that stay together name the same one"
                 );
-                self.tell(code::USAGE, text);
+                self.report(code::USAGE, text);
             }
             if group.apart.contains(other) || leader.apart.contains(&group.name) {
-                self.tell(
+                self.report(
                     code::USAGE,
                     format!("{name} cannot stay both with {other} and apart from it"),
                 );
@@ -179,11 +180,11 @@ impl Findings<'_> {
         ] {
             for other in others {
                 if other == name {
-                    self.tell(code::USAGE, format!("{name} names itself in \"{field}\""));
+                    self.report(code::USAGE, format!("{name} names itself in \"{field}\""));
                 } else if present(views, other).is_none() {
                     let text =
                         format!("{name} names {other} in \"{field}\", and there is no such group");
-                    self.tell(code::NO_SUCH, text);
+                    self.report(code::NO_SUCH, text);
                 }
             }
         }
@@ -194,7 +195,7 @@ impl Findings<'_> {
                     "{name}.{} needs {need}, and {name} has no such resource",
                     resource.name
                 );
-                self.tell(code::NO_SUCH, text);
+                self.report(code::NO_SUCH, text);
             }
         }
         for duplicate in views.duplicates_of(group) {
@@ -202,18 +203,18 @@ impl Findings<'_> {
             let text = format!(
                 "{one} and {other} would both use {shared}: change one of them, or remove it first"
             );
-            self.tell(code::REFUSED, text);
+            self.report(code::REFUSED, text);
         }
         let needs = group.resources.values();
         let needs = needs.map(|resource| (resource.name.as_str(), resource.needs.as_slice()));
-        if let Some(circle) = circle(&needs.collect()) {
-            let text = format!("these resources of {name} would need each other: {circle}");
-            self.tell(code::USAGE, text);
+        if let Some(cycle) = find_cycle(&needs.collect()) {
+            let text = format!("these resources of {name} would need each other: {cycle}");
+            self.report(code::USAGE, text);
         }
     }
 
     /// Checks that every node has an address at which the others can reach it.
-    fn nodes_are_heard(&mut self, views: &Views) {
+    fn check_nodes_reachable(&mut self, views: &Views) {
         for node in views.nodes.values().filter(|node| !node.evicted) {
             let mut addresses = node.ips().peekable();
             if addresses.peek().is_some() && !addresses.any(|address| views.serves_cluster(address))
@@ -222,7 +223,7 @@ impl Findings<'_> {
                 let text = format!(
                     "no other node could reach {name}: it has no address in a network for the cluster"
                 );
-                self.tell(code::REFUSED, text);
+                self.report(code::REFUSED, text);
             }
         }
     }
@@ -248,12 +249,12 @@ impl Findings<'_> {
                 let text = format!(
                     "{name} has an address in the network {network}, which would be for {purpose}, and not for clients"
                 );
-                self.tell(code::REFUSED, text);
+                self.report(code::REFUSED, text);
             }
             if let Some(other) = taken {
                 let (other, name) = (name(other), name(holder));
                 let text = format!("{other} and {name} would both have the address {address}");
-                self.tell(code::REFUSED, text);
+                self.report(code::REFUSED, text);
             }
             taken = taken.or(Some(holder));
         }
@@ -264,13 +265,13 @@ impl Findings<'_> {
         let is_known = |node: &String| views.nodes.contains_key(node) || awaited.contains(node);
         for node in nodes.iter().filter(|node| !is_known(node)) {
             let text = format!("{whose} names {node} in \"{field}\", and there is no such node");
-            self.tell(code::NO_SUCH, text);
+            self.report(code::NO_SUCH, text);
         }
     }
 }
 
 /// Finds a cycle and formats it as `a, b, a`.
-fn circle(next: &BTreeMap<&str, &[String]>) -> Option<String> {
+fn find_cycle(next: &BTreeMap<&str, &[String]>) -> Option<String> {
     // Repeatedly remove the names without remaining successors. The rest are in a cycle or lead to
     // one.
     let mut left = next.clone();
@@ -286,14 +287,14 @@ fn circle(next: &BTreeMap<&str, &[String]>) -> Option<String> {
         }
         left.retain(|name, _| !free.contains(name));
     }
-    let mut way = vec![*left.keys().next()?];
+    let mut path = vec![*left.keys().next()?];
     loop {
-        let names = left.get(way.last()?)?;
+        let names = left.get(path.last()?)?;
         let next = names.iter().find(|name| left.contains_key(name.as_str()))?;
-        let seen = way.iter().position(|name| name == next);
-        way.push(next);
+        let seen = path.iter().position(|name| name == next);
+        path.push(next);
         if let Some(start) = seen {
-            return Some(way[start..].join(", "));
+            return Some(path[start..].join(", "));
         }
     }
 }

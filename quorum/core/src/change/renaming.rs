@@ -2,12 +2,12 @@
 //! reference remains.
 
 use super::code;
-use super::judge::{Judge, Judged, new_name, refuse};
+use super::validator::{Validated, Validator, check_new_name, refuse};
 use crate::database::Value;
 use crate::views::{Failure, key};
 
 /// The group fields whose value is a single node name.
-const OF_GROUP: [&str; 6] = [
+const GROUP_NODE_FIELDS: [&str; 6] = [
     "node",
     "target",
     "back",
@@ -16,14 +16,14 @@ const OF_GROUP: [&str; 6] = [
     "migration_to",
 ];
 
-impl Judge<'_> {
-    pub(super) fn rename(&self, old: &str, new: &str, addresses: &[String]) -> Judged {
+impl Validator<'_> {
+    pub(super) fn rename(&self, old: &str, new: &str, addresses: &[String]) -> Validated {
         let nodes = &self.views().nodes;
         // Detect a repeat of the same change.
         let is_done = old == new || !nodes.contains_key(old) && nodes.contains_key(new);
         let name = if is_done { new } else { old };
         let node = self.node(name)?;
-        new_name("node", new)?;
+        check_new_name("node", new)?;
         let new_above = format!("nodes/{new}");
         if !is_done && self.database.below(&new_above).next().is_some() {
             let text = format!("there is a node {new} already");
@@ -79,7 +79,8 @@ fn renamed(field: &str, value: &Value, old: &str, new: &str) -> Option<Value> {
             Value::List(failures.collect())
         }
         (field, Value::Text(node))
-            if matches!(field, "disk_to" | "quorum_primary") || OF_GROUP.contains(&field) =>
+            if matches!(field, "disk_to" | "quorum_primary")
+                || GROUP_NODE_FIELDS.contains(&field) =>
         {
             Value::Text(name(node))
         }

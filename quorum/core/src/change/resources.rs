@@ -1,21 +1,24 @@
 //! Changes to the resources of a group.
 
-use super::judge::{Judge, Judged, apply, names, new_name, refuse};
-use super::moves::of;
+use super::moves::group_key;
+use super::validator::{Validated, Validator, apply, check_new_name, names, refuse};
 use super::{NewResource, Setting, code};
 use crate::database::{Database, Effect, Key, Value};
 use crate::views::{By, Edit, FILES_BYTES_MAX, Group, check_name, fields_of, form_of, key};
 
 /// The similarity above which a name is suggested as a correction. 1 means identical.
-const ALIKE: f64 = 0.7;
+const SIMILARITY_MIN: f64 = 0.7;
 
 /// The parameters of a command resource. It receives no others, so any other name is an error.
 /// Third-party types define their own parameters.
 pub const COMMAND_PARAMETERS: [&str; 2] = ["command", "notify"];
 
-impl Judge<'_> {
-    pub(super) fn add_resource(&self, group: &str, new: &NewResource) -> Judged {
-        let existing = self.free_group(group)?.resources.contains_key(&new.name);
+impl Validator<'_> {
+    pub(super) fn add_resource(&self, group: &str, new: &NewResource) -> Validated {
+        let existing = self
+            .changeable_group(group)?
+            .resources
+            .contains_key(&new.name);
         let mut edit = self.edit();
         self.write_resource(&mut edit, group, new)?;
         let effects = edit.into_effects();
@@ -34,8 +37,8 @@ impl Judge<'_> {
         edit: &mut Edit<'_>,
         group: &str,
         new: &NewResource,
-    ) -> Judged<()> {
-        new_name("resource", &new.name)?;
+    ) -> Validated<()> {
+        check_new_name("resource", &new.name)?;
         let kind = key(&["groups", group, "resources", &new.name, "kind"]);
         let value = Value::from(new.kind.as_str());
         let field = form_of(kind.as_str()).expect("a resource has a kind");
@@ -50,12 +53,12 @@ impl Judge<'_> {
         write_settings(edit, group, &new.name, &new.settings)
     }
 
-    pub(super) fn set_resource(&self, group: &str, name: &str, settings: &[Setting]) -> Judged {
+    pub(super) fn set_resource(&self, group: &str, name: &str, settings: &[Setting]) -> Validated {
         let (changed, resource) = self.resource(group, name)?;
         self.refuse_unknown(group, name, &resource.kind, settings)?;
         let mut edit = self.edit();
         write_settings(&mut edit, group, name, settings)?;
-        Ok(self.mended(changed, edit))
+        Ok(self.with_failures_reset(changed, edit))
     }
 
     /// Refuses unknown parameters of a command resource. Those that an earlier version accepted may
@@ -66,7 +69,7 @@ impl Judge<'_> {
         name: &str,
         kind: &str,
         settings: &[Setting],
-    ) -> Judged<()> {
+    ) -> Validated<()> {
         if kind != "command" {
             return Ok(());
         }
@@ -76,17 +79,18 @@ impl Judge<'_> {
         let known: Vec<&str> = known.collect();
         let present = self.views().groups.get(group);
         let present = present.and_then(|group| group.resources.get(name));
-        let may_stand = |setting: &Setting| {
+        let is_allowed = |setting: &Setting| {
             let value = present.and_then(|resource| resource.parameters.get(&setting.name));
-            let is_no_news = value == Some(&setting.value) || setting.value.is_empty();
-            is_no_news || known.contains(&setting.name.as_str())
+            let adds_nothing = value == Some(&setting.value) || setting.value.is_empty();
+            adds_nothing || known.contains(&setting.name.as_str())
         };
-        let Some(Setting { name, .. }) = settings.iter().find(|setting| !may_stand(setting)) else {
+        let Some(Setting { name, .. }) = settings.iter().find(|setting| !is_allowed(setting))
+        else {
             return Ok(());
         };
         let nearest = known.iter().map(|known| (strsim::jaro(known, name), known));
         let nearest = nearest.max_by(|(one, _), (other, _)| one.total_cmp(other));
-        let next = match nearest.filter(|(likeness, _)| *likeness > ALIKE) {
+        let next = match nearest.filter(|(likeness, _)| *likeness > SIMILARITY_MIN) {
             Some((_, meant)) => format!("did you mean {meant}?"),
             None => format!("there is {}", names(known)),
         };
@@ -97,23 +101,23 @@ impl Judge<'_> {
     /// Returns the edit's effects and, if there are any, resets the group's failures, which applied
     /// to its old configuration. A permanently failed group keeps them until its node retries it,
     /// because the node may still report the last failure.
-    pub(super) fn mended(&self, group: &Group, edit: Edit<'_>) -> Vec<Effect> {
+    pub(super) fn with_failures_reset(&self, group: &Group, edit: Edit<'_>) -> Vec<Effect> {
         let mut effects = edit.into_effects();
         if effects.is_empty() {
             return effects;
         }
-        effects.extend(self.forget_failures(group));
+        effects.extend(self.reset_failures(group));
         effects
     }
 
     /// Returns the effects that reset a group's failures after its resources have changed.
-    pub(super) fn forget_failures(&self, group: &Group) -> Vec<Effect> {
+    pub(super) fn reset_failures(&self, group: &Group) -> Vec<Effect> {
         let mut edit = self.edit();
         if group.failed.is_some() {
-            edit.set(of(group, "mended"), true);
+            edit.set(group_key(group, "mended"), true);
         } else {
             for forgotten in Group::FAILURES {
-                edit.delete(of(group, forgotten));
+                edit.delete(group_key(group, forgotten));
             }
         }
         edit.into_effects()
@@ -121,7 +125,7 @@ impl Judge<'_> {
 
     /// Checks that a running group can move to the quorum disk's owner, as it must once one of its
     /// resources is on that disk. Otherwise it would stop and be unable to start anywhere.
-    pub(super) fn follows_disk(&self, name: &str, after: &Database) -> Judged<()> {
+    pub(super) fn check_can_follow_disk(&self, name: &str, after: &Database) -> Validated<()> {
         let owner = self.seen.owner.as_str();
         let before = self.views().groups.get(name);
         let group = after.views().groups.get(name);
@@ -133,7 +137,7 @@ impl Judge<'_> {
         if !moves || !group.wanted || present.is_none_or(|present| present == owner) {
             return Ok(());
         }
-        let standing = Judge::new(after, self.seen, self.position).standing(group);
+        let standing = Validator::new(after, self.seen, self.position).standing(group);
         let mut obstacles = standing.obstacles.iter();
         let Some((_, why)) = obstacles.find(|(node, _)| node == owner) else {
             return Ok(());
@@ -144,16 +148,16 @@ impl Judge<'_> {
         Err(refuse(code::REFUSED, text))
     }
 
-    pub(super) fn remove_resource(&self, group: &str, name: &str) -> Judged {
-        let changed = self.free_group(group)?;
+    pub(super) fn remove_resource(&self, group: &str, name: &str) -> Validated {
+        let changed = self.changeable_group(group)?;
         let mut edit = self.edit();
         if changed.resources.contains_key(name) {
             edit.delete(key(&["groups", group, "resources", name]));
         }
-        Ok(self.mended(changed, edit))
+        Ok(self.with_failures_reset(changed, edit))
     }
 
-    pub(super) fn want_resource(&self, group: &str, name: &str, wanted: bool) -> Judged {
+    pub(super) fn want_resource(&self, group: &str, name: &str, wanted: bool) -> Validated {
         let (changed, _) = self.resource(group, name)?;
         let mut edit = self.edit();
         let flag = key(&["groups", group, "resources", name, "wanted"]);
@@ -162,20 +166,20 @@ impl Judge<'_> {
         } else {
             edit.set(flag, false);
         }
-        Ok(self.mended(changed, edit))
+        Ok(self.with_failures_reset(changed, edit))
     }
 
     /// Discards the resource's failures before this position. Repeating the request has an effect
     /// each time.
-    pub(super) fn clear_resource(&self, group: &str, name: &str) -> Judged {
+    pub(super) fn clear_resource(&self, group: &str, name: &str) -> Validated {
         let (changed, _) = self.resource(group, name)?;
         let mut edit = self.edit();
         let cleared = key(&["groups", group, "resources", name, "cleared"]);
         edit.set(cleared, self.position.to_string());
-        Ok(self.mended(changed, edit))
+        Ok(self.with_failures_reset(changed, edit))
     }
 
-    pub(super) fn follow(&self, group: &str, name: &str, paths: &[String], add: bool) -> Judged {
+    pub(super) fn follow(&self, group: &str, name: &str, paths: &[String], add: bool) -> Validated {
         let (_, resource) = self.resource(group, name)?;
         if let Some(odd) = paths.iter().find(|path| !path.starts_with('/')) {
             let text = format!("{odd:?} is not an absolute path: it must begin with \"/\"");
@@ -203,9 +207,9 @@ impl Judge<'_> {
     }
 }
 
-impl Judge<'_> {
+impl Validator<'_> {
     /// Stores the resource's followed files, unless it no longer follows any.
-    pub(super) fn keep_files(&self, group: &str, name: &str, files: &[u8]) -> Judged {
+    pub(super) fn keep_files(&self, group: &str, name: &str, files: &[u8]) -> Validated {
         let (_, resource) = self.resource(group, name)?;
         let mut edit = self.edit();
         if !resource.follows.is_empty() {
@@ -228,7 +232,7 @@ pub(super) fn write_settings(
     group: &str,
     name: &str,
     settings: &[Setting],
-) -> Judged<()> {
+) -> Validated<()> {
     let above = ["groups", group, "resources", name];
     for setting in settings {
         let fields = fields_of("resources");

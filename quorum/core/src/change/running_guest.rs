@@ -1,8 +1,8 @@
 //! Changes to a guest's parameters that do not restart it, made by an operator or recorded by its
 //! node.
 
-use super::judge::{Judge, Judged, refuse};
 use super::resources::write_settings;
+use super::validator::{Validated, Validator, refuse};
 use super::{Setting, code};
 use crate::database::Effect;
 use crate::guest::{ADOPT, BOOT_FROM, boot_digest, digest, plain_boot_digest};
@@ -10,13 +10,18 @@ use crate::ids::Position;
 use crate::level::Level;
 use crate::views::{Edit, Group, Resource, Views, form_of, key};
 
-impl Judge<'_> {
-    pub(super) fn redefine_guest(&self, group: &str, name: &str, settings: &[Setting]) -> Judged {
+impl Validator<'_> {
+    pub(super) fn redefine_guest(
+        &self,
+        group: &str,
+        name: &str,
+        settings: &[Setting],
+    ) -> Validated {
         let cluster = &self.views().cluster;
         cluster.require_level(Level::THREE, "--no-restart")?;
         let (group, _) = self.resource(group, name)?;
         let edit = self.without_restart(group, guest(group, name)?, settings)?;
-        Ok(self.mended(group, edit))
+        Ok(self.with_failures_reset(group, edit))
     }
 
     /// Records a change in a running guest. This includes held and stopping groups, whose guests
@@ -28,7 +33,7 @@ impl Judge<'_> {
         (assignment, seen): (Position, &str),
         settings: &[Setting],
         running: &str,
-    ) -> Judged {
+    ) -> Validated {
         let cluster = &self.views().cluster;
         cluster.require_level(Level::THREE, "following a guest")?;
         let group = self.group(group)?;
@@ -79,7 +84,7 @@ impl Judge<'_> {
         group: &Group,
         guest: &Resource,
         settings: &[Setting],
-    ) -> Judged<Edit<'_>> {
+    ) -> Validated<Edit<'_>> {
         let mut after = guest.parameters.clone();
         for Setting { name, value } in settings {
             let is_used_up = [ADOPT, BOOT_FROM].contains(&name.as_str()) && value.is_empty();
@@ -102,7 +107,7 @@ impl Judge<'_> {
     }
 }
 
-fn guest<'a>(group: &'a Group, name: &str) -> Judged<&'a Resource> {
+fn guest<'a>(group: &'a Group, name: &str) -> Validated<&'a Resource> {
     group.guests().find(|one| one.name == name).ok_or_else(|| {
         let text = format!("{} has no guest {name}", group.name);
         refuse(code::NO_SUCH, text)
@@ -132,7 +137,7 @@ mod tests {
             };
             let (group, settings, resources) = ("web".into(), Vec::new(), vec![guest]);
             cluster
-                .ask(Verb::CreateGroup {
+                .request(Verb::CreateGroup {
                     group,
                     settings,
                     resources,
@@ -152,7 +157,7 @@ mod tests {
         }
 
         /// Returns whether the guest restarts, or the refusal.
-        fn ask(&mut self, verb: Verb) -> Result<bool, String> {
+        fn request(&mut self, verb: Verb) -> Result<bool, String> {
             let boots = |database: &Database| {
                 let group = database.views().groups.get("web")?;
                 Some(boot_digest(&group.resources["vm"].given()))
@@ -166,7 +171,7 @@ mod tests {
         fn change(&mut self, name: &str, value: &str) -> Result<bool, String> {
             let (group, resource) = ("web".into(), "vm".into());
             let settings = vec![Setting::new(name, value)];
-            self.ask(Verb::SetResource {
+            self.request(Verb::SetResource {
                 group,
                 resource,
                 settings,
@@ -174,7 +179,7 @@ mod tests {
         }
 
         fn record(&mut self, assignment: &str, seen: &str, name: &str) -> Result<bool, String> {
-            self.ask(Verb::RecordGuest {
+            self.request(Verb::RecordGuest {
                 group: "web".into(),
                 resource: "vm".into(),
                 assignment: assignment.parse().unwrap(),
@@ -186,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_present_assignment_records_a_guest_and_only_over_what_it_has_seen() {
+    fn record_guest_requires_current_assignment_and_digest() {
         let mut cluster = Cluster::at_level(3);
         cluster.set("groups/web/hold", true.into());
         let seen = digest(&cluster.guest().parameters);
@@ -199,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operators_definition_restarts_the_guest_even_if_it_has_booted_with_that() {
+    fn reverting_to_the_boot_definition_restarts_the_guest() {
         let mut cluster = Cluster::at_level(3);
         let seen = digest(&cluster.guest().parameters);
         assert_eq!(cluster.record("1.5", &seen, "definition"), Ok(false));
@@ -212,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_older_program_would_misunderstand_waits_for_level_3() {
+    fn new_guest_features_require_level_3() {
         let mut cluster = Cluster::at_level(2);
         let seen = digest(&cluster.guest().parameters);
         for result in [

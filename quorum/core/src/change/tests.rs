@@ -18,13 +18,13 @@ fn change() -> Change {
 }
 
 #[test]
-fn a_change_comes_back_from_its_bytes() {
+fn change_round_trips_through_bytes() {
     let bytes = change().to_bytes();
     assert_eq!(Change::from_bytes(&bytes), Ok(change()));
 }
 
 #[test]
-fn other_bytes_are_no_change_and_end_nothing() {
+fn malformed_changes_are_rejected_without_panic() {
     let bytes = change().to_bytes();
     for cut in 0..bytes.len() {
         assert!(Change::from_bytes(&bytes[..cut]).is_err(), "{cut}");
@@ -84,7 +84,7 @@ fn cluster(groups: u32) -> Database {
 }
 
 #[test]
-fn what_a_judgement_reads_does_not_grow_with_the_groups() {
+fn validation_cost_is_independent_of_group_count() {
     let resource = |address: &str| NewResource {
         name: "ip".into(),
         kind: "address".into(),
@@ -127,8 +127,8 @@ fn what_a_judgement_reads_does_not_grow_with_the_groups() {
         assert_eq!(database.views().groups.len(), groups as usize);
         let before = objects_read();
         for (verb, is_possible) in &verbs {
-            let judged = Change::from(verb.clone()).judge(&database, &Seen::default(), change_at());
-            assert_eq!(judged.is_ok(), *is_possible, "{verb:?}: {judged:?}");
+            let result = Change::from(verb.clone()).judge(&database, &Seen::default(), change_at());
+            assert_eq!(result.is_ok(), *is_possible, "{verb:?}: {result:?}");
         }
         objects_read() - before
     });

@@ -208,7 +208,7 @@ pub(crate) fn marks_as_texts(marks: &Marks) -> Vec<String> {
 }
 
 /// Parses the output of [`marks_as_texts`].
-pub(crate) fn marks_of_texts(texts: &[String]) -> Result<Marks, String> {
+pub(crate) fn parse_marks(texts: &[String]) -> Result<Marks, String> {
     let parse = |text: &String| {
         let (resource, mark) = text.split_once('=').ok_or("names no resource")?;
         Ok((resource.to_owned(), mark.parse::<Mark>()?))
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_a_beginning_only_until_the_next_start_of_the_primary() {
+    fn copy_is_a_prefix_only_up_to_the_next_start_of_the_primary() {
         let primary = of("7/90 a/0 b/50");
         for (copy, shared, is_beginning) in [
             ("7/50 a/0", Some(0x50), true),
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_of_a_mark_refuses_another_copy() {
+    fn mark_checks_identity_start_and_position() {
         let mark = of("7/90 a/0 b/50").mark(0x60);
         for (copy, lack) in [
             ("7/60 a/0 b/50", None),
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn starts_that_fail_again_and_again_do_not_push_out_the_marked_one() {
+    fn repeated_failed_starts_do_not_evict_the_marked_start() {
         let mut lineage = of("7/60 a/0 b/50");
         let mark = lineage.mark(0x60);
         for name in 100..200 {

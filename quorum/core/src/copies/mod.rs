@@ -27,16 +27,16 @@
 //! Under a [`Quorum`](crate::views::Quorum), writes wait for only some of the named copies, and
 //! enough of them are compared before one is promoted.
 
+mod controller;
 mod inspection;
 mod lineage;
+mod reconcile;
 mod starting;
-mod steward;
-mod tending;
 
+pub use controller::Steward;
 pub use inspection::{Action, Inspection, Phase, Proposal};
 pub use lineage::{Lack, Lineage, Mark, Marks};
-pub(crate) use lineage::{marks_as_texts, marks_of_texts};
-pub use steward::Steward;
+pub(crate) use lineage::{marks_as_texts, parse_marks};
 
 use crate::ids::Position;
 use crate::views::{Assignment, Copies};

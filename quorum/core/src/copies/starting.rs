@@ -1,17 +1,17 @@
 //! Starts a replicated resource on the group's node: checks the copy, logs an entry and opens the
 //! primary.
 
-use super::steward::{Entry, Plan};
-use super::tending::{holds_writes, marks, releases, takes_writes};
+use super::controller::{Entry, Plan};
+use super::reconcile::{has_blocked_writes, marks, takes_writes, wait_only_for};
 use super::{Action, Data, Duty, Inspection, Lineage, Link, Others, Phase, Role};
 use crate::views::{Assignment, Copies};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A closed primary waits this long for the other current copies to continue.
-const CONTINUE_WITHIN: Duration = Duration::from_secs(5);
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for a reachable node to report its copy's position.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a start cannot proceed.
 enum Halt {
@@ -69,8 +69,8 @@ fn promote(
     let copy = &copies[index];
     if let Some(record) = &duty.record {
         let mut stopped = copies.iter().filter(|one| one.look.role != Role::Primary);
-        stopped.try_for_each(|one| has_mark(duty, record, one))?;
-        is_furthest(duty, record, copy)?;
+        stopped.try_for_each(|one| check_mark(duty, record, one))?;
+        check_most_advanced(duty, record, copy)?;
     }
     if copy.starts_closed {
         let others = duty.record.as_ref().map(Entry::of);
@@ -79,7 +79,7 @@ fn promote(
         return Ok(Plan::Now(Action::Promote(index, others)));
     }
     let (entry, others) = entry_of(duty, copies, index, connected(duty, copy));
-    let mut actions = releases(copies, &others);
+    let mut actions = wait_only_for(copies, &others);
     actions.push(Action::Promote(index, others));
     Ok(Plan::Start(index, entry, actions))
 }
@@ -115,29 +115,29 @@ fn open(
         named = Entry::of(record).besides(&duty.me);
         if is_recorded {
             let is_awaited = |node: &String| copy.link(node) >= Link::Awaited;
-            if named.iter().all(is_awaited) && !holds_writes(duty, copy) {
+            if named.iter().all(is_awaited) && !has_blocked_writes(duty, copy) {
                 return Ok(Plan::Now(Action::Open(index)));
             }
         } else {
-            is_furthest(duty, record, copy)?;
+            check_most_advanced(duty, record, copy)?;
         }
     }
     named.retain(|node| duty.present.contains(node));
     let has_continued = |node: &String| copy.link(node) == Link::Current;
     let may_continue = |node: &String| {
-        let is_beginning = |theirs: &Option<Lineage>| {
+        let is_prefix = |theirs: &Option<Lineage>| {
             let both = theirs.as_ref().zip(copy.lineage.as_ref());
             both.is_some_and(|(theirs, own)| theirs.is_beginning_of(own))
         };
-        duty.answering.contains(node) && copy.answers.get(node).is_none_or(is_beginning)
+        duty.answering.contains(node) && copy.answers.get(node).is_none_or(is_prefix)
     };
     let is_expected = |node: &String| !has_continued(node) && may_continue(node);
-    if copy.waited < CONTINUE_WITHIN && !is_recorded && named.iter().any(is_expected) {
+    if copy.waited < CONTINUE_TIMEOUT && !is_recorded && named.iter().any(is_expected) {
         return Err(Halt::Wait);
     }
     named.retain(has_continued);
     let (entry, others) = entry_of(duty, copies, index, named);
-    Ok(Plan::Start(index, entry, releases(copies, &others)))
+    Ok(Plan::Start(index, entry, wait_only_for(copies, &others)))
 }
 
 fn may_start(duty: &Duty, mine: &Assignment) -> Result<(), Halt> {
@@ -190,7 +190,7 @@ fn entry_of(
 }
 
 /// Checks that the copy contains the record's mark.
-fn has_mark(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt> {
+fn check_mark(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt> {
     let Some(mark) = record.marks.get(&copy.resource) else {
         return Ok(());
     };
@@ -206,7 +206,7 @@ fn has_mark(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt>
 }
 
 /// Checks that no reachable current copy may have an acknowledged write that this copy lacks.
-fn is_furthest(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt> {
+fn check_most_advanced(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt> {
     let mark = record.marks.get(&copy.resource);
     let Some((mark, own)) = mark.zip(copy.lineage.as_ref()) else {
         return Ok(());
@@ -223,25 +223,25 @@ fn is_furthest(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Ha
         reach.filter(|_| theirs.lacks(mark).is_none())
     };
     let is_old_primary = |node: &String| quorum.is_some_and(|one| one.primary == *node);
-    let heard = || others.iter().filter(|node| reach(node).is_some());
-    let standbys = 1 + heard().filter(|node| !is_old_primary(node)).count();
+    let replied = || others.iter().filter(|node| reach(node).is_some());
+    let standbys = 1 + replied().filter(|node| !is_old_primary(node)).count();
     let are_enough = quorum.is_none_or(|quorum| standbys > usize::from(quorum.misses));
     // A crashed primary has stored writes that it never acknowledged.
-    let is_spared = |node: &String| is_old_primary(node) && are_enough && copy.is_vouched;
-    let is_further = |node: &&String| !is_spared(node) && reach(node) > own.reach(mark.start);
-    if let Some(node) = heard().find(is_further) {
+    let is_exempt = |node: &String| is_old_primary(node) && are_enough && copy.is_vouched;
+    let is_further = |node: &&String| !is_exempt(node) && reach(node) > own.reach(mark.start);
+    if let Some(node) = replied().find(is_further) {
         return refuse(format!(
             "the copy on {node} has more than the one on this node"
         ));
     }
-    let is_silent = |node: &String| {
+    let is_reply_pending = |node: &String| {
         let is_asked = duty.present.contains(node) && duty.answering.contains(node);
-        is_asked && !copy.answers.contains_key(node) && !is_spared(node)
+        is_asked && !copy.answers.contains_key(node) && !is_exempt(node)
     };
-    if copy.waited < ANSWER_WITHIN && others.iter().any(is_silent) {
+    if copy.waited < REPLY_TIMEOUT && others.iter().any(is_reply_pending) {
         return Err(Halt::Wait);
     }
-    if !are_enough && !heard().any(is_old_primary) {
+    if !are_enough && !replied().any(is_old_primary) {
         return refuse(
             "writes were acknowledged by only some standbys, and too few of them are online to \
              know which one has all",

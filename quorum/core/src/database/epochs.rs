@@ -53,7 +53,7 @@ pub(super) struct Epochs {
 }
 
 /// Number of epochs kept.
-const REMEMBERED: usize = 256;
+const EPOCHS_MAX: usize = 256;
 
 impl Epochs {
     /// Builds the history, or returns `None` if the epochs are out of order or too many.
@@ -67,7 +67,7 @@ impl Epochs {
             sum: Sum::default(),
         };
         epochs.sum = epochs.recount();
-        (in_order && placed && epochs.starts.len() <= REMEMBERED).then_some(epochs)
+        (in_order && placed && epochs.starts.len() <= EPOCHS_MAX).then_some(epochs)
     }
 
     pub(super) fn recount(&self) -> Sum {
@@ -81,8 +81,8 @@ impl Epochs {
     }
 
     pub(super) fn begin(&mut self, start: EpochStart) {
-        if self.starts.len() == REMEMBERED {
-            self.sum.take_off(self.starts.remove(0).sum());
+        if self.starts.len() == EPOCHS_MAX {
+            self.sum.subtract(self.starts.remove(0).sum());
         }
         self.sum.add(start.sum());
         self.starts.push(start);
@@ -94,39 +94,43 @@ impl Epochs {
 
     /// Finds the epoch of `position` in this history, which ends at index `newest`. A position
     /// older than all retained epochs cannot be verified and is trusted.
-    pub(super) fn of_position(&self, position: Position, newest: u64) -> Known {
+    pub(super) fn of_position(&self, position: Position, newest: u64) -> Lookup {
         let Some(oldest) = self.starts.first() else {
-            return Known::No;
+            return Lookup::NotInHistory;
         };
         if position.epoch < oldest.number {
             let before = oldest.first > 1 && position.place < oldest.first && position.place > 0;
-            return if before { Known::Forgotten } else { Known::No };
+            return if before {
+                Lookup::Forgotten
+            } else {
+                Lookup::NotInHistory
+            };
         }
         let found = self
             .starts
             .binary_search_by_key(&position.epoch, |start| start.number);
         let Ok(at) = found else {
-            return Known::No;
+            return Lookup::NotInHistory;
         };
         let ends = self
             .starts
             .get(at + 1)
             .map_or(newest, |next| next.first - 1);
         if (self.starts[at].first..=ends).contains(&position.place) {
-            Known::Of(self.starts[at].mark)
+            Lookup::InEpoch(self.starts[at].mark)
         } else {
-            Known::No
+            Lookup::NotInHistory
         }
     }
 }
 
 /// The result of looking up a position in the epoch history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Known {
+pub(super) enum Lookup {
     /// The position is in the epoch with this mark.
-    Of(u64),
+    InEpoch(u64),
     /// The position is older than all retained epochs.
     Forgotten,
     /// The position is not part of this history.
-    No,
+    NotInHistory,
 }

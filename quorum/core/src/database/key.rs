@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn below_wants_a_whole_name() {
+    fn below_matches_only_whole_components() {
         let key: Key = "groups/web-2/node".parse().expect("a key");
         assert_eq!(key.below("groups/web"), None);
         assert_eq!(key.below("groups/web-2"), Some("node"));

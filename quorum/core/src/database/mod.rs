@@ -18,29 +18,29 @@
 //! Clones share unchanged data and are cheap, so a reader can take a clone and inspect it
 //! elsewhere.
 
-mod answers;
-mod bytes;
+mod encoding;
 mod epochs;
 mod key;
 mod recount;
+mod reply_cache;
 mod sum;
 mod transaction;
 mod tree;
 mod value;
 
-pub use answers::{Answer, Known};
-pub use bytes::Damaged;
+pub use encoding::Damaged;
 pub use epochs::{EpochStart, Standing};
 pub(crate) use key::is_at_or_below;
 pub use key::{Key, NotAKey};
 pub(crate) use recount::Recount;
+pub use reply_cache::{Answer, Known};
 pub use transaction::{Asked, Effect, Refusal, Transaction, What};
 pub use value::Value;
 
 use crate::ids::{ClusterId, Position};
-use crate::views::{Kept, Views};
-use answers::Answers;
+use crate::views::{ViewCache, Views};
 use epochs::Epochs;
+use reply_cache::ReplyCache;
 use sum::Sum;
 use tree::Tree;
 
@@ -51,8 +51,8 @@ pub struct Database {
     position: Position,
     tree: Tree,
     epochs: Epochs,
-    answers: Answers,
-    kept: Kept,
+    replies: ReplyCache,
+    view_cache: ViewCache,
 }
 
 /// Why a replica rejects a transaction.
@@ -130,7 +130,8 @@ impl Database {
     #[must_use]
     pub fn knows(&self, position: Position) -> bool {
         position == Position::START
-            || self.epochs.of_position(position, self.position.place) != epochs::Known::No
+            || self.epochs.of_position(position, self.position.place)
+                != epochs::Lookup::NotInHistory
     }
 
     /// Returns the `Standing` of a replica at `position`, if that is in a retained epoch of this
@@ -141,8 +142,8 @@ impl Database {
             return Some(Standing::default());
         }
         match self.epochs.of_position(position, self.position.place) {
-            epochs::Known::Of(mark) => Some(Standing { position, mark }),
-            epochs::Known::Forgotten | epochs::Known::No => None,
+            epochs::Lookup::InEpoch(mark) => Some(Standing { position, mark }),
+            epochs::Lookup::Forgotten | epochs::Lookup::NotInHistory => None,
         }
     }
 
@@ -153,9 +154,9 @@ impl Database {
             .epochs
             .of_position(standing.position, self.position.place)
         {
-            epochs::Known::Of(mark) => mark == standing.mark,
-            epochs::Known::Forgotten => true,
-            epochs::Known::No => standing == Standing::default(),
+            epochs::Lookup::InEpoch(mark) => mark == standing.mark,
+            epochs::Lookup::Forgotten => true,
+            epochs::Lookup::NotInHistory => standing == Standing::default(),
         }
     }
 
@@ -192,7 +193,7 @@ impl Database {
     /// Looks up a request in the reply cache.
     #[must_use]
     pub fn answer_to(&self, asked: &Asked) -> Known {
-        self.answers.to(asked)
+        self.replies.lookup(asked)
     }
 
     /// Applies the next transaction.
@@ -239,7 +240,7 @@ impl Database {
                 owner: transaction.owner,
             });
         }
-        self.take(transaction.effects());
+        self.apply_effects(transaction.effects());
         if let Some(asked) = transaction.request {
             let refusal = match &transaction.what {
                 What::Refusal(refusal) => Some(refusal.clone()),
@@ -250,21 +251,21 @@ impl Database {
                 refusal,
                 changed: !transaction.effects().is_empty(),
             };
-            self.answers.remember(asked, answer);
+            self.replies.remember(asked, answer);
         }
-        self.answers.forget_before(position.place);
+        self.replies.evict_old(position.place);
     }
 
-    fn take(&mut self, effects: &[Effect]) {
-        self.kept.touch(effects);
-        effects.iter().for_each(|effect| self.tree.take(effect));
+    fn apply_effects(&mut self, effects: &[Effect]) {
+        self.view_cache.touch(effects);
+        effects.iter().for_each(|effect| self.tree.apply(effect));
     }
 
     /// Returns the typed views of the cluster. Only objects that changed since the last call are
     /// parsed again.
     #[must_use]
     pub fn views(&self) -> &Views {
-        self.kept.views(self)
+        self.view_cache.views(self)
     }
 
     /// Returns a cheap snapshot for readers, without the cached replies.
@@ -275,8 +276,8 @@ impl Database {
             position: self.position,
             tree: self.tree.clone(),
             epochs: self.epochs.clone(),
-            answers: Answers::default(),
-            kept: self.kept.clone(),
+            replies: ReplyCache::default(),
+            view_cache: self.view_cache.clone(),
         }
     }
 
@@ -285,7 +286,7 @@ impl Database {
     #[must_use]
     pub fn with(&self, effects: &[Effect]) -> Self {
         let mut trial = self.picture();
-        trial.take(effects);
+        trial.apply_effects(effects);
         trial
     }
 
@@ -299,8 +300,8 @@ impl Database {
     /// at the same position. It is maintained incrementally, so this call is cheap.
     #[must_use]
     pub fn digest(&self) -> u64 {
-        let sums = [self.tree.sum(), self.epochs.sum(), self.answers.sum()];
-        self.digest_with(sums, self.answers.forgotten())
+        let sums = [self.tree.sum(), self.epochs.sum(), self.replies.sum()];
+        self.digest_with(sums, self.replies.forgotten())
     }
 
     /// Returns whether the contents match the digest. This recomputes all checksums, and so detects
@@ -308,23 +309,23 @@ impl Database {
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let (tree, epochs) = (self.tree.recount(), self.epochs.recount());
-        let sums = [tree, epochs, self.answers.recount()];
-        self.digest() == self.digest_with(sums, self.answers.forgotten())
+        let sums = [tree, epochs, self.replies.recount()];
+        self.digest() == self.digest_with(sums, self.replies.forgotten())
     }
 
     /// Simulates memory corruption for tests by changing the value at `key`. The checksum is
     /// updated only if `noticed` is set.
     #[doc(hidden)]
     pub fn go_wrong(&mut self, key: &Key, noticed: bool) {
-        self.kept = Kept::default();
-        self.tree.go_wrong(key, noticed);
+        self.view_cache = ViewCache::default();
+        self.tree.inject_corruption(key, noticed);
     }
 
     fn digest_with(&self, [tree, epochs, answers]: [Sum; 3], forgotten: u64) -> u64 {
         let cluster = self.cluster.map_or([0; 16], |id| id.0);
         let cluster = u128::from_be_bytes(cluster);
         let half = |half: u128| u64::try_from(half & u128::from(u64::MAX)).unwrap_or_default();
-        sum::all(&[
+        sum::combine(&[
             half(cluster),
             half(cluster >> 64),
             self.position.epoch.0,

@@ -3,7 +3,7 @@
 //! It verifies a snapshot taken at the start. The snapshot shares its values with the database
 //! instead of copying them, and changes may continue between steps.
 
-use super::answers::Entry;
+use super::reply_cache::Entry;
 use super::sum::Sum;
 use super::tree::{entry_bytes, entry_sum};
 use super::{Database, Key};
@@ -22,8 +22,8 @@ pub(crate) struct Recount {
     next: Option<Key>,
     values: Sum,
     /// The cached replies that remain to be checksummed.
-    answers_left: Vec<Entry>,
-    answers: Sum,
+    replies_left: Vec<Entry>,
+    replies: Sum,
 }
 
 impl Recount {
@@ -31,11 +31,11 @@ impl Recount {
         Self {
             database: database.picture(),
             digest: database.digest(),
-            forgotten: database.answers.forgotten(),
+            forgotten: database.replies.forgotten(),
             next: database.tree.values().keys().next().cloned(),
             values: Sum::default(),
-            answers_left: database.answers.entries().iter().cloned().collect(),
-            answers: Sum::default(),
+            replies_left: database.replies.entries().iter().cloned().collect(),
+            replies: Sum::default(),
         }
     }
 
@@ -53,13 +53,13 @@ impl Recount {
             }
         }
         while bytes < STEP_BYTES {
-            let Some(entry) = self.answers_left.pop() else {
+            let Some(entry) = self.replies_left.pop() else {
                 let epochs = self.database.epochs.recount();
-                let sums = [self.values, epochs, self.answers];
+                let sums = [self.values, epochs, self.replies];
                 return Some(self.digest == self.database.digest_with(sums, self.forgotten));
             };
             bytes += entry.bytes();
-            self.answers.add(entry.sum());
+            self.replies.add(entry.sum());
         }
         None
     }

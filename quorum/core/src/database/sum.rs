@@ -19,7 +19,7 @@ impl Sum {
         self.0 = self.0.wrapping_add(entry);
     }
 
-    pub(super) fn take_off(&mut self, entry: u64) {
+    pub(super) fn subtract(&mut self, entry: u64) {
         self.0 = self.0.wrapping_sub(entry);
     }
 
@@ -31,19 +31,19 @@ impl Sum {
 /// Hashes an entry. Both name and content affect every bit, so swapping values between two entries
 /// does not cancel out.
 pub(super) fn entry(name: Hasher, content: Hasher) -> u64 {
-    spread(u64::from(name.finalize()) << 32 | u64::from(content.finalize()))
+    mix(u64::from(name.finalize()) << 32 | u64::from(content.finalize()))
 }
 
 /// Combines several hashes in an order-dependent way.
-pub(super) fn all(parts: &[u64]) -> u64 {
+pub(super) fn combine(parts: &[u64]) -> u64 {
     parts
         .iter()
-        .fold(0, |sum, part| spread(sum.rotate_left(1) ^ spread(*part)))
+        .fold(0, |sum, part| mix(sum.rotate_left(1) ^ mix(*part)))
 }
 
 /// Mixes bits so that each input bit flips about half of the output bits (the SplitMix64
 /// finalizer).
-const fn spread(bits: u64) -> u64 {
+const fn mix(bits: u64) -> u64 {
     let bits = bits.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

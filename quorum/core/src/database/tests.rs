@@ -5,20 +5,20 @@ const CLUSTER: ClusterId = ClusterId([7; 16]);
 
 /// Writes transactions as an owner does.
 struct Writer {
-    copy: Database,
+    replica: Database,
 }
 
 impl Writer {
     fn new() -> Self {
         let mut writer = Self {
-            copy: Database::new(),
+            replica: Database::new(),
         };
         writer.epoch(1);
         writer
     }
 
     fn next(&self, what: What) -> Transaction {
-        let previous = self.copy.position();
+        let previous = self.replica.position();
         Transaction {
             cluster: CLUSTER,
             position: Position {
@@ -36,7 +36,9 @@ impl Writer {
     }
 
     fn write(&mut self, transaction: Transaction) -> Transaction {
-        self.copy.follow(&transaction).expect("it is the next one");
+        self.replica
+            .follow(&transaction)
+            .expect("it is the next one");
         transaction
     }
 
@@ -72,7 +74,7 @@ fn asked(known: Position, random: u8, content: u32) -> Asked {
 }
 
 #[test]
-fn names_below_a_key_are_whole_names_and_told_once() {
+fn names_below_returns_each_whole_name_once() {
     let mut writer = Writer::new();
     for key in [
         "groups/web/node",
@@ -82,56 +84,63 @@ fn names_below_a_key_are_whole_names_and_told_once() {
     ] {
         writer.set(key, "1");
     }
-    let names: Vec<&str> = writer.copy.names_below("groups").collect();
+    let names: Vec<&str> = writer.replica.names_below("groups").collect();
     assert_eq!(names, ["web-2", "web"]);
-    assert_eq!(writer.copy.below("groups/web").count(), 2);
+    assert_eq!(writer.replica.below("groups/web").count(), 2);
 }
 
 #[test]
-fn a_deletion_takes_what_is_below_and_nothing_beside() {
+fn delete_removes_descendants_but_not_siblings() {
     let mut writer = Writer::new();
     for key in ["groups/web", "groups/web/node", "groups/web-2/node"] {
         writer.set(key, "1");
     }
     let effects = vec![delete("groups/web"), set("a", "four")];
-    let expected = writer.copy.bytes_after(&effects);
+    let expected = writer.replica.bytes_after(&effects);
     let transaction = writer.next(What::Change(effects));
     writer.write(transaction);
-    let left: Vec<String> = writer.copy.below("").map(|(k, _)| k.to_string()).collect();
+    let left: Vec<String> = writer
+        .replica
+        .below("")
+        .map(|(k, _)| k.to_string())
+        .collect();
     assert_eq!(left, ["a", "groups/web-2/node"]);
-    assert_eq!(writer.copy.bytes(), expected);
+    assert_eq!(writer.replica.bytes(), expected);
     let rest = Writer {
-        copy: Database::new(),
+        replica: Database::new(),
     };
     let alone = [set("a", "four"), set("groups/web-2/node", "1")];
-    assert_eq!(rest.copy.bytes_after(&alone), expected);
+    assert_eq!(rest.replica.bytes_after(&alone), expected);
 }
 
 #[test]
-fn a_copy_takes_only_what_comes_next() {
+fn replica_accepts_only_the_next_transaction() {
     let mut writer = Writer::new();
-    let before = writer.copy.clone();
+    let before = writer.replica.clone();
     let one = writer.set("a", "1");
     let two = writer.set("a", "2");
-    let mut copy = before;
-    let refused = copy.follow(&two);
+    let mut replica = before;
+    let refused = replica.follow(&two);
     assert!(
         matches!(refused, Err(Misfit::NotNext { .. })),
         "{refused:?}"
     );
-    assert_eq!(copy.follow(&one), Ok(()));
-    assert_eq!(copy.follow(&two), Ok(()));
-    assert_eq!(copy, writer.copy);
-    assert!(matches!(copy.follow(&two), Err(Misfit::NotNext { .. })));
+    assert_eq!(replica.follow(&one), Ok(()));
+    assert_eq!(replica.follow(&two), Ok(()));
+    assert_eq!(replica, writer.replica);
+    assert!(matches!(replica.follow(&two), Err(Misfit::NotNext { .. })));
     let mut foreign = writer.next(What::Change(Vec::new()));
     foreign.cluster = ClusterId([8; 16]);
     assert!(matches!(
-        copy.follow(&foreign),
+        replica.follow(&foreign),
         Err(Misfit::OtherCluster { .. })
     ));
     let mut skips = writer.next(What::Change(Vec::new()));
     skips.position.place += 1;
-    assert_eq!(copy.follow(&skips), Err(Misfit::Disorder(skips.position)));
+    assert_eq!(
+        replica.follow(&skips),
+        Err(Misfit::Disorder(skips.position))
+    );
 }
 
 /// The same log index is used twice: first by a record that the disk lost, then in the next epoch.
@@ -140,24 +149,24 @@ fn a_position_of_a_lost_record_is_not_known() {
     let mut writer = Writer::new();
     writer.set("a", "1");
     let mut other = Writer {
-        copy: writer.copy.clone(),
+        replica: writer.replica.clone(),
     };
     let lost = other.set("a", "2").position;
     writer.epoch(2);
-    assert_eq!(writer.copy.position().place, lost.place);
-    assert!(!writer.copy.knows(lost));
-    assert!(writer.copy.knows(Position {
+    assert_eq!(writer.replica.position().place, lost.place);
+    assert!(!writer.replica.knows(lost));
+    assert!(writer.replica.knows(Position {
         place: lost.place - 1,
         ..lost
     }));
-    assert!(!other.copy.knows(writer.copy.position()));
+    assert!(!other.replica.knows(writer.replica.position()));
 }
 
 #[test]
 fn a_repeated_request_gets_its_first_answer_until_it_is_too_old() {
     let mut writer = Writer::new();
-    let first = asked(writer.copy.position(), 1, 10);
-    assert_eq!(writer.copy.answer_to(&first), Known::New);
+    let first = asked(writer.replica.position(), 1, 10);
+    assert_eq!(writer.replica.answer_to(&first), Known::New);
     let refusal = Refusal {
         code: 105,
         text: "there is no such group".into(),
@@ -165,33 +174,33 @@ fn a_repeated_request_gets_its_first_answer_until_it_is_too_old() {
     let mut transaction = writer.next(What::Refusal(refusal.clone()));
     transaction.request = Some(first);
     let at = writer.write(transaction).position;
-    let answer = writer.copy.answer_to(&first);
+    let answer = writer.replica.answer_to(&first);
     assert!(
         matches!(&answer, Known::Answered(a) if a.position == at && a.refusal == Some(refusal))
     );
     assert_eq!(
-        writer.copy.answer_to(&Asked {
+        writer.replica.answer_to(&Asked {
             content: 11,
             ..first
         }),
         Known::OtherQuestion
     );
 
-    let again = Database::from_bytes(&writer.copy.to_bytes()).expect("a copy");
-    assert_eq!(again, writer.copy);
+    let again = Database::from_bytes(&writer.replica.to_bytes()).expect("a copy");
+    assert_eq!(again, writer.replica);
     assert_eq!(again.answer_to(&first), answer);
 
     for _ in 0..4096 {
         writer.set("a", "1");
     }
-    assert_eq!(writer.copy.answer_to(&first), Known::TooOld);
-    let now = asked(writer.copy.position(), 2, 10);
-    assert_eq!(writer.copy.answer_to(&now), Known::New);
+    assert_eq!(writer.replica.answer_to(&first), Known::TooOld);
+    let now = asked(writer.replica.position(), 2, 10);
+    assert_eq!(writer.replica.answer_to(&now), Known::New);
 }
 
 /// Compares the predicted size with the actual size, for effects that overlap.
 #[test]
-fn the_size_after_a_change_is_known_before_it() {
+fn bytes_after_predicts_the_size() {
     let mut writer = Writer::new();
     for key in ["g", "g/a", "g/b/c", "g-1/a", "h"] {
         writer.set(key, "12345");
@@ -203,21 +212,21 @@ fn the_size_after_a_change_is_known_before_it() {
         vec![set("n/1", "1"), delete("n"), set("g", "1"), delete("g-1/a")],
     ];
     for effects in changes {
-        let expected = writer.copy.bytes_after(&effects);
+        let expected = writer.replica.bytes_after(&effects);
         let transaction = writer.next(What::Change(effects.clone()));
         writer.write(transaction);
-        assert_eq!(writer.copy.bytes(), expected, "{effects:?}");
-        assert!(writer.copy.is_sound());
+        assert_eq!(writer.replica.bytes(), expected, "{effects:?}");
+        assert!(writer.replica.is_sound());
     }
 }
 
 /// Two clones of a machine each start an epoch with the same number. Their positions are equal, but
 /// their histories differ.
 #[test]
-fn equal_positions_of_clones_are_told_apart_by_the_mark_of_their_epoch() {
+fn epoch_mark_distinguishes_clones_at_equal_positions() {
     let one = Writer::new();
     let mut other = Writer {
-        copy: Database::new(),
+        replica: Database::new(),
     };
     let mut transaction = other.next(What::Epoch {
         mark: 99,
@@ -225,37 +234,37 @@ fn equal_positions_of_clones_are_told_apart_by_the_mark_of_their_epoch() {
     });
     transaction.position.epoch = Epoch(1);
     other.write(transaction);
-    assert_eq!(one.copy.position(), other.copy.position());
-    assert!(one.copy.includes(one.copy.standing()));
-    assert!(!one.copy.includes(other.copy.standing()));
-    assert!(one.copy.includes(Database::new().standing()));
+    assert_eq!(one.replica.position(), other.replica.position());
+    assert!(one.replica.includes(one.replica.standing()));
+    assert!(!one.replica.includes(other.replica.standing()));
+    assert!(one.replica.includes(Database::new().standing()));
 }
 
 /// A node that missed hundreds of epochs must count as behind, not ahead.
 #[test]
-fn a_position_from_before_the_remembered_epochs_is_taken_at_its_word() {
+fn position_older_than_retained_epochs_is_trusted() {
     let mut writer = Writer::new();
-    let old = writer.copy.standing();
+    let old = writer.replica.standing();
     for number in 2..=300 {
         writer.epoch(number);
     }
-    assert_eq!(writer.copy.epochs().len(), 256);
-    assert!(writer.copy.includes(old));
-    assert!(writer.copy.is_sound());
-    let again = Database::from_bytes(&writer.copy.to_bytes());
-    assert_eq!(again.as_ref(), Ok(&writer.copy));
+    assert_eq!(writer.replica.epochs().len(), 256);
+    assert!(writer.replica.includes(old));
+    assert!(writer.replica.is_sound());
+    let again = Database::from_bytes(&writer.replica.to_bytes());
+    assert_eq!(again.as_ref(), Ok(&writer.replica));
 }
 
 /// Thousands of long refusals must not make a checkpoint too large for the log.
 #[test]
-fn a_copy_at_all_its_bounds_is_a_checkpoint_that_a_log_takes() {
+fn largest_replica_fits_into_a_checkpoint() {
     let mut writer = Writer::new();
     let mut n = 0_u32;
-    while writer.copy.bytes() < Database::BYTES_MAX - 64 {
+    while writer.replica.bytes() < Database::BYTES_MAX - 64 {
         let keys = (0..1000).map(|i| set(&format!("{:x}", n + i), ""));
         let effects: Vec<Effect> = keys.collect();
         n += 1000;
-        if writer.copy.bytes_after(&effects) > Database::BYTES_MAX {
+        if writer.replica.bytes_after(&effects) > Database::BYTES_MAX {
             break;
         }
         let transaction = writer.next(What::Change(effects));
@@ -268,25 +277,25 @@ fn a_copy_at_all_its_bounds_is_a_checkpoint_that_a_log_takes() {
         }));
         let mut random = [0; 16];
         random[..4].copy_from_slice(&i.to_be_bytes());
-        let known = writer.copy.position();
+        let known = writer.replica.position();
         transaction.request = Some(Asked {
             id: RequestId { known, random },
             content: 1,
         });
         writer.write(transaction);
     }
-    let bytes = writer.copy.to_bytes();
+    let bytes = writer.replica.to_bytes();
     assert!(
         bytes.len() <= Database::SNAPSHOT_BYTES_MAX,
         "{}",
         bytes.len()
     );
-    assert_eq!(Database::from_bytes(&bytes).as_ref(), Ok(&writer.copy));
+    assert_eq!(Database::from_bytes(&bytes).as_ref(), Ok(&writer.replica));
 }
 
 #[test]
-fn damaged_bytes_are_told_apart() {
-    let bytes = Writer::new().copy.to_bytes();
+fn each_kind_of_damage_has_its_own_error() {
+    let bytes = Writer::new().replica.to_bytes();
     assert_eq!(Database::from_bytes(&[]), Err(Damaged::Cut));
     let mut flipped = bytes.clone();
     flipped[3] ^= 1;
@@ -296,14 +305,14 @@ fn damaged_bytes_are_told_apart() {
 }
 
 #[test]
-fn a_count_in_steps_covers_the_answers_and_ignores_later_changes() {
+fn recount_covers_replies_and_ignores_later_changes() {
     let mut writer = Writer::new();
     for number in 0..1000 {
         let mut transaction = writer.next(What::Change(vec![set(&format!("a/{number}"), "x")]));
-        transaction.request = Some(asked(writer.copy.position(), 1, number));
+        transaction.request = Some(asked(writer.replica.position(), 1, number));
         writer.write(transaction);
     }
-    let (mut recount, mut steps) = (Recount::of(&writer.copy), 1);
+    let (mut recount, mut steps) = (Recount::of(&writer.replica), 1);
     let is_sound = loop {
         if let Some(is_sound) = recount.step() {
             break is_sound;

@@ -67,52 +67,52 @@ impl Tree {
         &'a self,
         above: &'a str,
     ) -> impl Iterator<Item = (&'a Key, &'a Value)> {
-        self.from(above)
+        self.with_prefix(above)
             .filter(move |(key, _)| above.is_empty() || key.below(above).is_some())
     }
 
     /// Iterates over the entries whose key starts with `text`.
-    fn from<'a>(&'a self, text: &'a str) -> impl Iterator<Item = (&'a Key, &'a Value)> {
+    fn with_prefix<'a>(&'a self, text: &'a str) -> impl Iterator<Item = (&'a Key, &'a Value)> {
         self.values
             .from_key(text)
             .take_while(move |(key, _)| key.as_str().starts_with(text))
     }
 
-    pub(super) fn take(&mut self, effect: &Effect) {
+    pub(super) fn apply(&mut self, effect: &Effect) {
         match effect {
             Effect::Set(key, value) => {
                 self.bytes += entry_bytes(key, value);
                 self.sum.add(entry_sum(key, value));
                 if let Some(before) = self.values.insert(key.clone(), value.clone()) {
-                    self.gone(key, &before);
+                    self.account_removal(key, &before);
                 }
             }
             Effect::Delete(above) => {
                 let gone: Vec<Key> = self
-                    .from(above.as_str())
+                    .with_prefix(above.as_str())
                     .filter(|(key, _)| key.is_at_or_below(above.as_str()))
                     .map(|(key, _)| key.clone())
                     .collect();
                 for key in gone {
                     if let Some(value) = self.values.remove(&key) {
-                        self.gone(&key, &value);
+                        self.account_removal(&key, &value);
                     }
                 }
             }
         }
     }
 
-    pub(super) fn go_wrong(&mut self, key: &Key, noticed: bool) {
+    pub(super) fn inject_corruption(&mut self, key: &Key, noticed: bool) {
         let sum = self.sum;
-        self.take(&Effect::Set(key.clone(), "wrong".into()));
+        self.apply(&Effect::Set(key.clone(), "wrong".into()));
         if !noticed {
             self.sum = sum;
         }
     }
 
-    fn gone(&mut self, key: &Key, value: &Value) {
+    fn account_removal(&mut self, key: &Key, value: &Value) {
         self.bytes -= entry_bytes(key, value);
-        self.sum.take_off(entry_sum(key, value));
+        self.sum.subtract(entry_sum(key, value));
     }
 
     /// Returns the size in bytes after `effects`, visiting only the affected keys.
@@ -133,7 +133,10 @@ impl Tree {
                 }
                 Effect::Delete(above) => {
                     let above = above.as_str();
-                    for (key, value) in self.from(above).filter(|(k, _)| k.is_at_or_below(above)) {
+                    for (key, value) in self
+                        .with_prefix(above)
+                        .filter(|(k, _)| k.is_at_or_below(above))
+                    {
                         touched
                             .entry(key.as_str())
                             .or_insert_with(|| entry_bytes(key, value));

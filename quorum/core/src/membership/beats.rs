@@ -1,13 +1,13 @@
 //! The send times of this node's heartbeats. Any right that a reply grants counts from its
 //! heartbeat's send time.
 
-use super::heed::Heed;
+use super::listen_clock::ListenTime;
 use crate::Instant;
 use std::collections::VecDeque;
 
 /// Number of heartbeats kept. In every profile a lease lasts at most 45 intervals, and a node sends
 /// few extra heartbeats.
-const REMEMBERED: usize = 128;
+const HISTORY_MAX: usize = 128;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Beats {
@@ -21,7 +21,7 @@ pub(super) struct Beats {
 struct Beat {
     number: u64,
     at: Instant,
-    heed: Heed,
+    listen_time: ListenTime,
 }
 
 impl Beats {
@@ -34,15 +34,15 @@ impl Beats {
     }
 
     /// Records the send time of a new heartbeat and returns its number.
-    pub(super) fn note(&mut self, now: Instant, heed: Heed) -> u64 {
+    pub(super) fn record(&mut self, now: Instant, listen_time: ListenTime) -> u64 {
         self.last += 1;
-        if self.sent.len() == REMEMBERED {
+        if self.sent.len() == HISTORY_MAX {
             self.sent.pop_front();
         }
         self.sent.push_back(Beat {
             number: self.last,
             at: now,
-            heed,
+            listen_time,
         });
         self.last
     }
@@ -59,8 +59,8 @@ impl Beats {
     }
 
     /// Returns when the first heartbeat after `acknowledged` was sent, or `None` if there is none.
-    pub(super) fn unanswered_since(&self, acknowledged: u64) -> Option<Heed> {
+    pub(super) fn unanswered_since(&self, acknowledged: u64) -> Option<ListenTime> {
         let after = |beat: &&Beat| beat.number > acknowledged;
-        self.sent.iter().find(after).map(|beat| beat.heed)
+        self.sent.iter().find(after).map(|beat| beat.listen_time)
     }
 }

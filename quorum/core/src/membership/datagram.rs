@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_message_is_within_the_bound_and_comes_back() {
+    fn longest_message_fits_the_limit_and_round_trips() {
         let bytes = longest().to_bytes();
         assert!(
             bytes.len() <= Datagram::BYTES_MAX * 3 / 4,
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn invalid_messages_are_rejected() {
         let bytes = longest().to_bytes();
         for length in 0..bytes.len() {
             assert!(Datagram::from_bytes(&bytes[..length]).is_err(), "{length}");

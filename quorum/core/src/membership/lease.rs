@@ -62,16 +62,16 @@ impl Grants {
 
     /// Revokes the right to act after the replica was replaced by an older one, which needs a new
     /// grant.
-    pub(super) fn act_no_more(&mut self) {
+    pub(super) fn revoke_acting(&mut self) {
         self.lease.acts_until = Instant::ZERO;
         self.waiting.clear();
     }
 
     /// Activates the pending grants whose position the replica has reached.
-    pub(super) fn applied(&mut self, copy: Position) {
+    pub(super) fn applied(&mut self, replica: Position) {
         for (_, end) in self
             .waiting
-            .extract_if(.., |(position, _)| *position <= copy)
+            .extract_if(.., |(position, _)| *position <= replica)
         {
             self.lease.acts_until = self.lease.acts_until.max(end);
         }

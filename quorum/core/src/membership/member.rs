@@ -8,20 +8,21 @@ use crate::ids::NodeNumber;
 impl Membership {
     /// Handles an owner's reply to a heartbeat. The lease counts from that heartbeat's send time,
     /// and is shortened by the age of the owner's proof.
-    pub(super) fn granted(&mut self, now: Instant, from: NodeNumber, grant: &Grant) {
-        let mine = grant.answers.life == self.life || !self.stands(Guard::GrantNamesLife);
+    pub(super) fn on_grant(&mut self, now: Instant, from: NodeNumber, grant: &Grant) {
+        let mine =
+            grant.answers.life == self.incarnation || !self.is_enabled(Guard::GrantNamesLife);
         if !mine || self.leaving {
             return;
         }
         let Some(sent) = self.beats.sent_at(grant.answers.number) else {
             return;
         };
-        let begins = if self.stands(Guard::TimeBeginsAtSending) {
+        let begins = if self.is_enabled(Guard::TimeBeginsAtSending) {
             sent
         } else {
             now
         };
-        let aged = self.stands(Guard::AgeIsTakenOff);
+        let aged = self.is_enabled(Guard::AgeIsTakenOff);
         let lease = self.times.lease;
         let end = |age: Age| {
             let age = if aged {
@@ -35,14 +36,14 @@ impl Membership {
         if let (Some(proof), Some(position)) = (grant.proof, grant.position) {
             // The right to start groups must not outlast the right to run them.
             let acts = end(proof).min(end(grant.runs));
-            if position <= self.applied || !self.stands(Guard::OwnPositionIsApplied) {
+            if position <= self.applied || !self.is_enabled(Guard::OwnPositionIsApplied) {
                 self.grants.act_until(acts);
             } else {
                 self.grants.act_after(now, position, acts);
             }
         }
         if let Some(proof) = grant.proof {
-            self.is_granted_by(now, from, proof);
+            self.on_owner_grant(now, from, proof);
         }
     }
 }

@@ -35,12 +35,12 @@
 //! the latest possible proof of an earlier owner, and U the last promise.
 
 mod beats;
-mod book;
 mod datagram;
 mod event;
 mod guards;
-mod heed;
 mod lease;
+mod lease_table;
+mod listen_clock;
 mod member;
 mod owner;
 mod peers;
@@ -49,12 +49,12 @@ mod quorum_disk;
 mod sides;
 mod succession;
 
-pub use book::Book;
 pub use datagram::{Age, Body, Datagram, Grant, Heard, Heartbeat, Misread, Promise, Says};
 pub use event::{MembershipEvent, Output, Stage, Suspicion};
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
 pub use lease::Lease;
+pub use lease_table::Book;
 pub use owner::DiskNews;
 pub use peers::Seen;
 
@@ -62,8 +62,8 @@ use crate::Instant;
 use crate::ids::{ClusterId, Epoch, Life, NodeNumber, Position};
 use crate::times::ClusterTimes;
 use beats::Beats;
-use heed::Listener;
 use lease::Grants;
+use listen_clock::ListenClock;
 use owner::Term;
 use peers::Peer;
 use quorum_disk::QuorumDisk;
@@ -109,7 +109,7 @@ pub enum Role {
 pub struct Membership {
     cluster: ClusterId,
     me: NodeNumber,
-    life: Life,
+    incarnation: Life,
     times: ClusterTimes,
     guards: Guards,
     nodes: BTreeMap<NodeNumber, NodeStanding>,
@@ -118,7 +118,7 @@ pub struct Membership {
     /// When the local replica reached its current epoch.
     epoch_since: Instant,
     epoch: Epoch,
-    listener: Listener,
+    listen_clock: ListenClock,
     beats: Beats,
     grants: Grants,
     /// U: the time of this node's last promise, from which it must count earlier owners' leases.
@@ -151,7 +151,7 @@ impl Membership {
         Self {
             cluster,
             me,
-            life,
+            incarnation: life,
             times,
             guards: Guards::ALL_ON,
             nodes: BTreeMap::new(),
@@ -159,7 +159,7 @@ impl Membership {
             applied: Position::START,
             epoch_since: now,
             epoch: Epoch(0),
-            listener: Listener::new(now),
+            listen_clock: ListenClock::new(now),
             beats: Beats::new(now),
             grants: Grants::default(),
             promised: None,
@@ -181,7 +181,7 @@ impl Membership {
         Self { guards, ..self }
     }
 
-    fn stands(&self, guard: Guard) -> bool {
+    fn is_enabled(&self, guard: Guard) -> bool {
         self.guards.stands(guard)
     }
 
@@ -198,25 +198,25 @@ impl Membership {
             let unheard = || Peer::unheard(now);
             self.peers.entry(*node).or_insert_with(unheard);
         }
-        self.look(now);
+        self.reevaluate(now);
     }
 
     /// Records that the local replica has reached `position`.
     pub fn applied(&mut self, now: Instant, position: Position) {
         self.listen(now);
-        self.moves_on(now, position);
+        self.advance_applied(now, position);
         self.grants.applied(self.applied);
         if self.ownership().is_some() {
             // An owner's replica has only what it wrote or read from the log, so this epoch does
             // not indicate another owner.
             self.epoch = self.epoch.max(position.epoch);
         } else {
-            self.saw(now, position.epoch);
+            self.observe_epoch(now, position.epoch);
         }
-        self.look(now);
+        self.reevaluate(now);
     }
 
-    fn moves_on(&mut self, now: Instant, position: Position) {
+    fn advance_applied(&mut self, now: Instant, position: Position) {
         if position.epoch > self.applied.epoch {
             self.epoch_since = now;
         }
@@ -227,12 +227,12 @@ impl Membership {
     /// granted for later positions are revoked, because the node would act on outdated data.
     pub fn set_aside(&mut self, now: Instant, position: Position) {
         self.listen(now);
-        if self.stands(Guard::CopiesMayGoBack) {
+        if self.is_enabled(Guard::CopiesMayGoBack) {
             self.applied = position;
-            self.grants.act_no_more();
-            self.begins_anew();
+            self.grants.revoke_acting();
+            self.clear_term_epoch();
         }
-        self.look(now);
+        self.reevaluate(now);
     }
 
     /// Handles a message from a peer. `now` must have been read after the message arrived.
@@ -242,14 +242,14 @@ impl Membership {
         if !known || datagram.from != from || datagram.cluster != self.cluster {
             return;
         }
-        let is_old = self.lacks_the_disk(datagram);
+        let is_old = self.sender_has_outdated_disk(datagram);
         if !is_old {
-            self.saw(now, datagram.epoch);
+            self.observe_epoch(now, datagram.epoch);
         }
         match &datagram.body {
             Body::Heartbeat(heartbeat) if is_old => {
                 let heartbeat = Heartbeat {
-                    says: heartbeat.says.without_the_disk(),
+                    says: heartbeat.says.for_outdated_disk(),
                     asks: false,
                     ..*heartbeat
                 };
@@ -257,10 +257,10 @@ impl Membership {
             }
             Body::Heartbeat(heartbeat) => self.heartbeat(now, datagram, heartbeat),
             Body::Grant(_) if is_old => {}
-            Body::Grant(grant) => self.granted(now, from, grant),
-            Body::Promise(promise) => self.promised(from, promise),
+            Body::Grant(grant) => self.on_grant(now, from, grant),
+            Body::Promise(promise) => self.on_promise(from, promise),
         }
-        self.look(now);
+        self.reevaluate(now);
     }
 
     /// Runs the timers.
@@ -273,7 +273,7 @@ impl Membership {
             }
             self.beat(now, None);
         }
-        self.look(now);
+        self.reevaluate(now);
     }
 
     /// Leaves the cluster after this node has stopped all its groups. This incarnation accepts no
@@ -282,9 +282,9 @@ impl Membership {
         self.listen(now);
         self.leaving = true;
         self.grants = Grants::default();
-        self.waits_for_an_owner(self.times.discovery);
+        self.wait_for_owner(self.times.discovery);
         self.beat(now, None);
-        self.look(now);
+        self.reevaluate(now);
     }
 
     /// Returns the next output, or `None` if there is none.
@@ -295,7 +295,7 @@ impl Membership {
     /// Returns when to call [`tick`](Self::tick), unless another input arrives first.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        let patience = self.patience_ends();
+        let patience = self.owner_wait_deadline();
         Some(patience.map_or(self.beats.next, |end| end.min(self.beats.next)))
     }
 
@@ -304,7 +304,7 @@ impl Membership {
     pub fn lease(&self) -> Lease {
         let lease = self.grants.lease();
         let belongs = self.nodes.is_empty() || self.nodes.contains_key(&self.me);
-        let is_outside = !belongs && self.stands(Guard::OutsidersActNoMore);
+        let is_outside = !belongs && self.is_enabled(Guard::OutsidersActNoMore);
         if !is_outside && !self.lacks_the_latest_disk() {
             return lease;
         }
@@ -344,19 +344,19 @@ impl Membership {
         self.outputs.push_back(output);
     }
 
-    fn tell(&mut self, event: MembershipEvent) {
+    fn emit(&mut self, event: MembershipEvent) {
         self.push(Output::Event(event));
     }
 
     /// Advances the listening clock, by at most the gap that a running node has between two inputs.
     fn listen(&mut self, now: Instant) {
         let awake = self.times.heartbeat + self.times.arbitration.lateness;
-        let most = if self.stands(Guard::StallIsNoSilence) {
+        let most = if self.is_enabled(Guard::StallIsNoSilence) {
             awake
         } else {
             std::time::Duration::MAX
         };
-        self.listener.listen(now, most);
+        self.listen_clock.advance(now, most);
     }
 
     /// Sends a member's heartbeats when its owner's arrives, so that each node wakes once for all
@@ -368,12 +368,12 @@ impl Membership {
 
     /// Sends a heartbeat to all peers, or to the one in `only`.
     fn beat(&mut self, now: Instant, only: Option<NodeNumber>) {
-        let number = self.beats.note(now, self.listener.heed());
+        let number = self.beats.record(now, self.listen_clock.time());
         let asks = self.term.is_some();
-        if asks && self.ownership().is_none() && self.stands(Guard::AskerIsBound) {
+        if asks && self.ownership().is_none() && self.is_enabled(Guard::AskerIsBound) {
             self.promised = Some(now);
         }
-        let says = self.says(now);
+        let says = self.announced_state(now);
         let others: Vec<NodeNumber> = match only {
             Some(one) => vec![one],
             None => self.peers.keys().copied().collect(),
@@ -391,7 +391,7 @@ impl Membership {
         }
     }
 
-    fn says(&self, now: Instant) -> Says {
+    fn announced_state(&self, now: Instant) -> Says {
         if self.leaving {
             return Says::Leaves;
         }
@@ -412,24 +412,24 @@ impl Membership {
         let datagram = Datagram {
             cluster: self.cluster,
             from: self.me,
-            life: self.life,
+            life: self.incarnation,
             epoch: self.epoch,
             body,
-            disk_since: self.knows_disk_since(),
+            disk_since: self.announced_disk_since(),
         };
         self.push(Output::Send { to, datagram });
     }
 
     /// Updates all derived state and emits the resulting outputs.
-    fn look(&mut self, now: Instant) {
-        self.give_back_an_old_disk(now);
-        self.look_at_peers(now);
-        self.look_at_the_disk();
+    fn reevaluate(&mut self, now: Instant) {
+        self.release_outdated_disk(now);
+        self.update_peers(now);
+        self.update_contention();
         let stage = self.stage_at(now);
         if stage != self.stage {
             self.stage = stage;
             if let Some(stage) = stage {
-                self.tell(MembershipEvent::Regroup(stage));
+                self.emit(MembershipEvent::Regroup(stage));
             }
         }
     }
@@ -438,7 +438,7 @@ impl Membership {
         if let Some(term) = self.ownership() {
             return Some(if term.epoch.is_none() {
                 Stage::Gather
-            } else if now < term.orders_from || !self.everybody_is_settled(now) {
+            } else if now < term.orders_from || !self.all_peers_settled(now) {
                 Stage::Settle
             } else {
                 Stage::Stable

@@ -1,7 +1,7 @@
 //! How an owner issues and tracks grants.
 
-use super::book::Book;
 use super::datagram::{Age, Body, Grant, Heard};
+use super::lease_table::Book;
 use super::{Guard, Membership, NodeStanding, Output, Suspicion};
 use crate::Instant;
 use crate::ids::{Epoch, Life, NodeNumber, Position};
@@ -50,7 +50,7 @@ pub(super) struct Term {
     /// Whether ownership has ended because the disk is unresponsive.
     pub(super) over: bool,
     /// When a higher epoch was seen on another node.
-    outdone: Option<Instant>,
+    higher_epoch_seen_at: Option<Instant>,
     /// New nodes that all others know.
     pub(super) known: BTreeSet<NodeNumber>,
     parks: bool,
@@ -58,44 +58,44 @@ pub(super) struct Term {
 
 impl Membership {
     /// Handles an update from the arbiter.
-    pub fn disk(&mut self, now: Instant, news: DiskNews) {
+    pub fn disk(&mut self, now: Instant, update: DiskNews) {
         self.listen(now);
-        match news {
+        match update {
             DiskNews::Held {
                 earlier_until,
                 after_mark,
                 proof,
-            } => self.takes_the_disk(now, earlier_until, after_mark, proof),
-            DiskNews::Proved { proof } => self.proves(proof),
+            } => self.begin_term(now, earlier_until, after_mark, proof),
+            DiskNews::Proved { proof } => self.on_proof(proof),
             DiskNews::Silent => {
                 if let Some(term) = &mut self.term {
-                    (term.over, term.outdone) = (true, None);
+                    (term.over, term.higher_epoch_seen_at) = (true, None);
                     self.suspect(Suspicion::DiskSilent);
                 }
             }
             DiskNews::Lost => {
                 self.term = None;
-                self.waits_for_an_owner(self.times.suspicion());
+                self.wait_for_owner(self.times.suspicion());
             }
             DiskNews::Parked => {
                 self.term = None;
-                self.has_parked();
+                self.on_parked();
                 self.beat(now, None);
             }
         }
-        self.look(now);
+        self.reevaluate(now);
     }
 
-    fn takes_the_disk(&mut self, now: Instant, earlier: Instant, after_mark: bool, proof: Instant) {
+    fn begin_term(&mut self, now: Instant, earlier: Instant, after_mark: bool, proof: Instant) {
         // Other nodes may have extended leases based on this node's last promise.
         let promised = self.promised.take().unwrap_or(Instant::ZERO);
-        let counted_from = if self.stands(Guard::PromiseIsKept) {
+        let counted_from = if self.is_enabled(Guard::PromiseIsKept) {
             earlier.max(promised)
         } else {
             earlier
         };
-        let lease = self.elsewhere(self.times.lease);
-        let over_at = if self.stands(Guard::EarlierGrantsCount) {
+        let lease = self.with_clock_margin(self.times.lease);
+        let over_at = if self.is_enabled(Guard::EarlierGrantsCount) {
             counted_from + lease
         } else {
             Instant::ZERO
@@ -104,18 +104,18 @@ impl Membership {
         let before = self.term.take().filter(|term| !term.over);
         let mut book = before.map_or_else(|| Book::new(over_at), |term| term.book);
         book.raise(over_at);
-        if !self.stands(Guard::ExpelledNodesCount) {
+        if !self.is_enabled(Guard::ExpelledNodesCount) {
             let expelled =
                 |(_, standing): &(_, &NodeStanding)| **standing == NodeStanding::Expelled;
             for (node, _) in self.nodes.iter().filter(expelled) {
                 book.forget(*node);
             }
         }
-        let settles = !after_mark && self.stands(Guard::OrdersWait);
+        let settles = !after_mark && self.is_enabled(Guard::OrdersWait);
         self.term = Some(Term {
             proof,
             orders_from: if settles {
-                earlier + self.elsewhere(self.times.arbitration.self_stop)
+                earlier + self.with_clock_margin(self.times.arbitration.self_stop)
             } else {
                 now
             },
@@ -124,24 +124,27 @@ impl Membership {
             book,
             answered: BTreeMap::new(),
             over: false,
-            outdone: None,
+            higher_epoch_seen_at: None,
             known: BTreeSet::new(),
             parks: false,
         });
         self.grants.run_until(proof + self.times.lease);
-        self.succession.owns(self.me);
+        self.succession.become_owner(self.me);
         // Announce the new owner immediately.
         self.beat(now, None);
     }
 
-    fn proves(&mut self, proof: Instant) {
+    fn on_proof(&mut self, proof: Instant) {
         let end = proof + self.times.lease;
         let Some(term) = self.term.as_mut().filter(|term| !term.over) else {
             return;
         };
         term.proof = term.proof.max(proof);
         let acts = term.epoch.is_some();
-        let answered = term.outdone.take_if(|since| proof >= *since).is_some();
+        let answered = term
+            .higher_epoch_seen_at
+            .take_if(|since| proof >= *since)
+            .is_some();
         self.grants.run_until(end);
         if acts {
             self.grants.act_until(end);
@@ -157,7 +160,7 @@ impl Membership {
     /// gives no rights to a node that is not the owner.
     pub fn ordering(&mut self, now: Instant, position: Position) {
         self.listen(now);
-        self.moves_on(now, position);
+        self.advance_applied(now, position);
         self.epoch = self.epoch.max(position.epoch);
         self.grants.applied(self.applied);
         if let Some(term) = self.term.as_mut().filter(|term| !term.over) {
@@ -168,19 +171,19 @@ impl Membership {
             let end = term.proof + self.times.lease;
             self.grants.act_until(end);
         }
-        self.look(now);
+        self.reevaluate(now);
     }
 
     /// Records that this is the cluster's first owner, so there are no earlier leases.
-    pub(crate) const fn is_first_owner(&mut self) {
+    pub(crate) const fn set_first_owner(&mut self) {
         if let Some(term) = &mut self.term {
-            term.book.has_no_earlier();
+            term.book.clear_earlier_grants();
         }
     }
 
     /// Clears the term's epoch. An owner that has lost its replica grants only the right to keep
     /// running, even to itself, until its next epoch.
-    pub(super) fn begins_anew(&mut self) {
+    pub(super) fn clear_term_epoch(&mut self) {
         if let Some(term) = &mut self.term {
             term.epoch = None;
         }
@@ -199,7 +202,7 @@ impl Membership {
     /// owner or its epoch has not started.
     #[must_use]
     pub fn orders_from(&self) -> Option<Instant> {
-        let term = self.ownership().filter(|_| self.may_order());
+        let term = self.ownership().filter(|_| self.may_lead());
         term.filter(|term| term.epoch.is_some())
             .map(|term| term.orders_from)
     }
@@ -225,8 +228,8 @@ impl Membership {
         self.term.as_ref().filter(|term| !term.over)
     }
 
-    fn elsewhere(&self, span: std::time::Duration) -> std::time::Duration {
-        if self.stands(Guard::ClocksDiffer) {
+    fn with_clock_margin(&self, span: std::time::Duration) -> std::time::Duration {
+        if self.is_enabled(Guard::ClocksDiffer) {
             self.times.elsewhere(span)
         } else {
             span
@@ -234,15 +237,15 @@ impl Membership {
     }
 
     /// Returns whether this node may lead, which an expelled owner may not.
-    fn may_order(&self) -> bool {
+    fn may_lead(&self) -> bool {
         let standing = self.nodes.get(&self.me);
         standing.is_some_and(|standing| *standing != NodeStanding::Expelled)
-            || !self.stands(Guard::ExpelledWinnerParks)
+            || !self.is_enabled(Guard::ExpelledWinnerParks)
     }
 
     /// Returns whether the database shows this node as expelled or removed.
     pub(crate) fn is_expelled(&self) -> bool {
-        !self.nodes.is_empty() && !self.may_order()
+        !self.nodes.is_empty() && !self.may_lead()
     }
 
     /// Parks the disk if this owner has been expelled.
@@ -257,33 +260,33 @@ impl Membership {
     }
 
     /// Handles an epoch seen in a message or transaction.
-    pub(super) fn saw(&mut self, now: Instant, epoch: Epoch) {
+    pub(super) fn observe_epoch(&mut self, now: Instant, epoch: Epoch) {
         self.epoch = self.epoch.max(epoch);
         let (answers, ends) = (
-            self.stands(Guard::HigherEpochIsAnswered),
-            self.stands(Guard::OutdoneOwnerAsksNoMore),
+            self.is_enabled(Guard::HigherEpochIsAnswered),
+            self.is_enabled(Guard::OutdoneOwnerAsksNoMore),
         );
         let Some(term) = &mut self.term else { return };
-        let outdone = term.epoch.is_some_and(|own| own < epoch);
-        if !outdone {
+        let is_superseded = term.epoch.is_some_and(|own| own < epoch);
+        if !is_superseded {
             return;
         }
         if term.over {
             if ends {
                 self.term = None;
             }
-        } else if term.outdone.is_none() && answers {
-            term.outdone = Some(now);
+        } else if term.higher_epoch_seen_at.is_none() && answers {
+            term.higher_epoch_seen_at = Some(now);
             self.push(Output::Prove);
         }
     }
 
     /// Records that this incarnation of `node` has stopped all its groups and accepts no more
     /// grants.
-    pub(super) fn left(&mut self, node: NodeNumber, life: Life) {
-        let any_life = !self.stands(Guard::LeavingNamesLife);
+    pub(super) fn on_node_left(&mut self, node: NodeNumber, incarnation: Life) {
+        let any_incarnation = !self.is_enabled(Guard::LeavingNamesLife);
         if let Some(term) = &mut self.term {
-            term.book.left(node, life, any_life);
+            term.book.left(node, incarnation, any_incarnation);
         }
     }
 
@@ -291,14 +294,14 @@ impl Membership {
     pub(super) fn grant(&mut self, now: Instant, to: NodeNumber, answers: Heard) {
         let expelled = self.nodes.get(&to) == Some(&NodeStanding::Expelled);
         let deaf = !self.acknowledges(to);
-        if expelled && self.stands(Guard::ExpelledNodesGetNone)
-            || deaf && self.stands(Guard::DeafMembersGetNone)
+        if expelled && self.is_enabled(Guard::ExpelledNodesGetNone)
+            || deaf && self.is_enabled(Guard::DeafMembersGetNone)
         {
             return;
         }
         let promised = self.promised_by_all();
         let Some(term) = &self.term else { return };
-        let read_at = if self.stands(Guard::AgeIsReadAfterwards) {
+        let read_at = if self.is_enabled(Guard::AgeIsReadAfterwards) {
             now
         } else {
             self.beats.latest().unwrap_or(now)
@@ -314,14 +317,14 @@ impl Membership {
         } else {
             since.min(self.epoch_since)
         };
-        let time_alone = self.stands(Guard::PromisesGiveTimeAlone);
+        let time_alone = self.is_enabled(Guard::PromisesGiveTimeAlone);
         let proof = if time_alone { proof } else { Some(since) };
-        let position = if self.stands(Guard::PositionIsBegun) {
+        let position = if self.is_enabled(Guard::PositionIsBegun) {
             term.begun
         } else {
             self.applied
         };
-        let durable = term.epoch.is_some() || !self.stands(Guard::EarlyGrantsAreTime);
+        let durable = term.epoch.is_some() || !self.is_enabled(Guard::EarlyGrantsAreTime);
         let position = (proof.is_some() && durable).then_some(position);
         let age = |since: Instant| read_at.saturating_since(since);
         let lease = self.times.lease;
@@ -331,7 +334,7 @@ impl Membership {
         // A grant with no time left must not extend the node's expiry in the lease table.
         let end = |since: Instant| match lease.saturating_sub(age(since)) {
             left if left.is_zero() => Instant::ZERO,
-            left => now + self.elsewhere(left),
+            left => now + self.with_clock_margin(left),
         };
         let acts = proof.filter(|_| position.is_some());
         let (runs_end, acts_end) = (end(runs), acts.map(|proof| end(proof.min(runs))));
@@ -341,7 +344,7 @@ impl Membership {
             proof: proof.map(|proof| Age::from(age(proof))),
             position,
         };
-        if self.stands(Guard::GrantsAreBooked)
+        if self.is_enabled(Guard::GrantsAreBooked)
             && let Some(term) = &mut self.term
         {
             term.book.granted(to, answers.life, runs_end, acts_end);

@@ -1,7 +1,7 @@
 //! Tracks the other nodes through their heartbeats.
 
 use super::datagram::{Datagram, Heard, Heartbeat, Says};
-use super::heed::Heed;
+use super::listen_clock::ListenTime;
 use super::{Guard, Membership, MembershipEvent, NodeStanding, Output};
 use crate::Instant;
 use crate::ids::{DiskSince, Life, NodeNumber, Position};
@@ -34,8 +34,8 @@ pub struct Seen {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Peer {
     last: Option<Heard>,
-    heard_at: Heed,
-    pub(super) heard: bool,
+    heard_at: ListenTime,
+    pub(super) reachable: bool,
     since: Instant,
     /// The last heartbeat of this node's current incarnation that the peer has acknowledged.
     acknowledged: Option<u64>,
@@ -46,15 +46,15 @@ pub(super) struct Peer {
     /// Whether this node, as the owner, grants the peer a lease.
     granted: bool,
     /// When the peer was last a member under this owner.
-    pub(super) member_at: Option<Heed>,
+    pub(super) member_at: Option<ListenTime>,
 }
 
 impl Peer {
     pub(super) const fn unheard(now: Instant) -> Self {
         Self {
             last: None,
-            heard_at: Heed::BEGINNING,
-            heard: false,
+            heard_at: ListenTime::BEGINNING,
+            reachable: false,
             since: now,
             acknowledged: None,
             says: Says::Seeks,
@@ -72,11 +72,17 @@ impl Peer {
 
     /// Returns whether the peer is reachable and has neither left nor parked.
     pub(super) fn takes_part(&self) -> bool {
-        self.heard && !matches!(self.says, Says::Leaves | Says::Parked | Says::GaveWay)
+        self.reachable && !matches!(self.says, Says::Leaves | Says::Parked | Says::GaveWay)
     }
 
     /// Records a heartbeat. Returns `false` if it is a duplicate or out of order.
-    fn hear(&mut self, datagram: &Datagram, heartbeat: &Heartbeat, me: Life, heed: Heed) -> bool {
+    fn record_heartbeat(
+        &mut self,
+        datagram: &Datagram,
+        heartbeat: &Heartbeat,
+        me: Life,
+        listen_time: ListenTime,
+    ) -> bool {
         let same = self.last.filter(|last| last.life == datagram.life);
         if same.is_some_and(|last| last.number > heartbeat.number) {
             return false;
@@ -89,7 +95,7 @@ impl Peer {
             life: datagram.life,
             number: heartbeat.number,
         });
-        self.heard_at = heed;
+        self.heard_at = listen_time;
         self.says = heartbeat.says;
         self.applied = heartbeat.applied;
         self.disk_since = datagram.disk_since;
@@ -106,19 +112,19 @@ impl Membership {
         self.peers.iter().map(move |(node, peer)| Seen {
             node: *node,
             life: peer.last.map(|last| last.life),
-            heard: peer.heard,
+            heard: peer.reachable,
             since: peer.since,
             member: if owns {
                 peer.granted
             } else {
-                peer.heard
+                peer.reachable
                     && matches!(
                         peer.says,
                         Says::Follows(_) | Says::Overdue(_) | Says::Owns(_)
                     )
             },
-            waits: peer.heard && peer.says == Says::Waits,
-            is_there: peer.heard && peer.says != Says::Leaves,
+            waits: peer.reachable && peer.says == Says::Waits,
+            is_there: peer.reachable && peer.says != Says::Leaves,
             applied: peer.applied,
         })
     }
@@ -126,10 +132,11 @@ impl Membership {
     /// Handles a heartbeat, which shows that the sender is alive and requests a grant or, from an
     /// owner, a promise.
     pub(super) fn heartbeat(&mut self, now: Instant, datagram: &Datagram, heartbeat: &Heartbeat) {
-        let (from, heed, me) = (datagram.from, self.listener.heed(), self.life);
+        let (from, listen_time, me) = (datagram.from, self.listen_clock.time(), self.incarnation);
         let peer = self.peers.get_mut(&from);
-        let is_new = peer.is_some_and(|peer| peer.hear(datagram, heartbeat, me, heed));
-        self.hears_of_an_owner(now, from, heartbeat.says);
+        let is_new =
+            peer.is_some_and(|peer| peer.record_heartbeat(datagram, heartbeat, me, listen_time));
+        self.on_peer_state(now, from, heartbeat.says);
         let answers = Heard {
             life: datagram.life,
             number: heartbeat.number,
@@ -141,7 +148,7 @@ impl Membership {
             term.book.report(from, heartbeat.applied);
         }
         if heartbeat.says == Says::Leaves {
-            self.left(from, datagram.life);
+            self.on_node_left(from, datagram.life);
         } else {
             self.grant(now, from, answers);
         }
@@ -165,12 +172,13 @@ impl Membership {
         let Some(acknowledged) = peer.acknowledged else {
             return false;
         };
-        let owes_since = self.beats.unanswered_since(acknowledged);
-        owes_since.is_none_or(|since| self.listener.heed().since(since) <= self.times.missed())
+        let unacknowledged_since = self.beats.unanswered_since(acknowledged);
+        unacknowledged_since
+            .is_none_or(|since| self.listen_clock.time().since(since) <= self.times.missed())
     }
 
-    pub(super) fn look_at_peers(&mut self, now: Instant) {
-        let (heed, missed) = (self.listener.heed(), self.times.missed());
+    pub(super) fn update_peers(&mut self, now: Instant) {
+        let (listen_time, missed) = (self.listen_clock.time(), self.times.missed());
         let owns = self.ownership().is_some();
         let nodes: Vec<NodeNumber> = self.peers.keys().copied().collect();
         for node in nodes {
@@ -179,17 +187,17 @@ impl Membership {
             let Some(peer) = self.peers.get_mut(&node) else {
                 continue;
             };
-            let heard = peer.last.is_some() && heed.since(peer.heard_at) <= missed;
-            if heard != peer.heard {
-                (peer.heard, peer.since) = (heard, now);
+            let heard = peer.last.is_some() && listen_time.since(peer.heard_at) <= missed;
+            if heard != peer.reachable {
+                (peer.reachable, peer.since) = (heard, now);
             }
             let granted = owns && heard && acknowledges && !expelled && peer.says != Says::Leaves;
             let was = std::mem::replace(&mut peer.granted, granted);
             if granted {
-                peer.member_at = Some(heed);
+                peer.member_at = Some(listen_time);
             }
             if owns && granted != was {
-                self.tell(if granted {
+                self.emit(if granted {
                     MembershipEvent::Joined { node }
                 } else {
                     MembershipEvent::Lost { node }
@@ -200,7 +208,7 @@ impl Membership {
     }
 
     /// Returns whether every other node is either a member or certain to have stopped.
-    pub(super) fn everybody_is_settled(&self, now: Instant) -> bool {
+    pub(super) fn all_peers_settled(&self, now: Instant) -> bool {
         let Some(book) = self.book() else {
             return false;
         };
@@ -227,11 +235,11 @@ impl Membership {
                 let NodeStanding::New { admitted } = *standing else {
                     return None;
                 };
-                let told = term.known.contains(new);
+                let reported = term.known.contains(new);
                 let others = self.peers.keys().filter(|other| *other != new);
                 let by_all =
                     self.applied >= admitted && others.into_iter().all(|o| knows(o, admitted));
-                (by_all && !told).then_some(*new)
+                (by_all && !reported).then_some(*new)
             })
             .collect();
         for node in known {
@@ -252,8 +260,8 @@ impl Membership {
     /// Returns whether this node may access the quorum disk at all.
     pub(super) fn may_contend(&self) -> bool {
         match self.nodes.get(&self.me) {
-            Some(NodeStanding::Full) => !self.leaving && self.has_the_disk_that_counts(),
-            Some(NodeStanding::New { .. }) => !self.stands(Guard::NewNodesKeepOff),
+            Some(NodeStanding::Full) => !self.leaving && self.may_use_known_disk(),
+            Some(NodeStanding::New { .. }) => !self.is_enabled(Guard::NewNodesKeepOff),
             Some(NodeStanding::Expelled) | None => false,
         }
     }

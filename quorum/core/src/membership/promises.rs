@@ -19,14 +19,14 @@ use std::time::Duration;
 
 /// Time after which a disk that ignores flushes is assumed to have written back its cache. Linux
 /// does so after 30 to 35 s.
-const WRITTEN_BACK: Duration = Duration::from_mins(1);
+const WRITE_BACK_DELAY: Duration = Duration::from_mins(1);
 
 impl Membership {
     /// Replies to a promise request from an owner, or from a former owner whose disk is
     /// unresponsive.
     pub(super) fn promise(&mut self, now: Instant, to: NodeNumber, answers: Heard) {
         // An owner has already built its lease table, so it could not honour a promise.
-        if self.ownership().is_some() && self.stands(Guard::OwnersPromiseNothing) {
+        if self.ownership().is_some() && self.is_enabled(Guard::OwnersPromiseNothing) {
             return;
         }
         self.promised = Some(now);
@@ -34,8 +34,8 @@ impl Membership {
     }
 
     /// Handles a peer's promise.
-    pub(super) fn promised(&mut self, from: NodeNumber, promise: &Promise) {
-        if promise.answers.life != self.life && self.stands(Guard::PromiseNamesLife) {
+    pub(super) fn on_promise(&mut self, from: NodeNumber, promise: &Promise) {
+        if promise.answers.life != self.incarnation && self.is_enabled(Guard::PromiseNamesLife) {
             return;
         }
         let asked = self.beats.sent_at(promise.answers.number);
@@ -56,14 +56,14 @@ impl Membership {
     /// request.
     pub(super) fn promised_by_all(&self) -> Option<Instant> {
         let term = self.term.as_ref()?;
-        let all = self.stands(Guard::EveryNodeAnswers);
+        let all = self.is_enabled(Guard::EveryNodeAnswers);
         let asked = |(node, standing): &(&NodeNumber, &NodeStanding)| {
             **node != self.me && (all || **standing != NodeStanding::Expelled)
         };
         // With no other nodes, a request succeeds as soon as it is sent.
         let asked_last = self.beats.latest()?;
-        let is_recent = |removed_at: Instant| asked_last < removed_at + WRITTEN_BACK;
-        if self.removed_at.is_some_and(is_recent) && self.stands(Guard::RemovedNodesAreMissed) {
+        let is_recent = |removed_at: Instant| asked_last < removed_at + WRITE_BACK_DELAY;
+        if self.removed_at.is_some_and(is_recent) && self.is_enabled(Guard::RemovedNodesAreMissed) {
             return None;
         }
         let mut others = self.nodes.iter().filter(asked);

@@ -31,7 +31,7 @@ pub(super) struct QuorumDisk {
     /// The latest change that this incarnation has learnt of.
     latest: DiskSince,
     /// Whether this node released its disk because of `latest`.
-    given_back: bool,
+    released: bool,
 }
 
 impl Membership {
@@ -40,7 +40,7 @@ impl Membership {
         let disk = &mut self.quorum_disk;
         disk.own = since;
         disk.latest = disk.latest.max(since);
-        disk.given_back &= since < disk.latest;
+        disk.released &= since < disk.latest;
     }
 
     /// Returns the last quorum disk change that `node` has, or `None` if it runs an older version
@@ -51,48 +51,48 @@ impl Membership {
 
     /// Returns the disk change to send with each message. An owner sends `None` until its epoch
     /// starts, because it has not read the log yet.
-    pub(super) fn knows_disk_since(&self) -> Option<DiskSince> {
+    pub(super) fn announced_disk_since(&self) -> Option<DiskSince> {
         let reads_log = self.ownership().is_some_and(|term| term.epoch.is_none());
         (!reads_log).then_some(self.quorum_disk.own)
     }
 
     /// Records the sender's disk change and returns whether it is outdated. Older versions do not
     /// send one.
-    pub(super) fn lacks_the_disk(&mut self, datagram: &Datagram) -> bool {
+    pub(super) fn sender_has_outdated_disk(&mut self, datagram: &Datagram) -> bool {
         let Some(theirs) = datagram.disk_since else {
             return false;
         };
         let disk = &mut self.quorum_disk;
         disk.latest = disk.latest.max(theirs);
-        theirs < disk.latest && self.stands(Guard::OldDisksHaveNoOwner)
+        theirs < disk.latest && self.is_enabled(Guard::OldDisksHaveNoOwner)
     }
 
     /// Returns whether the local replica lacks the latest disk change, in which case this node
     /// starts no groups.
     pub(super) fn lacks_the_latest_disk(&self) -> bool {
         let disk = &self.quorum_disk;
-        disk.own < disk.latest && self.stands(Guard::LatestDiskCounts)
+        disk.own < disk.latest && self.is_enabled(Guard::LatestDiskCounts)
     }
 
     /// Returns whether this node may contend for the disk named in its replica.
-    pub(super) fn has_the_disk_that_counts(&self) -> bool {
+    pub(super) fn may_use_known_disk(&self) -> bool {
         let latest = self.quorum_disk.latest;
         let knows = |since: Option<DiskSince>| since == Some(latest);
-        let is_told = || {
+        let peer_has_latest = || {
             self.peers
                 .values()
-                .any(|peer| peer.heard && knows(peer.disk_since))
+                .any(|peer| peer.reachable && knows(peer.disk_since))
         };
-        !self.lacks_the_latest_disk() || !self.quorum_disk.given_back && !is_told()
+        !self.lacks_the_latest_disk() || !self.quorum_disk.released && !peer_has_latest()
     }
 
     /// Makes an owner release a disk that has been superseded.
-    pub(super) fn give_back_an_old_disk(&mut self, now: Instant) {
+    pub(super) fn release_outdated_disk(&mut self, now: Instant) {
         let orders = self.ownership().is_some_and(|term| term.epoch.is_some());
         if orders && self.lacks_the_latest_disk() {
-            self.quorum_disk.given_back = true;
+            self.quorum_disk.released = true;
             self.term = None;
-            self.waits_for_an_owner(self.times.discovery);
+            self.wait_for_owner(self.times.discovery);
             self.push(Output::GiveBack);
             self.beat(now, None);
         }
@@ -102,7 +102,7 @@ impl Membership {
 impl Says {
     /// Converts the state of a node with a superseded disk, which counts as neither an owner nor a
     /// member.
-    pub(super) const fn without_the_disk(self) -> Self {
+    pub(super) const fn for_outdated_disk(self) -> Self {
         match self {
             Self::Owns(_) | Self::Follows(_) | Self::Overdue(_) => Self::Seeks,
             Self::Seeks | Self::Waits | Self::Parked | Self::GaveWay | Self::Leaves => self,

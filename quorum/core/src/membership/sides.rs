@@ -44,7 +44,7 @@ impl Membership {
         // cost the owner its disk.
         let grace = self.times.arbitration.defend_interval;
         let member_at = self.peers.get(&node).and_then(|peer| peer.member_at);
-        member_at.is_some_and(|at| self.listener.heed().since(at) <= grace)
+        member_at.is_some_and(|at| self.listen_clock.time().since(at) <= grace)
     }
 
     /// Returns whether the peer acknowledges this node, and has no owner or has missed its owner's
@@ -55,7 +55,7 @@ impl Membership {
                 Says::Seeks | Says::Waits | Says::Parked | Says::GaveWay | Says::Overdue(_) => true,
                 Says::Follows(_) | Says::Owns(_) | Says::Leaves => false,
             };
-            peer.heard && lacks
+            peer.reachable && lacks
         });
         lacks && self.acknowledges(node)
     }

@@ -15,7 +15,7 @@
 //! node has a network link.
 
 use super::datagram::{Age, Says};
-use super::heed::Heed;
+use super::listen_clock::ListenTime;
 use super::peers::Peer;
 use super::{Guard, Membership, MembershipEvent, Output, Suspicion};
 use crate::Instant;
@@ -24,28 +24,28 @@ use std::time::Duration;
 
 /// How long a node that yields the disk refrains from contending. The other nodes cannot be
 /// notified, and check for its mark only periodically.
-const GIVEN_WAY: Duration = Duration::from_secs(30);
+const YIELD_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Number of nodes that contend at the same time.
-const AT_A_TIME: usize = 2;
+const CONTENDERS_MAX: usize = 2;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Succession {
     /// The last owner that this node received a message from.
     owner: Option<NodeNumber>,
     /// When that owner last sent this node a grant with a recent proof.
-    granted_at: Option<Heed>,
+    granted_at: Option<ListenTime>,
     /// When this node started to wait for an owner. The wait lasts for `timeout`.
-    since: Heed,
-    patience: Duration,
+    since: ListenTime,
+    timeout: Duration,
     why: Suspicion,
     /// Whether the wait has timed out and the suspicion was reported.
     pub(super) suspected: bool,
     pub(super) contending: bool,
     /// The end of the last turn that was irrevocably given to this node.
-    turn_ends: Heed,
+    turn_ends: ListenTime,
     /// Whether this node has registered its key but may not take the disk yet.
-    in_line: bool,
+    register_only: bool,
     /// Whether this node parked the disk and has seen no owner since.
     pub(super) parked: bool,
     /// If this node is yielding the disk to a better node, how long it then refrains from
@@ -54,7 +54,7 @@ pub(super) struct Succession {
     /// Whether this node is parking, or has parked, the disk for the other side of a partition.
     pub(super) for_another_side: bool,
     /// The designated next owner.
-    heir: Option<NodeNumber>,
+    successor: Option<NodeNumber>,
     /// Whether this node has had no network link since boot. Discovery starts once it has one.
     waits_for_link: bool,
     /// This node received no changes from its last owner.
@@ -68,17 +68,17 @@ impl Succession {
         Self {
             owner: None,
             granted_at: None,
-            since: Heed::BEGINNING,
-            patience: discovery,
+            since: ListenTime::BEGINNING,
+            timeout: discovery,
             why: Suspicion::Silent,
             suspected: false,
             contending: false,
-            turn_ends: Heed::BEGINNING,
-            in_line: false,
+            turn_ends: ListenTime::BEGINNING,
+            register_only: false,
             parked: false,
             gives_way: None,
             for_another_side: false,
-            heir: None,
+            successor: None,
             waits_for_link: false,
             lags: false,
             is_unconnected: false,
@@ -86,20 +86,20 @@ impl Succession {
     }
 
     /// Records that this node has taken the disk.
-    pub(super) fn owns(&mut self, me: NodeNumber) {
+    pub(super) fn become_owner(&mut self, me: NodeNumber) {
         (self.owner, self.granted_at) = (Some(me), None);
         (self.contending, self.suspected, self.parked) = (false, false, false);
-        (self.in_line, self.lags) = (false, false);
-        self.keeps_the_disk();
+        (self.register_only, self.lags) = (false, false);
+        self.cancel_yield();
     }
 
     /// Cancels the intention to yield the disk.
-    const fn keeps_the_disk(&mut self) {
+    const fn cancel_yield(&mut self) {
         (self.gives_way, self.for_another_side) = (None, false);
     }
 
-    fn ends(&self) -> Heed {
-        self.since.after(self.patience)
+    fn deadline(&self) -> ListenTime {
+        self.since.after(self.timeout)
     }
 }
 
@@ -107,12 +107,12 @@ impl Membership {
     /// Sets the node that the owner will hand the disk to, or `None` if no hand-over is planned.
     /// That node gets the first turn.
     pub const fn heir(&mut self, heir: Option<NodeNumber>) {
-        self.succession.heir = heir;
+        self.succession.successor = heir;
     }
 
     /// Records whether this node receives no changes from its owner, and whether it has no
     /// replication connection at all.
-    pub(crate) const fn lags(&mut self, lags: bool, is_unconnected: bool) {
+    pub(crate) const fn set_lagging(&mut self, lags: bool, is_unconnected: bool) {
         self.succession.lags = lags;
         self.succession.is_unconnected = is_unconnected;
     }
@@ -121,94 +121,94 @@ impl Membership {
     pub fn waits_for_link(&mut self, now: Instant, waits: bool) {
         if self.succession.waits_for_link != waits {
             self.listen(now);
-            self.keep_looking_for_others();
+            self.extend_discovery_without_link();
             self.succession.waits_for_link = waits;
-            self.look(now);
+            self.reevaluate(now);
         }
     }
 
     /// Extends the discovery period while this node has no network link.
-    fn keep_looking_for_others(&mut self) {
-        if self.succession.waits_for_link && self.stands(Guard::LinksComeFirst) {
-            let waited = self.listener.heed().since(self.succession.since);
-            self.succession.patience = waited + self.times.discovery;
+    fn extend_discovery_without_link(&mut self) {
+        if self.succession.waits_for_link && self.is_enabled(Guard::LinksComeFirst) {
+            let waited = self.listen_clock.time().since(self.succession.since);
+            self.succession.timeout = waited + self.times.discovery;
         }
     }
 
     /// Records that this node is about to yield the disk because it is cut off from the network.
     pub const fn gives_way(&mut self) {
-        self.succession.gives_way = Some(GIVEN_WAY);
+        self.succession.gives_way = Some(YIELD_BACKOFF);
     }
 
     /// Records that this node is about to yield the disk to a better side, which needs at most one
     /// turn to take it.
-    pub(crate) fn gives_way_for_a_turn(&mut self) {
+    pub(crate) fn yield_for_one_turn(&mut self) {
         self.succession.gives_way = Some(self.times.turn());
         self.succession.for_another_side = true;
     }
 
     /// Cancels a hand-over because the log was closed before the parked mark was written.
-    pub(crate) const fn has_not_given_way(&mut self) {
-        self.succession.keeps_the_disk();
+    pub(crate) const fn cancel_yield(&mut self) {
+        self.succession.cancel_yield();
     }
 
     pub(crate) const fn contends(&self) -> bool {
-        self.succession.contending || self.succession.in_line
+        self.succession.contending || self.succession.register_only
     }
 
     /// Returns whether the last grant is older than half the suspicion timeout.
     pub(super) fn is_grant_overdue(&self) -> bool {
-        let is_old = |at| self.listener.heed().since(at) > self.times.suspicion() / 2;
+        let is_old = |at| self.listen_clock.time().since(at) > self.times.suspicion() / 2;
         self.uses_sides && self.succession.granted_at.is_some_and(is_old)
     }
 
     /// Restarts discovery once this node no longer needs to stay off the disk.
-    pub(crate) fn looks_again(&mut self, now: Instant) {
+    pub(crate) fn restart_discovery(&mut self, now: Instant) {
         self.listen(now);
         if self.ownership().is_none() && self.follows().is_none() {
-            self.waits_for_an_owner(self.times.discovery);
+            self.wait_for_owner(self.times.discovery);
         }
     }
 
     /// Starts waiting for another owner after this node has parked the disk.
-    pub(super) fn has_parked(&mut self) {
-        let patience = self.succession.gives_way.take();
-        self.waits_for_an_owner(patience.unwrap_or(self.times.discovery));
+    pub(super) fn on_parked(&mut self) {
+        let timeout = self.succession.gives_way.take();
+        self.wait_for_owner(timeout.unwrap_or(self.times.discovery));
         self.succession.parked = true;
     }
 
     /// Returns the designated successor for a parked disk, if that node is available.
-    fn heir_of_parked(&self) -> Option<NodeNumber> {
+    fn successor_for_parked_disk(&self) -> Option<NodeNumber> {
         let parked = self.succession.why == Suspicion::Parked;
         let takes_part = |heir: &NodeNumber| {
             *heir == self.me || self.peers.get(heir).is_some_and(Peer::takes_part)
         };
-        let heir = self.succession.heir.filter(|_| parked);
+        let heir = self.succession.successor.filter(|_| parked);
         heir.filter(takes_part)
-            .filter(|_| self.stands(Guard::HeirGoesFirst))
+            .filter(|_| self.is_enabled(Guard::HeirGoesFirst))
     }
 
     /// Returns the owner from which this node is currently receiving grants.
     pub(super) fn follows(&self) -> Option<NodeNumber> {
-        let heed = self.listener.heed();
+        let listen_time = self.listen_clock.time();
         let granted_at = self.succession.granted_at?;
-        let fresh =
-            heed.since(granted_at) <= self.times.suspicion() && heed < self.succession.ends();
+        let fresh = listen_time.since(granted_at) <= self.times.suspicion()
+            && listen_time < self.succession.deadline();
         self.succession.owner.filter(|_| fresh)
     }
 
     /// Returns when the wait for an owner times out, or `None` if this node is not waiting.
-    pub(super) fn patience_ends(&self) -> Option<Instant> {
-        let ends = self.succession.ends();
-        let waits = self.ownership().is_none() && ends > self.listener.heed();
-        waits.then(|| self.listener.when(ends))
+    pub(super) fn owner_wait_deadline(&self) -> Option<Instant> {
+        let ends = self.succession.deadline();
+        let waits = self.ownership().is_none() && ends > self.listen_clock.time();
+        waits.then(|| self.listen_clock.when(ends))
     }
 
     /// Restarts the wait for an owner. No owner is suspected until `timeout` has passed without a
     /// message from one.
-    pub(super) fn waits_for_an_owner(&mut self, patience: Duration) {
+    pub(super) fn wait_for_owner(&mut self, timeout: Duration) {
         let succession = &mut self.succession;
-        (succession.since, succession.patience) = (self.listener.heed(), patience);
+        (succession.since, succession.timeout) = (self.listen_clock.time(), timeout);
         (succession.owner, succession.granted_at) = (None, None);
         (succession.contending, succession.suspected) = (false, false);
         succession.why = Suspicion::Silent;
@@ -216,38 +216,41 @@ impl Membership {
 
     /// Suspects the owner immediately, without waiting for the timeout.
     pub(super) fn suspect(&mut self, why: Suspicion) {
-        let heed = self.listener.heed();
+        let listen_time = self.listen_clock.time();
         let succession = &mut self.succession;
-        if heed < succession.ends() || why == Suspicion::DiskSilent {
-            (succession.since, succession.patience) = (heed, Duration::ZERO);
+        if listen_time < succession.deadline() || why == Suspicion::DiskSilent {
+            (succession.since, succession.timeout) = (listen_time, Duration::ZERO);
             succession.why = why;
         }
     }
 
     /// Handles the state that a peer announces.
-    pub(super) fn hears_of_an_owner(&mut self, now: Instant, from: NodeNumber, says: Says) {
+    pub(super) fn on_peer_state(&mut self, now: Instant, from: NodeNumber, says: Says) {
         match says {
             Says::Owns(proof) => {
                 let is_known = self.succession.owner == Some(from);
                 let is_young = proof.span() <= self.times.old_proof();
                 // Only a grant proves that the owner also receives from this node.
                 if !(self.uses_sides && is_known && is_young) {
-                    self.hears_owner(now, from, proof);
+                    self.on_owner_message(now, from, proof);
                 }
             }
             Says::Parked if self.succession.owner == Some(from) => self.suspect(Suspicion::Parked),
             // If the other side does not take the disk, the former owner must get it back: only
             // that node knows not to give way again.
             Says::GaveWay if self.follows() == Some(from) => {
-                self.waits_for_an_owner(self.times.turn() + self.times.arbitration.challenge_wait);
+                self.wait_for_owner(self.times.turn() + self.times.arbitration.challenge_wait);
             }
             // Other nodes still follow the owner, so a broken link is no reason to keep challenging
             // it.
             Says::Follows(owner) | Says::Overdue(owner) if owner != self.me => {
                 let without_lease = !self.lease().runs(now) && self.term.is_none();
-                if without_lease && self.stands(Guard::OthersAreBelieved) && !self.has_majority() {
-                    self.succession.since = self.listener.heed();
-                    self.succession.patience = self.times.discovery;
+                if without_lease
+                    && self.is_enabled(Guard::OthersAreBelieved)
+                    && !self.has_majority()
+                {
+                    self.succession.since = self.listen_clock.time();
+                    self.succession.timeout = self.times.discovery;
                     self.succession.suspected = false;
                 }
             }
@@ -263,8 +266,9 @@ impl Membership {
 
     /// Handles a message from an owner whose proof has this age. Returns whether the proof is
     /// recent.
-    fn hears_owner(&mut self, now: Instant, from: NodeNumber, proof: Age) -> bool {
-        let old = proof.span() > self.times.old_proof() && self.stands(Guard::OldProofIsSuspect);
+    fn on_owner_message(&mut self, now: Instant, from: NodeNumber, proof: Age) -> bool {
+        let old =
+            proof.span() > self.times.old_proof() && self.is_enabled(Guard::OldProofIsSuspect);
         let known = self.succession.owner == Some(from);
         if old {
             if known {
@@ -272,11 +276,11 @@ impl Membership {
             }
             return false;
         }
-        let member_once = self.lease().runs_until > Instant::ZERO;
+        let was_member = self.lease().runs_until > Instant::ZERO;
         let succession = &mut self.succession;
         succession.owner = Some(from);
-        succession.since = self.listener.heed();
-        succession.patience = if member_once {
+        succession.since = self.listen_clock.time();
+        succession.timeout = if was_member {
             self.times.suspicion()
         } else {
             self.times.discovery
@@ -292,53 +296,51 @@ impl Membership {
     }
 
     /// Handles a grant that is backed by the owner's own proof.
-    pub(super) fn is_granted_by(&mut self, now: Instant, from: NodeNumber, proof: Age) {
-        if self.hears_owner(now, from, proof) {
-            self.succession.granted_at = Some(self.listener.heed());
+    pub(super) fn on_owner_grant(&mut self, now: Instant, from: NodeNumber, proof: Age) {
+        if self.on_owner_message(now, from, proof) {
+            self.succession.granted_at = Some(self.listen_clock.time());
         }
         let former = self.term.as_ref().is_some_and(|term| term.over);
-        if former && self.stands(Guard::GrantedOwnerAsksNoMore) {
+        if former && self.is_enabled(Guard::GrantedOwnerAsksNoMore) {
             self.term = None;
         }
     }
 
     /// Starts or stops contending for the disk.
-    pub(super) fn look_at_the_disk(&mut self) {
+    pub(super) fn update_contention(&mut self) {
         self.park_if_expelled();
         if self.ownership().is_some() {
             return;
         }
-        self.keep_looking_for_others();
-        let heed = self.listener.heed();
-        let member_once = self.lease().runs_until > Instant::ZERO;
-        let looks_first = member_once || self.stands(Guard::DiscoveryComesFirst);
-        let in_vain = heed >= self.succession.ends() || !looks_first;
-        if in_vain && !self.succession.suspected && !self.leaving {
+        self.extend_discovery_without_link();
+        let listen_time = self.listen_clock.time();
+        let was_member = self.lease().runs_until > Instant::ZERO;
+        let discovers_first = was_member || self.is_enabled(Guard::DiscoveryComesFirst);
+        let timed_out = listen_time >= self.succession.deadline() || !discovers_first;
+        if timed_out && !self.succession.suspected && !self.leaving {
             self.succession.suspected = true;
             let event = MembershipEvent::Suspected {
                 owner: self.succession.owner,
                 why: self.succession.why,
             };
-            self.tell(event);
+            self.emit(event);
         }
-        let wants = self.wants_the_disk(in_vain);
+        let wants = self.should_contend(timed_out);
         // At first the nodes are still learning who else contends. The order must be final before
         // any of them can take a disk. A former owner contends out of turn.
-        let waited = heed.since(self.succession.ends());
+        let waited = listen_time.since(self.succession.deadline());
         if wants && self.term.is_none() && waited >= self.times.arbitration.challenge_wait / 2 {
             let turns = self.times.turn() * self.turn().saturating_add(1);
-            self.succession.turn_ends = self.succession.ends().after(turns);
+            self.succession.turn_ends = self.succession.deadline().after(turns);
         }
-        let in_line = !wants && !in_vain && self.boots_in_line();
+        let register_only = !wants && !timed_out && self.should_register_at_boot();
         let succession = &mut self.succession;
-        if (wants, in_line) != (succession.contending, succession.in_line) {
-            (succession.contending, succession.in_line) = (wants, in_line);
+        if (wants, register_only) != (succession.contending, succession.register_only) {
+            (succession.contending, succession.register_only) = (wants, register_only);
             succession.parked &= !wants;
             self.push(if wants {
-                Output::Contend {
-                    forms: !member_once,
-                }
-            } else if in_line {
+                Output::Contend { forms: !was_member }
+            } else if register_only {
                 Output::StandInLine
             } else {
                 Output::Withdraw
@@ -348,28 +350,29 @@ impl Membership {
 
     /// Returns whether to register during discovery: this node has just booted and knows of no
     /// owner. SCSI-2 does not support this, because each challenge resets the disk.
-    fn boots_in_line(&self) -> bool {
+    fn should_register_at_boot(&self) -> bool {
         let succession = &self.succession;
-        let looks = succession.since == Heed::BEGINNING && !succession.waits_for_link;
-        let knows_nobody = succession.owner.is_none() && looks;
-        let has_line = self.times.mode == Mode::Persistent && self.stands(Guard::BootsInLine);
+        let is_discovering =
+            succession.since == ListenTime::BEGINNING && !succession.waits_for_link;
+        let knows_nobody = succession.owner.is_none() && is_discovering;
+        let has_line = self.times.mode == Mode::Persistent && self.is_enabled(Guard::BootsInLine);
         knows_nobody && has_line && self.may_contend() && self.has_its_turn()
     }
 
-    fn wants_the_disk(&self, in_vain: bool) -> bool {
+    fn should_contend(&self, timed_out: bool) -> bool {
         if !self.may_contend() {
             return false;
         }
-        if !in_vain {
-            return self.succession.contending && !self.stands(Guard::WinnerIsHeard);
+        if !timed_out {
+            return self.succession.contending && !self.is_enabled(Guard::WinnerIsHeard);
         }
         // A former owner may still be the holder of an unresponsive disk.
-        self.term.is_some() || self.has_its_turn() || !self.stands(Guard::TwoAtATime)
+        self.term.is_some() || self.has_its_turn() || !self.is_enabled(Guard::TwoAtATime)
     }
 
     /// Returns the number of turns that have passed without an owner.
     fn turn(&self) -> u32 {
-        let waited = self.listener.heed().since(self.succession.ends());
+        let waited = self.listen_clock.time().since(self.succession.deadline());
         let turn = waited.as_nanos() / self.times.turn().as_nanos().max(1);
         u32::try_from(turn).unwrap_or(u32::MAX)
     }
@@ -377,7 +380,7 @@ impl Membership {
     fn has_its_turn(&self) -> bool {
         // Turns depend on which nodes are reachable. If a late heartbeat or a restarted node could
         // end one, the contender would release the disks that it has just won.
-        if self.succession.contending && self.listener.heed() < self.succession.turn_ends {
+        if self.succession.contending && self.listen_clock.time() < self.succession.turn_ends {
             return true;
         }
         // Nodes on the other side of a partition do not contend for this side, even if their
@@ -397,15 +400,15 @@ impl Membership {
         if self.succession.lags && turn == 0 && peers.clone().any(is_better) {
             return false;
         }
-        if let Some(heir) = self.heir_of_parked().filter(|_| turn == 0) {
+        if let Some(heir) = self.successor_for_parked_disk().filter(|_| turn == 0) {
             return heir == self.me;
         }
-        let turn = if self.stands(Guard::TurnsMoveOn) {
+        let turn = if self.is_enabled(Guard::TurnsMoveOn) {
             usize::try_from(turn).unwrap_or(usize::MAX)
         } else {
             0
         };
-        let first = turn.saturating_mul(AT_A_TIME) % all;
-        (before + all - first) % all < AT_A_TIME
+        let first = turn.saturating_mul(CONTENDERS_MAX) % all;
+        (before + all - first) % all < CONTENDERS_MAX
     }
 }

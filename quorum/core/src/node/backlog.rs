@@ -23,7 +23,7 @@ pub(super) type Backlogs = BTreeMap<NodeNumber, Backlog>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Backlog {
-    life: Option<Life>,
+    incarnation: Option<Life>,
     /// The node has caught up once its replica reaches this position and it is connected to the
     /// owner.
     target: Position,
@@ -39,15 +39,15 @@ impl Node {
         let (role, own) = (self.membership.role(now.at), self.views.position);
         let is_linked = self.links.contains(&from);
         if role == (Role::Member { owner: from }) {
-            let me = (self.me, Some(self.life));
-            self.compare(now.at, me, own, peer.applied, is_linked);
+            let me = (self.me, Some(self.incarnation));
+            self.update_backlog(now.at, me, own, peer.applied, is_linked);
             let lags = self.lagging(now.at).any(|node| node == self.me);
-            self.membership.lags(lags, self.links.is_empty());
+            self.membership.set_lagging(lags, self.links.is_empty());
         } else {
             // A member reports a missing connection to another member as a gap.
             let answers = is_linked && !self.unanswered.contains(&from);
             let is_linked = answers || self.term.is_none();
-            self.compare(now.at, (from, peer.life), peer.applied, own, is_linked);
+            self.update_backlog(now.at, (from, peer.life), peer.applied, own, is_linked);
         }
         let has_owner = matches!(role, Role::Owner { .. } | Role::Member { .. });
         if !peer.member || !has_owner {
@@ -71,15 +71,18 @@ impl Node {
         }
     }
 
-    fn compare(
+    fn update_backlog(
         &mut self,
         now: Instant,
-        (node, life): (NodeNumber, Option<Life>),
+        (node, incarnation): (NodeNumber, Option<Life>),
         applied: Position,
         newest: Position,
         is_linked: bool,
     ) {
-        let known = self.backlogs.get(&node).filter(|known| known.life == life);
+        let known = self
+            .backlogs
+            .get(&node)
+            .filter(|known| known.incarnation == incarnation);
         if known.is_some_and(|known| applied < known.target.min(newest) || !is_linked) {
             return;
         }
@@ -88,7 +91,7 @@ impl Node {
             self.backlogs.insert(
                 node,
                 Backlog {
-                    life,
+                    incarnation,
                     target,
                     since,
                 },

@@ -34,8 +34,8 @@ impl Node {
             found_running,
             starts_alone,
         } = self.boot;
-        let goes_on = found_running || starts_alone || self.belonged || self.term.is_some();
+        let may_proceed = found_running || starts_alone || self.belonged || self.term.is_some();
         let knows_others = self.membership.others().next().is_some();
-        self.is_cut_off() && knows_others && !goes_on
+        self.is_cut_off() && knows_others && !may_proceed
     }
 }

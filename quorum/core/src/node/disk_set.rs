@@ -1,6 +1,6 @@
 //! The node methods that the quorum disk manager needs in addition to the driver API.
 
-use super::local_copy::LocalCopy;
+use super::local_replica::LocalReplica;
 use super::{Node, Now};
 use crate::Instant;
 use crate::ids::{Life, NodeNumber};
@@ -21,8 +21,8 @@ impl Node {
         self.me
     }
 
-    pub(crate) const fn life(&self) -> Life {
-        self.life
+    pub(crate) const fn incarnation(&self) -> Life {
+        self.incarnation
     }
 
     pub(crate) const fn times(&self) -> &ClusterTimes {
@@ -35,32 +35,32 @@ impl Node {
 
     /// Returns whether this node owns the disks but has not received their log yet.
     pub(crate) const fn waits_for_log(&self) -> bool {
-        matches!(self.local_copy, LocalCopy::Reading(_))
+        matches!(self.local_replica, LocalReplica::Reading(_))
     }
 
     /// Returns whether this owner's epoch is durable, so that its replica has every committed
     /// change.
-    pub(crate) fn has_begun(&self) -> bool {
+    pub(crate) fn has_started_epoch(&self) -> bool {
         self.is_ordering()
     }
 
     /// Reopens the log after it has stopped accepting writes in this epoch. The node remains the
     /// owner.
-    pub(crate) fn begin_again(&mut self, now: Now, why: &str) {
+    pub(crate) fn restart_epoch(&mut self, now: Now, why: &str) {
         if let Some(term) = &mut self.term {
             term.parks = false;
-            self.read_log_anew(now, why);
+            self.reopen_log(now, why);
         }
         self.settle(now);
     }
 
     /// Returns whether this owner's replica is intact and may be written to a disk. If not, the
     /// node reads the log again.
-    pub(crate) fn has_sound_copy(&mut self, now: Now) -> bool {
+    pub(crate) fn has_intact_replica(&mut self, now: Now) -> bool {
         if self.copy().database().is_sound() {
             return true;
         }
-        if let Some(ordering) = self.local_copy.ordering() {
+        if let Some(ordering) = self.local_replica.ordering() {
             ordering.check();
         }
         self.settle(now);
@@ -72,7 +72,7 @@ impl Node {
     pub(crate) fn order_disks(&mut self, now: Now, set: &DiskSet, reason: String) {
         let may_order = self.answers_as_owner(now.at);
         let done = &self.views.views.cluster.disks;
-        let Some(ordering) = self.local_copy.ordering().filter(|_| may_order) else {
+        let Some(ordering) = self.local_replica.ordering().filter(|_| may_order) else {
             return;
         };
         if ordering.newest().views().cluster.disks != *done {

@@ -1,9 +1,9 @@
 //! Applies replication messages, propagates the replica's changes locally, and reports to the
 //! owner.
 
-use super::asks::Whom;
 use super::message::Message;
-use super::{Event, Node, Now, Output, ViewsAt, named};
+use super::requests::Requester;
+use super::{Event, Node, Now, Output, ViewsAt, assignments};
 use crate::Instant;
 use crate::ids::NodeNumber;
 use crate::level::Level;
@@ -12,15 +12,15 @@ use crate::update::Parcel;
 use std::collections::BTreeMap;
 
 impl Node {
-    pub(super) fn parcel(&mut self, now: Now, from: NodeNumber, parcel: Parcel) {
+    pub(super) fn on_replication_message(&mut self, now: Now, from: NodeNumber, parcel: Parcel) {
         let knows_same_disk = self.knows_same_disk(from);
-        if let Some(ordering) = self.local_copy.ordering() {
+        if let Some(ordering) = self.local_replica.ordering() {
             ordering.knows_same_disk(from, knows_same_disk);
         }
-        match self.local_copy.receive(now.at, from, parcel) {
+        match self.local_replica.receive(now.at, from, parcel) {
             Ok(received) => {
                 if let Some(log) = received.contradicts {
-                    self.is_contradicted(log);
+                    self.on_contradiction(log);
                 }
                 if let Some(reply) = received.reply {
                     self.push(Output::Message(vec![from], Message::Parcel(reply)));
@@ -34,22 +34,22 @@ impl Node {
     }
 
     /// Propagates any change of the replica to the local state machines.
-    pub(super) fn read_copy(&mut self, now: Now) {
-        let position = self.local_copy.copy().position();
+    pub(super) fn sync_from_replica(&mut self, now: Now) {
+        let position = self.local_replica.replica().position();
         if position == self.views.position {
             return;
         }
-        if position.epoch == self.views.position.epoch && self.is_as_before() {
+        if position.epoch == self.views.position.epoch && self.views_are_current() {
             self.views.position = position;
             self.membership.applied(now.at, position);
             self.runner.reassigned(now.at, position, []);
             return;
         }
-        let views = self.local_copy.copy().database().views().clone();
+        let views = self.local_replica.replica().database().views().clone();
         let mut nodes: BTreeMap<NodeNumber, NodeStanding> = views
             .nodes
             .values()
-            .map(|node| (node.number, named::standing(node)))
+            .map(|node| (node.number, assignments::standing(node)))
             .collect();
         let own = views.own(self.me, &self.fingerprint);
         // A program below the cluster's level does not know its rules, and counts as evicted.
@@ -59,10 +59,10 @@ impl Node {
         {
             *standing = NodeStanding::Expelled;
         }
-        let heir = views.cluster.hand_over.as_ref();
-        let heir = heir.filter(|order| order.since.epoch == position.epoch);
-        let heir = heir.and_then(|order| views.nodes.get(&order.to));
-        self.membership.heir(heir.map(|node| node.number));
+        let successor = views.cluster.hand_over.as_ref();
+        let successor = successor.filter(|order| order.since.epoch == position.epoch);
+        let successor = successor.and_then(|order| views.nodes.get(&order.to));
+        self.membership.heir(successor.map(|node| node.number));
         self.membership
             .use_sides(views.cluster.has_level(Level::TWO));
         self.membership.quorum_disk(views.cluster.disk_since);
@@ -76,21 +76,23 @@ impl Node {
             self.membership.applied(now.at, position);
         }
         if position.epoch != self.views.position.epoch {
-            self.meets_epoch(now);
+            self.on_new_epoch(now);
         }
         let starts_from = self.starts_from(position);
         let present = own.filter(|own| self.runner.goes_by(&own.name, starts_from));
         if let Some(own) = present {
             let changed = views.groups.changed_since(&self.views.views.groups);
-            let assigned = |name| named::assigned(views.groups.get(name)?, own);
+            let assigned = |name| assignments::assigned(views.groups.get(name)?, own);
             let changed = changed.into_iter();
             let changed = changed.flat_map(|name| {
-                let sides = super::sides::of(&views, name, own);
-                sides.into_iter().chain([(name.clone(), assigned(name))])
+                let endpoints = super::migration_endpoints::of(&views, name, own);
+                endpoints
+                    .into_iter()
+                    .chain([(name.clone(), assigned(name))])
             });
             self.runner.reassigned(now.at, position, changed);
         } else {
-            let named = named::named(&views, own, position);
+            let named = assignments::for_node(&views, own, position);
             let named = named.starting_from(starts_from);
             self.runner.named(now.at, named);
         }
@@ -99,8 +101,11 @@ impl Node {
     }
 
     /// Returns whether only application keys have changed since the views were read.
-    pub(super) fn is_as_before(&self) -> bool {
-        let records = self.local_copy.copy().records_after(self.views.position);
+    pub(super) fn views_are_current(&self) -> bool {
+        let records = self
+            .local_replica
+            .replica()
+            .records_after(self.views.position);
         records.is_some_and(|mut records| {
             !records.any(|record| record.transaction().concerns_cluster())
         })
@@ -114,29 +119,29 @@ impl Node {
             Role::Owner { .. } | Role::Member { .. } | Role::Orphan | Role::Seeking => None,
         };
         let Some(owner) = owner else {
-            self.asks.wait_for_an_owner(now.at);
+            self.requests.wait_for_an_owner(now.at);
             return;
         };
         self.belonged = true;
-        let told = Some((owner, self.membership.highest_epoch()));
-        if self.reported_to != told {
-            self.reported_to = told;
-            self.asks.owner_changed();
+        let current_owner = Some((owner, self.membership.highest_epoch()));
+        if self.reported_to != current_owner {
+            self.reported_to = current_owner;
+            self.requests.owner_changed();
             if owner != self.me {
-                let report = Message::Parcel(self.local_copy.copy().report());
+                let report = Message::Parcel(self.local_replica.replica().report());
                 self.push(Output::Message(vec![owner], report));
                 self.report_state(owner);
             }
         }
         let follows = owner == self.me || self.lease.acts(now.at);
-        let known = follows.then(|| self.local_copy.copy().position());
-        for (ticket, request) in self.asks.due(now.at, owner, known) {
+        let known = follows.then(|| self.local_replica.replica().position());
+        for (ticket, request) in self.requests.due(now.at, owner, known) {
             if owner == self.me {
-                let whom = Whom {
+                let requester = Requester {
                     node: self.me,
                     ticket,
                 };
-                self.submit(now, whom, &request);
+                self.submit(now, requester, &request);
             } else {
                 self.push(Output::Message(
                     vec![owner],
@@ -147,16 +152,16 @@ impl Node {
     }
 
     /// Schedules another state report if `node` is the owner.
-    pub(super) fn report_anew(&mut self, node: NodeNumber) {
+    pub(super) fn schedule_report(&mut self, node: NodeNumber) {
         self.reported_to = self.reported_to.filter(|(owner, _)| *owner != node);
     }
 
     /// Sends resource states from a member to the owner, or from the owner to all members.
-    pub(super) fn pass_states(&mut self, now: Now) {
-        if !self.states.changed || now.at < self.passed + self.pace() {
+    pub(super) fn publish_states(&mut self, now: Now) {
+        if !self.states.changed || now.at < self.published_at + self.pace() {
             return;
         }
-        (self.states.changed, self.passed) = (false, now.at);
+        (self.states.changed, self.published_at) = (false, now.at);
         self.plan_at = Instant::ZERO;
         if self.term.is_some() {
             let to: Vec<NodeNumber> = self.links.iter().copied().collect();
@@ -182,18 +187,18 @@ impl Node {
             return;
         }
         if self.term.is_some() {
-            if self.has_heir() {
+            if self.has_successor() {
                 self.park();
             }
         } else if matches!(self.membership.role(now.at), Role::Member { .. }) {
-            self.go(now);
+            self.leave_now(now);
         }
     }
 
     /// Returns whether a leaving owner may park. A newly admitted node cannot take the disk until
     /// the owner has logged that all nodes know it, so the owner waits for that unless another node
     /// is available.
-    fn has_heir(&self) -> bool {
+    fn has_successor(&self) -> bool {
         let nodes = self.views.views.nodes.values();
         let mut stay =
             nodes.filter(|node| node.number != self.me && !node.leaving && !node.evicted);
@@ -212,14 +217,14 @@ impl Node {
         let views = &self.views.views;
         let mut nodes = views.nodes.values();
         let own = nodes.find(|node| node.number == self.me && node.leaving);
-        let own = own.filter(|node| node.life == Some(self.life));
+        let own = own.filter(|node| node.life == Some(self.incarnation));
         own.is_some_and(|own| {
             let mut groups = views.groups.values();
             !groups.any(|group| group.node() == Some(own.name.as_str()))
         })
     }
 
-    pub(super) fn go(&mut self, now: Now) {
+    pub(super) fn leave_now(&mut self, now: Now) {
         self.left = true;
         self.membership.leave(now.at);
     }

@@ -15,12 +15,12 @@ impl Node {
         // A migrated copy is not a duplicate guest, and must not stay paused.
         let boots = |group: &&Group| group.migration.is_none();
         let barred: BTreeSet<String> = if self.states.has_others || self.term.is_some() {
-            let is_heard = |node| {
+            let is_reachable = |node| {
                 let mut others = self.membership.others();
                 node == self.me || others.any(|other| other.node == node && other.member)
             };
             let foreign = self.states.foreign.iter();
-            let foreign = foreign.filter(|(node, _)| is_heard(*node));
+            let foreign = foreign.filter(|(node, _)| is_reachable(*node));
             let foreign = foreign.filter_map(|(_, group)| groups.get(group));
             foreign.filter(boots).map(|one| one.name.clone()).collect()
         } else if self.expects_states(now) {

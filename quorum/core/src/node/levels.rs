@@ -25,7 +25,7 @@ impl Node {
             self.track_backlog(now, from);
         }
         // A member is woken by its owner's heartbeats, so its own timer may never fire.
-        self.count_memory(now);
+        self.scrub_memory(now);
         self.settle(now);
     }
 
@@ -41,11 +41,11 @@ impl Node {
 
     /// Returns a refusal if a change raises the level while some node is not a member or lacks that
     /// level. It uses the newest database, so a node that is being admitted counts.
-    pub(super) fn objection_to_level(&mut self, verb: &Verb) -> Option<Refusal> {
+    pub(super) fn level_refusal(&mut self, verb: &Verb) -> Option<Refusal> {
         let Verb::RaiseLevel { level } = *verb else {
             return None;
         };
-        let views = self.local_copy.ordering()?.newest().views().clone();
+        let views = self.local_replica.ordering()?.newest().views().clone();
         if views.cluster.has_level(level) {
             return None;
         }

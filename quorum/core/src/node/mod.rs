@@ -16,25 +16,25 @@
 //! * a transaction is written only after outgoing grants carry its position;
 //! * only the replica and the lease decide what runs, never a message.
 
-mod asks;
+mod assignments;
 mod backlog;
 mod boot;
-mod choosing;
+mod catch_up;
 mod disk_set;
-mod finding;
+mod divergence;
 mod following;
 mod foreign;
 mod guards;
 mod levels;
-mod local_copy;
-mod memory;
+mod local_replica;
 mod message;
-mod named;
+mod migration_endpoints;
 mod output;
 mod owning;
-mod picture;
 mod planning;
-mod sides;
+mod requests;
+mod scrub;
+mod snapshot;
 mod start_order;
 mod state;
 mod trust;
@@ -44,7 +44,7 @@ mod yielding;
 pub use guards::Guards;
 pub use message::{Answer, Message, NotAMessage, Request};
 pub use output::{DiskOrder, Event, LogOrder, Output};
-pub use picture::Picture;
+pub use snapshot::Picture;
 pub use state::{Interface, NodeState};
 
 use crate::Instant;
@@ -56,15 +56,15 @@ use crate::resource::{Found, News, Runner};
 use crate::times::ClusterTimes;
 use crate::update::{Contradiction, Copy};
 use crate::views::{Size, Views};
-use asks::{Asks, Whom};
 use boot::Boot;
-use finding::Looks;
-use local_copy::LocalCopy;
+use catch_up::PollSchedule;
+use local_replica::LocalReplica;
+use requests::{Requester, Requests};
 use state::States;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use trust::Trust;
-use yielding::{Reach, Yielding};
+use yielding::{Connectivity, Yielding};
 
 /// The initial state of a node when its service starts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -105,7 +105,7 @@ pub struct Node {
     cluster: ClusterId,
     me: NodeNumber,
     fingerprint: String,
-    life: Life,
+    incarnation: Life,
     times: ClusterTimes,
     by_signals: bool,
     /// This machine's capacity for groups.
@@ -113,7 +113,7 @@ pub struct Node {
     /// This node's interface state in each network.
     networks: BTreeMap<String, Interface>,
     /// This node's network connectivity, or `None` before the first check.
-    reach: Option<Reach>,
+    reach: Option<Connectivity>,
     yielding: Yielding,
     boot: Boot,
     order_checked_at: start_order::CheckedAt,
@@ -121,13 +121,13 @@ pub struct Node {
     contradiction: Option<Contradiction>,
     started: Instant,
     membership: Membership,
-    local_copy: LocalCopy,
+    local_replica: LocalReplica,
     views: ViewsAt,
     runner: Runner,
     lease: Lease,
     states: States,
     state_number: u64,
-    asks: Asks,
+    requests: Requests,
     links: BTreeSet<NodeNumber>,
     /// The level in the latest datagram of each other node.
     levels: BTreeMap<NodeNumber, Level>,
@@ -147,7 +147,7 @@ pub struct Node {
     /// Whether this incarnation has been a member or the owner.
     belonged: bool,
     /// When to poll for updates next while no owner is reachable.
-    looks: Option<Looks>,
+    poll_schedule: Option<PollSchedule>,
     /// Whether this node may start groups that earlier epochs assigned to it.
     trust: Trust,
     /// The nodes that may be running groups assigned by records that the disk has lost, each with
@@ -156,17 +156,17 @@ pub struct Node {
     /// When the planner runs next.
     plan_at: Instant,
     /// When the planner last ran. `published_at` is when resource states were last sent.
-    planned: Instant,
-    passed: Instant,
+    planned_at: Instant,
+    published_at: Instant,
     planner: crate::placement::Guards,
-    memory: memory::Memory,
+    scrubber: scrub::Scrubber,
     outputs: VecDeque<Output>,
 }
 
 /// Number of groups from which work on all groups is rate-limited.
 const MANY_GROUPS: u32 = 64;
 /// The rate limit's delay per group: ten times the time needed to process one.
-const PACE_OF_GROUP: Duration = Duration::from_micros(20);
+const DELAY_PER_GROUP: Duration = Duration::from_micros(20);
 
 /// The database's views, read once for each position.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -219,7 +219,7 @@ impl Node {
             cluster,
             me,
             fingerprint,
-            life,
+            incarnation: life,
             times,
             by_signals,
             size: Size::default(),
@@ -231,13 +231,13 @@ impl Node {
             contradiction: None,
             started: now.at,
             membership: Membership::new(cluster, me, life, times, now.at),
-            local_copy: LocalCopy::Follower(copy),
+            local_replica: LocalReplica::Follower(copy),
             views: ViewsAt::default(),
             runner: Runner::new(surely_ended, times.frozen_at_most),
             lease: Lease::default(),
             states: States::default(),
             state_number: 0,
-            asks: Asks::default(),
+            requests: Requests::default(),
             links: BTreeSet::new(),
             levels: BTreeMap::new(),
             backlogs: backlog::Backlogs::new(),
@@ -247,20 +247,20 @@ impl Node {
             claims_again: false,
             left: false,
             belonged: false,
-            looks: None,
+            poll_schedule: None,
             trust: Trust::from(now.at + times.elsewhere(times.lease) + times.stop(true)),
             unsettled: BTreeMap::new(),
             plan_at: now.at,
-            planned: Instant::ZERO,
-            passed: Instant::ZERO,
+            planned_at: Instant::ZERO,
+            published_at: Instant::ZERO,
             planner: crate::placement::Guards::ALL_ON,
-            memory: memory::Memory::default(),
+            scrubber: scrub::Scrubber::default(),
             outputs: VecDeque::new(),
         };
-        if node.local_copy.copy().position() == Position::START {
-            node.know_only(now, &known, belongs);
+        if node.local_replica.replica().position() == Position::START {
+            node.set_initial_peers(now, &known, belongs);
         }
-        node.read_copy(now);
+        node.sync_from_replica(now);
         node.settle(now);
         node
     }
@@ -278,8 +278,8 @@ impl Node {
     pub fn with_guards(mut self, guards: Guards) -> Self {
         self.membership = self.membership.with_guards(guards.membership);
         self.planner = guards.placement;
-        if let LocalCopy::Follower(copy) = self.local_copy.take() {
-            self.local_copy = LocalCopy::Follower(copy.with_guards(guards.update));
+        if let LocalReplica::Follower(copy) = self.local_replica.take() {
+            self.local_replica = LocalReplica::Follower(copy.with_guards(guards.update));
         }
         self
     }
@@ -287,12 +287,12 @@ impl Node {
     /// Simulates memory corruption, for tests.
     #[doc(hidden)]
     pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
-        self.local_copy.go_wrong(key, noticed);
+        self.local_replica.inject_corruption(key, noticed);
     }
 
     /// Sets the peers that a node without a replica searches for. A new node does not touch the
     /// quorum disk.
-    fn know_only(&mut self, now: Now, known: &[NodeNumber], belongs: bool) {
+    fn set_initial_peers(&mut self, now: Now, known: &[NodeNumber], belongs: bool) {
         let own = if belongs {
             NodeStanding::Full
         } else {
@@ -314,22 +314,24 @@ impl Node {
     pub fn message(&mut self, now: Now, from: NodeNumber, message: Message) {
         self.unanswered.remove(&from);
         match message {
-            Message::Parcel(parcel) => self.parcel(now, from, parcel),
-            Message::State(state) => self.states.take(now.at, from, state),
+            Message::Parcel(parcel) => self.on_replication_message(now, from, parcel),
+            Message::State(state) => self.states.update(now.at, from, state),
             Message::States(states) => {
                 self.states.has_others = true;
                 for (node, state) in states.into_iter().filter(|(node, _)| *node != self.me) {
-                    self.states.take(now.at, node, state);
+                    self.states.update(now.at, node, state);
                 }
             }
             Message::Ask { ticket, request } => {
-                let whom = Whom { node: from, ticket };
-                self.submit(now, whom, &request);
+                let requester = Requester { node: from, ticket };
+                self.submit(now, requester, &request);
             }
-            Message::Answer { ticket, answer } => self.answer(ticket, answer),
-            Message::Everywhere { ticket, position } => self.everywhere(ticket, position),
+            Message::Answer { ticket, answer } => self.deliver_reply(ticket, answer),
+            Message::Everywhere { ticket, position } => {
+                self.report_applied_everywhere(ticket, position);
+            }
             Message::HandedOver => self.push(Output::Disk(DiskOrder::LookForMark)),
-            Message::Greeting => self.report_anew(from),
+            Message::Greeting => self.schedule_report(from),
             // These messages are handled by the driver.
             Message::GiveUp { .. }
             | Message::GivenUp { .. }
@@ -352,9 +354,9 @@ impl Node {
             self.push(Output::Message(vec![node], Message::Greeting));
         } else {
             self.links.remove(&node);
-            self.local_copy.gone(node);
+            self.local_replica.disconnected(node);
         }
-        self.report_anew(node);
+        self.schedule_report(node);
         self.states.changed = true;
         self.settle(now);
     }
@@ -413,10 +415,10 @@ impl Node {
     pub fn tick(&mut self, now: Now) {
         self.membership.tick(now.at);
         self.runner.tick(now.at);
-        if let Some(ordering) = self.local_copy.ordering() {
+        if let Some(ordering) = self.local_replica.ordering() {
             ordering.tick(now.at);
         }
-        self.count_memory(now);
+        self.scrub_memory(now);
         self.settle(now);
     }
 
@@ -433,11 +435,11 @@ impl Node {
         let deadlines = [
             self.membership.next_deadline(),
             self.runner.next_deadline(),
-            self.local_copy.next_deadline(),
-            self.asks.next_deadline(),
-            self.looks.map(|looks| looks.at),
-            self.trust_ends(),
-            self.states.changed.then(|| self.passed + self.pace()),
+            self.local_replica.next_deadline(),
+            self.requests.next_deadline(),
+            self.poll_schedule.map(|schedule| schedule.at),
+            self.trust_deadline(),
+            self.states.changed.then(|| self.published_at + self.pace()),
             plan,
         ];
         deadlines.into_iter().flatten().min()
@@ -448,7 +450,7 @@ impl Node {
     /// Returns the local replica with its most recent records.
     #[must_use]
     pub fn copy(&self) -> &Copy {
-        self.local_copy.copy()
+        self.local_replica.replica()
     }
 
     /// Returns the typed views of the local replica.
@@ -499,7 +501,7 @@ impl Node {
         if groups < MANY_GROUPS {
             return Duration::ZERO;
         }
-        PACE_OF_GROUP * groups
+        DELAY_PER_GROUP * groups
     }
 
     // Wiring between the machines.
@@ -510,30 +512,30 @@ impl Node {
 
     /// Passes outputs between the machines until none produces any more.
     fn settle(&mut self, now: Now) {
-        self.look_at_lease(now);
+        self.track_lease_lapse(now);
         self.membership
             .waits_for_link(now.at, self.waits_for_link());
         loop {
             let before = self.outputs.len();
             let position = self.views.position;
             self.drain_membership(now);
-            self.drain_local_copy(now);
-            self.read_copy(now);
-            self.look_at_trust(now);
+            self.drain_local_replica(now);
+            self.sync_from_replica(now);
+            self.update_trust(now);
             self.check_start_order(now);
             self.bar_guests(now);
             self.pass_lease(now);
             self.drain_runner(now);
             self.begin_epoch(now);
-            self.pass_states(now);
+            self.publish_states(now);
             self.follow_owner(now);
-            self.look_for_news(now);
-            self.look_at_contradiction();
-            self.warm_up();
+            self.poll_for_updates(now);
+            self.clear_resolved_contradiction();
+            self.update_cold_start();
             self.plan(now);
             self.leave(now);
             // Write new requests and orders now, instead of at the next heartbeat.
-            self.drain_local_copy(now);
+            self.drain_local_replica(now);
             if self.outputs.len() == before && self.views.position == position {
                 return self.check_own_side(now);
             }
@@ -558,14 +560,14 @@ impl Node {
                 membership::Output::Park => {
                     self.give_up(now, "this node is none of the cluster any more");
                 }
-                membership::Output::GiveBack => self.give_back_old_disk(now),
+                membership::Output::GiveBack => self.release_outdated_disk(now),
                 membership::Output::Prove => self.push(Output::Disk(DiskOrder::Prove)),
                 membership::Output::BeginEpoch { above } => {
-                    if let Some(ordering) = self.local_copy.ordering() {
+                    if let Some(ordering) = self.local_replica.ordering() {
                         ordering.seen_epoch(now.at, above);
                     }
                 }
-                membership::Output::Known { node } => self.known(now, node),
+                membership::Output::Known { node } => self.complete_admission(now, node),
                 membership::Output::Event(event) => {
                     // Let the planner schedule itself for the expiry of a lost node's lease.
                     self.plan_at = self.plan_at.min(now.at);
@@ -601,23 +603,23 @@ impl Node {
         }
         let has_freezer = !self.by_signals;
         let own = self.states.all.get(&self.me);
-        let is_told =
+        let is_reported =
             own.is_some_and(|own| own.has_freezer == has_freezer && own.networks == self.networks);
         if self.runner.is_asking() {
             return;
         }
         let mut groups = own.map(|own| own.groups.clone()).unwrap_or_default();
-        if self.runner.bring_up(&mut groups) || !is_told {
+        if self.runner.bring_up(&mut groups) || !is_reported {
             self.state_number += 1;
             let state = NodeState {
-                life: self.life,
+                life: self.incarnation,
                 number: self.state_number,
                 groups,
                 has_freezer,
                 networks: self.networks.clone(),
                 size: Some(self.size),
             };
-            self.states.take(now.at, self.me, state);
+            self.states.update(now.at, self.me, state);
         }
     }
 }

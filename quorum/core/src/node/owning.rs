@@ -7,7 +7,7 @@
 //! The term ends when the disk is unresponsive, lost or parked, or when the owner's state is in
 //! doubt.
 
-use super::local_copy::LocalCopy;
+use super::local_replica::LocalReplica;
 use super::message::Message;
 use super::{DiskOrder, Event, LogOrder};
 use super::{Node, Now, Output, Term};
@@ -18,7 +18,7 @@ use crate::update::{self, Book, Claimed, Copy};
 
 /// A placeholder for a node whose admission record the disk has lost. No node knows it, but its
 /// last lease may still be valid. No real node has this number.
-const UNKNOWN: NodeNumber = NodeNumber(0);
+const UNKNOWN_NODE: NodeNumber = NodeNumber(0);
 
 /// The epoch of the cluster's creation, which has no active owner.
 const FIRST_EPOCH: Epoch = Epoch(1);
@@ -27,10 +27,10 @@ impl Node {
     /// Handles an update from the arbiter.
     pub fn disk(&mut self, now: Now, news: DiskNews) {
         match news {
-            DiskNews::Held { after_mark, .. } => self.hold(now, after_mark),
+            DiskNews::Held { after_mark, .. } => self.begin_term(now, after_mark),
             DiskNews::Proved { proof } => {
                 let until = proof + self.times.arbitration.self_stop;
-                if let Some(ordering) = self.local_copy.ordering() {
+                if let Some(ordering) = self.local_replica.ordering() {
                     ordering.proved(now.at, now.clock.wall_ms, proof, until);
                 }
                 if std::mem::take(&mut self.claims_again) {
@@ -46,12 +46,12 @@ impl Node {
             term.orders_from = settled;
         }
         if news == DiskNews::Parked && self.is_leaving() {
-            self.go(now);
+            self.leave_now(now);
         }
         self.settle(now);
     }
 
-    fn hold(&mut self, now: Now, after_mark: bool) {
+    fn begin_term(&mut self, now: Now, after_mark: bool) {
         self.term = Some(Term {
             orders_from: now.at,
             cold: !self.belonged,
@@ -68,19 +68,19 @@ impl Node {
 
     /// Discards the term's state except for the local replica. A replica that is corrupt in memory
     /// is set aside.
-    fn clear_local_copy(&mut self, now: Now) {
-        if let Some(aside) = self.local_copy.end_term() {
+    fn reset_to_follower(&mut self, now: Now) {
+        if let Some(aside) = self.local_replica.end_term() {
             self.set_aside(now, aside);
         }
     }
 
     /// Discards the term's state and waits for the log, which is then authoritative.
     fn wait_for_log(&mut self, now: Now) {
-        self.clear_local_copy(now);
-        let LocalCopy::Follower(copy) = self.local_copy.take() else {
+        self.reset_to_follower(now);
+        let LocalReplica::Follower(replica) = self.local_replica.take() else {
             unreachable!("a term that has ended leaves a copy")
         };
-        self.local_copy = LocalCopy::Reading(copy);
+        self.local_replica = LocalReplica::Reading(replica);
     }
 
     /// Handles the contents of the claimed log. `claim` counts the claims on it, including this
@@ -99,14 +99,14 @@ impl Node {
         above: Option<Epoch>,
         is_final: bool,
     ) {
-        let copy = match self.local_copy.take() {
-            LocalCopy::Reading(copy) => copy,
+        let replica = match self.local_replica.take() {
+            LocalReplica::Reading(replica) => replica,
             // The term that requested the log is over.
-            local_copy @ (LocalCopy::Follower(_)
-            | LocalCopy::Claimed { .. }
-            | LocalCopy::Opening(_)
-            | LocalCopy::Ordering(_)) => {
-                self.local_copy = local_copy;
+            local_replica @ (LocalReplica::Follower(_)
+            | LocalReplica::Claimed { .. }
+            | LocalReplica::Opening(_)
+            | LocalReplica::Ordering(_)) => {
+                self.local_replica = local_replica;
                 return;
             }
         };
@@ -115,16 +115,16 @@ impl Node {
             (term.claim, term.above) = (claim, above);
         }
         self.note_last_epoch(now, log.position().epoch);
-        match Claimed::new(self.me, self.cluster, Copy::new(log), copy.clone()) {
+        match Claimed::new(self.me, self.cluster, Copy::new(log), replica.clone()) {
             Ok(mut claimed) => {
                 if !is_final {
-                    claimed.keep(copy);
+                    claimed.keep(replica);
                 }
                 let until = now.at + self.times.lease;
-                self.local_copy = LocalCopy::Claimed { claimed, until };
+                self.local_replica = LocalReplica::Claimed { claimed, until };
             }
             Err(foreign) => {
-                self.local_copy = LocalCopy::Follower(copy);
+                self.local_replica = LocalReplica::Follower(replica);
                 self.give_up(now, &foreign.to_string());
             }
         }
@@ -134,7 +134,7 @@ impl Node {
     /// Starts the epoch once the log was read and members have sent any records that it lacks, or
     /// have timed out.
     pub(super) fn begin_epoch(&mut self, now: Now) {
-        let LocalCopy::Claimed { claimed, until } = &self.local_copy else {
+        let LocalReplica::Claimed { claimed, until } = &self.local_replica else {
             return;
         };
         let newest = claimed.newest();
@@ -150,19 +150,20 @@ impl Node {
         // The parked mark follows all of the previous owner's writes. Records lost before that
         // owner's epoch no longer matter if the epoch started at least a lease ago.
         let after_mark = self.term.is_some_and(|term| term.after_mark);
-        let knows_all = after_mark && now.at >= self.earlier_is_over(self.membership.epoch_since());
+        let knows_all =
+            after_mark && now.at >= self.earlier_leases_expire_at(self.membership.epoch_since());
         let claim = self.term.map_or(0, |term| term.claim);
         let others: Vec<NodeNumber> = self.membership.others().map(|other| other.node).collect();
         // `cluster create` only writes the log, so no lease exists before its first claim.
         let is_first = claim == 1 && newest.epoch == FIRST_EPOCH && others.is_empty();
         let knows_all = knows_all || is_first;
         if is_first {
-            self.membership.is_first_owner();
+            self.membership.set_first_owner();
         }
-        let others = others.into_iter().chain([UNKNOWN]);
+        let others = others.into_iter().chain([UNKNOWN_NODE]);
         let others = others.filter(|_| !knows_all);
         self.unsettled = others.map(|node| (node, None)).collect();
-        let LocalCopy::Claimed { claimed, .. } = self.local_copy.take() else {
+        let LocalReplica::Claimed { claimed, .. } = self.local_replica.take() else {
             unreachable!("it was just looked at")
         };
         let seen = self.membership.highest_epoch().max(newest.epoch);
@@ -174,28 +175,28 @@ impl Node {
         };
         let (seen, own) = (before_next(seen), before_next(newest.epoch));
         let effects = if seen > own {
-            update::skips(claimed.newest_state(), newest.epoch, seen)
+            update::skip_epochs(claimed.newest_state(), newest.epoch, seen)
         } else {
             Vec::new()
         };
         let orders_from = self.term.map_or(now.at, |term| term.orders_from);
         // The owner's incarnation distinguishes two epochs with the same number.
-        let mark = self.life.0 ^ now.clock.wall_ms;
+        let mark = self.incarnation.0 ^ now.clock.wall_ms;
         let opening = claimed.begin(now.clock.wall_ms, seen, mark, effects, orders_from);
-        self.local_copy = LocalCopy::Opening(opening);
+        self.local_replica = LocalReplica::Opening(opening);
     }
 
     /// Records that the log is durable up to `upto`.
     pub fn durable(&mut self, now: Now, upto: Position) {
-        let book = self.acts_book();
-        let known = self.local_copy.copy().database().standing();
-        if self.local_copy.durable(now.at, upto, &book) {
+        let book = self.read_lease_expiries();
+        let known = self.local_replica.replica().database().standing();
+        if self.local_replica.durable(now.at, upto, &book) {
             // The old replica may have recorded group moves that the log lacks.
-            if !self.local_copy.copy().database().includes(known) {
-                self.trust_anew(now);
+            if !self.local_replica.replica().database().includes(known) {
+                self.reset_trust(now);
             }
-            let position = self.local_copy.copy().position();
-            self.read_copy(now);
+            let position = self.local_replica.replica().position();
+            self.sync_from_replica(now);
             self.membership.ordering(now.at, position);
             let from = self.term.map_or(now.at, |term| term.orders_from);
             self.push(Output::Event(Event::Orders { position, from }));
@@ -211,17 +212,18 @@ impl Node {
 
     /// Handles a full log. Neither the transaction at `first` nor any later one was written.
     pub fn log_full(&mut self, now: Now, first: Position) {
-        match &mut self.local_copy {
-            LocalCopy::Opening(opening) => opening.full(first),
-            LocalCopy::Ordering(ordering) => ordering.full(first),
-            LocalCopy::Follower(_) | LocalCopy::Reading(_) | LocalCopy::Claimed { .. } => {}
+        match &mut self.local_replica {
+            LocalReplica::Opening(opening) => opening.full(first),
+            LocalReplica::Ordering(ordering) => ordering.full(first),
+            LocalReplica::Follower(_) | LocalReplica::Reading(_) | LocalReplica::Claimed { .. } => {
+            }
         }
         self.settle(now);
     }
 
     /// Handles the log's request for a checkpoint.
     pub fn wants_checkpoint(&mut self, now: Now) {
-        if let Some(ordering) = self.local_copy.ordering() {
+        if let Some(ordering) = self.local_replica.ordering() {
             ordering.checkpoint();
         }
         self.settle(now);
@@ -229,10 +231,11 @@ impl Node {
 
     /// Records that the checkpoint at `upto` was stored.
     pub fn checkpointed(&mut self, now: Now, upto: Position) {
-        match &mut self.local_copy {
-            LocalCopy::Opening(opening) => opening.checkpointed(upto),
-            LocalCopy::Ordering(ordering) => ordering.checkpointed(upto),
-            LocalCopy::Follower(_) | LocalCopy::Reading(_) | LocalCopy::Claimed { .. } => {}
+        match &mut self.local_replica {
+            LocalReplica::Opening(opening) => opening.checkpointed(upto),
+            LocalReplica::Ordering(ordering) => ordering.checkpointed(upto),
+            LocalReplica::Follower(_) | LocalReplica::Reading(_) | LocalReplica::Claimed { .. } => {
+            }
         }
         self.settle(now);
     }
@@ -243,13 +246,13 @@ impl Node {
     pub fn log_ended(&mut self, now: Now, why: &str) {
         if self.term.is_some() {
             self.wait_for_log(now);
-            self.asks.term_ended();
+            self.requests.term_ended();
             self.push(Output::Event(Event::TermEnded { why: why.into() }));
             self.claims_again = true;
             if let Some(term) = &mut self.term {
                 term.parks = false; // The failed write may have been the mark.
             }
-            self.cancel_giving_way();
+            self.cancel_yield();
         }
         self.settle(now);
     }
@@ -262,8 +265,8 @@ impl Node {
         self.settle(now);
     }
 
-    pub(super) fn drain_local_copy(&mut self, now: Now) {
-        while let Some(output) = self.local_copy.poll_output() {
+    pub(super) fn drain_local_replica(&mut self, now: Now) {
+        while let Some(output) = self.local_replica.poll_output() {
             match output {
                 update::Output::Append(record) => {
                     self.membership.begun(record.position());
@@ -277,15 +280,15 @@ impl Node {
                 }
                 update::Output::Answer { caller, reply } => {
                     let last = !matches!(reply, update::Reply::Done { .. });
-                    let whom = self.asks.whom(caller, last);
-                    self.tell(whom, |ticket| Message::Answer {
+                    let requester = self.requests.requester(caller, last);
+                    self.send_reply(requester, |ticket| Message::Answer {
                         ticket,
                         answer: reply.into(),
                     });
                 }
                 update::Output::Everywhere { caller, position } => {
-                    let whom = self.asks.whom(caller, true);
-                    self.tell(whom, |ticket| Message::Everywhere { ticket, position });
+                    let requester = self.requests.requester(caller, true);
+                    self.send_reply(requester, |ticket| Message::Everywhere { ticket, position });
                 }
                 update::Output::Prove => self.push(Output::Disk(DiskOrder::Prove)),
                 update::Output::Found(found) => {
@@ -296,16 +299,16 @@ impl Node {
                 }
                 update::Output::SetAside(aside) => self.push(Output::SetAside(aside)),
                 update::Output::Replay => self.push(Output::Log(LogOrder::Look)),
-                update::Output::End(end) => self.read_log_anew(now, &end.to_string()),
+                update::Output::End(end) => self.reopen_log(now, &end.to_string()),
             }
         }
     }
 
     /// Closes the log and reads it again for the next epoch. The log takes precedence over the
     /// state in memory.
-    pub(super) fn read_log_anew(&mut self, now: Now, why: &str) {
+    pub(super) fn reopen_log(&mut self, now: Now, why: &str) {
         self.wait_for_log(now);
-        self.asks.term_ended();
+        self.requests.term_ended();
         self.push(Output::Event(Event::TermEnded { why: why.into() }));
         self.push(Output::Log(LogOrder::Claim));
     }
@@ -335,8 +338,8 @@ impl Node {
     pub(super) fn end_term(&mut self, now: Now, why: &str) {
         if self.term.take().is_some() {
             self.claims_again = false;
-            self.clear_local_copy(now);
-            self.asks.term_ended();
+            self.reset_to_follower(now);
+            self.requests.term_ended();
             self.push(Output::Log(LogOrder::Close));
             self.push(Output::Event(Event::TermEnded { why: why.into() }));
         }
@@ -344,7 +347,7 @@ impl Node {
 
     /// Terminates all groups and releases a superseded quorum disk. The groups' assignments predate
     /// the move to the new disk.
-    pub(super) fn give_back_old_disk(&mut self, now: Now) {
+    pub(super) fn release_outdated_disk(&mut self, now: Now) {
         self.runner.end_all();
         self.push(Output::Event(Event::DiskIsOld));
         self.give_up(now, "the cluster has another quorum disk by now");
@@ -357,7 +360,7 @@ impl Node {
 
     /// Returns until when each other node may serve reads from an older replica. This includes the
     /// nodes that may be acting on records that the disk has lost.
-    pub(super) fn acts_book(&self) -> Book {
+    pub(super) fn read_lease_expiries(&self) -> Book {
         let Some(book) = self.membership.book() else {
             return Book::new();
         };

@@ -1,7 +1,7 @@
 //! The owner's automatic changes: placing groups and completing the admission of nodes.
 
-use super::local_copy::LocalCopy;
-use super::{Node, Now, named, state};
+use super::local_replica::LocalReplica;
+use super::{Node, Now, assignments, state};
 use crate::Instant;
 use crate::database::Database;
 use crate::ids::{NodeNumber, Position};
@@ -14,7 +14,7 @@ use std::time::Duration;
 const PLAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the position of the next transaction.
-fn after(newest: &Database) -> Position {
+fn next_position(newest: &Database) -> Position {
     let last = newest.position();
     Position {
         place: last.place + 1,
@@ -33,20 +33,22 @@ impl Node {
             self.plan_at = next;
             return;
         }
-        let next = self.planned + self.pace();
+        let next = self.planned_at + self.pace();
         if now.at < next {
             self.plan_at = next;
             return;
         }
-        self.planned = now.at;
+        self.planned_at = now.at;
         let due = now.at + PLAN_INTERVAL;
-        self.plan_at = self.next_end(now.at).map_or(due, |end| end.min(due));
+        self.plan_at = self
+            .next_lease_expiry(now.at)
+            .map_or(due, |end| end.min(due));
         let seen = self.seen(now.at);
-        let Some(ordering) = self.local_copy.ordering() else {
+        let Some(ordering) = self.local_replica.ordering() else {
             return;
         };
         let newest = ordering.newest();
-        let (guards, next) = (self.planner, after(newest));
+        let (guards, next) = (self.planner, next_position(newest));
         let orders = placement::plan_with(guards, newest, &seen, next, now.clock);
         for order in orders {
             ordering.order(now.clock.wall_ms, order.who, order.reason, order.effects);
@@ -55,8 +57,8 @@ impl Node {
         // The parked mark must not overtake the hand-over order, or no node would know the
         // successor.
         let is_logged = self.views.views.cluster.hand_over == newest.views().cluster.hand_over;
-        let heir = placement::disk_goes_to_with(guards, newest, &seen, after(newest));
-        if is_logged && heir.is_some() {
+        let successor = placement::disk_goes_to_with(guards, newest, &seen, next_position(newest));
+        if is_logged && successor.is_some() {
             self.park();
         }
     }
@@ -77,25 +79,25 @@ impl Node {
         let others: BTreeMap<NodeNumber, membership::Seen> =
             others.map(|other| (other.node, other)).collect();
         let (states, times) = (&self.states, &self.times);
-        let silenced_after = |other: &membership::Seen| states.silenced_after(other, times);
+        let stop_delay = |other: &membership::Seen| states.stop_delay(other, times);
         // Assume that an unknown node is as slow as the slowest known one.
-        let slowest = others.values().map(silenced_after).max();
+        let slowest = others.values().map(stop_delay).max();
         let slowest = slowest.unwrap_or_else(|| times.stop(self.by_signals));
         let mut next: Option<Instant> = None;
         self.unsettled.retain(|node, since| {
             let other = others.get(node);
-            let stops = other.map_or(slowest, silenced_after);
+            let stops = other.map_or(slowest, stop_delay);
             let mut settles = book.runs_end(*node) + stops;
             if let Some(other) = other.filter(|one| one.member && one.applied.epoch == epoch) {
                 // A service that has just started may still be querying its monitors.
                 let state = states.all.get(node);
-                let tells = state.is_some_and(|state| Some(state.life) == other.life);
-                let asks = if tells {
+                let has_reported = state.is_some_and(|state| Some(state.life) == other.life);
+                let query_time = if has_reported {
                     Duration::ZERO
                 } else {
                     times.elsewhere(times.lease) + stops
                 };
-                settles = settles.min(*since.get_or_insert(now) + asks + stops);
+                settles = settles.min(*since.get_or_insert(now) + query_time + stops);
             }
             let waits = now < settles;
             next = next.into_iter().chain(waits.then_some(settles)).min();
@@ -107,22 +109,21 @@ impl Node {
 
     /// Returns the next time at which a non-member is certain to have stopped its groups, so that
     /// they can fail over.
-    pub(super) fn next_end(&self, now: Instant) -> Option<Instant> {
+    pub(super) fn next_lease_expiry(&self, now: Instant) -> Option<Instant> {
         let book = self.membership.book()?;
         let lost = self.membership.others().filter(|other| !other.member);
-        let silenced_after =
-            |other: &membership::Seen| self.states.silenced_after(other, &self.times);
-        lost.map(|other| book.runs_end(other.node) + silenced_after(&other))
+        let stop_delay = |other: &membership::Seen| self.states.stop_delay(other, &self.times);
+        lost.map(|other| book.runs_end(other.node) + stop_delay(&other))
             .filter(|end| *end > now)
             .min()
     }
 
     /// Makes a new node a regular one, now that all others know it.
-    pub(super) fn known(&mut self, now: Now, node: NodeNumber) {
+    pub(super) fn complete_admission(&mut self, now: Now, node: NodeNumber) {
         let name = self.name_of(node).map(str::to_owned);
-        let ordering = name.zip(self.local_copy.ordering());
+        let ordering = name.zip(self.local_replica.ordering());
         let ordered = ordering.and_then(|(name, ordering)| {
-            let effects = named::is_known(&name);
+            let effects = assignments::complete_admission(&name);
             let reason = format!("every node knows {name}");
             ordering.order(now.clock.wall_ms, "membership", reason, effects)
         });
@@ -132,7 +133,7 @@ impl Node {
     }
 
     /// Ends the cold start once every node has joined.
-    pub(super) fn warm_up(&mut self) {
+    pub(super) fn update_cold_start(&mut self) {
         if let Some(term) = &mut self.term
             && term.cold
             && self.membership.others().all(|other| other.member)
@@ -177,12 +178,12 @@ impl Node {
     pub fn first_to_leave(&self, now: Now, node: &str) -> Option<&str> {
         let database = self.copy().database();
         let groups = database.views().groups.values();
-        let mut there = groups.filter(|group| group.node() == Some(node));
-        let before = there.clone().flat_map(|group| &group.after);
-        let known = there.clone().map(|group| &group.name).chain(before);
+        let mut assigned = groups.filter(|group| group.node() == Some(node));
+        let before = assigned.clone().flat_map(|group| &group.after);
+        let known = assigned.clone().map(|group| &group.name).chain(before);
         let known = known.cloned().collect();
         let seen = self.seen_of(now.at, Some(&known));
-        let leaves = there.find(|group| placement::leaves(database, &seen, now.clock, group));
+        let leaves = assigned.find(|group| placement::leaves(database, &seen, now.clock, group));
         leaves.map(|group| group.name.as_str())
     }
 
@@ -191,13 +192,13 @@ impl Node {
         let cold = self.term.is_some_and(|term| {
             term.cold && now.saturating_since(term.since) < self.times.cold_start
         });
-        let myself = state::Myself {
+        let myself = state::LocalNode {
             me: self.me,
             since: self.started,
             times: self.times,
             cold,
         };
-        let known = state::Heard {
+        let known = state::Sources {
             views: &self.views.views,
             membership: &self.membership,
             states: &self.states,
@@ -208,6 +209,6 @@ impl Node {
     }
 
     pub(super) fn is_ordering(&self) -> bool {
-        matches!(self.local_copy, LocalCopy::Ordering(_))
+        matches!(self.local_replica, LocalReplica::Ordering(_))
     }
 }

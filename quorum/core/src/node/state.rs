@@ -71,7 +71,7 @@ pub(super) struct States {
 
 impl States {
     /// Stores a state, unless a later one is known.
-    pub(super) fn take(&mut self, now: Instant, node: NodeNumber, state: NodeState) {
+    pub(super) fn update(&mut self, now: Instant, node: NodeNumber, state: NodeState) {
         let is_old = |known: &NodeState| known.life == state.life && known.number >= state.number;
         if self.all.get(&node).is_some_and(is_old) {
             return;
@@ -111,11 +111,7 @@ impl States {
 
     /// Returns how long the peer needs to stop its groups after its lease expires. The slowest
     /// method is assumed until its current incarnation has reported.
-    pub(super) fn silenced_after(
-        &self,
-        other: &membership::Seen,
-        times: &ClusterTimes,
-    ) -> Duration {
+    pub(super) fn stop_delay(&self, other: &membership::Seen, times: &ClusterTimes) -> Duration {
         let present = |state: &&NodeState| Some(state.life) == other.life;
         let state = self.all.get(&other.node).filter(present);
         let has_freezer = state.is_some_and(|state| state.has_freezer);
@@ -124,7 +120,7 @@ impl States {
 }
 
 /// The planner's input about this node.
-pub(super) struct Myself {
+pub(super) struct LocalNode {
     pub(super) me: NodeNumber,
     pub(super) since: Instant,
     pub(super) times: ClusterTimes,
@@ -134,7 +130,7 @@ pub(super) struct Myself {
 
 /// The sources of the planner's input about other nodes.
 #[derive(Clone, Copy)]
-pub(super) struct Heard<'a> {
+pub(super) struct Sources<'a> {
     pub(super) views: &'a Views,
     pub(super) membership: &'a Membership,
     pub(super) states: &'a States,
@@ -143,17 +139,17 @@ pub(super) struct Heard<'a> {
 /// Builds the planner's input for all groups, or for those in `only`.
 pub(super) fn seen<'a>(
     now: Instant,
-    myself: &Myself,
-    known: &Heard<'a>,
+    myself: &LocalNode,
+    known: &Sources<'a>,
     only: Option<&'a BTreeSet<String>>,
 ) -> Seen {
-    let Myself {
+    let LocalNode {
         me,
         since,
         times,
         cold,
     } = *myself;
-    let Heard {
+    let Sources {
         views,
         membership,
         states,
@@ -177,7 +173,7 @@ pub(super) fn seen<'a>(
         ..NodeSeen::default()
     };
     seen.nodes.insert(seen.owner.clone(), myself);
-    let nobody_owns = membership.book().is_none();
+    let is_not_owner = membership.book().is_none();
     let has_owner = matches!(
         membership.role(now),
         Role::Owner { .. } | Role::Member { .. }
@@ -188,14 +184,14 @@ pub(super) fn seen<'a>(
         };
         // An unresponsive disk stops no node. While there is no owner, every reachable node counts
         // as a member, with or without a lease.
-        let member = other.member || nobody_owns && other.waits || !has_owner && other.is_there;
+        let member = other.member || is_not_owner && other.waits || !has_owner && other.is_there;
         let end = membership.book().map(|book| book.runs_end(other.node));
-        let silenced_after = states.silenced_after(&other, &times);
+        let stop_delay = states.stop_delay(&other, &times);
         let one = NodeSeen {
             life: other.life.filter(|_| member),
             member,
             up_for: now.saturating_since(other.since),
-            end_is_over: end.is_some_and(|end| now >= end + silenced_after),
+            end_is_over: end.is_some_and(|end| now >= end + stop_delay),
             ..NodeSeen::default()
         };
         seen.nodes.insert((*name).clone(), one);
@@ -223,12 +219,16 @@ pub(super) fn seen<'a>(
         for (group, report) in all.chain(some) {
             if let Some(group) = crate::migration::group_of_side(group) {
                 let steps = &mut seen.groups.entry(group.to_owned()).or_default().steps;
-                steps.extend(super::sides::verdicts(group, report, &state.groups));
+                steps.extend(super::migration_endpoints::verdicts(
+                    group,
+                    report,
+                    &state.groups,
+                ));
                 continue;
             }
             let online_for = states.online_for(now, *number, group);
             let group = seen.groups.entry(group.clone()).or_default();
-            take_report(group, name, report, online_for);
+            apply_report(group, name, report, online_for);
         }
     }
     // A foreign guest outlives its node's service, so the last report counts until the node is
@@ -236,16 +236,16 @@ pub(super) fn seen<'a>(
     for (number, group) in &states.foreign {
         let (key, name) = (Notice::Foreign.key(group), names.get(number));
         let report = states.all.get(number).and_then(|one| one.groups.get(&key));
-        let name = name.filter(|name| !nobody_owns || seen.is_member(name));
+        let name = name.filter(|name| !is_not_owner || seen.is_member(name));
         if let Some((name, report)) = name.zip(report) {
             let group = seen.groups.entry(key).or_default();
-            take_report(group, name, report, Duration::ZERO);
+            apply_report(group, name, report, Duration::ZERO);
         }
     }
     seen
 }
 
-fn take_report(group: &mut GroupSeen, node: &str, report: &Report, online_for: Duration) {
+fn apply_report(group: &mut GroupSeen, node: &str, report: &Report, online_for: Duration) {
     let why = || report.why.clone().unwrap_or_default();
     match report.stage {
         GroupStage::Online if group.online <= Some(report.assignment) => {
@@ -261,11 +261,11 @@ fn take_report(group: &mut GroupSeen, node: &str, report: &Report, online_for: D
         }
         GroupStage::Failed => {
             let why = why();
-            let is_it = |name: &&String| {
+            let is_failed_resource = |name: &&String| {
                 let rest = why.strip_prefix(name.as_str());
                 rest.is_some_and(|rest| rest.starts_with(": "))
             };
-            let resource = report.resources.keys().find(is_it).cloned();
+            let resource = report.resources.keys().find(is_failed_resource).cloned();
             group.failed = Some(FailureSeen {
                 assignment: report.assignment,
                 why,

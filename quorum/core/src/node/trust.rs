@@ -11,7 +11,7 @@
 //! enough that all other nodes have the new epoch, because the disk may have lost the admission of
 //! a node that is now unknown.
 
-use super::{Node, Now, named};
+use super::{Node, Now, assignments};
 use crate::Instant;
 use crate::ids::Position;
 
@@ -19,76 +19,76 @@ use crate::ids::Position;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Trust {
     /// When all leases from before the current epoch have expired.
-    over_at: Instant,
-    is_whole: bool,
+    trusted_at: Instant,
+    is_trusted: bool,
     /// Whether this node's lease has lapsed since it last had all of its owner's records.
-    was_away: bool,
+    lease_lapsed: bool,
 }
 
 impl Trust {
-    pub(super) const fn from(over_at: Instant) -> Self {
+    pub(super) const fn from(trusted_at: Instant) -> Self {
         Self {
-            over_at,
-            is_whole: false,
-            was_away: true,
+            trusted_at,
+            is_trusted: false,
+            lease_lapsed: true,
         }
     }
 }
 
 impl Node {
     /// Stops trusting earlier assignments until all earlier leases have expired.
-    pub(super) fn trust_anew(&mut self, now: Now) {
-        self.trust = Trust::from(self.earlier_is_over(now.at));
+    pub(super) fn reset_trust(&mut self, now: Now) {
+        self.trust = Trust::from(self.earlier_leases_expire_at(now.at));
     }
 
     /// Returns when all leases are certain to have expired that were granted before an epoch which
     /// started no later than `began`.
-    pub(super) fn earlier_is_over(&self, began: Instant) -> Instant {
+    pub(super) fn earlier_leases_expire_at(&self, began: Instant) -> Instant {
         began + self.times.elsewhere(self.times.lease) + self.times.stop(true)
     }
 
     /// Checks whether the lease has lapsed. Runs after each input, before its effects are
     /// propagated.
-    pub(super) fn look_at_lease(&mut self, now: Now) {
+    pub(super) fn track_lease_lapse(&mut self, now: Now) {
         if !self.lease.runs(now.at) {
-            self.trust.was_away = true;
+            self.trust.lease_lapsed = true;
         } else if self.lease.acts(now.at) {
-            self.trust.was_away = false;
+            self.trust.lease_lapsed = false;
         }
     }
 
     /// Handles the replica's entry into a new epoch. The disk may have lost the end of the previous
     /// one.
-    pub(super) fn meets_epoch(&mut self, now: Now) {
-        if self.trust.was_away || !self.trust.is_whole {
-            self.trust_anew(now);
+    pub(super) fn on_new_epoch(&mut self, now: Now) {
+        if self.trust.lease_lapsed || !self.trust.is_trusted {
+            self.reset_trust(now);
         }
     }
 
     /// Starts trusting earlier epochs' assignments once that is safe.
-    pub(super) fn look_at_trust(&mut self, now: Now) {
-        if self.trust.is_whole {
+    pub(super) fn update_trust(&mut self, now: Now) {
+        if self.trust.is_trusted {
             return;
         }
         // An owner's lease table covers every lease.
         let is_settled = self.is_ordering() && self.settles_at(now.at).is_none();
-        if is_settled || now.at >= self.trust.over_at {
-            self.trust.is_whole = true;
+        if is_settled || now.at >= self.trust.trusted_at {
+            self.trust.is_trusted = true;
             let views = &self.views.views;
             let own = views.own(self.me, &self.fingerprint);
-            let named = named::named(views, own, self.views.position);
+            let named = assignments::for_node(views, own, self.views.position);
             self.runner.named(now.at, named);
         }
     }
 
     /// Returns when earlier assignments become trusted, or `None` if they already are.
-    pub(super) fn trust_ends(&self) -> Option<Instant> {
-        (!self.trust.is_whole).then_some(self.trust.over_at)
+    pub(super) fn trust_deadline(&self) -> Option<Instant> {
+        (!self.trust.is_trusted).then_some(self.trust.trusted_at)
     }
 
     /// Returns the position before which assignments may keep running but not start.
     pub(super) fn starts_from(&self, present: Position) -> Position {
-        if self.trust.is_whole {
+        if self.trust.is_trusted {
             return Position::START;
         }
         Position {

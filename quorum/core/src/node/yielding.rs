@@ -25,14 +25,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long a network must work before it counts, since a switch may be restarting.
-const STEADY: Duration = Duration::from_secs(5);
+const LINK_STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// How long an owner ignores better sides after none of them took the disk that it had parked.
-const IGNORES_MARKS: Duration = Duration::from_mins(10);
+const IGNORE_MARKS_FOR: Duration = Duration::from_mins(10);
 
 /// Whether this node has a working network, and since when.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Reach {
+pub(super) struct Connectivity {
     works: bool,
     since: Instant,
 }
@@ -43,7 +43,7 @@ pub(super) struct Yielding {
     /// While contending, whether this node's side can run any group, and when that was checked.
     side_can_work: Option<(bool, Instant)>,
     /// The epoch in which the node last parked for a better side.
-    gave_way_in: Option<Epoch>,
+    yielded_in: Option<Epoch>,
     ignores_marks_until: Instant,
 }
 
@@ -52,7 +52,7 @@ impl Node {
     pub fn reached(&mut self, now: Now, works: bool) {
         if self.reach.is_none_or(|reach| reach.works != works) {
             let since = now.at;
-            self.reach = Some(Reach { works, since });
+            self.reach = Some(Connectivity { works, since });
         }
     }
 
@@ -60,7 +60,7 @@ impl Node {
     /// reservation keys carry the result.
     #[must_use]
     pub fn is_reached(&self, now: Instant) -> bool {
-        let is_steady = |reach: Reach| reach.works && now >= reach.since + STEADY;
+        let is_steady = |reach: Connectivity| reach.works && now >= reach.since + LINK_STABLE_AFTER;
         self.reach.is_some_and(is_steady)
     }
 
@@ -91,7 +91,7 @@ impl Node {
     /// Handles a challenger's key found by this owner. The key indicates whether the challenger has
     /// a working network.
     pub fn challenged(&mut self, now: Now, by_one_that_is_reached: bool) {
-        if by_one_that_is_reached && self.may_give_way() && self.hears_nobody_by_itself() {
+        if by_one_that_is_reached && self.may_yield() && self.hears_nobody_by_itself() {
             self.push(Output::Event(Event::GivesWay));
             self.membership.gives_way();
             self.park();
@@ -103,7 +103,7 @@ impl Node {
     pub(crate) fn compare_sides(&mut self, now: Now, key: KeyParts) {
         let heeds_marks = now.at >= self.yielding.ignores_marks_until;
         // An owner that is still reading the log may have an outdated database.
-        let decides = self.may_give_way() && self.is_ordering();
+        let decides = self.may_yield() && self.is_ordering();
         if !self.membership.uses_sides() || !heeds_marks || !decides {
             return;
         }
@@ -117,29 +117,29 @@ impl Node {
         } else {
             return;
         };
-        self.yielding.gave_way_in = Some(self.views.position.epoch);
+        self.yielding.yielded_in = Some(self.views.position.epoch);
         self.push(Output::Event(event));
-        self.membership.gives_way_for_a_turn();
+        self.membership.yield_for_one_turn();
         self.park();
         self.settle(now);
     }
 
-    fn may_give_way(&self) -> bool {
+    fn may_yield(&self) -> bool {
         self.term.is_some_and(|term| !term.parks) && self.may_park()
     }
 
     /// Cancels yielding because the log handle failed before the mark was written. The next
     /// challenge decides again.
-    pub(super) const fn cancel_giving_way(&mut self) {
-        self.yielding.gave_way_in = None;
-        self.membership.has_not_given_way();
+    pub(super) const fn cancel_yield(&mut self) {
+        self.yielding.yielded_in = None;
+        self.membership.cancel_yield();
     }
 
     /// Detects from the log's last epoch that no other node took the disk after this node yielded
     /// it.
     pub(super) fn note_last_epoch(&mut self, now: Now, last: Epoch) {
-        if self.yielding.gave_way_in.take() == Some(last) {
-            self.yielding.ignores_marks_until = now.at + IGNORES_MARKS;
+        if self.yielding.yielded_in.take() == Some(last) {
+            self.yielding.ignores_marks_until = now.at + IGNORE_MARKS_FOR;
             self.push(Output::Event(Event::GaveWayInVain));
         }
     }

@@ -24,7 +24,7 @@ pub(super) struct Board<'a> {
     /// The groups placed or unassigned in this round.
     moved: BTreeMap<&'a str, Option<String>>,
     /// The change in each node's number of groups during this round.
-    more: BTreeMap<String, isize>,
+    count_deltas: BTreeMap<String, isize>,
     /// The load added to each node in this round. Freed capacity counts only from the next round.
     loads: BTreeMap<String, Load>,
     /// The groups for which this round has started a migration, each with its target.
@@ -47,7 +47,7 @@ impl<'a> Board<'a> {
             guards,
             next,
             moved: BTreeMap::new(),
-            more: BTreeMap::new(),
+            count_deltas: BTreeMap::new(),
             loads: BTreeMap::new(),
             opened: BTreeMap::new(),
         }
@@ -59,17 +59,17 @@ impl<'a> Board<'a> {
         let mut orders = Vec::new();
         for node in views.nodes.values() {
             let order = self.order_for_node(node);
-            self.give(&mut orders, order);
+            self.push_order(&mut orders, order);
         }
         for order in [self.order_for_hold(), self.order_for_disk()] {
-            self.give(&mut orders, order);
+            self.push_order(&mut orders, order);
         }
         for group in views.groups.values() {
             let order = self.order_for(group);
             if let Some(order) = &order {
-                self.note(group, order);
+                self.record_order(group, order);
             }
-            self.give(&mut orders, order);
+            self.push_order(&mut orders, order);
         }
         orders
     }
@@ -77,7 +77,7 @@ impl<'a> Board<'a> {
     /// Returns the order that ends an expired cluster-wide hold.
     fn order_for_hold(&self) -> Option<Order> {
         let is_over = self.views.cluster.hold_is_over(self.clock.wall_ms);
-        if !is_over || !self.stands(Guard::HoldEnds) {
+        if !is_over || !self.is_enabled(Guard::HoldEnds) {
             return None;
         }
         let mut draft = Draft::of(self, "cluster".into(), "placement");
@@ -85,7 +85,7 @@ impl<'a> Board<'a> {
         draft.order("the time of the hold is over".to_owned())
     }
 
-    fn give(&mut self, orders: &mut Vec<Order>, order: Option<Order>) {
+    fn push_order(&mut self, orders: &mut Vec<Order>, order: Option<Order>) {
         if let Some(order) = order {
             self.next.place += 1;
             orders.push(order);
@@ -93,10 +93,10 @@ impl<'a> Board<'a> {
     }
 
     /// Records an order for `group`, so that later decisions in this round account for it.
-    pub(super) fn note(&mut self, group: &'a Group, order: &Order) {
-        let opens = order.sets("migration_to");
+    pub(super) fn record_order(&mut self, group: &'a Group, order: &Order) {
+        let opens = order.text_written_to("migration_to");
         if let Some(to) = order.names_node().or(opens)
-            && !super::room::takes_room(group, to)
+            && !super::capacity::uses_capacity(group, to)
         {
             let load = self.loads.entry(to.to_owned()).or_default();
             load.size = load.size.plus(group.size);
@@ -116,7 +116,10 @@ impl<'a> Board<'a> {
             let (from, to) = (self.node_of(&group.name), order.names_node());
             let (from, to) = (from.map(str::to_owned), to.map(str::to_owned));
             for (node, more) in [(from, -1), (to.clone(), 1)] {
-                *self.more.entry(node.unwrap_or_default()).or_default() += more;
+                *self
+                    .count_deltas
+                    .entry(node.unwrap_or_default())
+                    .or_default() += more;
             }
             self.moved.insert(&group.name, to);
         }
@@ -131,7 +134,7 @@ impl<'a> Board<'a> {
     }
 
     /// Returns the node that has the group or is about to get it, including this round's orders.
-    pub(super) fn heads_for<'g>(&'g self, group: &'g Group) -> Option<&'g str> {
+    pub(super) fn destination_of<'g>(&'g self, group: &'g Group) -> Option<&'g str> {
         let name = group.name.as_str();
         if self.moved.contains_key(name) {
             return self.node_of(name);
@@ -155,22 +158,22 @@ impl<'a> Board<'a> {
 
     /// Returns the number of groups on `node`, excluding `group`.
     pub(super) fn others_on(&self, node: &str, group: &str) -> usize {
-        let more = self.more.get(node).copied().unwrap_or_default();
+        let more = self.count_deltas.get(node).copied().unwrap_or_default();
         let count = self.views.index.count(node).saturating_add_signed(more);
         count - usize::from(self.node_of(group) == Some(node))
     }
 
     /// Returns whether `node` has a group that must stay apart from `group`, by either group's
     /// setting.
-    pub(super) fn is_beside(&self, group: &str, node: &str) -> bool {
+    pub(super) fn violates_apart(&self, group: &str, node: &str) -> bool {
         let own = self.views.groups.get(group).into_iter();
         let own = own.flat_map(|group| group.apart.iter().map(String::as_str));
         let named = Named::Apart(group.to_owned());
-        let mut apart = own.chain(self.views.index.naming(&named));
+        let mut apart = own.chain(self.views.index.referrers(&named));
         apart.any(|other| self.node_of(other) == Some(node))
     }
 
-    pub(super) fn stands(&self, guard: Guard) -> bool {
+    pub(super) fn is_enabled(&self, guard: Guard) -> bool {
         self.guards.stands(guard)
     }
 
@@ -183,13 +186,13 @@ impl<'a> Board<'a> {
     }
 
     /// Drops old timestamps, appends the current one, and formats the list for storage.
-    pub(super) fn and_now(&self, moments: &[u64], period: Duration) -> Vec<String> {
-        let recent = moments.iter().filter(|at| self.is_recent(**at, period));
+    pub(super) fn append_now(&self, timestamps: &[u64], period: Duration) -> Vec<String> {
+        let recent = timestamps.iter().filter(|at| self.is_recent(**at, period));
         let all: Vec<String> = recent
             .chain([&self.clock.wall_ms])
             .map(u64::to_string)
             .collect();
-        all[all.len().saturating_sub(MOMENTS_MAX)..].to_vec()
+        all[all.len().saturating_sub(TIMESTAMPS_MAX)..].to_vec()
     }
 
     /// Returns whether the group's desired state is running.
@@ -198,7 +201,7 @@ impl<'a> Board<'a> {
             return false;
         }
         let wanted = group.wanted && !self.views.cluster.stopped;
-        wanted || !self.stands(Guard::StoppedStaysStopped)
+        wanted || !self.is_enabled(Guard::StoppedStaysStopped)
     }
 
     /// Returns whether the group is online under this assignment.
@@ -211,13 +214,13 @@ impl<'a> Board<'a> {
     /// Its node may still flush buffered writes. A file system's disk refuses those, unless the
     /// operator has accepted the risk with `fence=none`.
     pub(super) fn is_over(&self, assignment: &Assignment) -> bool {
-        self.seen.is_over(&assignment.node) || !self.stands(Guard::EndIsOver)
+        self.seen.is_over(&assignment.node) || !self.is_enabled(Guard::EndIsOver)
     }
 }
 
 /// Maximum number of timestamps per list. It exceeds the number of moves that a group may make per
 /// period.
-pub(super) const MOMENTS_MAX: usize = 64;
+pub(super) const TIMESTAMPS_MAX: usize = 64;
 
 /// A builder for the order that a planning round makes for one object.
 pub(super) struct Draft<'a> {

@@ -105,7 +105,7 @@ pub(crate) fn can_work(views: &Views, side: &[&Node], may_get: impl Fn(&Group) -
 impl<'a> Board<'a> {
     /// Returns why `node` cannot run the group, or `None` if it can.
     pub(super) fn obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
-        let paused = node.paused && self.stands(Guard::PausedGetsNone);
+        let paused = node.paused && self.is_enabled(Guard::PausedGetsNone);
         let paused = || paused.then_some(Obstacle::Paused);
         let why = self.lasting_obstacle(group, node).or_else(paused);
         why.or_else(|| self.disk_obstacle(group, node))
@@ -116,7 +116,7 @@ impl<'a> Board<'a> {
     fn disk_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
         let owner = &self.seen.owner;
         let elsewhere = group.is_on_quorum_disk() && node.name != *owner;
-        let elsewhere = elsewhere && self.stands(Guard::QuorumDiskStaysWithOwner);
+        let elsewhere = elsewhere && self.is_enabled(Guard::QuorumDiskStaysWithOwner);
         elsewhere.then(|| Obstacle::DiskIsWith(owner.clone()))
     }
 
@@ -124,23 +124,23 @@ impl<'a> Board<'a> {
     /// its former group.
     fn lasting_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
         let name = node.name.as_str();
-        if !self.seen.is_member(name) && self.stands(Guard::OnlyMembers) {
+        if !self.seen.is_member(name) && self.is_enabled(Guard::OnlyMembers) {
             return Some(Obstacle::Offline);
         }
         let is_lagging = self.seen.nodes.get(name).is_some_and(NodeSeen::is_lagging);
         if is_lagging && group.node() != Some(name) {
             return Some(Obstacle::Lagging);
         }
-        if (node.leaving || node.evicted) && self.stands(Guard::LeavingGetsNone) {
+        if (node.leaving || node.evicted) && self.is_enabled(Guard::LeavingGetsNone) {
             return Some(Obstacle::Leaving);
         }
-        if !allows(&group.only, name) && self.stands(Guard::OnlyPossibleNodes) {
+        if !allows(&group.only, name) && self.is_enabled(Guard::OnlyPossibleNodes) {
             return Some(Obstacle::NotAllowed);
         }
         if let Some(why) = self.copy_obstacle(group, name) {
             return Some(why);
         }
-        let handed_over = group.is_handed_over_on();
+        let handed_over = group.adoption_node();
         if let Some(on) = handed_over.filter(|on| *on != name && !self.seen.is_over(on)) {
             let why = format!("its guest is being handed over on {on}");
             return Some(Obstacle::Unable(why));
@@ -149,30 +149,30 @@ impl<'a> Board<'a> {
             let kind = self.views.types.get(&resource.kind);
             kind.is_some_and(|kind| !allows(&kind.only, name))
         });
-        if let Some(resource) = missing.filter(|_| self.stands(Guard::OnlyNodesWithItsTypes)) {
+        if let Some(resource) = missing.filter(|_| self.is_enabled(Guard::OnlyNodesWithItsTypes)) {
             return Some(Obstacle::TypeMissing(resource.kind.clone()));
         }
         let seen = self.seen.groups.get(&group.name);
         let unable = seen.and_then(|seen| seen.unable.get(name));
-        let unable = unable.filter(|_| self.stands(Guard::UnableGetsNone));
+        let unable = unable.filter(|_| self.is_enabled(Guard::UnableGetsNone));
         let unable = unable.map(|why| Obstacle::Unable(why.clone()));
         let why = self.network_obstacle(group, name).or(unable);
-        why.or_else(|| self.room_obstacle(group, node))
+        why.or_else(|| self.capacity_obstacle(group, node))
     }
 
     /// Finds a network in which the group has an address and the node is unreachable. The group's
     /// current node is left to its own health checks, so that a switch restart moves nothing.
     fn network_obstacle(&self, group: &Group, name: &str) -> Option<Obstacle> {
-        if group.node() == Some(name) || !self.stands(Guard::OnlyWhereClientsReachIt) {
+        if group.node() == Some(name) || !self.is_enabled(Guard::OnlyWhereClientsReachIt) {
             return None;
         }
         let faults = &self.seen.nodes.get(name)?.faults;
         // An explicitly configured interface may still work.
-        let names_one = |one: &&Resource| {
+        let names_interface = |one: &&Resource| {
             let mut names = ["interface", "nic"].into_iter();
             names.any(|name| one.parameters.contains_key(name))
         };
-        let resources = group.resources.values().filter(|one| !names_one(one));
+        let resources = group.resources.values().filter(|one| !names_interface(one));
         let mut networks = resources.filter_map(|one| self.views.network_of(one.address()?));
         networks.find_map(|network| {
             let why = faults.get(&network.name)?;
@@ -181,14 +181,14 @@ impl<'a> Board<'a> {
     }
 
     /// Returns the named node if it may run the group.
-    pub(super) fn able(&self, group: &Group, name: &str) -> Option<&'a Node> {
+    pub(super) fn eligible(&self, group: &Group, name: &str) -> Option<&'a Node> {
         let node = self.views.nodes.get(name)?;
         self.obstacle(group, node).is_none().then_some(node)
     }
 
     /// Like `eligible`, for the group's previous node, which may take the group back even while
     /// paused.
-    pub(super) fn able_again(&self, group: &Group, name: &str) -> Option<&'a Node> {
+    pub(super) fn eligible_for_return(&self, group: &Group, name: &str) -> Option<&'a Node> {
         let node = self.views.nodes.get(name)?;
         let why = self
             .lasting_obstacle(group, node)
@@ -201,8 +201,8 @@ impl<'a> Board<'a> {
         let able = |node: &&Node| self.obstacle(group, node).is_none();
         let mut nodes: Vec<&Node> = self.views.nodes.values().filter(able).collect();
         if nodes.is_empty() {
-            let refuges = self.refuges(group);
-            nodes.extend(refuges.filter_map(|name| self.able_again(group, name)));
+            let refuges = self.fallback_nodes(group);
+            nodes.extend(refuges.filter_map(|name| self.eligible_for_return(group, name)));
         }
         nodes.sort_by_cached_key(|node| self.rank(group, node));
         nodes
@@ -212,7 +212,7 @@ impl<'a> Board<'a> {
     pub(super) fn untried(&self, group: &Group, besides: Option<&str>) -> Option<&'a Node> {
         let tried = |node: &Node| {
             let failed = Some(node.name.as_str()) == besides || self.has_failed_on(group, node);
-            failed && self.stands(Guard::NoSecondRound)
+            failed && self.is_enabled(Guard::NoSecondRound)
         };
         self.choices(group).into_iter().find(|node| !tried(node))
     }
@@ -220,24 +220,25 @@ impl<'a> Board<'a> {
     /// Returns a sort key, where lower is better. There are no ties, because node numbers are
     /// unique.
     fn rank(&self, group: &Group, node: &Node) -> Rank {
-        let if_stands = |guard, value: usize| if self.stands(guard) { value } else { 0 };
+        let if_enabled = |guard, value: usize| if self.is_enabled(guard) { value } else { 0 };
         let name = node.name.as_str();
         let preferred = group.prefer.iter().position(|one| one == name);
         let moved_from_last = group.node().is_none() && group.last.as_deref() != Some(name);
         let (separated, cramped) = self.separation(group, node);
         Rank {
-            failed: self.has_failed_on(group, node) && self.stands(Guard::FailedThereLast),
-            quarantined: self.is_quarantined(node) && self.stands(Guard::QuarantinedLast),
+            failed: self.has_failed_on(group, node) && self.is_enabled(Guard::FailedThereLast),
+            quarantined: self.is_quarantined(node) && self.is_enabled(Guard::QuarantinedLast),
             separated,
             cramped,
-            fullness: self.fullness(group, node),
-            beside: self.is_beside(&group.name, name) && self.stands(Guard::ApartFirst),
-            preferred: if_stands(
+            fullness: self.memory_utilisation(group, node),
+            violates_apart: self.violates_apart(&group.name, name)
+                && self.is_enabled(Guard::ApartFirst),
+            preferred: if_enabled(
                 Guard::PreferredFirst,
                 preferred.unwrap_or(group.prefer.len()),
             ),
             moved_from_last,
-            groups: if_stands(Guard::FewestGroupsFirst, self.others_on(name, &group.name)),
+            groups: if_enabled(Guard::FewestGroupsFirst, self.others_on(name, &group.name)),
             distance: self.distance(group, node),
         }
     }
@@ -245,7 +246,7 @@ impl<'a> Board<'a> {
     /// Returns the distance from the current node's number to that of `node`, wrapping around.
     fn distance(&self, group: &Group, node: &Node) -> u8 {
         let present = group.node().and_then(|name| self.views.nodes.get(name));
-        let from = present.filter(|_| self.stands(Guard::NextAfterThePresent));
+        let from = present.filter(|_| self.is_enabled(Guard::NextAfterThePresent));
         let from = from.map_or(0, |node| node.number.0);
         node.number.0.wrapping_sub(from).wrapping_sub(1)
     }
@@ -255,8 +256,8 @@ impl<'a> Board<'a> {
     }
 
     pub(super) fn failures_on(&self, group: &Group, node: &str, period: Duration) -> usize {
-        let there = group.failures.iter().filter(|failure| failure.node == node);
-        there
+        let on_node = group.failures.iter().filter(|failure| failure.node == node);
+        on_node
             .filter(|failure| self.is_recent(failure.at_ms, period))
             .count()
     }
@@ -271,12 +272,12 @@ impl<'a> Board<'a> {
     }
 
     /// Returns whether the group has reached its limit of automatic moves.
-    pub(super) fn has_moved_enough(&self, group: &Group) -> bool {
+    pub(super) fn reached_move_limit(&self, group: &Group) -> bool {
         let recent = group
             .moves
             .iter()
             .filter(|at| self.is_recent(**at, MOVES_PERIOD));
-        recent.count() >= group.moves_max as usize && self.stands(Guard::MovesAreBounded)
+        recent.count() >= group.moves_max as usize && self.is_enabled(Guard::MovesAreBounded)
     }
 }
 
@@ -292,7 +293,7 @@ struct Rank {
     failed: bool,
     quarantined: bool,
     separated: usize,
-    beside: bool,
+    violates_apart: bool,
     cramped: bool,
     preferred: usize,
     moved_from_last: bool,

@@ -1,7 +1,7 @@
 //! A replicated group runs only where the record names a current copy of its data.
 
 use super::board::{Board, Draft};
-use super::group::STEADY;
+use super::group::STABLE_AFTER;
 use super::{Obstacle, Order, Wait};
 use crate::views::{Assignment, Failure, Group};
 
@@ -33,13 +33,17 @@ impl Board<'_> {
     /// Clears the failures of nodes whose copy is current again while the primary is stable. A
     /// start often fails only because of an unsuitable copy, which must not prevent a later
     /// takeover.
-    pub(super) fn forgive_copies(&self, group: &Group, present: &Assignment) -> Option<Order> {
+    pub(super) fn clear_standby_failures(
+        &self,
+        group: &Group,
+        present: &Assignment,
+    ) -> Option<Order> {
         let record = group.copies.as_ref().filter(|one| !one.marks.is_empty())?;
         let is_void = |one: &&Failure| one.node != present.node && record.names(&one.node);
         let (void, kept): (Vec<_>, Vec<_>) = group.failures.iter().partition(is_void);
         let node = &void.first()?.node;
         let seen = self.seen.groups.get(&group.name)?;
-        if seen.online != Some(present.at) || seen.online_for < STEADY {
+        if seen.online != Some(present.at) || seen.online_for < STABLE_AFTER {
             return None;
         }
         let mut draft = Draft::group(self, group, "placement");

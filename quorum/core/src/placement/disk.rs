@@ -12,15 +12,17 @@ impl Board<'_> {
     /// Returns the target of a pending hand-over.
     pub(super) fn hand_over(&self) -> Option<&str> {
         let order = self.views.cluster.hand_over.as_ref()?;
-        let valid =
-            order.since.epoch == self.next.epoch || !self.stands(Guard::HandOverEndsWithItsEpoch);
+        let valid = order.since.epoch == self.next.epoch
+            || !self.is_enabled(Guard::HandOverEndsWithItsEpoch);
         (valid && order.to != self.seen.owner).then_some(order.to.as_str())
     }
 
     /// Returns the target of a pending hand-over once no group on the disk is running.
-    pub(super) fn disk_may_go(&self) -> Option<&str> {
-        let busy = self.groups_on_it().any(|group| group.assignment.is_some());
-        let busy = busy && self.stands(Guard::HandOverWaitsForStops);
+    pub(super) fn ready_hand_over(&self) -> Option<&str> {
+        let busy = self
+            .groups_on_quorum_disk()
+            .any(|group| group.assignment.is_some());
+        let busy = busy && self.is_enabled(Guard::HandOverWaitsForStops);
         self.hand_over().filter(|_| !busy && !self.is_draining())
     }
 
@@ -36,7 +38,7 @@ impl Board<'_> {
             present.is_some_and(|one| one.released || !self.is_online(group, one))
         };
         self.views.nodes.get(owner).is_some_and(|node| node.paused)
-            && self.groups_on_it().next().is_none()
+            && self.groups_on_quorum_disk().next().is_none()
             && self.views.groups.values().any(is_in_transit)
     }
 
@@ -47,7 +49,7 @@ impl Board<'_> {
         let able = node.is_some_and(|node| !node.leaving && !node.evicted)
             && can_own(self.views, self.seen, &order.to);
         let held = self
-            .groups_on_it()
+            .groups_on_quorum_disk()
             .any(|group| group.held && group.assignment.is_some());
         if self.hand_over().is_some() && able && !held {
             // The groups on the disk stay stopped until this owner has handed it over.
@@ -67,7 +69,7 @@ impl Board<'_> {
         })
     }
 
-    fn groups_on_it(&self) -> impl Iterator<Item = &Group> {
+    fn groups_on_quorum_disk(&self) -> impl Iterator<Item = &Group> {
         self.views
             .groups
             .values()

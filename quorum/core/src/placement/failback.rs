@@ -6,7 +6,7 @@ use crate::views::{Assignment, Group, Node};
 use std::time::Duration;
 
 /// How long a node must have been a member before groups fail back to it.
-const STEADY: Duration = Duration::from_mins(5);
+const UPTIME_MIN: Duration = Duration::from_mins(5);
 /// Maximum number of attempts in six hours, at most one per hour.
 const TRIES_MAX: usize = 3;
 
@@ -14,9 +14,9 @@ impl Board<'_> {
     /// Returns the group's failback order, if one is due.
     pub(super) fn fail_back(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let open = group.may_fail_back(self.clock.weekday(), self.clock.minute)
-            || !self.stands(Guard::FailbackKeepsItsHours);
+            || !self.is_enabled(Guard::FailbackKeepsItsHours);
         let displaced =
-            group.displaced.is_some() || !self.stands(Guard::FailbackUndoesTheClusterOnly);
+            group.displaced.is_some() || !self.is_enabled(Guard::FailbackUndoesTheClusterOnly);
         // On the quorum disk a group would take the disk with it.
         if !open || !displaced || group.is_on_quorum_disk() || !self.is_online(group, present) {
             return None;
@@ -26,8 +26,11 @@ impl Board<'_> {
             .iter()
             .take_while(|name| **name != present.node);
         let home = group.displaced.iter().filter(|_| group.prefer.is_empty());
-        let mut goals = better.chain(home).filter_map(|name| self.able(group, name));
-        let goal = goals.find(|node| node.name != present.node && self.is_good_for(group, node))?;
+        let mut goals = better
+            .chain(home)
+            .filter_map(|name| self.eligible(group, name));
+        let goal =
+            goals.find(|node| node.name != present.node && self.is_failback_target(group, node))?;
         if self.leaders_node(group).is_some() {
             return None;
         }
@@ -40,13 +43,14 @@ impl Board<'_> {
         ))
     }
 
-    fn is_good_for(&self, group: &Group, node: &Node) -> bool {
+    fn is_failback_target(&self, group: &Group, node: &Node) -> bool {
         let up_for = self.seen.nodes.get(&node.name).map(|seen| seen.up_for);
-        let steady = up_for.is_some_and(|span| span >= STEADY) && !self.is_quarantined(node);
+        let steady = up_for.is_some_and(|span| span >= UPTIME_MIN) && !self.is_quarantined(node);
         let tries = self.failures_on(group, &node.name, MOVES_PERIOD);
         let just_failed = self.failures_on(group, &node.name, FAILURE_PERIOD) > 0;
-        !self.has_stayed_away(group, node)
-            && (steady || !self.stands(Guard::FailbackWaitsForASteadyNode))
-            && (tries < TRIES_MAX && !just_failed || !self.stands(Guard::FailbackTriesAreBounded))
+        !self.migration_failed_recently(group, node)
+            && (steady || !self.is_enabled(Guard::FailbackWaitsForASteadyNode))
+            && (tries < TRIES_MAX && !just_failed
+                || !self.is_enabled(Guard::FailbackTriesAreBounded))
     }
 }

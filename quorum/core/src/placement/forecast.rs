@@ -2,7 +2,7 @@
 //! orders.
 
 use super::board::Board;
-use super::supposed::{disk_fails, network_fails, node_fails};
+use super::what_if::{disk_fails, network_fails, node_fails};
 use super::{Clock, Guards, NoQuorum, Order, Seen, Votes, disk_goes_to, plan, state_of};
 use crate::database::{Database, Effect};
 use crate::migration::{Migration, Stage, Step, StepSeen, Verdict};
@@ -58,7 +58,7 @@ pub struct Fate {
 /// back.
 const ROUNDS_MAX: usize = 64;
 /// Extra rounds per guest: a migration starts, quiesces its group, copies, switches and ends.
-const ROUNDS_OF_GUEST: usize = 5;
+const ROUNDS_PER_GUEST: usize = 5;
 
 /// Predicts the result of `what`, assuming that the cluster keeps its quorum. [`Votes::forecast`]
 /// also checks that.
@@ -98,7 +98,7 @@ pub(super) fn outcome(
                 node_fails(views, &mut seen, &mut next, &node.name);
             }
             // The change itself may release groups, and the planner waits for them to stop.
-            obey(&database, &mut seen);
+            simulate_members(&database, &mut seen);
         }
         WhatIf::DiskFails => {}
     }
@@ -110,14 +110,16 @@ pub(super) fn outcome(
         .values()
         .filter_map(Group::live_guest)
         .count();
-    for _ in 0..ROUNDS_MAX + guests * ROUNDS_OF_GUEST {
+    for _ in 0..ROUNDS_MAX + guests * ROUNDS_PER_GUEST {
         next.place += 1;
         let round = plan(&database, &seen, next, clock);
         if round.is_empty() {
             let is_change = matches!(what, WhatIf::Change(_));
-            let heir = is_change.then(|| disk_goes_to(&database, &seen, next));
-            let Some(heir) = heir.flatten() else { break };
-            seen.owner = heir;
+            let successor = is_change.then(|| disk_goes_to(&database, &seen, next));
+            let Some(successor) = successor.flatten() else {
+                break;
+            };
+            seen.owner = successor;
             next.epoch = next.epoch.next();
             continue;
         }
@@ -128,7 +130,7 @@ pub(super) fn outcome(
         next.place += round.len() as u64;
         database = database.with(&effects);
         orders.extend(round);
-        obey(&database, &mut seen);
+        simulate_members(&database, &mut seen);
     }
     let after = running(&database, &seen);
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
@@ -233,7 +235,7 @@ fn verdicts(open: &Migration, arrives: bool) -> Vec<StepSeen> {
 }
 
 /// Simulates every member carrying out its assignments and reporting the result.
-fn obey(database: &Database, seen: &mut Seen) {
+fn simulate_members(database: &Database, seen: &mut Seen) {
     for group in database.views().groups.values() {
         let Some(present) = &group.assignment else {
             continue;

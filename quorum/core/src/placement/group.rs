@@ -7,21 +7,21 @@
 //!       └────────────────────────────────────────────────────────────┘
 //! ```
 
-use super::board::{Board, Draft, MOMENTS_MAX, MOVES_PERIOD};
+use super::board::{Board, Draft, MOVES_PERIOD, TIMESTAMPS_MAX};
 use super::{FailureSeen, Guard, Obstacle, Order, Wait};
 use crate::views::{Assignment, Failure, Group, Node, one_line};
 use std::time::Duration;
 
 /// How long a group must stay online before its move counts as complete. Many programs start even
 /// where they cannot run, and then exit immediately.
-pub(super) const STEADY: Duration = Duration::from_secs(5);
+pub(super) const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// Maximum delay between a failure and the node's report of a missing prerequisite.
-const LACK_SHOWS_WITHIN: Duration = Duration::from_secs(10);
+const MISSING_REPORT_DELAY: Duration = Duration::from_secs(10);
 
 /// Returns whether the failed resource has since been removed or stopped, which its node does not
 /// know yet.
-fn is_void(group: &Group, failure: &FailureSeen) -> bool {
+fn is_obsolete_failure(group: &Group, failure: &FailureSeen) -> bool {
     let failed = failure.resource.as_deref();
     let is_gone = |name| group.resources.get(name).is_none_or(|one| !one.wanted);
     failed.is_some_and(is_gone)
@@ -43,13 +43,15 @@ pub(super) enum Cause {
 impl<'a> Board<'a> {
     /// Returns the order that is due for this group, if any.
     pub(super) fn order_for(&self, group: &Group) -> Option<Order> {
-        if group.held && self.stands(Guard::HeldIsLeftAlone) {
+        if group.held && self.is_enabled(Guard::HeldIsLeftAlone) {
             return None;
         }
         match &group.assignment {
             None => self.start(group),
-            Some(present) if present.released => self.move_on(group, present),
-            Some(present) if self.seen.is_member(&present.node) => self.look_after(group, present),
+            Some(present) if present.released => self.plan_released(group, present),
+            Some(present) if self.seen.is_member(&present.node) => {
+                self.plan_running(group, present)
+            }
             Some(present) => self.fail_over(group, present),
         }
     }
@@ -58,7 +60,7 @@ impl<'a> Board<'a> {
     /// that must start first.
     pub(super) fn after_loss(&mut self, group: &'a Group) -> Option<String> {
         if let Some(order) = self.order_for(group) {
-            self.note(group, &order);
+            self.record_order(group, &order);
             return order.names_node().map(str::to_owned);
         }
         let later = matches!(self.waits(group), Some(Wait::Group(_))) && !group.held;
@@ -92,13 +94,13 @@ impl<'a> Board<'a> {
             return None;
         }
         if !self.should_run(group) {
-            return self.unname(group, present);
+            return self.unassign(group, present);
         }
         if self.waits(group).is_some() {
             return None;
         }
         let mut draft = Draft::group(self, group, "failover");
-        if self.has_moved_enough(group) {
+        if self.reached_move_limit(group) {
             if group.failed.is_some() {
                 return None;
             }
@@ -108,7 +110,7 @@ impl<'a> Board<'a> {
         }
         let back = self.home(group);
         let to = back.or_else(|| self.choices(group).first().copied())?;
-        draft.set("moves", self.and_now(&group.moves, MOVES_PERIOD));
+        draft.set("moves", self.append_now(&group.moves, MOVES_PERIOD));
         let reason = format!("{lost} was lost: {} goes to {}", group.name, to.name);
         let cause = if back.is_some() {
             Cause::Back
@@ -119,43 +121,46 @@ impl<'a> Board<'a> {
     }
 
     /// Plans for a released group, which its node is stopping or has stopped.
-    fn move_on(&self, group: &Group, present: &Assignment) -> Option<Order> {
+    fn plan_released(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let seen = self.seen.groups.get(&group.name);
-        let stopped = seen
-            .and_then(|seen| seen.stopped)
-            .is_some_and(|at| at == present.at || !self.stands(Guard::ReportNamesTheAssignment));
+        let stopped = seen.and_then(|seen| seen.stopped).is_some_and(|at| {
+            at == present.at || !self.is_enabled(Guard::ReportNamesTheAssignment)
+        });
         let answered = stopped
             || group.freed == Some(present.at) && self.seen.is_stuck(&group.name, &present.node)
             || self.is_over(present)
-            || !self.stands(Guard::ReleaseIsAnswered);
+            || !self.is_enabled(Guard::ReleaseIsAnswered);
         if !answered {
             return None;
         }
         let disk_moves = group.is_on_quorum_disk() && self.hand_over().is_some();
         let is_barred = self.waits_for_foreign_guest(group).is_some();
         if !self.should_run(group) || disk_moves || is_barred {
-            return self.unname(group, present);
+            return self.unassign(group, present);
         }
         if self.waits(group).is_some() {
             return None;
         }
         let from = present.node.as_str();
-        let sent = group.target.as_deref().and_then(|to| self.able(group, to));
+        let sent = group
+            .target
+            .as_deref()
+            .and_then(|to| self.eligible(group, to));
         let home = self.home(group);
         // A group that was sent to a target, or failed there, prefers its previous node. A group
         // that must leave its node returns there only as a last resort.
-        let homesick = group.target.is_some() || group.back.as_deref() != Some(from);
+        let prefers_home = group.target.is_some() || group.back.as_deref() != Some(from);
         let best = || self.choices(group).first().copied();
         let (to, cause) = if let Some(to) = sent {
             (to, Cause::Sent)
-        } else if let Some(home) = home.filter(|_| homesick) {
+        } else if let Some(home) = home.filter(|_| prefers_home) {
             (home, Cause::Back)
         } else if let Some(to) = best() {
             (to, Cause::Chosen)
         } else if let Some(home) = home {
             (home, Cause::Back)
         } else {
-            return self.unname(group, present);
+            return self.unassign(group, present);
         };
         let draft = Draft::group(self, group, "placement");
         let reason = match cause {
@@ -171,15 +176,15 @@ impl<'a> Board<'a> {
     /// Returns the group's node before a planned move, if the group can return there.
     fn home(&self, group: &Group) -> Option<&Node> {
         let home = group.back.as_deref();
-        let home = home.filter(|_| self.stands(Guard::PlannedMoveGoesBack));
-        home.and_then(|home| self.able_again(group, home))
+        let home = home.filter(|_| self.is_enabled(Guard::PlannedMoveGoesBack));
+        home.and_then(|home| self.eligible_for_return(group, home))
     }
 
     /// Plans for a group that is running or starting on a member.
-    fn look_after(&self, group: &Group, present: &Assignment) -> Option<Order> {
+    fn plan_running(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let (name, from) = (&group.name, present.node.as_str());
         if !self.should_run(group) {
-            let first = self.stops_later(group);
+            let first = self.stop_blocker(group);
             let reason = format!("{name} stops on {from}");
             return first
                 .is_none()
@@ -194,8 +199,9 @@ impl<'a> Board<'a> {
         }
         let seen = self.seen.groups.get(name);
         let failure = seen.and_then(|seen| seen.failed.as_ref());
-        let counts =
-            |failure: &&FailureSeen| failure.assignment == present.at && !is_void(group, failure);
+        let counts = |failure: &&FailureSeen| {
+            failure.assignment == present.at && !is_obsolete_failure(group, failure)
+        };
         if let Some(failure) = failure.filter(counts) {
             return self.after_failure(group, present, &failure.why);
         }
@@ -206,7 +212,7 @@ impl<'a> Board<'a> {
         let elsewhere = || self.untried(group, Some(from));
         let disk_moves = group.is_on_quorum_disk()
             && (from != self.seen.owner || self.hand_over().is_some())
-            && self.stands(Guard::GroupsFollowTheQuorumDisk);
+            && self.is_enabled(Guard::GroupsFollowTheQuorumDisk);
         let why = if disk_moves {
             "the quorum disk goes to another node".to_owned()
         } else if node.leaving {
@@ -214,25 +220,25 @@ impl<'a> Board<'a> {
         } else if node.evicted {
             format!("{from} was evicted")
         } else if let Some(why) = self.obstacle(group, node)
-            && !(why == Obstacle::Paused && node.keeps && self.stands(Guard::PauseMayKeep))
-            && (elsewhere().is_some() || !self.stands(Guard::PauseStopsNothing))
+            && !(why == Obstacle::Paused && node.keeps && self.is_enabled(Guard::PauseMayKeep))
+            && (elsewhere().is_some() || !self.is_enabled(Guard::PauseStopsNothing))
         {
             format!("{from} {why}")
         } else {
             return self
-                .try_again(group, present)
-                .or_else(|| self.arrive(group, present))
-                .or_else(|| self.forgive_copies(group, present))
+                .clear_fixed_failures(group, present)
+                .or_else(|| self.complete_move(group, present))
+                .or_else(|| self.clear_standby_failures(group, present))
                 .or_else(|| self.follow(group, present))
                 .or_else(|| self.fail_back(group, present));
         };
         if group.live_guest().is_some() && !node.evicted {
-            if let Some(to) = self.live_choice(group) {
-                return self.open(group, present, &to.name);
+            if let Some(to) = self.migration_target(group) {
+                return self.start_migration(group, present, &to.name);
             }
             // A guest is stopped only if its node is leaving.
             if !node.leaving {
-                return self.arrive(group, present);
+                return self.complete_move(group, present);
             }
         }
         self.release(group, "placement", format!("{why}: {name} is released"))
@@ -246,27 +252,27 @@ impl<'a> Board<'a> {
         // A missing link or disk does not count against the group, which starts again once it is
         // back.
         let lacks = seen.is_some_and(|seen| seen.unable.contains_key(on));
-        let lacks = lacks && self.stands(Guard::WhatIsMissingIsNoFailure);
+        let lacks = lacks && self.is_enabled(Guard::WhatIsMissingIsNoFailure);
         let why = one_line(&format!("{why}, on {on}"));
         let known = group.failed.is_some();
         if !known && !lacks {
-            draft.set("failures", self.failures_and(group, on));
+            draft.set("failures", self.failures_with(group, on));
         }
         let planned = group.back.as_deref().filter(|home| *home != on && !known);
         if let Some(home) = planned {
             let reason = format!("{why}: {name} goes back");
-            return self.let_go(draft, group, home, reason);
+            return self.release_failed(draft, group, home, reason);
         }
         let besides = (!known).then_some(on);
-        let may_move = lacks || !self.has_moved_enough(group);
+        let may_move = lacks || !self.reached_move_limit(group);
         let next = self.untried(group, besides).filter(|_| may_move);
         if let Some(next) = next {
             if !lacks {
-                draft.set("moves", self.and_now(&group.moves, MOVES_PERIOD));
+                draft.set("moves", self.append_now(&group.moves, MOVES_PERIOD));
             }
             draft.clear(&["failed"]);
             let reason = format!("{why}: {name} tries {}", next.name);
-            return self.let_go(draft, group, &next.name, reason);
+            return self.release_failed(draft, group, &next.name, reason);
         }
         let comes_back = || one_line(&format!("{why}; it starts again when that is back"));
         if known {
@@ -275,28 +281,28 @@ impl<'a> Board<'a> {
             draft.set("failed", comes_back().as_str());
             return draft.order(format!("{on} lacks what {name} needs: {}", comes_back()));
         }
-        let told = if lacks {
+        let message = if lacks {
             comes_back()
-        } else if self.has_moved_enough(group) {
+        } else if self.reached_move_limit(group) {
             self.too_many_moves(group, &why)
         } else {
             why
         };
-        draft.set("failed", told.as_str());
+        draft.set("failed", message.as_str());
         let outcome = if lacks { "waits" } else { "has failed" };
-        draft.order(format!("{name} {outcome}: {told}"))
+        draft.order(format!("{name} {outcome}: {message}"))
     }
 
     /// Releases a failed group. Parts of it may still be running, so its node must stop them and
     /// report that before the group is reassigned.
-    fn let_go(
+    fn release_failed(
         &self,
         mut draft: Draft<'_>,
         group: &Group,
         next: &str,
         reason: String,
     ) -> Option<Order> {
-        if !self.stands(Guard::FailureIsReleased) {
+        if !self.is_enabled(Guard::FailureIsReleased) {
             return self.assign(draft, group, next, Cause::Chosen, reason);
         }
         draft.set("released", true);
@@ -305,7 +311,7 @@ impl<'a> Board<'a> {
 
     /// Clears the failures of a group that was fixed, once its node has applied the fix. Until then
     /// the node may still report the old failure.
-    fn try_again(&self, group: &Group, present: &Assignment) -> Option<Order> {
+    fn clear_fixed_failures(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let seen = self.seen.groups.get(&group.name)?;
         let runs = [seen.pending, seen.online].contains(&Some(present.at));
         if !group.mended || !runs {
@@ -317,17 +323,18 @@ impl<'a> Board<'a> {
     }
 
     /// Clears a move's state once the group is stable on its new node. Until then it can move back.
-    fn arrive(&self, group: &Group, present: &Assignment) -> Option<Order> {
+    fn complete_move(&self, group: &Group, present: &Assignment) -> Option<Order> {
         // Fast path: in a large cluster, almost no group has a move to complete.
-        let leaves = group.failed.is_some() || group.back.is_some() || group.displaced.is_some();
-        if !leaves || !self.is_online(group, present) {
+        let has_move_state =
+            group.failed.is_some() || group.back.is_some() || group.displaced.is_some();
+        if !has_move_state || !self.is_online(group, present) {
             return None;
         }
         let mut draft = Draft::group(self, group, "placement");
         draft.clear(&["failed"]);
         let node = present.node.as_str();
         let seen = self.seen.groups.get(&group.name);
-        if seen.is_some_and(|seen| seen.online_for >= STEADY) {
+        if seen.is_some_and(|seen| seen.online_for >= STABLE_AFTER) {
             draft.clear(&["back"]);
             let home = group.displaced.as_deref() == Some(node);
             if home || group.prefer.first().is_some_and(|best| best == node) {
@@ -353,7 +360,7 @@ impl<'a> Board<'a> {
     }
 
     /// Removes the group's assignment.
-    fn unname(&self, group: &Group, present: &Assignment) -> Option<Order> {
+    fn unassign(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let mut draft = Draft::group(self, group, "placement");
         draft.set("last", present.node.as_str());
         draft.clear(&["node", "assigned", "released", "target", "back", "freed"]);
@@ -369,14 +376,20 @@ impl<'a> Board<'a> {
         cause: Cause,
         reason: String,
     ) -> Option<Order> {
-        self.name_node(&mut draft, group, to, cause);
+        self.write_assignment(&mut draft, group, to, cause);
         draft.clear(Group::MIGRATION);
         draft.clear(&["continues", "continues_in"]);
         draft.order(reason)
     }
 
     /// Writes the new assignment.
-    pub(super) fn name_node(&self, draft: &mut Draft<'_>, group: &Group, to: &str, cause: Cause) {
+    pub(super) fn write_assignment(
+        &self,
+        draft: &mut Draft<'_>,
+        group: &Group,
+        to: &str,
+        cause: Cause,
+    ) {
         draft.set("node", to);
         draft.set("assigned", self.next.to_string());
         draft.clear(&["released", "target", "last", "freed", "failed", "mended"]);
@@ -403,7 +416,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    fn failures_and(&self, group: &Group, node: &str) -> Vec<String> {
+    fn failures_with(&self, group: &Group, node: &str) -> Vec<String> {
         let recent = |failure: &&Failure| self.is_recent(failure.at_ms, MOVES_PERIOD);
         let now = Failure {
             at_ms: self.clock.wall_ms,
@@ -411,14 +424,15 @@ impl<'a> Board<'a> {
         };
         let all = group.failures.iter().filter(recent).chain([&now]);
         let all: Vec<String> = all.map(ToString::to_string).collect();
-        all[all.len().saturating_sub(MOMENTS_MAX)..].to_vec()
+        all[all.len().saturating_sub(TIMESTAMPS_MAX)..].to_vec()
     }
 
     /// Returns the failures without the last one, if that was just recorded for `node`.
     fn failures_without(&self, group: &Group, node: &str) -> Option<Vec<String>> {
         let (last, others) = group.failures.split_last()?;
-        let is_it = last.node == node && self.is_recent(last.at_ms, LACK_SHOWS_WITHIN);
-        is_it.then(|| others.iter().map(ToString::to_string).collect())
+        let is_just_recorded =
+            last.node == node && self.is_recent(last.at_ms, MISSING_REPORT_DELAY);
+        is_just_recorded.then(|| others.iter().map(ToString::to_string).collect())
     }
 
     fn too_many_moves(&self, group: &Group, why: &str) -> String {

@@ -1,18 +1,18 @@
 //! The records of a live migration: see [`crate::migration`] for its stages.
 
 use super::Order;
-use super::board::{Board, Draft, MOMENTS_MAX};
+use super::board::{Board, Draft, TIMESTAMPS_MAX};
 use super::group::Cause;
 use crate::migration::{Migration, Stage, Step, StepSeen, Verdict};
 use crate::views::{Assignment, Failure, Group, Node, one_line};
 use std::time::Duration;
 
 /// A node takes part in at most this many migrations at a time, because they share its network.
-const AT_ONCE: usize = 2;
+const MIGRATIONS_PER_NODE_MAX: usize = 2;
 /// Timeout for the checks, after which the migration is abandoned.
-const CHECKS_MAX: Duration = Duration::from_mins(2);
+const CHECKS_TIMEOUT: Duration = Duration::from_mins(2);
 /// How long the cluster avoids a target after a failed migration. An operator may still choose it.
-const AVOIDED_FOR: Duration = Duration::from_mins(10);
+const FAILED_TARGET_BACKOFF: Duration = Duration::from_mins(10);
 
 impl Draft<'_> {
     /// Moves the group to node `to`: by live migration if its guest supports that, and otherwise by
@@ -31,24 +31,30 @@ impl Draft<'_> {
 
 impl<'a> Board<'a> {
     /// Returns whether a migration of `group` to `node` has failed recently.
-    pub(super) fn has_stayed_away(&self, group: &Group, node: &Node) -> bool {
+    pub(super) fn migration_failed_recently(&self, group: &Group, node: &Node) -> bool {
         let mut there = group.stayed.iter().filter(|one| one.node == node.name);
-        there.any(|one| self.is_recent(one.at_ms, AVOIDED_FOR))
+        there.any(|one| self.is_recent(one.at_ms, FAILED_TARGET_BACKOFF))
     }
 
     /// Returns the best migration target for the group's guest.
-    pub(super) fn live_choice(&self, group: &Group) -> Option<&'a Node> {
+    pub(super) fn migration_target(&self, group: &Group) -> Option<&'a Node> {
         group.live_guest()?;
         self.choices(group).into_iter().find(|node| {
-            let is_bad = self.has_failed_on(group, node) || self.has_stayed_away(group, node);
+            let is_bad =
+                self.has_failed_on(group, node) || self.migration_failed_recently(group, node);
             group.node() != Some(&node.name) && !is_bad
         })
     }
 
     /// Starts a migration once the guest is online and both nodes are below their migration limit.
-    pub(super) fn open(&self, group: &Group, present: &Assignment, to: &str) -> Option<Order> {
+    pub(super) fn start_migration(
+        &self,
+        group: &Group,
+        present: &Assignment,
+        to: &str,
+    ) -> Option<Order> {
         let (name, from) = (&group.name, present.node.as_str());
-        let is_busy = |node: &str| self.load(node).migrations >= AT_ONCE;
+        let is_busy = |node: &str| self.load(node).migrations >= MIGRATIONS_PER_NODE_MAX;
         if group.migration.is_some() || !self.is_online(group, present) {
             return None;
         }
@@ -72,8 +78,10 @@ impl<'a> Board<'a> {
             return self.release(group, "placement", reason);
         }
         match self.target_obstacle(group, to) {
-            Some(why) if group.migration.is_none() => self.stay(group, present, to, &why),
-            Some(_) | None => self.open(group, present, to),
+            Some(why) if group.migration.is_none() => {
+                self.abandon_migration(group, present, to, &why)
+            }
+            Some(_) | None => self.start_migration(group, present, to),
         }
     }
 
@@ -100,11 +108,11 @@ impl<'a> Board<'a> {
         let to = migration.to.as_str();
         match migration.stage {
             Stage::Check | Stage::Quiet => self.prepare(group, present, migration),
-            Stage::Copy | Stage::Cancel => self.decide(group, present, migration),
+            Stage::Copy | Stage::Cancel => self.resolve_migration(group, present, migration),
             Stage::Resume => {
                 self.verdict(group, migration, Step::Resume)?;
                 let why = group.stayed_why.as_deref().unwrap_or("the copy failed");
-                self.stay(group, present, to, why)
+                self.abandon_migration(group, present, to, why)
             }
             Stage::Switched => {
                 let failed = self.seen.groups.get(&group.name)?.failed.as_ref();
@@ -126,21 +134,26 @@ impl<'a> Board<'a> {
         // A new owner may not have received a heartbeat from a healthy target yet.
         let is_known = self.seen.is_member(to) || self.seen.is_over(to);
         if let Some(why) = self.target_obstacle(group, to).filter(|_| is_known) {
-            return self.stay(group, present, to, &why);
+            return self.abandon_migration(group, present, to, &why);
         }
         let source = self.verdict(group, migration, migration.stage.steps()[0]);
         let target = self.verdict(group, migration, Step::Receive);
         for (node, seen) in [(to, target), (&present.node, source)] {
             if let Some(Verdict::Refused(why)) = seen.map(|seen| &seen.verdict) {
-                return self.stay(group, present, to, &format!("{why} (checked on {node})"));
+                return self.abandon_migration(
+                    group,
+                    present,
+                    to,
+                    &format!("{why} (checked on {node})"),
+                );
             }
         }
         let is_checking = migration.stage == Stage::Check;
         let is_ready = |seen: &&StepSeen| seen.verdict == Verdict::Ready;
         let Some((source, _)) = source.filter(is_ready).zip(target.filter(is_ready)) else {
-            let is_late = is_checking && !self.is_recent(migration.at_ms, CHECKS_MAX);
+            let is_late = is_checking && !self.is_recent(migration.at_ms, CHECKS_TIMEOUT);
             let why = "the checks before the move did not finish";
-            return is_late.then(|| self.stay(group, present, to, why))?;
+            return is_late.then(|| self.abandon_migration(group, present, to, why))?;
         };
         let has_others = group.resources.values().filter(|one| one.wanted).count() > 1;
         let (stage, reason) = if source.is_alone && !(is_checking && has_others) {
@@ -156,7 +169,12 @@ impl<'a> Board<'a> {
 
     /// Plans the stages in which the source may have started sending. If the target is lost, the
     /// source is only asked to abort, because the guest may have left already.
-    fn decide(&self, group: &Group, present: &Assignment, migration: &Migration) -> Option<Order> {
+    fn resolve_migration(
+        &self,
+        group: &Group,
+        present: &Assignment,
+        migration: &Migration,
+    ) -> Option<Order> {
         let (name, from, to) = (&group.name, &present.node, migration.to.as_str());
         let mut draft = Draft::group(self, group, "migration");
         let Some(seen) = self.verdict(group, migration, Step::Send) else {
@@ -174,8 +192,12 @@ impl<'a> Board<'a> {
                 draft.set("stayed_why", one_line(why).as_str());
                 draft.order(format!("{name} stays on {from}, and is resumed there"))
             }
-            Verdict::Runs(why) | Verdict::Refused(why) => self.stay(group, present, to, why),
-            Verdict::Lost => self.stay(group, present, to, "the guest ended during the migration"),
+            Verdict::Runs(why) | Verdict::Refused(why) => {
+                self.abandon_migration(group, present, to, why)
+            }
+            Verdict::Lost => {
+                self.abandon_migration(group, present, to, "the guest ended during the migration")
+            }
             Verdict::Ready => None,
         }
     }
@@ -189,7 +211,7 @@ impl<'a> Board<'a> {
             Cause::Chosen
         };
         let mut draft = Draft::group(self, group, "migration");
-        self.name_node(&mut draft, group, to, cause);
+        self.write_assignment(&mut draft, group, to, cause);
         draft.set("back", from);
         draft.set("migration_of", self.next.to_string());
         draft.set("migration_stage", Stage::Switched.word());
@@ -199,15 +221,21 @@ impl<'a> Board<'a> {
         draft.order(format!("{name} has left {from}, and continues on {to}"))
     }
 
-    fn stay(&self, group: &Group, present: &Assignment, to: &str, why: &str) -> Option<Order> {
+    fn abandon_migration(
+        &self,
+        group: &Group,
+        present: &Assignment,
+        to: &str,
+        why: &str,
+    ) -> Option<Order> {
         let why = one_line(why);
         let now = Failure {
             at_ms: self.clock.wall_ms,
             node: to.to_owned(),
         };
         let others = group.stayed.iter().filter(|one| one.node != to);
-        let others = others.filter(|one| self.is_recent(one.at_ms, AVOIDED_FOR));
-        let all = others.take(MOMENTS_MAX).chain([&now]);
+        let others = others.filter(|one| self.is_recent(one.at_ms, FAILED_TARGET_BACKOFF));
+        let all = others.take(TIMESTAMPS_MAX).chain([&now]);
         let mut draft = Draft::group(self, group, "migration");
         draft.clear(Group::MIGRATION);
         draft.clear(&["target"]);
@@ -217,10 +245,11 @@ impl<'a> Board<'a> {
     }
 
     /// Returns whether the group's guest is migrating or waiting to migrate.
-    pub(super) fn is_to_migrate(&self, group: &Group) -> bool {
+    pub(super) fn has_pending_migration(&self, group: &Group) -> bool {
         let node = group.node().and_then(|node| self.views.nodes.get(node));
         let is_drained = node.is_some_and(|node| node.leaving || node.paused && !node.keeps);
-        let is_sent = group.target.is_some() || is_drained && self.live_choice(group).is_some();
+        let is_sent =
+            group.target.is_some() || is_drained && self.migration_target(group).is_some();
         group.copy_on().is_some() || is_sent && !group.held && group.failed.is_none()
     }
 }

@@ -19,8 +19,11 @@
 
 mod board;
 mod candidates;
+mod capacity;
+mod colocation;
 mod copies;
 mod disk;
+mod explain;
 mod failback;
 mod forecast;
 mod gaps;
@@ -28,25 +31,22 @@ mod group;
 mod guards;
 mod migrating;
 mod nodes;
-mod room;
-mod seen;
+mod observed;
 mod split;
-mod standing;
-mod supposed;
-mod together;
 mod votes;
 mod waits;
+mod what_if;
 
 pub use candidates::{Obstacle, avoided};
 pub(crate) use candidates::{can_work, may_run};
+pub use capacity::{capacity, taken};
+pub use explain::{Standing, State, Wait, leaves, standing, state_of};
 pub use forecast::{Fate, Forecast, WhatIf, forecast, if_its_node_fails};
 pub use gaps::Gap;
 pub(crate) use gaps::can_own;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
-pub use room::{capacity, taken};
-pub use seen::{Clock, FailureSeen, GroupSeen, NodeSeen, Seen, needed_for};
-pub use standing::{Standing, State, Wait, leaves, standing, state_of};
+pub use observed::{Clock, FailureSeen, GroupSeen, NodeSeen, Seen, needed_for};
 pub use votes::{NoQuorum, Votes};
 pub(crate) use waits::waiting_for_order;
 
@@ -70,7 +70,7 @@ pub struct Order {
 
 impl Order {
     /// Returns the text that the order writes to `field` of its object.
-    fn sets(&self, field: &str) -> Option<&str> {
+    fn text_written_to(&self, field: &str) -> Option<&str> {
         self.effects.iter().find_map(|effect| match effect {
             Effect::Set(key, value) if key.below(self.about.as_str()) == Some(field) => {
                 value.text()
@@ -82,7 +82,7 @@ impl Order {
     /// Returns the node to which this order assigns a group.
     #[must_use]
     pub fn names_node(&self) -> Option<&str> {
-        self.sets("node")
+        self.text_written_to("node")
     }
 }
 
@@ -130,5 +130,5 @@ pub fn disk_goes_to_with(
     next: Position,
 ) -> Option<String> {
     let board = Board::new(database, seen, next, Clock::default(), guards);
-    board.disk_may_go().map(str::to_owned)
+    board.ready_hand_over().map(str::to_owned)
 }

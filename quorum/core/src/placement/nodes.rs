@@ -16,20 +16,20 @@ impl Board<'_> {
         let seen = self.seen.nodes.get(name)?;
         let mut draft = Draft::of(self, format!("nodes/{name}"), "membership");
         if node.evicted {
-            let named = self
+            let has_groups = self
                 .views
                 .groups
                 .values()
                 .any(|group| group.node() == Some(name));
-            if named || !self.seen.is_over(name) {
+            if has_groups || !self.seen.is_over(name) {
                 return None;
             }
             draft.clear_all();
             return draft.order(format!("{name} was evicted, and its last lease is over"));
         }
         match (seen.life, node.life) {
-            (Some(heard), known) if known != Some(heard) => {
-                draft.set("life", format!("{:016x}", heard.0));
+            (Some(observed), known) if known != Some(observed) => {
+                draft.set("life", format!("{:016x}", observed.0));
                 draft.clear(&["leaving"]);
                 if known.is_some() {
                     return draft.order(format!("the service of {name} has started again"));
@@ -44,7 +44,7 @@ impl Board<'_> {
                 // During a cluster-wide hold, such as for work on a switch, a loss does not count
                 // against the node.
                 if self.views.cluster.held_until_ms.is_none() {
-                    draft.set("losses", self.and_now(&node.losses, LOSSES_PERIOD));
+                    draft.set("losses", self.append_now(&node.losses, LOSSES_PERIOD));
                 }
                 draft.order(format!("{name} was lost"))
             }

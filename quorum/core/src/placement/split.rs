@@ -3,7 +3,7 @@
 //! This models the rules in `node/yielding.rs`. The simulator compares the two.
 
 use super::candidates::{can_work, may_run};
-use super::seen::Seen;
+use super::observed::Seen;
 use crate::database::Database;
 use crate::level::Level;
 use crate::views::{Group, Network, Node, Purpose};
@@ -20,14 +20,19 @@ pub(super) struct Split<'a> {
 impl<'a> Split<'a> {
     /// Returns the candidates for owner after the failure. The first one that reaches enough quorum
     /// disks wins.
-    pub(super) fn owners(&self) -> Vec<&'a Node> {
+    pub(super) fn owner_candidates(&self) -> Vec<&'a Node> {
         let Some(owner) = self.database.views().nodes.get(&self.seen.owner) else {
             return Vec::new();
         };
-        let (near, far): (Vec<_>, Vec<_>) = self.members().partition(|one| self.talk(owner, one));
+        let (near, far): (Vec<_>, Vec<_>) = self
+            .members()
+            .partition(|one| self.are_connected(owner, one));
         let (mut better, mut others): (Vec<&Node>, Vec<&Node>) = far.iter().partition(|one| {
-            let side = far.iter().copied().filter(|other| self.talk(one, other));
-            self.gives_way(owner, &near, one, &side.collect::<Vec<_>>())
+            let side = far
+                .iter()
+                .copied()
+                .filter(|other| self.are_connected(one, other));
+            self.owner_yields(owner, &near, one, &side.collect::<Vec<_>>())
         });
         // Nodes contend in the order of their numbers.
         better.sort_by_key(|node| node.number.0);
@@ -38,19 +43,19 @@ impl<'a> Split<'a> {
     /// Returns the members that `owner` would not reach.
     pub(super) fn lost_by(&self, owner: &Node) -> Vec<&'a Node> {
         self.members()
-            .filter(|one| !self.talk(owner, one))
+            .filter(|one| !self.are_connected(owner, one))
             .collect()
     }
 
     /// Returns whether `node` would still reach a machine that is not a node, such as a witness.
     pub(super) fn reaches(&self, node: &Node, machine: &[IpAddr]) -> bool {
         let is_elsewhere = |address: &IpAddr| !self.network.prefix.has(*address);
-        !self.is_hit(node) || self.has_link(node) && machine.iter().any(is_elsewhere)
+        !self.is_affected(node) || self.has_link(node) && machine.iter().any(is_elsewhere)
     }
 
     /// Returns whether the two nodes would still reach each other.
-    pub(super) fn talk(&self, one: &Node, other: &Node) -> bool {
-        if one.name == other.name || !self.is_hit(one) && !self.is_hit(other) {
+    pub(super) fn are_connected(&self, one: &Node, other: &Node) -> bool {
+        if one.name == other.name || !self.is_affected(one) && !self.is_affected(other) {
             return true;
         }
         // Unnamed networks may be the same network.
@@ -64,7 +69,7 @@ impl<'a> Split<'a> {
         nodes.filter(|node| self.seen.is_member(&node.name))
     }
 
-    fn gives_way(&self, owner: &Node, near: &[&Node], challenger: &Node, far: &[&Node]) -> bool {
+    fn owner_yields(&self, owner: &Node, near: &[&Node], challenger: &Node, far: &[&Node]) -> bool {
         if !self.has_link(challenger) {
             return false;
         }
@@ -88,7 +93,7 @@ impl<'a> Split<'a> {
     }
 
     /// Returns whether the node loses one of its own addresses.
-    fn is_hit(&self, node: &Node) -> bool {
+    fn is_affected(&self, node: &Node) -> bool {
         self.only.is_none_or(|only| only == node.name)
             && addresses(node).any(|address| self.network.prefix.has(address))
     }
@@ -98,7 +103,7 @@ impl<'a> Split<'a> {
         network.is_none_or(|network| {
             let seen = self.seen.nodes.get(&node.name);
             let has_failed = seen.is_some_and(|seen| seen.faults.contains_key(&network.name));
-            let fails = network.name == self.network.name && self.is_hit(node);
+            let fails = network.name == self.network.name && self.is_affected(node);
             !has_failed && !fails
         })
     }

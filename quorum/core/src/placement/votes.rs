@@ -114,7 +114,7 @@ impl Votes {
     /// Returns `Some` if the quorum is already lost.
     #[must_use]
     pub fn now(&self) -> Option<NoQuorum> {
-        self.lack(|_| true)
+        self.missing_quorum(|_| true)
     }
 
     /// Returns `Some` if a failure of `machine` would lose the quorum. One of the other members
@@ -126,14 +126,15 @@ impl Votes {
                 .get(wwid)
                 .is_none_or(|host| host.machine != machine)
         };
-        self.lack(survives).or_else(|| {
+        self.missing_quorum(survives).or_else(|| {
             let survivors = self.members.iter().filter(|(name, _)| *name != machine);
             let lacks = survivors.map(|(name, node)| {
-                let lack = self.lack(|wwid| survives(wwid) && node.reaches_disk(wwid))?;
+                let no_quorum =
+                    self.missing_quorum(|wwid| survives(wwid) && node.reaches_disk(wwid))?;
                 let unreached_by = Some(name.clone());
                 Some(NoQuorum {
                     unreached_by,
-                    ..lack
+                    ..no_quorum
                 })
             });
             lacks.collect::<Option<Vec<_>>>()?.into_iter().next()
@@ -141,7 +142,7 @@ impl Votes {
     }
 
     /// Returns `Some` if the responding disks for which `counts` is true do not form a majority.
-    fn lack(&self, counts: impl Fn(&str) -> bool) -> Option<NoQuorum> {
+    fn missing_quorum(&self, counts: impl Fn(&str) -> bool) -> Option<NoQuorum> {
         let responds = |wwid: &str| self.responds(wwid) && counts(wwid);
         if self.set.present.is_empty() || self.set.decides(responds) {
             return None;
@@ -164,14 +165,14 @@ impl Votes {
     }
 
     /// Returns `Some` if `owner` would have no quorum after the network failure.
-    pub(super) fn after(&self, split: &Split<'_>, owner: &Node) -> Option<NoQuorum> {
+    pub(super) fn missing_quorum_after(&self, split: &Split<'_>, owner: &Node) -> Option<NoQuorum> {
         let nodes = &split.database.views().nodes;
         let reaches = |host: &Host| match nodes.get(&host.machine) {
-            Some(node) => split.talk(owner, node),
+            Some(node) => split.are_connected(owner, node),
             None => split.reaches(owner, &host.addresses),
         };
         let reported = self.members.get(&owner.name);
-        self.lack(|wwid| {
+        self.missing_quorum(|wwid| {
             self.hosts.get(wwid).is_none_or(reaches)
                 && reported.is_none_or(|node| node.reaches_disk(wwid))
         })
@@ -187,11 +188,11 @@ impl Votes {
         clock: Clock,
         what: &WhatIf,
     ) -> Forecast {
-        let lack = match outcome(self, database, seen, clock, what) {
+        let no_quorum = match outcome(self, database, seen, clock, what) {
             Ok(forecast) => return forecast,
-            Err(lack) => lack,
+            Err(no_quorum) => no_quorum,
         };
-        let cure = if lack.voters == 1 && !self.hosts.is_empty() {
+        let advice = if no_quorum.voters == 1 && !self.hosts.is_empty() {
             "; a witness would prevent that (qctl witness --help)"
         } else {
             ""
@@ -203,7 +204,9 @@ impl Votes {
                 group,
                 from: Some(node),
                 to: None,
-                why: Some(format!("would be down, because there is {lack}{cure}")),
+                why: Some(format!(
+                    "would be down, because there is {no_quorum}{advice}"
+                )),
             });
         Forecast {
             orders: Vec::new(),
@@ -247,7 +250,10 @@ mod tests {
         );
         let cut_off = votes(&[("b", &["x", "y"]), ("c", &["y", "z"])]);
         assert_eq!(
-            cut_off.without("a").map(|lack| lack.to_string()).as_deref(),
+            cut_off
+                .without("a")
+                .map(|no_quorum| no_quorum.to_string())
+                .as_deref(),
             Some("no quorum for b, which would not reach x and y")
         );
         assert_eq!((cut_off.without("b"), cut_off.now()), (None, None));

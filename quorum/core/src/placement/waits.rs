@@ -34,8 +34,8 @@ impl Board<'_> {
             return Some(Wait::QuorumDisk(to.to_owned()));
         }
         if let Some(node) = self
-            .expected(group)
-            .filter(|_| self.stands(Guard::ColdStartWaits))
+            .awaited_node(group)
+            .filter(|_| self.is_enabled(Guard::ColdStartWaits))
         {
             return Some(Wait::Node(node.to_owned()));
         }
@@ -51,8 +51,8 @@ impl Board<'_> {
 
     /// Returns the first group in the `after` list that is expected to come online.
     pub(super) fn waits_for_group(&self, group: &Group) -> Option<Wait> {
-        let first = group.after.iter().find(|name| self.is_on_its_way(name));
-        let first = first.filter(|_| self.stands(Guard::StartsAfter));
+        let first = group.after.iter().find(|name| self.is_coming_online(name));
+        let first = first.filter(|_| self.is_enabled(Guard::StartsAfter));
         first.map(|name| Wait::Group(name.clone()))
     }
 
@@ -60,7 +60,7 @@ impl Board<'_> {
     ///
     /// The node on which the group last ran is not a preference. If that node is back, the group
     /// starts there again. Otherwise the group does not wait for it.
-    fn expected<'g>(&self, group: &'g Group) -> Option<&'g str> {
+    fn awaited_node<'g>(&self, group: &'g Group) -> Option<&'g str> {
         let last = group.node().or(group.last.as_deref());
         if last.is_some_and(|last| self.seen.is_member(last)) {
             return None;
@@ -72,13 +72,13 @@ impl Board<'_> {
         let seen = self.seen.nodes.get(name);
         let returns = node.leaving && seen.is_some_and(|seen| seen.life != node.life);
         let is_there = self.seen.is_member(name) && !returns;
-        let comes = !(node.paused || node.evicted || is_there);
-        (self.seen.cold && comes).then_some(name.as_str())
+        let is_expected = !(node.paused || node.evicted || is_there);
+        (self.seen.cold && is_expected).then_some(name.as_str())
     }
 
     /// Returns whether the group is expected to be online soon. Groups that are stopped on purpose,
     /// have failed, or have no eligible node are not waited for.
-    fn is_on_its_way(&self, name: &str) -> bool {
+    fn is_coming_online(&self, name: &str) -> bool {
         let Some(group) = self.views.groups.get(name) else {
             return false;
         };
@@ -101,13 +101,13 @@ impl Board<'_> {
     }
 
     /// Returns a group that must stop before `group` when the whole cluster stops.
-    pub(super) fn stops_later(&self, group: &Group) -> Option<&str> {
+    pub(super) fn stop_blocker(&self, group: &Group) -> Option<&str> {
         let mut others = self.views.groups.values();
         let first = others.find(|other| {
             let runs = other.node().is_some_and(|node| self.seen.is_member(node));
             runs && !other.held && other.after.contains(&group.name)
         })?;
-        let waits = self.views.cluster.stopped && self.stands(Guard::StopsBefore);
+        let waits = self.views.cluster.stopped && self.is_enabled(Guard::StopsBefore);
         waits.then_some(first.name.as_str())
     }
 }

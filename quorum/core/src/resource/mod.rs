@@ -74,10 +74,10 @@ pub struct Assigned {
 
 /// Something that remains of a group after all its code has stopped.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Left {
+struct Leftover {
     what: String,
     /// Whether the leftover must be gone before another node may run the group.
-    bars_others: bool,
+    blocks_failover: bool,
 }
 
 /// The state machine that runs this node's groups.
@@ -87,7 +87,7 @@ pub struct Runner {
     runs: BTreeMap<String, Run>,
     /// Leftovers of assignments whose code can no longer run. A group does not start here until its
     /// leftovers are gone.
-    remains: BTreeMap<(String, Position), Left>,
+    leftovers: BTreeMap<(String, Position), Leftover>,
     /// The groups that this node cannot run because it lacks something, each with the reason.
     unfit: BTreeMap<String, String>,
     /// The groups that do not start yet because they are ordered after others.
@@ -98,19 +98,19 @@ pub struct Runner {
     runs_until: Instant,
     acts_until: Instant,
     /// The deadline for the monitors to report what they run. Nothing starts while this is set.
-    asking_until: Option<Instant>,
+    discovery_deadline: Option<Instant>,
     /// The resources that monitors have reported so far. Later events are queued in
     /// `deferred_events`.
-    heard: Vec<Found>,
-    since_heard: Vec<News>,
+    discovered: Vec<Found>,
+    deferred_events: Vec<News>,
     /// How long a group may stay frozen without a grant that resolves it before the group is
     /// terminated.
     frozen_limit: Duration,
     /// The groups whose reports may have changed.
-    moved: BTreeSet<String>,
+    dirty: BTreeSet<String>,
     /// Whether starts were allowed at the last decision. Until that changes, extending the lease
     /// has no effect.
-    decided: Option<bool>,
+    last_may_act: Option<bool>,
     outbox: VecDeque<Order>,
 }
 
@@ -123,18 +123,18 @@ impl Runner {
         Self {
             named: Named::default(),
             runs: BTreeMap::new(),
-            remains: BTreeMap::new(),
+            leftovers: BTreeMap::new(),
             unfit: BTreeMap::new(),
             held_back: BTreeSet::new(),
             barred: BTreeSet::new(),
             runs_until: Instant::ZERO,
             acts_until: Instant::ZERO,
-            asking_until: Some(surely_ended),
-            heard: Vec::new(),
-            since_heard: Vec::new(),
+            discovery_deadline: Some(surely_ended),
+            discovered: Vec::new(),
+            deferred_events: Vec::new(),
             frozen_limit,
-            moved: BTreeSet::new(),
-            decided: None,
+            dirty: BTreeSet::new(),
+            last_may_act: None,
             outbox: VecDeque::new(),
         }
     }
@@ -143,7 +143,7 @@ impl Runner {
     /// and reports nothing.
     #[must_use]
     pub const fn is_asking(&self) -> bool {
-        self.asking_until.is_some()
+        self.discovery_deadline.is_some()
     }
 
     /// Handles the reply of one of several monitors, which gets the lease from now on. Its
@@ -151,7 +151,7 @@ impl Runner {
     /// up.
     pub fn found_some(&mut self, now: Instant, found: Vec<Found>) {
         if self.is_asking() {
-            self.heard.extend(found);
+            self.discovered.extend(found);
         } else {
             self.found(now, found);
         }
@@ -175,14 +175,14 @@ impl Runner {
             let orders = orders.map(|(group, assignment)| Order::End(group, assignment));
             return self.outbox.extend(orders);
         }
-        self.asking_until = None;
-        let heard = std::mem::take(&mut self.heard);
+        self.discovery_deadline = None;
+        let discovered = std::mem::take(&mut self.discovered);
         for Found {
             unit,
             spec,
             state,
             frozen,
-        } in heard.into_iter().chain(found)
+        } in discovered.into_iter().chain(found)
         {
             let run = self.runs.entry(unit.group.clone());
             let run = run.or_insert_with(|| Run::new(&unit.group, unit.assignment));
@@ -192,15 +192,15 @@ impl Runner {
             }
         }
         self.decide(now);
-        for news in std::mem::take(&mut self.since_heard) {
-            self.news(now, news);
+        for event in std::mem::take(&mut self.deferred_events) {
+            self.news(now, event);
         }
     }
 
     /// Replaces all assignments after the database replica has advanced.
     pub fn named(&mut self, now: Instant, named: Named) {
         let before = std::mem::replace(&mut self.named, named);
-        self.moved.extend(before.groups.into_keys());
+        self.dirty.extend(before.groups.into_keys());
         self.decide(now);
     }
 
@@ -245,13 +245,13 @@ impl Runner {
             }
         }
         self.acts_until = acts_until;
-        self.look(now);
+        self.decide_if_due(now);
     }
 
     /// Decides again if the passage of time has changed anything.
-    fn look(&mut self, now: Instant) {
+    fn decide_if_due(&mut self, now: Instant) {
         let is_due = self.next_deadline().is_some_and(|due| now >= due);
-        if is_due || self.decided != Some(now < self.acts_until) {
+        if is_due || self.last_may_act != Some(now < self.acts_until) {
             self.decide(now);
         }
     }
@@ -269,9 +269,9 @@ impl Runner {
                 continue;
             };
             if self.unfit.contains_key(group) {
-                run.lacks(now);
+                run.on_prerequisite_missing(now);
             } else {
-                run.lacks_nothing();
+                run.on_prerequisite_restored();
             }
         }
         self.decide_some(now, &changed);
@@ -310,40 +310,45 @@ impl Runner {
     }
 
     /// Handles an event from a monitor.
-    pub fn news(&mut self, now: Instant, news: News) {
+    pub fn news(&mut self, now: Instant, event: News) {
         if self.is_asking() {
-            return self.since_heard.push(news);
+            return self.deferred_events.push(event);
         }
-        let about = news.group().to_owned();
-        let lack = self.unfit.contains_key(&about).then_some(Cause::Lack);
-        match news {
-            News::Online(unit) => self.with(&unit, |run| run.online(now, &unit.resource)),
-            News::Offline(unit) => self.with(&unit, |run| run.offline(now, &unit.resource)),
-            News::Cleared(unit) => self.with(&unit, |run| run.cleared(&unit.resource)),
-            News::Says(unit, text) => self.with(&unit, |run| run.says(&unit.resource, text)),
+        let about = event.group().to_owned();
+        let lack = self
+            .unfit
+            .contains_key(&about)
+            .then_some(Cause::MissingPrerequisite);
+        match event {
+            News::Online(unit) => self.with_run(&unit, |run| run.online(now, &unit.resource)),
+            News::Offline(unit) => self.with_run(&unit, |run| run.offline(now, &unit.resource)),
+            News::Cleared(unit) => self.with_run(&unit, |run| run.cleared(&unit.resource)),
+            News::Says(unit, text) => {
+                self.with_run(&unit, |run| run.set_status_text(&unit.resource, text));
+            }
             News::Failed(unit, why) => {
-                let cause = lack.unwrap_or(Cause::Itself);
-                self.with(&unit, |run| {
+                let cause = lack.unwrap_or(Cause::Resource);
+                self.with_run(&unit, |run| {
                     run.fail(now, &unit.resource, why, cause);
                     run.cleared(&unit.resource);
                 });
             }
             News::Failing(unit, why) => {
-                let cause = lack.unwrap_or(Cause::Itself);
-                self.with(&unit, |run| run.fail(now, &unit.resource, why, cause));
+                let cause = lack.unwrap_or(Cause::Resource);
+                self.with_run(&unit, |run| run.fail(now, &unit.resource, why, cause));
             }
             News::Unfit(unit, why) => {
                 let cause = lack.unwrap_or(Cause::Node);
-                self.with(&unit, |run| run.fail(now, &unit.resource, why, cause));
+                self.with_run(&unit, |run| run.fail(now, &unit.resource, why, cause));
             }
             News::Silent(unit, what) => {
                 let place = (unit.group.clone(), unit.assignment);
-                if let Some(left) = self.remains.get_mut(&place) {
+                if let Some(left) = self.leftovers.get_mut(&place) {
                     left.what.clone_from(&what);
                 }
-                self.with(&unit, |run| run.left_over(now, &unit.resource, what));
+                self.with_run(&unit, |run| run.set_leftover(now, &unit.resource, what));
             }
-            News::Frozen(group, assignment) => self.has_frozen(now, &group, assignment),
+            News::Frozen(group, assignment) => self.on_frozen(now, &group, assignment),
             News::Thawed(group, assignment) => {
                 if let Some(run) = self.run_of(&group, assignment) {
                     run.frozen = None;
@@ -353,7 +358,7 @@ impl Runner {
             News::Ending(group, assignment) => {
                 let run = self.run_of(&group, assignment);
                 if run.is_some_and(|run| run.ending) {
-                    self.leave_remains(&group, String::from("it is being ended"));
+                    self.record_leftover(&group, String::from("it is being ended"));
                 }
             }
             News::Ended(group, assignment) => {
@@ -363,7 +368,7 @@ impl Runner {
                 if run.is_some_and(|run| run.ending) {
                     self.runs.remove(&group);
                 }
-                self.remains.remove(&(group, assignment));
+                self.leftovers.remove(&(group, assignment));
             }
         }
         self.decide_some(now, &BTreeSet::from([about]));
@@ -371,10 +376,10 @@ impl Runner {
 
     /// Handles an expired deadline.
     pub fn tick(&mut self, now: Instant) {
-        if self.asking_until.is_some_and(|until| now >= until) {
+        if self.discovery_deadline.is_some_and(|until| now >= until) {
             self.found(now, Vec::new());
         } else {
-            self.look(now);
+            self.decide_if_due(now);
         }
     }
 
@@ -393,8 +398,8 @@ impl Runner {
         let frozen = self.runs.values().filter(|run| !run.ending);
         let frozen = frozen.filter(|run| run.frozen.is_some() && !is_held(run));
         let frozen = frozen.filter_map(|run| Some(run.frozen? + self.frozen_limit));
-        let pauses = self.runs.values().filter_map(Run::pauses_until);
-        frozen.chain(pauses).chain(self.asking_until).min()
+        let pauses = self.runs.values().filter_map(Run::next_restart_at);
+        frozen.chain(pauses).chain(self.discovery_deadline).min()
     }
 
     fn run_of(&mut self, group: &str, assignment: Position) -> Option<&mut Run> {
@@ -402,14 +407,14 @@ impl Runner {
         run.filter(|run| run.assignment == assignment)
     }
 
-    fn with(&mut self, unit: &Unit, change: impl FnOnce(&mut Run)) {
+    fn with_run(&mut self, unit: &Unit, change: impl FnOnce(&mut Run)) {
         if let Some(run) = self.run_of(&unit.group, unit.assignment) {
             change(run);
         }
     }
 
     /// Records that all or part of the group is frozen.
-    fn has_frozen(&mut self, now: Instant, group: &str, assignment: Position) {
+    fn on_frozen(&mut self, now: Instant, group: &str, assignment: Position) {
         if let Some(run) = self.run_of(group, assignment) {
             run.frozen.get_or_insert(now);
             run.thawing = false;
@@ -417,36 +422,39 @@ impl Runner {
     }
 
     /// Records that the group no longer runs here but has leftovers.
-    fn leave_remains(&mut self, group: &str, what: String) {
+    fn record_leftover(&mut self, group: &str, what: String) {
         if let Some(run) = self.runs.remove(group) {
-            let bars_others = run.bars_others();
-            let left = Left { what, bars_others };
-            self.remains
+            let blocks_failover = run.blocks_failover();
+            let left = Leftover {
+                what,
+                blocks_failover,
+            };
+            self.leftovers
                 .insert((group.to_owned(), run.assignment), left);
         }
     }
 
     /// Reconciles all groups with the replica.
     fn decide(&mut self, now: Instant) {
-        let all = self.known().into_iter().cloned().collect();
+        let all = self.known_groups().into_iter().cloned().collect();
         if !self.is_asking() {
-            self.decided = Some(now < self.acts_until);
+            self.last_may_act = Some(now < self.acts_until);
         }
         self.decide_some(now, &all);
     }
 
     /// Reconciles only these groups, because nothing has changed for the others.
     fn decide_some(&mut self, now: Instant, groups: &BTreeSet<String>) {
-        self.moved.extend(groups.iter().cloned());
+        self.dirty.extend(groups.iter().cloned());
         if self.is_asking() {
             return;
         }
         let may_act = now < self.acts_until;
         // If the lease has expired unnoticed, its renewal must trigger a new decision.
-        self.decided = self.decided.filter(|decided| *decided == may_act);
+        self.last_may_act = self.last_may_act.filter(|decided| *decided == may_act);
         for group in groups {
             if let Some(run) = self.runs.get_mut(group) {
-                run.end_pauses(now);
+                run.expire_delays(now);
             }
         }
         for group in groups {
@@ -467,13 +475,13 @@ impl Runner {
         let named = self.named.groups.get(group);
         let named = named.filter(|named| named.assignment == run.assignment);
         if let Some(named) = named {
-            run.learn(&named.resources);
+            run.fill_in_specs(&named.resources);
         }
         if let Some(since) = run.frozen {
             let stays = named.is_some_and(|named| !named.released);
             let is_held = named.is_some_and(|named| named.held);
-            let is_over = now.saturating_since(since) >= self.frozen_limit && !is_held;
-            if !stays || is_over {
+            let has_timed_out = now.saturating_since(since) >= self.frozen_limit && !is_held;
+            if !stays || has_timed_out {
                 self.end(group);
             } else if may_act && !run.thawing && run.assignment >= self.named.starts_from {
                 run.thawing = true;
@@ -491,17 +499,17 @@ impl Runner {
         if named.released {
             run.stop();
         } else if named.held {
-            run.know_missing(&named.resources);
+            run.add_missing(&named.resources);
             return;
         } else {
-            run.list(&named.resources);
+            run.set_resources(&named.resources);
         }
         let may_start = may_act && run.failed.is_none();
         let orders = run.next_orders(now, may_start, self.barred.contains(group));
         self.outbox.extend(orders);
-        if run.is_stopping() && run.is_silent() && !run.bars_others() {
+        if run.is_stopping() && run.is_down() && !run.blocks_failover() {
             match run.leftover().map(str::to_owned) {
-                Some(what) => self.leave_remains(group, what),
+                Some(what) => self.record_leftover(group, what),
                 None => drop(self.runs.remove(group)),
             }
         }
@@ -513,7 +521,7 @@ impl Runner {
             run.ending = true;
             let order = Order::End(group.to_owned(), run.assignment);
             self.outbox.push_back(order);
-            self.moved.insert(group.to_owned());
+            self.dirty.insert(group.to_owned());
         }
     }
 
@@ -521,13 +529,13 @@ impl Runner {
         let Some(named) = self.named.groups.get(group) else {
             return;
         };
-        let is_known = self.runs.contains_key(group) || self.left_of(group).is_some();
+        let is_known = self.runs.contains_key(group) || self.leftover_of(group).is_some();
         let is_old = named.assignment < self.named.starts_from;
         if named.released || named.held || is_known || is_old || self.held_back.contains(group) {
             return;
         }
         let mut run = Run::new(group, named.assignment);
-        run.list(&named.resources);
+        run.set_resources(&named.resources);
         let orders = run.next_orders(now, true, self.barred.contains(group));
         self.outbox.extend(orders);
         self.runs.insert(group.to_owned(), run);

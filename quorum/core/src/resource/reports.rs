@@ -1,7 +1,7 @@
 //! Status reports on the groups that involve this node, for the owner and for clients.
 
 use super::run::Run;
-use super::{Assigned, Left, Runner, State};
+use super::{Assigned, Leftover, Runner, State};
 use crate::SharedMap;
 use crate::ids::Position;
 use minicbor::{Decode, Encode};
@@ -65,7 +65,7 @@ impl Runner {
             return false;
         }
         let mut changed = false;
-        for group in std::mem::take(&mut self.moved) {
+        for group in std::mem::take(&mut self.dirty) {
             let report = self.report_of(&group);
             if reports.get(&group) == report.as_ref() {
                 continue;
@@ -86,16 +86,16 @@ impl Runner {
         if self.is_asking() {
             return BTreeMap::new();
         }
-        let reports = self.known().into_iter();
+        let reports = self.known_groups().into_iter();
         let reports = reports.filter_map(|group| Some((group.clone(), self.report_of(group)?)));
         reports.collect()
     }
 
     /// Returns the groups that involve this node.
-    pub(super) fn known(&self) -> BTreeSet<&String> {
-        let remains = self.remains.keys().map(|(group, _)| group);
+    pub(super) fn known_groups(&self) -> BTreeSet<&String> {
+        let leftovers = self.leftovers.keys().map(|(group, _)| group);
         let known = self.runs.keys().chain(self.named.groups.keys());
-        known.chain(remains).chain(self.unfit.keys()).collect()
+        known.chain(leftovers).chain(self.unfit.keys()).collect()
     }
 
     fn report_of(&self, group: &str) -> Option<Report> {
@@ -106,10 +106,10 @@ impl Runner {
             None => named(),
         };
         // The planner must know about these obstacles before it chooses a node for the group.
-        let remains = || {
-            let mut remains = self.remains.iter().filter(|((name, _), _)| name == group);
-            let ((_, assignment), left) = remains.next()?;
-            Some(Report::unable(*assignment, still_here(&left.what)))
+        let leftovers = || {
+            let mut leftovers = self.leftovers.iter().filter(|((name, _), _)| name == group);
+            let ((_, assignment), left) = leftovers.next()?;
+            Some(Report::unable(*assignment, leftover_message(&left.what)))
         };
         let unfit = || {
             Some(Report::unable(
@@ -117,18 +117,19 @@ impl Runner {
                 self.unfit.get(group)?.clone(),
             ))
         };
-        present.or_else(remains).or_else(unfit)
+        present.or_else(leftovers).or_else(unfit)
     }
 
     /// Builds the report for a group that runs no code here. The report acknowledges a release or
     /// explains why the group does not start.
     fn report_without_run(&self, group: &str, named: &Assigned) -> Option<Report> {
-        let (stage, why) = match self.left_of(group) {
-            Some(left) if named.released && left.bars_others => {
-                (GroupStage::Unable, Some(self.barred(group, &left.what)))
-            }
+        let (stage, why) = match self.leftover_of(group) {
+            Some(left) if named.released && left.blocks_failover => (
+                GroupStage::Unable,
+                Some(self.blocked_message(group, &left.what)),
+            ),
             left if named.released => (GroupStage::Stopped, left.map(|left| left.what.clone())),
-            Some(Left { what, .. }) => (GroupStage::Unable, Some(still_here(what))),
+            Some(Leftover { what, .. }) => (GroupStage::Unable, Some(leftover_message(what))),
             None => return None,
         };
         let lacks = self.unfit.get(group);
@@ -140,15 +141,15 @@ impl Runner {
         })
     }
 
-    pub(super) fn left_of(&self, group: &str) -> Option<&Left> {
-        let remains = self.remains.iter();
-        let left = remains.filter(|((name, _), _)| name == group);
+    pub(super) fn leftover_of(&self, group: &str) -> Option<&Leftover> {
+        let leftovers = self.leftovers.iter();
+        let left = leftovers.filter(|((name, _), _)| name == group);
         left.map(|(_, left)| left)
-            .max_by_key(|left| left.bars_others)
+            .max_by_key(|left| left.blocks_failover)
     }
 
     /// Explains why a leftover on this node blocks the group, and what the operator can do.
-    fn barred(&self, group: &str, what: &str) -> String {
+    fn blocked_message(&self, group: &str, what: &str) -> String {
         let node = &self.named.node;
         format!(
             "{what}. No disk keeps two nodes from writing there, so {group} starts nowhere before that is gone. If it does not end: see to it \
@@ -157,12 +158,12 @@ impl Runner {
     }
 
     fn report(&self, run: &Run) -> Report {
-        let is_left = run.is_stopping() && run.is_silent() && !run.ending;
-        let barred = run.leftover().filter(|_| is_left);
-        let barred = barred.map(|what| self.barred(&run.group, what));
+        let is_left = run.is_stopping() && run.is_down() && !run.ending;
+        let blocked = run.leftover().filter(|_| is_left);
+        let blocked = blocked.map(|what| self.blocked_message(&run.group, what));
         let stage = if run.frozen.is_some() {
             GroupStage::Frozen
-        } else if barred.is_some() {
+        } else if blocked.is_some() {
             GroupStage::Unable
         } else if run.is_stopping() || run.ending {
             GroupStage::Stopping
@@ -182,10 +183,10 @@ impl Runner {
             assignment: run.assignment,
             stage,
             lacks: lacks.cloned(),
-            why: barred.or_else(|| run.failed.clone()),
+            why: blocked.or_else(|| run.failed.clone()),
             resources: resources.collect(),
             said: run
-                .said()
+                .status_texts()
                 .map(|(name, text)| (name.clone(), text.clone()))
                 .collect(),
         }
@@ -206,6 +207,6 @@ impl Report {
     }
 }
 
-fn still_here(what: &str) -> String {
+fn leftover_message(what: &str) -> String {
     format!("something of its last life is still on this node: {what}")
 }

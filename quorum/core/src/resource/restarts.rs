@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Restart delays for a resource that has run here before, indexed by the number of recent
 /// failures.
-const PAUSES: [Duration; 4] = [
+const DELAYS: [Duration; 4] = [
     Duration::ZERO,
     Duration::from_secs(5),
     Duration::from_secs(15),
@@ -21,7 +21,7 @@ const PAUSES: [Duration; 4] = [
 ];
 
 /// Restart delays for a resource that has never run here.
-const FIRST_PAUSES: [Duration; 4] = [
+const INITIAL_DELAYS: [Duration; 4] = [
     Duration::ZERO,
     Duration::from_secs(1),
     Duration::from_secs(2),
@@ -32,7 +32,7 @@ const FIRST_PAUSES: [Duration; 4] = [
 const HAS_RUN_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a failure counts as recent, and how long a resource must be online to count as stable.
-const SOON: Duration = Duration::from_mins(1);
+const STABLE_AFTER: Duration = Duration::from_mins(1);
 
 /// The failures of one resource on this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -40,14 +40,14 @@ pub(super) struct Restarts {
     /// The times of the restarts within the policy's period.
     at: VecDeque<Instant>,
     /// The earliest time of the next restart.
-    pauses_until: Option<Instant>,
+    restart_at: Option<Instant>,
     online_since: Option<Instant>,
     has_run: bool,
 }
 
 impl Restarts {
     /// Creates the history for a resource that was running before this service started.
-    pub(super) fn of_one_that_runs() -> Self {
+    pub(super) fn already_running() -> Self {
         Self {
             has_run: true,
             ..Self::default()
@@ -55,7 +55,7 @@ impl Restarts {
     }
 
     /// Forgets all failures.
-    pub(super) fn forgive(&mut self) {
+    pub(super) fn reset(&mut self) {
         *self = Self {
             online_since: self.online_since,
             ..Self::default()
@@ -67,9 +67,9 @@ impl Restarts {
     }
 
     /// Returns whether the resource has been online long enough to show that it can run here.
-    pub(super) fn has_proved_itself(&self, now: Instant) -> bool {
+    pub(super) fn is_stable(&self, now: Instant) -> bool {
         let online_since = self.online_since;
-        online_since.is_some_and(|since| now.saturating_since(since) >= SOON)
+        online_since.is_some_and(|since| now.saturating_since(since) >= STABLE_AFTER)
     }
 
     /// Records a failure. Returns the delay before the restart, or `None` if no restarts are left.
@@ -84,26 +84,26 @@ impl Restarts {
         if self.at.len() >= policy.times as usize {
             return None;
         }
-        let lately = self.at.iter();
-        let lately = lately.filter(|at| now.saturating_since(**at) < SOON);
-        let pauses = if self.has_run { PAUSES } else { FIRST_PAUSES };
-        let pause = pauses[lately.count().min(pauses.len() - 1)];
+        let recent = self.at.iter();
+        let recent = recent.filter(|at| now.saturating_since(**at) < STABLE_AFTER);
+        let delays = if self.has_run { DELAYS } else { INITIAL_DELAYS };
+        let delay = delays[recent.count().min(delays.len() - 1)];
         // The delay does not count as time without failure. Otherwise a long delay would outlast
         // the period, and the group would never move.
         for at in &mut self.at {
-            *at = *at + pause;
+            *at = *at + delay;
         }
-        self.at.push_back(now + pause);
-        self.pauses_until = Some(now + pause).filter(|until| *until > now);
-        Some(pause)
+        self.at.push_back(now + delay);
+        self.restart_at = Some(now + delay).filter(|until| *until > now);
+        Some(delay)
     }
 
-    pub(super) const fn pauses_until(&self) -> Option<Instant> {
-        self.pauses_until
+    pub(super) const fn restart_at(&self) -> Option<Instant> {
+        self.restart_at
     }
 
     /// Clears the restart delay if it has elapsed.
-    pub(super) fn look(&mut self, now: Instant) {
-        self.pauses_until = self.pauses_until.filter(|until| *until > now);
+    pub(super) fn expire_delay(&mut self, now: Instant) {
+        self.restart_at = self.restart_at.filter(|until| *until > now);
     }
 }

@@ -20,17 +20,17 @@ use std::time::Duration;
 
 /// Longest time between a resource and the node's own checks noticing the same lost link. Either
 /// may notice it first.
-const LACK_SHOWS_WITHIN: Duration = Duration::from_secs(10);
+const FAULT_DETECTION_WINDOW: Duration = Duration::from_secs(10);
 
 /// Why a resource has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cause {
     /// The resource itself failed, and a restart may help.
-    Itself,
+    Resource,
     /// The resource reports that it cannot run on this node.
     Node,
     /// This node currently lacks something that the group needs, such as a link.
-    Lack,
+    MissingPrerequisite,
 }
 
 /// Divisor for the stop timeouts of the remaining resources after one had to be stopped by force.
@@ -38,11 +38,11 @@ pub(super) enum Cause {
 /// The same hang may block them too, and it has already been waited for. A healthy resource needs
 /// far less than its timeout. File systems keep their full timeout, because their unwritten data
 /// would be lost and they do not wait for the hung resource.
-const AFTER_FORCE: u32 = 4;
+const FORCED_STOP_DIVISOR: u32 = 4;
 
 /// The runtime state of one resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Part {
+struct Resource {
     spec: Spec,
     state: State,
     /// Whether the database lists the resource in its group.
@@ -57,12 +57,12 @@ struct Part {
     /// services and moving them all.
     stays_failed: bool,
     /// Whether the resource is stopping only to restart, because a dependency restarts.
-    again: bool,
+    restarting: bool,
     /// Whether a stop order is awaiting its reply. A report of an earlier exit does not count as
     /// that reply.
-    told_to_stop: bool,
+    stop_ordered: bool,
     /// The deadline after which the resource is stopped by force.
-    stops_by: Option<Instant>,
+    stop_deadline: Option<Instant>,
     /// The state that a failed resource enters once it has been cleaned up.
     next: Option<State>,
     /// When the resource failed permanently. If this node lacked a prerequisite then (`lacked`),
@@ -70,11 +70,11 @@ struct Part {
     failed_at: Instant,
     lacked: bool,
     /// The resource's latest human-readable status message.
-    said: Option<String>,
+    status_text: Option<String>,
     restarts: Restarts,
 }
 
-impl Part {
+impl Resource {
     fn new(spec: &Spec, state: State) -> Self {
         Self {
             spec: spec.clone(),
@@ -83,13 +83,13 @@ impl Part {
             is_known: true,
             is_unproven: false,
             stays_failed: false,
-            again: false,
-            told_to_stop: false,
-            stops_by: None,
+            restarting: false,
+            stop_ordered: false,
+            stop_deadline: None,
             next: None,
             failed_at: Instant::ZERO,
             lacked: false,
-            said: None,
+            status_text: None,
             restarts: Restarts::default(),
         }
     }
@@ -106,19 +106,19 @@ impl Part {
     }
 
     /// Returns whether the resource is up or has leftovers.
-    const fn is_there(&self) -> bool {
+    const fn is_present(&self) -> bool {
         self.is_up() || matches!(self.state, State::Leftover(_))
     }
 
     /// Returns whether the resource is no longer listed and nothing remains of it.
-    const fn is_forgotten(&self) -> bool {
-        !self.listed && !self.is_there()
+    const fn is_obsolete(&self) -> bool {
+        !self.listed && !self.is_present()
     }
 
     /// Returns whether the resource must be gone before another node may run the group. This is
     /// assumed if its spec is unknown.
-    fn bars(&self) -> bool {
-        self.is_there() && (!self.is_known || self.spec.is_unguarded())
+    fn blocks_failover(&self) -> bool {
+        self.is_present() && (!self.is_known || self.spec.is_unguarded())
     }
 
     fn needs(&self, resource: &str) -> bool {
@@ -127,7 +127,7 @@ impl Part {
 
     /// Returns whether the resource's failure, complete or in progress, forces the group off this
     /// node.
-    fn drives_away(&self) -> bool {
+    fn fails_group(&self) -> bool {
         let moves_group = self.spec.restart.moves_group && !self.stays_failed;
         self.listed && self.has_failed() && moves_group
     }
@@ -139,8 +139,8 @@ impl Part {
     }
 
     /// Forgets the resource's failures so that it is tried again.
-    fn forgive(&mut self) {
-        self.restarts.forgive();
+    fn reset_failures(&mut self) {
+        self.restarts.reset();
         (self.lacked, self.stays_failed) = (false, false);
         for state in [Some(&mut self.state), self.next.as_mut()]
             .into_iter()
@@ -158,7 +158,7 @@ impl Part {
 pub(super) struct Run {
     pub(super) group: String,
     pub(super) assignment: Position,
-    parts: BTreeMap<String, Part>,
+    resources: BTreeMap<String, Resource>,
     /// Whether the resources have been set once. Any resource that appears later joins a running
     /// group.
     is_listed: bool,
@@ -180,7 +180,7 @@ impl Run {
         Self {
             group: group.to_owned(),
             assignment,
-            parts: BTreeMap::new(),
+            resources: BTreeMap::new(),
             is_listed: false,
             stopping: false,
             is_forced: false,
@@ -193,22 +193,22 @@ impl Run {
 
     /// Adopts a resource that a monitor was running before this service started.
     pub(super) fn adopt(&mut self, resource: &str, spec: &Spec, state: State) {
-        let mut part = Part::new(spec, state);
+        let mut part = Resource::new(spec, state);
         part.is_known = false;
         if part.state == State::Online {
-            part.restarts = Restarts::of_one_that_runs();
+            part.restarts = Restarts::already_running();
         }
         if !matches!(part.state, State::Starting | State::Online) {
             // The reason for the stop is no longer known. The database decides whether the resource
             // should run.
             part.next = Some(State::Waiting);
         }
-        self.parts.insert(resource.to_owned(), part);
+        self.resources.insert(resource.to_owned(), part);
     }
 
     /// Fills in the specs of adopted resources from `resources`.
-    pub(super) fn learn(&mut self, resources: &BTreeMap<String, Spec>) {
-        for (name, part) in &mut self.parts {
+    pub(super) fn fill_in_specs(&mut self, resources: &BTreeMap<String, Spec>) {
+        for (name, part) in &mut self.resources {
             if let Some(spec) = resources.get(name).filter(|_| !part.is_known) {
                 part.spec = spec.clone();
                 part.is_known = true;
@@ -218,43 +218,43 @@ impl Run {
 
     /// Applies the database's current list of resources. A resource whose parameters have changed
     /// is restarted, along with its dependents.
-    pub(super) fn list(&mut self, resources: &BTreeMap<String, Spec>) {
+    pub(super) fn set_resources(&mut self, resources: &BTreeMap<String, Spec>) {
         let mut changed = Vec::new();
         let joins = std::mem::replace(&mut self.is_listed, true);
-        for (name, part) in &mut self.parts {
+        for (name, part) in &mut self.resources {
             part.listed = resources.contains_key(name);
             if !part.listed && part.is_up() {
                 changed.push(name.clone());
             }
         }
         for (name, spec) in resources {
-            let part = self.parts.entry(name.clone());
-            let part = part.or_insert_with(|| Part {
+            let part = self.resources.entry(name.clone());
+            let part = part.or_insert_with(|| Resource {
                 is_unproven: joins,
-                ..Part::new(spec, State::Waiting)
+                ..Resource::new(spec, State::Waiting)
             });
-            let is_another = part.is_known
+            let has_changed = part.is_known
                 && (&part.spec.kind, &part.spec.parameters) != (&spec.kind, &spec.parameters);
-            let restarts = is_another
+            let restarts = has_changed
                 && (part.spec.kind != spec.kind
                     || guest::restarts(&spec.kind, &part.spec.parameters, &spec.parameters));
             if restarts && part.is_running() {
-                part.again = true;
+                part.restarting = true;
                 changed.push(name.clone());
             }
             part.is_unproven |= restarts;
-            if is_another || part.is_known && part.spec.cleared != spec.cleared {
-                part.forgive();
+            if has_changed || part.is_known && part.spec.cleared != spec.cleared {
+                part.reset_failures();
             }
             part.spec = spec.clone();
             part.is_known = true;
         }
         for name in changed {
-            self.restart_those_behind(&name);
+            self.restart_dependents(&name);
         }
-        self.parts.retain(|_, part| !part.is_forgotten());
-        self.restart_those_above_nothing();
-        if !self.parts.values().any(Part::drives_away) {
+        self.resources.retain(|_, part| !part.is_obsolete());
+        self.restart_if_dependency_missing();
+        if !self.resources.values().any(Resource::fails_group) {
             self.failed = None;
         }
     }
@@ -262,57 +262,58 @@ impl Run {
     /// Restarts resources that are up without all their dependencies, because a dependency cannot
     /// start while its dependent is up. This happens when a dependency has just been added, or was
     /// lost while this service was down.
-    fn restart_those_above_nothing(&mut self) {
-        let stands = |need: &String| {
-            let needed = self.parts.get(need);
-            needed.is_some_and(|needed| needed.listed && !needed.again && needed.is_running())
+    fn restart_if_dependency_missing(&mut self) {
+        let is_met = |need: &String| {
+            let needed = self.resources.get(need);
+            needed.is_some_and(|needed| needed.listed && !needed.restarting && needed.is_running())
         };
-        let lacks =
-            |part: &Part| part.is_up() && !part.again && !part.spec.needs.iter().all(stands);
-        let lacking = self.parts.iter().filter(|(_, part)| lacks(part));
+        let lacks = |part: &Resource| {
+            part.is_up() && !part.restarting && !part.spec.needs.iter().all(is_met)
+        };
+        let lacking = self.resources.iter().filter(|(_, part)| lacks(part));
         let lacking: Vec<String> = lacking.map(|(name, _)| name.clone()).collect();
         for name in lacking {
-            if let Some(part) = self.parts.get_mut(&name) {
-                part.again = true;
+            if let Some(part) = self.resources.get_mut(&name) {
+                part.restarting = true;
             }
-            self.restart_those_behind(&name);
+            self.restart_dependents(&name);
         }
     }
 
     /// Records listed resources that were not found at service start as not running. Starts and
     /// stops nothing.
-    pub(super) fn know_missing(&mut self, resources: &BTreeMap<String, Spec>) {
+    pub(super) fn add_missing(&mut self, resources: &BTreeMap<String, Spec>) {
         for (name, spec) in resources {
-            let part = self.parts.entry(name.clone());
-            part.or_insert_with(|| Part::new(spec, State::Waiting));
+            let part = self.resources.entry(name.clone());
+            part.or_insert_with(|| Resource::new(spec, State::Waiting));
         }
     }
 
     /// Records that this node lacks something that the group needs, and attributes recent failures
     /// to that.
-    pub(super) fn lacks(&mut self, now: Instant) {
-        for part in self.parts.values_mut() {
-            let is_recent = now.saturating_since(part.failed_at) < LACK_SHOWS_WITHIN;
+    pub(super) fn on_prerequisite_missing(&mut self, now: Instant) {
+        for part in self.resources.values_mut() {
+            let is_recent = now.saturating_since(part.failed_at) < FAULT_DETECTION_WINDOW;
             part.lacked |= part.has_failed() && is_recent;
         }
     }
 
     /// Retries the resources that failed because a prerequisite was missing.
-    pub(super) fn lacks_nothing(&mut self) {
-        let lacked = self.parts.values_mut().filter(|part| part.lacked);
-        lacked.for_each(Part::forgive);
+    pub(super) fn on_prerequisite_restored(&mut self) {
+        let lacked = self.resources.values_mut().filter(|part| part.lacked);
+        lacked.for_each(Resource::reset_failures);
     }
 
     /// Returns when the next restart delay ends.
-    pub(super) fn pauses_until(&self) -> Option<Instant> {
-        let parts = self.parts.values();
-        parts.filter_map(|part| part.restarts.pauses_until()).min()
+    pub(super) fn next_restart_at(&self) -> Option<Instant> {
+        let parts = self.resources.values();
+        parts.filter_map(|part| part.restarts.restart_at()).min()
     }
 
     /// Clears the restart delays that have elapsed.
-    pub(super) fn end_pauses(&mut self, now: Instant) {
-        for part in self.parts.values_mut() {
-            part.restarts.look(now);
+    pub(super) fn expire_delays(&mut self, now: Instant) {
+        for part in self.resources.values_mut() {
+            part.restarts.expire_delay(now);
         }
     }
 
@@ -326,31 +327,33 @@ impl Run {
     }
 
     pub(super) fn states(&self) -> impl Iterator<Item = (&String, &State)> {
-        self.parts.iter().map(|(name, part)| (name, &part.state))
+        self.resources
+            .iter()
+            .map(|(name, part)| (name, &part.state))
     }
 
     /// Returns the latest status message of each resource.
-    pub(super) fn said(&self) -> impl Iterator<Item = (&String, &String)> {
-        let parts = self.parts.iter();
-        parts.filter_map(|(name, part)| Some((name, part.said.as_ref()?)))
+    pub(super) fn status_texts(&self) -> impl Iterator<Item = (&String, &String)> {
+        let parts = self.resources.iter();
+        parts.filter_map(|(name, part)| Some((name, part.status_text.as_ref()?)))
     }
 
     /// Sets a resource's human-readable status message.
-    pub(super) fn says(&mut self, resource: &str, text: String) {
-        if let Some(part) = self.parts.get_mut(resource) {
-            part.said = Some(text).filter(|text| !text.is_empty());
+    pub(super) fn set_status_text(&mut self, resource: &str, text: String) {
+        if let Some(part) = self.resources.get_mut(resource) {
+            part.status_text = Some(text).filter(|text| !text.is_empty());
         }
     }
 
-    fn is_needed_by_one_up(&self, name: &str) -> bool {
-        let mut parts = self.parts.values();
+    fn has_active_dependent(&self, name: &str) -> bool {
+        let mut parts = self.resources.values();
         parts.any(|part| part.needs(name) && part.is_up())
     }
 
-    fn needs_are_online(&self, part: &Part) -> bool {
+    fn needs_are_online(&self, part: &Resource) -> bool {
         let is_online = |need: &String| {
-            let needed = self.parts.get(need);
-            let stays = |needed: &Part| needed.listed && !needed.again;
+            let needed = self.resources.get(need);
+            let stays = |needed: &Resource| needed.listed && !needed.restarting;
             needed.is_some_and(|needed| needed.state == State::Online && stays(needed))
         };
         part.spec.needs.iter().all(is_online)
@@ -363,17 +366,17 @@ impl Run {
         may_start: bool,
         is_barred: bool,
     ) -> Vec<Order> {
-        let stops = |part: &Part| {
+        let stops = |part: &Resource| {
             part.state == State::Stopping
-                || part.is_running() && (self.stopping || part.again || !part.listed)
+                || part.is_running() && (self.stopping || part.restarting || !part.listed)
         };
-        self.is_forced &= self.parts.values().any(stops);
+        self.is_forced &= self.resources.values().any(stops);
         let mut next = Vec::new();
-        for (name, part) in &self.parts {
-            let goes_down = self.stopping || part.again || !part.listed;
+        for (name, part) in &self.resources {
+            let goes_down = self.stopping || part.restarting || !part.listed;
             match part.state {
                 State::Starting | State::Online if goes_down => {
-                    if !self.is_needed_by_one_up(name) {
+                    if !self.has_active_dependent(name) {
                         next.push((name.clone(), State::Stopping));
                     }
                 }
@@ -381,10 +384,10 @@ impl Run {
                 State::Waiting
                     if may_start
                         && !(is_barred && part.spec.kind == GUEST)
-                        && part.restarts.pauses_until().is_none()
+                        && part.restarts.restart_at().is_none()
                         && self.needs_are_online(part) =>
                 {
-                    if !self.is_needed_by_one_up(name) {
+                    if !self.has_active_dependent(name) {
                         next.push((name.clone(), State::Starting));
                     }
                 }
@@ -409,17 +412,17 @@ impl Run {
             assignment: self.assignment,
             resource: name.to_owned(),
         };
-        let part = self.parts.get_mut(name)?;
+        let part = self.resources.get_mut(name)?;
         part.state = state;
-        part.said = None;
-        part.told_to_stop = part.state == State::Stopping;
+        part.status_text = None;
+        part.stop_ordered = part.state == State::Stopping;
         match part.state {
             State::Starting => Some(Order::Start(unit, Box::new(part.spec.clone()))),
             State::Stopping => {
-                let is_cut = self.is_forced && !part.spec.is_file_system();
-                let part_of_it = if is_cut { AFTER_FORCE } else { 1 };
-                let within = part.spec.stop_within / part_of_it;
-                part.stops_by = Some(now + within);
+                let is_shortened = self.is_forced && !part.spec.is_file_system();
+                let divisor = if is_shortened { FORCED_STOP_DIVISOR } else { 1 };
+                let within = part.spec.stop_within / divisor;
+                part.stop_deadline = Some(now + within);
                 Some(Order::Stop(unit, within))
             }
             State::Waiting
@@ -432,7 +435,7 @@ impl Run {
 
     /// Records that the resource is running.
     pub(super) fn online(&mut self, now: Instant, resource: &str) {
-        if let Some(part) = self.parts.get_mut(resource)
+        if let Some(part) = self.resources.get_mut(resource)
             && part.state == State::Starting
         {
             part.state = State::Online;
@@ -442,9 +445,9 @@ impl Run {
 
     /// Records that the resource has stopped as ordered.
     pub(super) fn offline(&mut self, now: Instant, resource: &str) {
-        if let Some(part) = self.parts.get_mut(resource) {
-            part.told_to_stop = false;
-            self.is_forced |= part.stops_by.take().is_some_and(|by| now >= by);
+        if let Some(part) = self.resources.get_mut(resource) {
+            part.stop_ordered = false;
+            self.is_forced |= part.stop_deadline.take().is_some_and(|by| now >= by);
         }
         self.cleared(resource);
     }
@@ -453,26 +456,26 @@ impl Run {
     /// stopping. A resource that is no longer listed is dropped.
     pub(super) fn cleared(&mut self, resource: &str) {
         let stopping = self.stopping;
-        let part = self.parts.get_mut(resource);
-        if let Some(part) = part.filter(|part| part.is_there()) {
-            if part.told_to_stop {
+        let part = self.resources.get_mut(resource);
+        if let Some(part) = part.filter(|part| part.is_present()) {
+            if part.stop_ordered {
                 part.state = State::Stopping;
                 return;
             }
-            part.again = false;
+            part.restarting = false;
             let next = part.next.take().unwrap_or(State::Waiting);
             part.state = if stopping { State::Offline } else { next };
             if part.state != State::Waiting {
-                part.said = None;
+                part.status_text = None;
             }
         }
-        self.parts.retain(|_, part| !part.is_forgotten());
+        self.resources.retain(|_, part| !part.is_obsolete());
     }
 
     /// Records that the resource was stopped by force and has left `what` behind.
-    pub(super) fn left_over(&mut self, now: Instant, resource: &str, what: String) {
-        if let Some(part) = self.parts.get_mut(resource) {
-            self.is_forced |= part.stops_by.take().is_some_and(|by| now >= by);
+    pub(super) fn set_leftover(&mut self, now: Instant, resource: &str, what: String) {
+        if let Some(part) = self.resources.get_mut(resource) {
+            self.is_forced |= part.stop_deadline.take().is_some_and(|by| now >= by);
             part.state = State::Leftover(what);
         }
     }
@@ -484,11 +487,11 @@ impl Run {
     /// is retried only when that is back.
     pub(super) fn fail(&mut self, now: Instant, resource: &str, why: String, cause: Cause) {
         let stopping = self.stopping;
-        let serves = |(name, part): (&String, &Part)| {
+        let serves = |(name, part): (&String, &Resource)| {
             name != resource && part.state == State::Online && part.spec.is_service()
         };
-        let others_serve = self.parts.iter().any(serves);
-        let part = self.parts.get_mut(resource);
+        let others_serve = self.resources.iter().any(serves);
+        let part = self.resources.get_mut(resource);
         let Some(part) = part.filter(|part| part.is_up()) else {
             return;
         };
@@ -498,18 +501,18 @@ impl Run {
             return;
         }
         let policy = part.spec.restart;
-        part.is_unproven &= !part.restarts.has_proved_itself(now);
-        let pause = (cause == Cause::Itself)
+        part.is_unproven &= !part.restarts.is_stable(now);
+        let pause = (cause == Cause::Resource)
             .then(|| part.restarts.fail(now, policy))
             .flatten();
-        part.said = Some(match pause {
+        part.status_text = Some(match pause {
             Some(pause) if !pause.is_zero() => format!("{why}; it starts again after {pause:?}"),
             Some(_) | None => why.clone(),
         });
         let next = if pause.is_some() {
             State::Waiting
         } else {
-            (part.failed_at, part.lacked) = (now, cause == Cause::Lack);
+            (part.failed_at, part.lacked) = (now, cause == Cause::MissingPrerequisite);
             part.stays_failed = part.is_unproven && others_serve;
             if part.spec.restart.moves_group && !part.stays_failed {
                 self.failed = Some(format!("{resource}: {why}"));
@@ -518,40 +521,40 @@ impl Run {
         };
         part.next = Some(next);
         part.state = State::Stopping;
-        self.restart_those_behind(resource);
+        self.restart_dependents(resource);
     }
 
-    fn restart_those_behind(&mut self, resource: &str) {
-        let behind: Vec<String> = self
-            .parts
+    fn restart_dependents(&mut self, resource: &str) {
+        let dependents: Vec<String> = self
+            .resources
             .iter()
-            .filter(|(_, part)| part.needs(resource) && part.is_up() && !part.again)
+            .filter(|(_, part)| part.needs(resource) && part.is_up() && !part.restarting)
             .map(|(name, _)| name.clone())
             .collect();
-        for name in behind {
-            if let Some(part) = self.parts.get_mut(&name) {
-                part.again = true;
+        for name in dependents {
+            if let Some(part) = self.resources.get_mut(&name) {
+                part.restarting = true;
             }
-            self.restart_those_behind(&name);
+            self.restart_dependents(&name);
         }
     }
 
     /// Returns whether all of the group's code has stopped for good under this assignment.
-    pub(super) fn is_silent(&self) -> bool {
-        !self.parts.values().any(Part::is_up)
+    pub(super) fn is_down(&self) -> bool {
+        !self.resources.values().any(Resource::is_up)
     }
 
     /// Returns whether this node still has a part of the group that must not exist on two nodes at
     /// once.
-    pub(super) fn bars_others(&self) -> bool {
-        self.parts.values().any(Part::bars)
+    pub(super) fn blocks_failover(&self) -> bool {
+        self.resources.values().any(Resource::blocks_failover)
     }
 
     /// Describes a leftover of a forced stop, preferring one that blocks failover.
     pub(super) fn leftover(&self) -> Option<&str> {
-        let left = self.parts.values().filter_map(|part| {
+        let left = self.resources.values().filter_map(|part| {
             if let State::Leftover(what) = &part.state {
-                Some((!part.bars(), what.as_str()))
+                Some((!part.blocks_failover(), what.as_str()))
             } else {
                 None
             }
@@ -562,16 +565,16 @@ impl Run {
     /// Returns whether every resource that can run is online. Permanently failed resources and
     /// their dependents are ignored.
     pub(super) fn is_online(&self) -> bool {
-        let mut parts = self.parts.iter();
+        let mut parts = self.resources.iter();
         parts.all(|(name, part)| {
-            part.state == State::Online || self.is_stuck(name, self.parts.len())
+            part.state == State::Online || self.is_stuck(name, self.resources.len())
         })
     }
 
     /// Returns whether the resource cannot come online without intervention. `depth` limits how far
     /// dependencies are followed.
     fn is_stuck(&self, name: &str, depth: usize) -> bool {
-        let Some(part) = self.parts.get(name) else {
+        let Some(part) = self.resources.get(name) else {
             // An operator has stopped this resource individually.
             return true;
         };

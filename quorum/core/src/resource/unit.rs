@@ -48,7 +48,7 @@ impl Spec {
     /// services need.
     #[must_use]
     pub fn is_service(&self) -> bool {
-        const NEEDED: [&str; 12] = [
+        const INFRASTRUCTURE_AGENTS: [&str; 12] = [
             "IPaddr",
             "IPaddr2",
             "IPv6addr",
@@ -63,8 +63,8 @@ impl Spec {
             "mdraid",
         ];
         let agent = self.kind.strip_prefix("ocf:heartbeat:");
-        let is_needed = agent.is_some_and(|agent| NEEDED.contains(&agent));
-        !is_needed && !["address", "filesystem"].contains(&self.kind.as_str())
+        let is_infrastructure = agent.is_some_and(|agent| INFRASTRUCTURE_AGENTS.contains(&agent));
+        !is_infrastructure && !["address", "filesystem"].contains(&self.kind.as_str())
     }
 
     /// Returns whether the resource is a file system, which flushes cached data to disk when it

@@ -24,11 +24,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Interval between searches for a missing disk.
-const LOOK_AGAIN: Duration = Duration::from_secs(3);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Upper bound on the duration of any lease. A node that may still act this long after a move has
 /// its lease from an owner of the current disk, whose log is complete.
-const NO_LEASE_RUNS: Duration = Duration::from_mins(1);
+const LEASE_DURATION_MAX: Duration = Duration::from_mins(1);
 
 /// The node's state at the time of an input.
 #[derive(Clone, Copy, Debug)]
@@ -156,27 +156,27 @@ pub enum Output {
 
 /// The state of a log read that must finish before the node is notified that it holds the disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum ReadsFirst {
+enum InitialRead {
     /// The read is in progress.
     Reading,
     /// The read has failed, and is retried after a proof newer than this.
-    Again(Instant),
+    RetryAfter(Instant),
     /// The log's contents and claim count, which the node is about to request.
     Read(Box<Database>, u64),
 }
 
 /// The disk to which the cluster is about to move.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Next {
+struct NextDisk {
     place: DiskPlace,
     /// The position of the change that requested the move.
     since: Position,
     /// Whether an arbiter contends for the disk.
-    taken: bool,
+    contending: bool,
     /// Whether this node holds the disk.
     held: bool,
-    looks: bool,
-    look_at: Instant,
+    searching: bool,
+    next_search_at: Instant,
     /// The number of the request whose completion shows that all nodes know about the move.
     announced: Option<u64>,
 }
@@ -187,23 +187,23 @@ pub struct Disks {
     /// The current disk's world-wide name, if the cluster has moved to it from another disk.
     present: Option<String>,
     /// Whether the node wants to contend.
-    wants: bool,
-    reads_first: Option<ReadsFirst>,
+    wants_to_contend: bool,
+    initial_read: Option<InitialRead>,
     /// The successor disk that the current disk's log names, and the contents of that log.
     left: Option<(DiskPlace, Box<Database>)>,
     /// The previous disk's log, kept in case this node takes the new disk and finds it empty.
-    brings: Option<Box<Database>>,
+    previous_log: Option<Box<Database>>,
     /// When this node switched to the current disk, if the seat does not name that disk yet.
-    unwritten_since: Option<Instant>,
+    seat_stale_since: Option<Instant>,
     /// Whether a search for the new quorum disk is in progress.
-    looks: bool,
-    look_at: Instant,
+    searching: bool,
+    next_search_at: Instant,
     moving: Moving,
     /// The position of the record that moves the cluster to another disk, from its submission until
     /// it is durable.
     mark: Option<Position>,
-    next: Option<Next>,
-    asked: u64,
+    next: Option<NextDisk>,
+    last_request: u64,
     outputs: VecDeque<Output>,
 }
 
@@ -226,19 +226,20 @@ impl Disks {
     /// Returns whether this node still uses a disk that the cluster has left. Further events from
     /// that disk are meaningless.
     #[must_use]
-    pub fn has_left(&self, sight: &Sight<'_>) -> bool {
+    pub fn has_left(&self, view: &Sight<'_>) -> bool {
         // The node that wrote the move record stays on the current disk until it knows that the
         // record is durable.
-        self.left.is_some() || self.elsewhere(sight).is_some() && self.moving.proofs_count()
+        self.left.is_some()
+            || self.other_disk_in_replica(view).is_some() && self.moving.proofs_count()
     }
 
     /// Returns the disk that the replica names, if this node does not use it. The log that led to
     /// the current disk overrides an older replica.
-    fn elsewhere<'a>(&self, sight: &Sight<'a>) -> Option<&'a DiskPlace> {
-        let came_to = sight.cluster.came_to.as_ref();
+    fn other_disk_in_replica<'a>(&self, view: &Sight<'a>) -> Option<&'a DiskPlace> {
+        let came_to = view.cluster.came_to.as_ref();
         let place = came_to.filter(|place| self.present.as_ref() != Some(&place.wwid))?;
-        let read = self.brings.as_ref();
-        read.is_none_or(|read| sight.copy.position() > read.position())
+        let read = self.previous_log.as_ref();
+        read.is_none_or(|read| view.copy.position() > read.position())
             .then_some(place)
     }
 
@@ -257,15 +258,15 @@ impl Disks {
     /// Returns the state to carry over to a disk that may never have been the quorum disk, or has
     /// not been for a while.
     #[must_use]
-    pub fn brought<'a>(&'a self, sight: &Sight<'a>) -> Option<&'a Database> {
-        let came_to = sight.cluster.came_to.as_ref();
+    pub fn brought<'a>(&'a self, view: &Sight<'a>) -> Option<&'a Database> {
+        let came_to = view.cluster.came_to.as_ref();
         let is_new = came_to.is_some_and(|place| self.present.as_ref() == Some(&place.wwid));
-        let read = self.brings.as_deref();
-        let copy = Some(sight.copy).filter(|copy| is_new && copy.is_sound());
+        let read = self.previous_log.as_deref();
+        let replica = Some(view.copy).filter(|replica| is_new && replica.is_sound());
         // A log's contents are trusted over this node's memory.
         let is_older =
-            |read: &&Database| copy.is_some_and(|copy| copy.position() > read.position());
-        read.filter(|read| !is_older(read)).or(copy)
+            |read: &&Database| replica.is_some_and(|replica| replica.position() > read.position());
+        read.filter(|read| !is_older(read)).or(replica)
     }
 
     fn push(&mut self, output: Output) {
@@ -273,56 +274,59 @@ impl Disks {
     }
 
     /// Handles an input.
-    pub fn handle(&mut self, sight: &Sight<'_>, input: Input) {
+    pub fn handle(&mut self, view: &Sight<'_>, input: Input) {
         match input {
             Input::Tick => {
-                let went_at = self.unwritten_since;
-                if sight.acts && went_at.is_some_and(|went_at| sight.at >= went_at + NO_LEASE_RUNS)
+                let switched_at = self.seat_stale_since;
+                if view.acts
+                    && switched_at
+                        .is_some_and(|switched_at| view.at >= switched_at + LEASE_DURATION_MAX)
                 {
-                    self.keep_seat();
+                    self.persist_seat();
                 }
-                self.mind_next(sight);
-                self.mind(sight);
+                self.poll_next_disk(view);
+                self.poll_current_disk(view);
             }
             Input::StandInLine => {
-                if !self.has_left(sight) {
+                if !self.has_left(view) {
                     self.push(Output::StandInLine);
                 }
             }
             Input::Contend => {
-                self.wants = true;
-                if !self.has_left(sight) {
+                self.wants_to_contend = true;
+                if !self.has_left(view) {
                     self.push(Output::Contend);
                 }
             }
             Input::Withdraw => {
-                self.wants = false;
+                self.wants_to_contend = false;
                 self.push(Output::Withdraw);
             }
-            Input::Claim => match self.reads_first.take() {
-                Some(ReadsFirst::Read(log, claims)) => self.push(Output::Open(log, claims)),
-                Some(ReadsFirst::Reading | ReadsFirst::Again(_)) | None => {
+            Input::Claim => match self.initial_read.take() {
+                Some(InitialRead::Read(log, claims)) => self.push(Output::Open(log, claims)),
+                Some(InitialRead::Reading | InitialRead::RetryAfter(_)) | None => {
                     self.push(Output::ClaimLog);
                 }
             },
-            Input::Held => self.held(sight),
+            Input::Held => self.on_held(view),
             Input::Proved(proof) => {
-                if matches!(self.reads_first, Some(ReadsFirst::Again(last)) if proof > last) {
-                    self.reads_first = Some(ReadsFirst::Reading);
+                if matches!(self.initial_read, Some(InitialRead::RetryAfter(last)) if proof > last)
+                {
+                    self.initial_read = Some(InitialRead::Reading);
                     self.push(Output::ClaimLog);
                 }
             }
             Input::Over => {
-                (self.reads_first, self.mark) = (None, None);
+                (self.initial_read, self.mark) = (None, None);
                 // The node closes only a log that was reported to it.
                 self.push(Output::CloseLog);
-                self.moved(sight, moving::Input::Over);
+                self.drive_move(view, moving::Input::Over);
             }
-            Input::Opened { wwid, log, claims } => self.opened(sight, &wwid, log, claims),
+            Input::Opened { wwid, log, claims } => self.on_log_opened(view, &wwid, log, claims),
             Input::LogEnded { why, last_proof } => {
-                self.moved(sight, moving::Input::LogEnded);
-                if self.reads_first.is_some() {
-                    self.reads_first = Some(ReadsFirst::Again(last_proof));
+                self.drive_move(view, moving::Input::LogEnded);
+                if self.initial_read.is_some() {
+                    self.initial_read = Some(InitialRead::RetryAfter(last_proof));
                 } else {
                     self.push(Output::EndLog(why));
                 }
@@ -331,92 +335,92 @@ impl Disks {
                 // This may be a mark that was requested in an earlier attempt.
                 if moves_to.is_some() && moves_to != self.present {
                     self.mark = Some(position);
-                    self.moved(sight, moving::Input::Written);
+                    self.drive_move(view, moving::Input::Written);
                 }
             }
             Input::Durable(upto) => {
                 if self.mark.take_if(|mark| *mark <= upto).is_some() {
-                    self.marked(sight);
+                    self.on_mark_durable(view);
                 }
             }
             Input::Everywhere(number) => {
                 let next = self.next.as_ref();
                 if next.is_some_and(|next| next.announced == Some(number)) {
-                    self.moved(sight, moving::Input::AllKnow);
+                    self.drive_move(view, moving::Input::AllKnow);
                 }
             }
-            Input::Found(place, is_there) => self.found(sight, place, is_there),
-            Input::NextFound(place, is_there) => self.next_found(sight, &place, is_there),
-            Input::NextHeld => self.next_is_held(true),
-            Input::NextOwned => self.moved(sight, moving::Input::Held),
+            Input::Found(place, is_found) => self.on_found(view, place, is_found),
+            Input::NextFound(place, is_found) => self.on_next_found(view, &place, is_found),
+            Input::NextHeld => self.set_next_held(true),
+            Input::NextOwned => self.drive_move(view, moving::Input::Held),
             Input::NextLost => {
-                self.next_is_held(false);
-                self.moved(sight, moving::Input::Lost);
+                self.set_next_held(false);
+                self.drive_move(view, moving::Input::Lost);
             }
         }
     }
 
     /// Handles taking the current disk. A node that has been an active member until now knows
     /// whether a move to another disk is pending. Any other node reads the log first to find out.
-    fn held(&mut self, sight: &Sight<'_>) {
+    fn on_held(&mut self, view: &Sight<'_>) {
         if !self.moving.proofs_count() {
             // Only the log shows whether this is still the quorum disk.
-            self.moved(sight, moving::Input::LogEnded);
+            self.drive_move(view, moving::Input::LogEnded);
             return self.push(Output::EndLog("the disk was taken again".into()));
         }
-        let is_owner = matches!(sight.role, Role::Owner { .. });
-        let knows = sight.acts && sight.cluster.next_disk.is_none();
+        let is_owner = matches!(view.role, Role::Owner { .. });
+        let knows = view.acts && view.cluster.next_disk.is_none();
         if is_owner || knows {
             return self.push(Output::TellHeld);
         }
-        self.reads_first = Some(ReadsFirst::Reading);
+        self.initial_read = Some(InitialRead::Reading);
         self.push(Output::ClaimLog);
     }
 
-    fn opened(&mut self, sight: &Sight<'_>, wwid: &str, log: Box<Database>, claims: u64) {
-        let elsewhere = named_by(&log, wwid);
+    fn on_log_opened(&mut self, view: &Sight<'_>, wwid: &str, log: Box<Database>, claims: u64) {
+        let elsewhere = successor_in_log(&log, wwid);
         if !self.moving.proofs_count() {
             let marked = elsewhere.is_some();
             self.mark = None;
             self.left = elsewhere.map(|place| (place, log.clone()));
-            self.moved(sight, moving::Input::Read { marked });
+            self.drive_move(view, moving::Input::Read { marked });
             if !marked {
                 self.push(Output::Open(log, claims));
             }
             return;
         }
         if let Some(place) = elsewhere {
-            return self.leave(sight, place, log);
+            return self.leave(view, place, log);
         }
-        if (self.present.is_some() || has_had_an_owner(sight.copy))
+        if (self.present.is_some() || has_had_an_owner(view.copy))
             && log.position() == Position::START
         {
             // The log is empty, so the cluster cannot continue here until a node brings the earlier
             // state.
             return self.give_up();
         }
-        self.brings = None;
-        self.keep_seat();
-        if self.reads_first.is_some() {
-            self.reads_first = Some(ReadsFirst::Read(log, claims));
+        self.previous_log = None;
+        self.persist_seat();
+        if self.initial_read.is_some() {
+            self.initial_read = Some(InitialRead::Read(log, claims));
             return self.push(Output::TellHeld);
         }
         self.push(Output::Open(log, claims));
     }
 
     fn give_up(&mut self) {
-        self.reads_first = None;
+        self.initial_read = None;
         self.push(Output::CloseLog);
         self.push(Output::Withdraw);
         self.push(Output::TellLost);
     }
 
     /// Leaves the current disk, which is no longer the quorum disk.
-    fn leave(&mut self, sight: &Sight<'_>, place: DiskPlace, log: Box<Database>) {
-        self.reads_first = None;
+    fn leave(&mut self, view: &Sight<'_>, place: DiskPlace, log: Box<Database>) {
+        self.initial_read = None;
         self.push(Output::CloseLog);
         self.push(Output::Withdraw);
-        if matches!(sight.role, Role::Owner { .. }) {
+        if matches!(view.role, Role::Owner { .. }) {
             self.push(Output::TellLost);
         }
         self.push(Output::Show(log.clone()));
@@ -424,83 +428,83 @@ impl Disks {
     }
 
     /// Searches for the quorum disk if this node does not use it yet.
-    fn mind(&mut self, sight: &Sight<'_>) {
+    fn poll_current_disk(&mut self, view: &Sight<'_>) {
         let left = self.left.as_ref().map(|(place, _)| place);
-        let Some(place) = left.or(self.elsewhere(sight)).cloned() else {
+        let Some(place) = left.or(self.other_disk_in_replica(view)).cloned() else {
             return;
         };
         // An owner that is moving the cluster is notified when the mark is durable.
-        let is_going = self.next.is_some() && self.left.is_none();
-        if self.looks || is_going || sight.at < self.look_at {
+        let is_moving = self.next.is_some() && self.left.is_none();
+        if self.searching || is_moving || view.at < self.next_search_at {
             return;
         }
-        self.looks = true;
+        self.searching = true;
         self.push(Output::Withdraw);
         self.push(Output::Find(place));
     }
 
-    fn found(&mut self, sight: &Sight<'_>, place: DiskPlace, is_there: bool) {
-        self.looks = false;
-        self.look_at = sight.at + LOOK_AGAIN;
-        if !is_there {
+    fn on_found(&mut self, view: &Sight<'_>, place: DiskPlace, is_found: bool) {
+        self.searching = false;
+        self.next_search_at = view.at + SEARCH_INTERVAL;
+        if !is_found {
             return;
         }
-        if matches!(sight.role, Role::Owner { .. }) {
+        if matches!(view.role, Role::Owner { .. }) {
             self.push(Output::CloseLog);
             self.push(Output::TellLost);
         }
         self.push(Output::Use(place.clone()));
-        self.uses(sight, place);
-        if self.wants {
+        self.set_current(view, place);
+        if self.wants_to_contend {
             self.push(Output::Contend);
         }
     }
 
-    fn keep_seat(&mut self) {
-        if self.unwritten_since.take().is_some() {
+    fn persist_seat(&mut self) {
+        if self.seat_stale_since.take().is_some() {
             self.push(Output::KeepSeat);
         }
     }
 
     /// Makes `place` this node's quorum disk. The seat is updated only once the new log is known to
     /// be complete. Until then, the previous disk's log points to the new disk.
-    fn uses(&mut self, sight: &Sight<'_>, place: DiskPlace) {
-        self.reads_first = None;
-        self.unwritten_since = Some(sight.at);
+    fn set_current(&mut self, view: &Sight<'_>, place: DiskPlace) {
+        self.initial_read = None;
+        self.seat_stale_since = Some(view.at);
         self.present = Some(place.wwid);
         if let Some((_, log)) = self.left.take() {
-            self.brings = Some(log);
+            self.previous_log = Some(log);
         }
     }
 
     // ----------------------------------------------------------- another disk
 
     /// Starts, continues or cancels the move that the database requests.
-    fn mind_next(&mut self, sight: &Sight<'_>) {
-        let orders = sight.role == Role::Owner { ordering: true };
-        let cluster = sight.cluster;
+    fn poll_next_disk(&mut self, view: &Sight<'_>) {
+        let orders = view.role == Role::Owner { ordering: true };
+        let cluster = view.cluster;
         let wanted = cluster.next_disk.as_ref().zip(cluster.next_disk_since);
         let wanted = wanted.filter(|_| orders);
         match (&mut self.next, wanted) {
             (None, None) => {}
             (None, Some((place, since))) => {
-                self.next = Some(Next {
+                self.next = Some(NextDisk {
                     place: place.clone(),
                     since,
-                    taken: false,
+                    contending: false,
                     held: false,
-                    looks: false,
-                    look_at: sight.at,
+                    searching: false,
+                    next_search_at: view.at,
                     announced: None,
                 });
-                self.moved(sight, moving::Input::Wanted);
+                self.drive_move(view, moving::Input::Wanted);
             }
             (Some(next), wanted) if wanted.is_none_or(|(_, since)| since != next.since) => {
-                self.moved(sight, moving::Input::NotWanted);
+                self.drive_move(view, moving::Input::NotWanted);
             }
             (Some(next), _) => {
-                if !next.taken && !next.looks && sight.at >= next.look_at {
-                    next.looks = true;
+                if !next.contending && !next.searching && view.at >= next.next_search_at {
+                    next.searching = true;
                     let place = next.place.clone();
                     self.push(Output::FindNext(place));
                 }
@@ -508,24 +512,24 @@ impl Disks {
         }
     }
 
-    fn next_found(&mut self, sight: &Sight<'_>, place: &DiskPlace, is_there: bool) {
+    fn on_next_found(&mut self, view: &Sight<'_>, place: &DiskPlace, is_found: bool) {
         // A search from an earlier term may finish in addition to this term's. A second arbiter
         // would keep the disk from the first.
         let next = self.next.as_mut();
-        let Some(next) = next.filter(|next| next.place == *place && !next.taken) else {
+        let Some(next) = next.filter(|next| next.place == *place && !next.contending) else {
             return;
         };
-        next.looks = false;
-        next.look_at = sight.at + LOOK_AGAIN;
-        if is_there {
-            next.taken = true;
+        next.searching = false;
+        next.next_search_at = view.at + SEARCH_INTERVAL;
+        if is_found {
+            next.contending = true;
             self.push(Output::TakeNext(place.clone()));
         }
     }
 
-    fn ask(&mut self, verb: Verb, everywhere: bool) -> u64 {
-        self.asked += 1;
-        let number = self.asked;
+    fn submit(&mut self, verb: Verb, everywhere: bool) -> u64 {
+        self.last_request += 1;
+        let number = self.last_request;
         self.push(Output::Ask {
             number,
             verb,
@@ -535,7 +539,7 @@ impl Disks {
     }
 
     /// Passes an input to the move state machine, and handles its outputs.
-    fn moved(&mut self, sight: &Sight<'_>, input: moving::Input) {
+    fn drive_move(&mut self, view: &Sight<'_>, input: moving::Input) {
         self.moving.handle(input);
         while let Some(output) = self.moving.poll_output() {
             match output {
@@ -544,7 +548,7 @@ impl Disks {
                     // the move request. Repeating the request would revive it if it has been
                     // withdrawn meanwhile.
                     let entries = Vec::new();
-                    let number = self.ask(Verb::SetConfig { entries }, true);
+                    let number = self.submit(Verb::SetConfig { entries }, true);
                     if let Some(next) = &mut self.next {
                         next.announced = Some(number);
                     }
@@ -554,12 +558,12 @@ impl Disks {
                     if let Some((wwid, since)) =
                         next.map(|next| (next.place.wwid.clone(), next.since))
                     {
-                        self.ask(Verb::MoveToDisk { wwid, since }, false);
+                        self.submit(Verb::MoveToDisk { wwid, since }, false);
                     }
                 }
-                moving::Output::Go => self.go(sight),
+                moving::Output::Go => self.switch_to_next(view),
                 moving::Output::GiveBack => {
-                    if self.next.take().is_some_and(|next| next.taken) {
+                    if self.next.take().is_some_and(|next| next.contending) {
                         self.push(Output::LeaveNext);
                     }
                 }
@@ -571,16 +575,16 @@ impl Disks {
 
     /// Handles the mark becoming durable. A replica that is corrupt in memory must not be carried
     /// over to the new disk, so in that case the node reads the log again.
-    fn marked(&mut self, sight: &Sight<'_>) {
-        if sight.copy.is_sound() {
-            return self.moved(sight, moving::Input::Durable);
+    fn on_mark_durable(&mut self, view: &Sight<'_>) {
+        if view.copy.is_sound() {
+            return self.drive_move(view, moving::Input::Durable);
         }
-        self.moved(sight, moving::Input::LogEnded);
+        self.drive_move(view, moving::Input::LogEnded);
         let why = "this node's copy of the database went wrong in memory";
         self.push(Output::EndLog(why.into()));
     }
 
-    const fn next_is_held(&mut self, held: bool) {
+    const fn set_next_held(&mut self, held: bool) {
         if let Some(next) = &mut self.next {
             next.held = held;
         }
@@ -589,14 +593,14 @@ impl Disks {
     /// Switches to the new quorum disk. If this node already holds it, that gives the next proof.
     /// Otherwise the node contends like any other, with a new challenge, because a challenge from
     /// before the mark does not account for leases granted on the previous disk since then.
-    fn go(&mut self, sight: &Sight<'_>) {
+    fn switch_to_next(&mut self, view: &Sight<'_>) {
         match self.next.take() {
             Some(next) if next.held => {
                 self.push(Output::UseNext(next.place.clone()));
-                self.uses(sight, next.place);
+                self.set_current(view, next.place);
             }
             next => {
-                if next.is_some_and(|next| next.taken) {
+                if next.is_some_and(|next| next.contending) {
                     self.push(Output::LeaveNext);
                 }
                 self.give_up();
@@ -608,12 +612,12 @@ impl Disks {
 /// Returns whether a log has contained this replica's history, so that other nodes may have
 /// continued from it. If so, an empty log was wiped and says nothing about the cluster, which may
 /// use other disks by now. The history of a newly created or recovered cluster has only one epoch.
-pub(super) fn has_had_an_owner(copy: &Database) -> bool {
-    copy.epochs().len() > 1 && copy.views().nodes.len() > 1
+pub(super) fn has_had_an_owner(replica: &Database) -> bool {
+    replica.epochs().len() > 1 && replica.views().nodes.len() > 1
 }
 
 /// Returns the quorum disk that `log` names, if it differs from `own`, the disk that has the log.
-fn named_by(log: &Database, own: &str) -> Option<DiskPlace> {
+fn successor_in_log(log: &Database, own: &str) -> Option<DiskPlace> {
     let place = Cluster::of(log).ok()?.came_to?;
     (place.wwid != own).then_some(place)
 }

@@ -47,11 +47,11 @@ pub type IsHosted = fn(&DiskPlace) -> bool;
 pub struct Choice {
     layout: Layout,
     /// The target disks of a pending change.
-    coming: Vec<DiskPlace>,
+    pending: Vec<DiskPlace>,
     /// Whether a requested change is waiting for an unresponsive disk.
     is_stalled: bool,
     /// The world-wide names of the disks to which the owner cannot write.
-    silent: Vec<String>,
+    unresponsive: Vec<String>,
     is_hosted: IsHosted,
     guards: Guards,
 }
@@ -69,7 +69,7 @@ impl Choice {
         let stalled = added.filter(|disk| !set.responds(&disk.wwid) && is_hosted(disk));
         let stalled: Vec<&DiskPlace> = stalled.collect();
         let is_stalled = set.next.is_empty() && !stalled.is_empty();
-        let coming = set.wanted.iter().chain(&set.next).chain(&cluster.next_disk);
+        let pending = set.wanted.iter().chain(&set.next).chain(&cluster.next_disk);
         let spares = set.spares.iter().filter(|disk| !set.counts(&disk.wwid));
         let spares = stalled.into_iter().chain(spares).take(DiskSet::SPARES_MAX);
         Self {
@@ -77,9 +77,9 @@ impl Choice {
                 disks: set.present.clone(),
                 spares: spares.cloned().collect(),
             },
-            coming: coming.cloned().collect(),
+            pending: pending.cloned().collect(),
             is_stalled,
-            silent: set.silent,
+            unresponsive: set.silent,
             is_hosted,
             guards: Guards::ALL_ON,
         }
@@ -101,14 +101,14 @@ impl Choice {
     /// Returns whether a change of the set is requested or in progress, and is not stalled.
     #[must_use]
     pub const fn is_changing(&self) -> bool {
-        !self.coming.is_empty() && !self.is_stalled
+        !self.pending.is_empty() && !self.is_stalled
     }
 
     /// Returns whether the cluster uses any hosted disk.
     #[must_use]
     pub fn has_hosted_disks(&self) -> bool {
         let Layout { disks, spares } = &self.layout;
-        let mut named = disks.iter().chain(spares).chain(&self.coming);
+        let mut named = disks.iter().chain(spares).chain(&self.pending);
         named.any(self.is_hosted)
     }
 
@@ -128,7 +128,7 @@ impl Choice {
             return None;
         }
         for host in &mut hosts {
-            host.responds &= !self.silent.contains(&host.disk.wwid);
+            host.responds &= !self.unresponsive.contains(&host.disk.wwid);
             host.is_stopping &= self.guards.stands(Guard::DecisionMovesFirst);
         }
         let withdrawn = || self.is_stalled.then(|| self.layout.clone());
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_left_alone_unless_it_waits_for_a_silent_disk() {
+    fn change_is_withdrawn_only_if_it_waits_for_an_unresponsive_disk() {
         let hosts = || ["a", "b", "W"].map(host).to_vec();
         let mut set = DiskSet::of(vec![place('a')]);
         set.wanted = "abW".chars().map(place).collect();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn each_layout_leads_to_the_one_that_its_machines_allow() {
+    fn layout_converges_to_the_best_for_the_available_hosts() {
         for (layout, hosts, expected) in [
             ("a+", "a", None),
             ("a+", "a b-", None),

@@ -32,15 +32,15 @@
 //! * The hand-over mark is sent only by an owner that still holds the disk, and cannot be undone.
 //! * A loss is handled once, and every wait has a timeout.
 
+mod command;
 pub mod custody;
 pub mod disks;
 pub mod hosted;
 mod io;
-mod leaving;
 pub mod moving;
 pub mod recovery;
-mod taking;
-mod working;
+mod shutdown;
+mod startup;
 mod written;
 
 pub use io::{Input, LogPlace, Output, Past, Phase, Plan, Right};
@@ -53,11 +53,11 @@ use std::time::Duration;
 
 /// How long a keeper may fail to report after its KILL was due. After that it counts as suspended
 /// or broken.
-const KEEPER_LATE: Duration = Duration::from_secs(2);
+const KEEPER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of the file system on the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-enum Files {
+enum MountState {
     #[default]
     Unmounted,
     Mounting,
@@ -76,14 +76,14 @@ struct Log {
     /// If set, the mark is written after the first clean round that was sent since this time.
     mark_when_proved: Option<Instant>,
     /// The mark that is being sent and is not yet known to be on the disk.
-    mark: Option<Marking>,
+    mark: Option<PendingMark>,
     /// Whether the mark is written, so that a node that reads the log takes the disk immediately.
     marked: bool,
 }
 
 /// A hand-over mark in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Marking {
+struct PendingMark {
     /// A loss of the disk while the mark was in flight. The mark's result decides whether it counts
     /// as a hand-over.
     lost: Option<(Instant, Stopped)>,
@@ -93,7 +93,7 @@ struct Marking {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Command {
     /// Whether the command is or may be running.
-    is_there: bool,
+    is_running: bool,
     /// The number of start attempts.
     starts: u32,
     /// When the keeper is killed, and the command with it.
@@ -112,14 +112,14 @@ pub struct Tenancy {
     /// missing.
     is_owner: bool,
     owned_since: Option<Instant>,
-    files: Files,
+    mount: MountState,
     log: Log,
     command: Command,
     /// The deadline for pending operations.
     give_up_at: Option<Instant>,
     /// Whether a stop was requested.
-    asked: bool,
-    arbiter_over: bool,
+    stop_requested: bool,
+    arbiter_exited: bool,
     /// Whether a pending operation has timed out.
     gave_up: bool,
     past: Past,
@@ -137,12 +137,12 @@ impl Tenancy {
             phase: Phase::Contending,
             is_owner: false,
             owned_since: None,
-            files: Files::Unmounted,
+            mount: MountState::Unmounted,
             log: Log::default(),
             command: Command::default(),
             give_up_at: None,
-            asked: false,
-            arbiter_over: false,
+            stop_requested: false,
+            arbiter_exited: false,
             gave_up: false,
             past: Past::default(),
         }
@@ -169,16 +169,16 @@ impl Tenancy {
     /// Returns whether all work is finished or has been abandoned.
     #[must_use]
     pub const fn is_over(&self) -> bool {
-        self.gave_up || self.past.left || self.arbiter_over && !self.has_work()
+        self.gave_up || self.past.left || self.arbiter_exited && !self.has_work()
     }
 
     /// Returns whether the command or any operation has yet to report its end.
     const fn has_work(&self) -> bool {
         let on_the_disk = matches!(
-            self.files,
-            Files::Mounting | Files::Unmounting | Files::Detaching
+            self.mount,
+            MountState::Mounting | MountState::Unmounting | MountState::Detaching
         );
-        self.command.is_there || self.log.claims > 0 || self.log.mark.is_some() || on_the_disk
+        self.command.is_running || self.log.claims > 0 || self.log.mark.is_some() || on_the_disk
     }
 
     fn push(&mut self, output: Output) {
@@ -190,66 +190,66 @@ impl Tenancy {
         self.push(Output::Enter(phase));
     }
 
-    fn hear(&mut self, input: Input) {
+    fn dispatch(&mut self, input: Input) {
         match input {
             Input::Tick => {}
-            Input::Held => self.held(),
+            Input::Held => self.on_held(),
             Input::Owner => {
                 self.is_owner = true;
-                self.own();
+                self.start_if_ready();
             }
-            Input::Retaken => self.retaken(),
-            Input::Defended { proved_at } => self.defended(proved_at),
-            Input::Stopped { at, why } => self.stopped(at, why),
+            Input::Retaken => self.on_retaken(),
+            Input::Defended { proved_at } => self.on_defended(proved_at),
+            Input::Stopped { at, why } => self.on_arbiter_stopped(at, why),
             Input::Fenced => self.lose(),
             Input::ArbiterOver => {
-                self.arbiter_over = true;
-                let told = self
+                self.arbiter_exited = true;
+                let loss_is_recorded = self
                     .log
                     .mark
                     .as_ref()
                     .is_some_and(|mark| mark.lost.is_some());
-                if self.past.stopped.is_none() && !told {
+                if self.past.stopped.is_none() && !loss_is_recorded {
                     self.lose();
                 }
             }
-            Input::AskedToStop => self.asked_to_stop(),
-            Input::Mounted => self.mounted(),
-            Input::NotMounted => self.not_mounted(),
-            Input::Unmounted { error } => self.unmounted(error),
-            Input::Detached => self.files = Files::Unmounted,
-            Input::LogClaimed => self.log_claimed(),
-            Input::LogFailed { fenced } => self.log_failed(fenced),
-            Input::Marked { error, arrived } => self.marked(error, arrived),
-            Input::NotMarked => self.not_marked(),
-            Input::NotStarted { errno, unproved } => self.not_started(errno, unproved),
-            Input::Killing => self.killing(),
+            Input::AskedToStop => self.on_stop_request(),
+            Input::Mounted => self.on_mounted(),
+            Input::NotMounted => self.on_mount_failed(),
+            Input::Unmounted { error } => self.on_unmounted(error),
+            Input::Detached => self.mount = MountState::Unmounted,
+            Input::LogClaimed => self.on_log_claimed(),
+            Input::LogFailed { fenced } => self.on_log_failed(fenced),
+            Input::Marked { error, arrived } => self.on_marked(error, arrived),
+            Input::NotMarked => self.on_not_marked(),
+            Input::NotStarted { errno, unproved } => self.on_start_failed(errno, unproved),
+            Input::Killing => self.on_killing(),
             Input::Ended { status } => {
                 self.past.status = Some(status);
-                self.command_ended();
+                self.on_command_exit();
             }
         }
     }
 
     /// Returns the deadline for taking the disk, which no longer applies once the disk is held.
-    fn waits_until(&self) -> Option<Instant> {
+    fn contention_deadline(&self) -> Option<Instant> {
         let contends = self.phase == Phase::Contending && !self.past.held;
         self.plan.wait_until.filter(|_| contends)
     }
 
-    fn look_at_the_clock(&mut self) {
-        let has_come = |at: Option<Instant>| at.is_some_and(|at| self.now >= at);
-        let (waits_no_longer, kill_keeper) = (
-            has_come(self.waits_until()),
-            has_come(self.command.kill_keeper_at),
+    fn check_deadlines(&mut self) {
+        let is_due = |at: Option<Instant>| at.is_some_and(|at| self.now >= at);
+        let (timed_out, kill_keeper) = (
+            is_due(self.contention_deadline()),
+            is_due(self.command.kill_keeper_at),
         );
-        if waits_no_longer {
+        if timed_out {
             self.past.waited_out = true;
             self.release();
         }
         if kill_keeper {
             self.command.kill_keeper_at = None;
-            if self.command.is_there {
+            if self.command.is_running {
                 self.push(Output::KillKeeper);
             }
         }
@@ -265,9 +265,9 @@ impl Machine for Tenancy {
 
     fn handle(&mut self, now: Instant, input: Input) {
         self.now = now;
-        self.hear(input);
+        self.dispatch(input);
         if !self.is_over() {
-            self.look_at_the_clock();
+            self.check_deadlines();
         }
     }
 
@@ -277,7 +277,7 @@ impl Machine for Tenancy {
 
     fn next_deadline(&self) -> Option<Instant> {
         let all = [
-            self.waits_until(),
+            self.contention_deadline(),
             self.command.kill_keeper_at,
             self.give_up_at,
         ];

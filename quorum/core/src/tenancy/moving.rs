@@ -72,12 +72,12 @@ pub enum Output {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 enum Stage {
     #[default]
-    AtHome,
+    Idle,
     Taking,
     Announcing,
     Marking,
     Marked,
-    Doubtful,
+    InDoubt,
 }
 
 /// The state machine for an owner's move to another disk.
@@ -91,48 +91,43 @@ impl Moving {
     /// Returns whether a round on the current disk still proves ownership.
     #[must_use]
     pub const fn proofs_count(&self) -> bool {
-        !matches!(self.stage, Stage::Marked | Stage::Doubtful)
+        !matches!(self.stage, Stage::Marked | Stage::InDoubt)
     }
 
     /// Returns whether the log must be read to find out if the mark has arrived.
     #[must_use]
     pub const fn is_doubtful(&self) -> bool {
-        matches!(self.stage, Stage::Doubtful)
+        matches!(self.stage, Stage::InDoubt)
     }
 
     /// Handles an input.
     pub fn handle(&mut self, input: Input) {
         let go = |stage, output| (stage, Some(output));
         let (stage, output) = match (self.stage, input) {
-            (Stage::AtHome, Input::Wanted) => go(Stage::Taking, Output::Take),
+            (Stage::Idle, Input::Wanted) => go(Stage::Taking, Output::Take),
             (Stage::Taking, Input::Held) => go(Stage::Announcing, Output::Announce),
             (Stage::Announcing, Input::AllKnow) => go(Stage::Marking, Output::Mark),
             (Stage::Announcing | Stage::Marking, Input::Lost) => (Stage::Taking, None),
             // The mark may have been requested before the new disk was lost again, or by an earlier
             // owner.
-            (
-                Stage::AtHome | Stage::Taking | Stage::Announcing | Stage::Marking,
-                Input::Written,
-            ) => (Stage::Marked, None),
-            (Stage::Marked, Input::Durable)
-            | (Stage::Marked | Stage::Doubtful, Input::Read { marked: true }) => {
-                go(Stage::AtHome, Output::Go)
+            (Stage::Idle | Stage::Taking | Stage::Announcing | Stage::Marking, Input::Written) => {
+                (Stage::Marked, None)
             }
-            (Stage::Marked, Input::LogEnded) => (Stage::Doubtful, None),
+            (Stage::Marked, Input::Durable)
+            | (Stage::Marked | Stage::InDoubt, Input::Read { marked: true }) => {
+                go(Stage::Idle, Output::Go)
+            }
+            (Stage::Marked, Input::LogEnded) => (Stage::InDoubt, None),
             // The mark is also missing if the log was full and is read again before there was room
             // for the mark.
-            (Stage::Marked | Stage::Doubtful, Input::Read { marked: false }) => {
+            (Stage::Marked | Stage::InDoubt, Input::Read { marked: false }) => {
                 go(Stage::Marking, Output::Mark)
             }
             (Stage::Taking | Stage::Announcing | Stage::Marking, Input::NotWanted)
             | (
-                Stage::Taking
-                | Stage::Announcing
-                | Stage::Marking
-                | Stage::Marked
-                | Stage::Doubtful,
+                Stage::Taking | Stage::Announcing | Stage::Marking | Stage::Marked | Stage::InDoubt,
                 Input::Over,
-            ) => go(Stage::AtHome, Output::GiveBack),
+            ) => go(Stage::Idle, Output::GiveBack),
             (stage, _) => (stage, None),
         };
         self.stage = stage;

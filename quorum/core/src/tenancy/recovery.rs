@@ -10,25 +10,25 @@ use crate::ids::{DiskSince, Epoch, NodeNumber, Position};
 use crate::views::{Cluster, DiskPlace};
 
 /// Maximum bytes of values per transaction, slightly below a transaction's capacity.
-const BYTES_AT_ONCE: usize = 160 * 1024;
+const BATCH_BYTES_MAX: usize = 160 * 1024;
 
 /// Builds the first transactions of the new log on `disk` from a replica's `values`, for a recovery
 /// that runs on `node` at `now_ms`.
 #[must_use]
 pub fn history(
-    copy: &Database,
+    replica: &Database,
     values: Vec<Effect>,
     node: NodeNumber,
     disk: &DiskPlace,
     now_ms: u64,
 ) -> Vec<Transaction> {
-    let Some(cluster) = copy.cluster() else {
+    let Some(cluster) = replica.cluster() else {
         return Vec::new();
     };
-    let epoch: Epoch = copy.position().epoch.next();
+    let epoch: Epoch = replica.position().epoch.next();
     let first = Position { epoch, place: 1 };
     // Keep recovery times increasing even if a clock is wrong.
-    let before = Cluster::of(copy).map_or(0, |cluster| cluster.disk_since.recovered_ms);
+    let before = Cluster::of(replica).map_or(0, |cluster| cluster.disk_since.recovered_ms);
     let since = DiskSince {
         recovered_ms: now_ms.max(before + 1),
         position: first,
@@ -42,16 +42,16 @@ pub fn history(
     // A newly admitted node does not contend until an owner has recorded that all nodes know it.
     // This node must become that owner, so drop its `admitted` key.
     let own_number = Value::Number(node.0.into());
-    let is_own = |name: &&str| copy.get(&format!("nodes/{name}/number")) == Some(&own_number);
-    let own = copy.names_below("nodes").find(is_own);
-    let is_new = own.map(|name| format!("nodes/{name}/admitted"));
+    let is_own = |name: &&str| replica.get(&format!("nodes/{name}/number")) == Some(&own_number);
+    let own = replica.names_below("nodes").find(is_own);
+    let admitted_key = own.map(|name| format!("nodes/{name}/admitted"));
     let is_kept = |effect: &Effect| {
         let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
-        !disk.is_told_by(key) && is_new.as_deref() != Some(key.as_str())
+        !disk.is_told_by(key) && admitted_key.as_deref() != Some(key.as_str())
     };
     effects.extend(values.into_iter().filter(is_kept));
     let mut previous = Position::START;
-    let parts = in_parts(effects).into_iter().map(|effects| {
+    let parts = into_batches(effects).into_iter().map(|effects| {
         let position = Position {
             epoch,
             place: previous.place + 1,
@@ -71,7 +71,7 @@ pub fn history(
             at_ms: now_ms,
             owner: node,
             who: "qctl cluster recover".into(),
-            reason: format!("a new log from a copy that was at {}", copy.position()),
+            reason: format!("a new log from a copy that was at {}", replica.position()),
             request: None,
             what,
         };
@@ -82,11 +82,11 @@ pub fn history(
 }
 
 /// Splits the effects into batches that each fit into a transaction.
-fn in_parts(effects: Vec<Effect>) -> Vec<Vec<Effect>> {
+fn into_batches(effects: Vec<Effect>) -> Vec<Vec<Effect>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for effect in effects {
         let more = Database::new().bytes_after(std::slice::from_ref(&effect));
-        if bytes + more > BYTES_AT_ONCE {
+        if bytes + more > BATCH_BYTES_MAX {
             parts.push(Vec::new());
             bytes = 0;
         }

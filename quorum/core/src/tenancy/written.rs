@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_stands_at_its_last_transaction_or_is_ahead_of_the_whole_log() {
+    fn checkpoint_is_at_its_last_transaction_or_ahead_of_the_log() {
         let mut written = Written::new((at(3), 30), None);
         written.appended(&change(4, Vec::new()), 31);
         written.appended(&change(5, Vec::new()), 32);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_had_no_room_comes_again_before_anything_else() {
+    fn record_that_did_not_fit_must_be_resubmitted_first() {
         let mut written = Written::new((at(3), 30), None);
         written.has_no_room_for(&change(4, Vec::new()));
         assert!(!written.takes(&change(5, Vec::new())));

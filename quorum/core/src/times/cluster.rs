@@ -135,7 +135,7 @@ impl ClusterTimes {
 
     /// Returns the least time that elapses on the local clock while `span` elapses on another
     /// node's: x(1 - rho)/(1 + rho), rounded down.
-    fn here(&self, span: Duration) -> Duration {
+    fn min_local_span(&self, span: Duration) -> Duration {
         let rho = u128::from(self.arbitration.drift_ppm.min(999_999));
         nanos(span.as_nanos() * (1_000_000 - rho) / (1_000_000 + rho))
     }
@@ -181,7 +181,7 @@ impl ClusterTimes {
         };
         let take = a.challenge_wait + l * 9 + a.reset_recovery;
         let succession = noticed + h + d + take + j * 5 + n * 3;
-        let lease = self.here(self.lease);
+        let lease = self.min_local_span(self.lease);
         let rule = |name, formula, protects, left, right| Inequality {
             name,
             formula,
@@ -278,7 +278,7 @@ mod tests {
 
     /// One clock may be fast while the other is slow, so allowing for drift once is not enough.
     #[test]
-    fn a_span_on_another_clock_allows_for_two_wrong_clocks() {
+    fn remote_span_allows_for_drift_of_both_clocks() {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
         let rho = 200e-6;
         let span = ms(2400);
@@ -286,6 +286,6 @@ mod tests {
         let fastest_here = slowest_there * (1.0 + rho);
         assert!(times.elsewhere(span).as_secs_f64() >= fastest_here);
         assert!(times.elsewhere(span) < span + ms(1));
-        assert!(times.here(times.elsewhere(span)) <= span);
+        assert!(times.min_local_span(times.elsewhere(span)) <= span);
     }
 }

@@ -178,12 +178,12 @@ impl Times {
     }
 
     /// Maximum number of consecutive defeats that increase a SCSI-2 contender's backoff.
-    pub(crate) const ANSWERS_MAX: u32 = 2;
+    pub(crate) const DEFEATS_MAX: u32 = 2;
 
     /// Returns how long a SCSI-2 contender backs off after a live owner has defended against its
     /// reset. `earlier` is the number of consecutive defeats before this one.
-    pub(crate) fn patience(&self, earlier: u32) -> Duration {
-        self.challenge_wait * (4 << earlier.min(Self::ANSWERS_MAX))
+    pub(crate) fn backoff(&self, earlier: u32) -> Duration {
+        self.challenge_wait * (4 << earlier.min(Self::DEFEATS_MAX))
     }
 
     /// Returns the longest SCSI-2 backoff.
@@ -193,7 +193,7 @@ impl Times {
     /// backoff, each contender's reset leaves the disk unreserved for at most one defend interval.
     #[must_use]
     pub fn longest_patience(&self) -> Duration {
-        self.patience(Self::ANSWERS_MAX)
+        self.backoff(Self::DEFEATS_MAX)
     }
 
     fn live_owner_defends(&self, mode: Mode) -> Inequality {
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn times_come_back_from_their_bytes_and_from_no_others() {
+    fn times_round_trip_and_invalid_bytes_are_rejected() {
         for profile in Profile::ALL {
             let times = profile.times(Mode::Spc2);
             let bytes = times.to_bytes();
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn the_original_waits_two_defences_and_a_second() {
+    fn classic_challenge_wait_is_two_defences_plus_a_second() {
         let times = Profile::Classic.times(Mode::Spc2);
         assert_eq!(
             times.challenge_wait,
@@ -360,7 +360,7 @@ mod tests {
     /// the rounds is too short, and one tick more is enough. (Without the lost round and with m =
     /// 1, w = 4 fails and w = 5 holds.)
     #[test]
-    fn a_wait_that_equals_the_rounds_is_refused_and_one_above_is_not() {
+    fn challenge_wait_must_strictly_exceed_the_rounds() {
         let base = Times {
             defend_interval: ms(2),
             lateness: ms(0),
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn drift_is_rounded_against_the_cluster() {
+    fn drift_is_rounded_conservatively() {
         let times = Times {
             drift_ppm: 1,
             ..fast()

@@ -118,7 +118,7 @@ impl Demand {
     #[must_use]
     pub fn for_takeover(mode: Mode, takeover: Duration) -> Self {
         let share = |part: u32, least: u64, most: u64| {
-            let span = up_to_a_millisecond(takeover / part);
+            let span = ceil_to_millis(takeover / part);
             span.clamp(Duration::from_millis(least), Duration::from_millis(most))
         };
         Self {
@@ -142,7 +142,7 @@ impl Demand {
             .map_or(Ok(()), |what| Err(Unsolvable::Contradiction(what)))?;
         let shortest = self.shortest();
         if self.takeover_of(&shortest) > self.takeover {
-            return Err(self.what_stands_in_the_way());
+            return Err(self.limiting_factor());
         }
         // Binary search over whole milliseconds above the shortest interval. `low` is feasible and
         // `high` is not.
@@ -198,8 +198,9 @@ impl Demand {
     fn shortest(&self) -> Times {
         let m = self.removable_keys();
         let round = self.lateness + self.round_trip * (1 + m);
-        let least = round + self.round_trip * TRIPS_MIN + room(round + self.round_trip * TRIPS_MIN);
-        self.times(up_to_a_millisecond(least))
+        let least =
+            round + self.round_trip * TRIPS_MIN + margin(round + self.round_trip * TRIPS_MIN);
+        self.times(ceil_to_millis(least))
     }
 
     fn removable_keys(&self) -> u32 {
@@ -215,7 +216,7 @@ impl Demand {
             round_trip: self.round_trip,
             command_bound: defend_interval
                 .saturating_sub(self.lateness + self.round_trip * (1 + m))
-                .saturating_sub(room(defend_interval)),
+                .saturating_sub(margin(defend_interval)),
             removable_keys: m,
             drift_ppm: self.drift_ppm,
             challenge_wait: Duration::ZERO,
@@ -223,20 +224,20 @@ impl Demand {
             stop_time: self.stop_time,
             settle: Duration::ZERO,
             reset_recovery: self.reset_recovery,
-            rechallenge_interval: up_to_a_millisecond(self.round_trip * 5 / 2),
+            rechallenge_interval: ceil_to_millis(self.round_trip * 5 / 2),
         };
-        times.self_stop = above(times.two_rounds() + self.round_trip * (2 + m));
+        times.self_stop = with_margin(times.two_rounds() + self.round_trip * (2 + m));
         let defended = times.live_owner_defends(self.mode).left;
         let stopped = times.stretched(times.self_stop);
         match self.mode {
             Mode::Persistent => {
-                times.challenge_wait = times.by_a_fast_clock(above(defended.max(stopped)));
-                let both = times.by_a_fast_clock(above(stopped + self.stop_time));
+                times.challenge_wait = times.with_drift_margin(with_margin(defended.max(stopped)));
+                let both = times.with_drift_margin(with_margin(stopped + self.stop_time));
                 times.settle = both.saturating_sub(times.challenge_wait);
             }
             Mode::Spc2 => {
-                times.challenge_wait = times.by_a_fast_clock(above(defended));
-                times.settle = times.by_a_fast_clock(stopped + self.stop_time);
+                times.challenge_wait = times.with_drift_margin(with_margin(defended));
+                times.settle = times.with_drift_margin(stopped + self.stop_time);
             }
         }
         times
@@ -244,7 +245,7 @@ impl Demand {
 
     /// Finds a single figure whose improvement would make the target feasible, and the value that
     /// it would need.
-    fn what_stands_in_the_way(&self) -> Unsolvable {
+    fn limiting_factor(&self) -> Unsolvable {
         let possible = |demand: &Self| demand.takeover_of(&demand.shortest()) <= demand.takeover;
         let best = |change: &dyn Fn(Duration) -> Self, now: Duration, least: Duration| {
             largest(least, now, |span| possible(&change(span)))
@@ -290,10 +291,10 @@ impl Times {
 
     /// Returns the shortest wait, in whole milliseconds, that lasts at least `span` even on a fast
     /// clock.
-    fn by_a_fast_clock(&self, span: Duration) -> Duration {
+    fn with_drift_margin(&self, span: Duration) -> Duration {
         let ppm = u128::from(self.drift_ppm);
         let nanos = (span.as_nanos() * 1_000_000).div_ceil(1_000_000 - ppm) + 1;
-        up_to_a_millisecond(Duration::from_nanos(
+        ceil_to_millis(Duration::from_nanos(
             u64::try_from(nanos).unwrap_or(u64::MAX),
         ))
     }
@@ -360,15 +361,15 @@ fn largest(least: Duration, most: Duration, holds: impl Fn(Duration) -> bool) ->
 }
 
 /// Adds the margin that every strict inequality gets, and rounds up.
-fn above(span: Duration) -> Duration {
-    up_to_a_millisecond(span + room(span))
+fn with_margin(span: Duration) -> Duration {
+    ceil_to_millis(span + margin(span))
 }
 
-fn room(span: Duration) -> Duration {
+fn margin(span: Duration) -> Duration {
     (span / 100).max(MILLISECOND)
 }
 
-fn up_to_a_millisecond(span: Duration) -> Duration {
+fn ceil_to_millis(span: Duration) -> Duration {
     let millis = span.as_nanos().div_ceil(MILLISECOND.as_nanos());
     Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX))
 }

@@ -16,13 +16,13 @@ pub(super) struct Pending {
 pub(super) struct Appended {
     pending: VecDeque<Pending>,
     bytes: usize,
-    room: Room,
+    space: LogSpace,
     /// The record at which the log was full, if a checkpoint has been stored since.
-    tight: Option<Position>,
+    retried_at: Option<Position>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-enum Room {
+enum LogSpace {
     #[default]
     Enough,
     /// The log has rejected this record and all later ones.
@@ -37,14 +37,14 @@ pub(super) enum Full {
     /// Wait for earlier records that are still in flight.
     Wait,
     /// The record does not fit even after a checkpoint.
-    Hopeless,
+    TooSmall,
 }
 
 impl Appended {
     /// Maximum number of bytes that may be queued for a stalled log.
     const BYTES_MAX: usize = 16 * 1024 * 1024;
 
-    pub(super) const fn is_crowded(&self) -> bool {
+    pub(super) const fn is_overloaded(&self) -> bool {
         self.bytes > Self::BYTES_MAX
     }
 
@@ -52,7 +52,7 @@ impl Appended {
     pub(super) fn push(&mut self, record: Record, digest: u64) -> bool {
         self.bytes += record.bytes().len();
         self.pending.push_back(Pending { record, digest });
-        self.room == Room::Enough
+        self.space == LogSpace::Enough
     }
 
     /// Removes and returns the oldest record if it is at or before the durable position `upto`.
@@ -62,21 +62,22 @@ impl Appended {
         }
         let pending = self.pending.pop_front()?;
         self.bytes -= pending.record.bytes().len();
-        self.tight = None;
+        self.retried_at = None;
         Some(pending)
     }
 
-    pub(super) fn full(&mut self, first: Position) -> Full {
-        if self.tight == Some(first) {
-            return Full::Hopeless;
+    pub(super) fn on_log_full(&mut self, first: Position) -> Full {
+        if self.retried_at == Some(first) {
+            return Full::TooSmall;
         }
-        self.room = Room::Full(first);
-        self.is_due().map_or(Full::Wait, |()| Full::Checkpoint)
+        self.space = LogSpace::Full(first);
+        self.checkpoint_due()
+            .map_or(Full::Wait, |()| Full::Checkpoint)
     }
 
     /// Returns `Some` if the log is full and all its records are durable.
-    pub(super) fn is_due(&self) -> Option<()> {
-        let Room::Full(first) = self.room else {
+    pub(super) fn checkpoint_due(&self) -> Option<()> {
+        let LogSpace::Full(first) = self.space else {
             return None;
         };
         (self.pending.front()?.record.position() == first).then_some(())
@@ -84,14 +85,14 @@ impl Appended {
 
     /// Handles a checkpoint up to `upto`. Returns the records that the log had rejected, oldest
     /// first.
-    pub(super) fn again(&mut self, upto: Position) -> Vec<Record> {
-        let Room::Full(first) = std::mem::take(&mut self.room) else {
+    pub(super) fn records_to_retry(&mut self, upto: Position) -> Vec<Record> {
+        let LogSpace::Full(first) = std::mem::take(&mut self.space) else {
             return Vec::new();
         };
-        self.tight = (upto.place + 1 == first.place).then_some(first);
-        let behind = |pending: &&Pending| pending.record.position() >= first;
-        let again = self.pending.iter().filter(behind);
-        again.map(|pending| pending.record.clone()).collect()
+        self.retried_at = (upto.place + 1 == first.place).then_some(first);
+        let is_rejected = |pending: &&Pending| pending.record.position() >= first;
+        let rejected = self.pending.iter().filter(is_rejected);
+        rejected.map(|pending| pending.record.clone()).collect()
     }
 
     /// Returns the digest of the state after the record at `position`.

@@ -17,7 +17,7 @@ pub(super) struct Callers {
     /// Callers whose records are not durable yet, keyed by the record's index and then by arrival
     /// order.
     waiting: BTreeMap<(u64, u64), Waiting>,
-    came: u64,
+    sequence: u64,
     /// Callers whose replies are durable but not yet sent.
     answered: VecDeque<(Waiting, Reply)>,
     /// Callers that have their reply and wait for the change to be applied on every node.
@@ -32,15 +32,15 @@ pub(super) struct Waiting {
 
 impl Callers {
     /// Maximum number of waiting callers.
-    const MOST: usize = 65_536;
+    const CALLERS_MAX: usize = 65_536;
 
-    pub(super) fn is_crowded(&self) -> bool {
-        self.waiting.len() + self.answered.len() + self.everywhere.len() >= Self::MOST
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.waiting.len() + self.answered.len() + self.everywhere.len() >= Self::CALLERS_MAX
     }
 
-    pub(super) fn wait(&mut self, place: u64, who: Waiting) {
-        self.came += 1;
-        self.waiting.insert((place, self.came), who);
+    pub(super) fn wait(&mut self, place: u64, waiter: Waiting) {
+        self.sequence += 1;
+        self.waiting.insert((place, self.sequence), waiter);
     }
 
     /// Queues replies for the callers that were waiting for this record to be durable.
@@ -52,17 +52,17 @@ impl Callers {
         }
     }
 
-    pub(super) fn answer(&mut self, who: Waiting, reply: Reply) {
-        self.answered.push_back((who, reply));
+    pub(super) fn answer(&mut self, waiter: Waiting, reply: Reply) {
+        self.answered.push_back((waiter, reply));
     }
 
     /// Sends the queued replies. The owner's proof must be valid.
-    pub(super) fn tell(&mut self, book: &Arc<Book>, outputs: &mut VecDeque<Output>) {
+    pub(super) fn send_replies(&mut self, leases: &Arc<Book>, outputs: &mut VecDeque<Output>) {
         for (Waiting { caller, everywhere }, reply) in self.answered.drain(..) {
             if let (true, Reply::Done { position, .. }) = (everywhere, &reply) {
-                self.came += 1;
-                let waits = (caller, Arc::clone(book));
-                self.everywhere.insert((*position, self.came), waits);
+                self.sequence += 1;
+                let waits = (caller, Arc::clone(leases));
+                self.everywhere.insert((*position, self.sequence), waits);
             }
             outputs.push_back(Output::Answer { caller, reply });
         }
@@ -70,7 +70,7 @@ impl Callers {
 
     /// Notifies the callers whose changes are now applied on every node. `applied` returns each
     /// node's reported position.
-    pub(super) fn spread(
+    pub(super) fn notify_applied(
         &mut self,
         now: Instant,
         applied: impl Fn(NodeNumber) -> Position,
@@ -79,10 +79,10 @@ impl Callers {
     ) {
         while let Some(first) = self.everywhere.first_entry() {
             let position = first.key().0;
-            let (_, book) = first.get();
+            let (_, leases) = first.get();
             let waits =
                 |(node, end): (&NodeNumber, &Instant)| now < *end && applied(*node) < position;
-            if guards.stands(Guard::EverywhereWaitsForAll) && book.iter().any(waits) {
+            if guards.stands(Guard::EverywhereWaitsForAll) && leases.iter().any(waits) {
                 return;
             }
             let (caller, _) = first.remove();
@@ -95,15 +95,17 @@ impl Callers {
         &self,
         applied: impl Fn(NodeNumber) -> Position,
     ) -> Option<Instant> {
-        let ((position, _), (_, book)) = self.everywhere.first_key_value()?;
-        let behind = book.iter().filter(|(node, _)| applied(**node) < *position);
+        let ((position, _), (_, leases)) = self.everywhere.first_key_value()?;
+        let behind = leases
+            .iter()
+            .filter(|(node, _)| applied(**node) < *position);
         behind.map(|(_, end)| *end).max()
     }
 
     /// Returns all callers that are still waiting.
-    pub(super) fn left(self) -> Vec<Caller> {
-        let waiting = self.waiting.into_values().map(|who| who.caller);
-        let answered = self.answered.into_iter().map(|(who, _)| who.caller);
+    pub(super) fn into_remaining(self) -> Vec<Caller> {
+        let waiting = self.waiting.into_values().map(|waiter| waiter.caller);
+        let answered = self.answered.into_iter().map(|(waiter, _)| waiter.caller);
         let everywhere = self.everywhere.into_values().map(|(caller, _)| caller);
         waiting.chain(answered).chain(everywhere).collect()
     }

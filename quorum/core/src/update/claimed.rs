@@ -8,16 +8,16 @@
 //! This sequence ensures that a new epoch never replaces a record which the disk has lost but some
 //! node still has.
 
+use super::anomalies::Anomalies;
 use super::callers::{Book, Callers};
 use super::contradiction::{Contradiction, contradicts};
-use super::copy::{Aside, Copy};
-use super::doubts::Doubts;
 use super::guards::{Guard, Guards};
 use super::members::Members;
+use super::message::{Bytes, Parcel, Records, Report, Snapshot, Unlike};
 use super::ordering::{Ended, Ordering};
 use super::output::{Found, Output};
-use super::parcel::{Bytes, Parcel, Records, Report, Snapshot, Unlike};
 use super::record::Record;
+use super::replica::{Aside, Copy};
 use crate::Instant;
 use crate::database::{Database, Effect};
 use crate::ids::{ClusterId, DiskSince, Epoch, NodeNumber, Position};
@@ -41,12 +41,12 @@ pub struct Claimed {
     newest: Database,
     /// A replica to write to the log as a snapshot, because no node has the missing records
     /// individually. `lost` follows it.
-    whole: Option<Copy>,
+    snapshot: Option<Copy>,
     lost: Vec<Record>,
     reports: BTreeMap<NodeNumber, Report>,
     asked: BTreeSet<NodeNumber>,
     /// The members that were asked and have no records that extend the newest state.
-    have_no_more: BTreeSet<NodeNumber>,
+    exhausted: BTreeSet<NodeNumber>,
     outputs: VecDeque<Output>,
 }
 
@@ -79,11 +79,11 @@ impl Claimed {
             log: log.with_guards(guards),
             own: None,
             has_followed: false,
-            whole: None,
+            snapshot: None,
             lost: Vec::new(),
             reports: BTreeMap::new(),
             asked: BTreeSet::new(),
-            have_no_more: BTreeSet::new(),
+            exhausted: BTreeSet::new(),
             outputs: VecDeque::new(),
         };
         if guards.stands(Guard::OwnCopyIsCompared) {
@@ -111,19 +111,19 @@ impl Claimed {
         if own.database.includes(self.log.database.standing()) {
             match own.tail.after(self.log.position()) {
                 Some(lost) => self.restore(lost.map(|entry| &entry.record)),
-                None => self.restore_whole(own.clone()),
+                None => self.restore_snapshot(own.clone()),
             }
         }
         self.own = Some(own);
     }
 
     /// Continues from this replica if it strictly extends the newest state.
-    fn restore_whole(&mut self, copy: Copy) {
+    fn restore_snapshot(&mut self, copy: Copy) {
         let is_later = copy.position() > self.newest.position();
         let has_all = is_later && copy.database.includes(self.newest.standing());
         if has_all && copy.database.is_sound() && self.guards.stands(Guard::NewestCopyCounts) {
             self.newest = copy.database.clone();
-            self.whole = Some(copy.with_guards(self.guards));
+            self.snapshot = Some(copy.with_guards(self.guards));
             self.lost.clear();
         }
     }
@@ -164,16 +164,16 @@ impl Claimed {
     }
 
     /// Handles a replication message from node `from`.
-    pub fn receive(&mut self, from: NodeNumber, parcel: &Parcel) {
-        match parcel {
+    pub fn receive(&mut self, from: NodeNumber, message: &Parcel) {
+        match message {
             Parcel::Report(report) => {
                 self.reports.insert(from, *report);
-                self.ask(from);
+                self.request_records(from);
             }
             Parcel::Records(Records { records, .. }) if self.asked.remove(&from) => {
                 let before = self.newest.position();
                 self.restore(records.0.iter());
-                self.has_answered(from, before);
+                self.on_member_reply(from, before);
             }
             // The member no longer has the individual records.
             Parcel::Snapshot(Snapshot { database, .. }) if self.asked.remove(&from) => {
@@ -181,9 +181,9 @@ impl Claimed {
                 if let Ok(database) = Database::from_bytes(&database.0)
                     && database.cluster() == Some(self.cluster)
                 {
-                    self.restore_whole(Copy::new(database));
+                    self.restore_snapshot(Copy::new(database));
                 }
-                self.has_answered(from, before);
+                self.on_member_reply(from, before);
             }
             Parcel::Records(_)
             | Parcel::Snapshot(_)
@@ -194,25 +194,28 @@ impl Claimed {
     }
 
     /// Handles a member's reply with its records after position `before`.
-    fn has_answered(&mut self, node: NodeNumber, before: Position) {
+    fn on_member_reply(&mut self, node: NodeNumber, before: Position) {
         if self.newest.position() == before {
-            self.have_no_more.insert(node);
+            self.exhausted.insert(node);
         } else {
-            self.ask(node);
+            self.request_records(node);
         }
     }
 
     /// Asks a member for the records that the log lacks.
-    fn ask(&mut self, node: NodeNumber) {
+    fn request_records(&mut self, node: NodeNumber) {
         let ahead = self
             .reports
             .get(&node)
             .is_some_and(|report| report.standing.position > self.newest.position());
         if ahead {
             self.asked.insert(node);
-            let parcel = Parcel::Want(self.newest.standing());
+            let message = Parcel::Want(self.newest.standing());
             let to = vec![node];
-            self.outputs.push_back(Output::Send { to, parcel });
+            self.outputs.push_back(Output::Send {
+                to,
+                parcel: message,
+            });
         }
     }
 
@@ -227,7 +230,7 @@ impl Claimed {
     #[must_use]
     pub fn expects(&self, node: NodeNumber, applied: Position) -> bool {
         let is_ahead = applied > self.newest.position();
-        self.asked.contains(&node) || is_ahead && !self.have_no_more.contains(&node)
+        self.asked.contains(&node) || is_ahead && !self.exhausted.contains(&node)
     }
 
     /// Returns a conflict between a replica and the log that only an operator can resolve, if there
@@ -255,8 +258,8 @@ impl Claimed {
         let reports =
             reports.filter(|(node, copy)| !self.has_followed || self.expects(*node, copy.position));
         let mut copies = own.chain(reports);
-        let is_other = |copy| contradicts(self.guards, &self.newest, since, copy);
-        let (node, copy) = copies.find(|(_, copy)| is_other(*copy))?;
+        let conflicts = |copy| contradicts(self.guards, &self.newest, since, copy);
+        let (node, copy) = copies.find(|(_, copy)| conflicts(*copy))?;
         Some(Contradiction {
             log: self.newest.position(),
             copy: copy.position,
@@ -284,24 +287,24 @@ impl Claimed {
         orders_from: Instant,
     ) -> Opening {
         let log = self.log.position();
-        let is_whole = self.whole.is_some();
-        let copy = self.whole.unwrap_or(self.log);
+        let has_snapshot = self.snapshot.is_some();
+        let copy = self.snapshot.unwrap_or(self.log);
         let mut ordering = Ordering {
             me: self.me,
             cluster: self.cluster,
             guards: self.guards,
             newest: copy.database.clone(),
-            copy,
+            replica: copy,
             term_since: Epoch(0),
             appended: super::appended::Appended::default(),
             callers: Callers::default(),
             members: Members::default(),
-            doubts: Doubts::default(),
-            book: Arc::new(Book::new()),
+            anomalies: Anomalies::default(),
+            leases: Arc::new(Book::new()),
             orders_from,
             proof_until: Instant::ZERO,
-            storing: is_whole,
-            wrong: false,
+            checkpointing: has_snapshot,
+            is_corrupt: false,
             outputs: self.outputs,
         };
         let restored = self.lost.first().zip(self.lost.last());
@@ -309,11 +312,11 @@ impl Claimed {
             first: first.position(),
             last: last.position(),
         });
-        let restored = if is_whole {
+        let restored = if has_snapshot {
             let copy = self.newest.position();
             ordering.outputs.push_back(Output::Checkpoint {
-                upto: ordering.copy.position(),
-                database: Bytes(Arc::new(ordering.copy.database.to_bytes())),
+                upto: ordering.replica.position(),
+                database: Bytes(Arc::new(ordering.replica.database.to_bytes())),
             });
             Some(Found::WasOlder { log, copy })
         } else {
@@ -332,7 +335,7 @@ impl Claimed {
         ordering.begin_epoch(at_ms, above, mark, effects);
         ordering.term_since = ordering.newest.position().epoch;
         Opening {
-            begins: ordering.newest.position(),
+            epoch_start: ordering.newest.position(),
             ordering,
             own: self.own,
             restored,
@@ -345,7 +348,7 @@ impl Claimed {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opening {
     ordering: Ordering,
-    begins: Position,
+    epoch_start: Position,
     own: Option<Copy>,
     restored: Option<Found>,
     reports: BTreeMap<NodeNumber, Report>,
@@ -370,7 +373,7 @@ impl Opening {
     /// Returns the state that this node knows to be durable.
     #[must_use]
     pub fn copy(&self) -> &Copy {
-        self.own.as_ref().unwrap_or(&self.ordering.copy)
+        self.own.as_ref().unwrap_or(&self.ordering.replica)
     }
 
     /// Handles a full log in the same way as [`Ordering`].
@@ -385,8 +388,8 @@ impl Opening {
 
     /// Handles a replication message from node `from`. Reports are kept until this node orders
     /// changes.
-    pub fn receive(&mut self, from: NodeNumber, parcel: &Parcel) {
-        if let Parcel::Report(report) = parcel {
+    pub fn receive(&mut self, from: NodeNumber, message: &Parcel) {
+        if let Parcel::Report(report) = message {
             self.reports.insert(from, *report);
         }
     }
@@ -398,9 +401,9 @@ impl Opening {
 
     /// Records that the log has acknowledged everything up to `upto`.
     #[must_use]
-    pub fn durable(mut self, now: Instant, upto: Position, book: &Book) -> Opened {
-        self.ordering.durable(now, upto, book);
-        if upto < self.begins {
+    pub fn durable(mut self, now: Instant, upto: Position, leases: &Book) -> Opened {
+        self.ordering.durable(now, upto, leases);
+        if upto < self.epoch_start {
             return Opened::NotYet(self);
         }
         // The disk accepted the epoch, so this node really owned the log and its findings are
@@ -409,7 +412,7 @@ impl Opening {
         ordering.outputs.extend(self.restored.map(Output::Found));
         let own = self
             .own
-            .filter(|own| !ordering.copy.database.includes(own.database.standing()));
+            .filter(|own| !ordering.replica.database.includes(own.database.standing()));
         if let Some(copy) = own {
             let why = Unlike::LogHasLost;
             let aside = Box::new(Aside { why, copy });

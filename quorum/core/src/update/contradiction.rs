@@ -36,38 +36,38 @@ pub struct Contradiction {
 
 /// Returns whether a replica at this position contradicts `log`. The log would know every epoch of
 /// its own history from `since` on.
-pub(super) fn contradicts(guards: Guards, log: &Database, since: Epoch, copy: Standing) -> bool {
-    if log.includes(copy) || !guards.stands(Guard::PeopleChooseHistories) {
+pub(super) fn contradicts(guards: Guards, log: &Database, since: Epoch, replica: Standing) -> bool {
+    if log.includes(replica) || !guards.stands(Guard::PeopleChooseHistories) {
         return false;
     }
-    let epoch = copy.position.epoch;
+    let epoch = replica.position.epoch;
     let mut epochs = log.epochs().iter();
     match epochs.find(|start| start.number == epoch) {
         // With the same mark, the replica's extra records are lost writes. A different mark means a
         // different epoch with the same number.
-        Some(start) => start.mark != copy.mark,
-        None => epoch >= since || is_of_others(log, epoch),
+        Some(start) => start.mark != replica.mark,
+        None => epoch >= since || was_skipped(log, epoch),
     }
 }
 
 /// The key for the range of epochs that this log skipped because a node had seen them. The value is
 /// the log's own preceding epoch and the last skipped one.
-const SKIPPED: &str = "cluster/skipped_epochs";
+const SKIPPED_EPOCHS_KEY: &str = "cluster/skipped_epochs";
 
 fn skipped(log: &Database) -> Option<(Epoch, Epoch)> {
-    let (after, upto) = log.get(SKIPPED)?.text()?.split_once('-')?;
+    let (after, upto) = log.get(SKIPPED_EPOCHS_KEY)?.text()?.split_once('-')?;
     Some((Epoch(after.parse().ok()?), Epoch(upto.parse().ok()?)))
 }
 
-fn is_of_others(log: &Database, epoch: Epoch) -> bool {
+fn was_skipped(log: &Database, epoch: Epoch) -> bool {
     skipped(log).is_some_and(|(after, upto)| after < epoch && epoch <= upto)
 }
 
 /// Returns the effects with which a new epoch records that the log skips the epochs above `after`,
 /// up to `upto`. Epochs that were recorded as skipped earlier stay in the range.
-pub(crate) fn skips(log: &Database, after: Epoch, upto: Epoch) -> Vec<Effect> {
+pub(crate) fn skip_epochs(log: &Database, after: Epoch, upto: Epoch) -> Vec<Effect> {
     let (first, last) = skipped(log).unwrap_or((after, upto));
     let range = format!("{}-{}", first.min(after), last.max(upto));
-    let key = SKIPPED.parse().expect("it is a key");
+    let key = SKIPPED_EPOCHS_KEY.parse().expect("it is a key");
     vec![Effect::Set(key, Value::from(range))]
 }

@@ -10,9 +10,9 @@
 //! The records are kept in case the power fails everywhere and the disk loses acknowledged writes.
 //! These files are then the only remaining source of those writes.
 
-use super::copy::Copy;
-use super::parcel::Batch;
+use super::message::Batch;
 use super::record::Record;
+use super::replica::Copy;
 use super::tail::Tail;
 use crate::database::{Damaged, Database};
 use minicbor::decode::Error;
@@ -75,19 +75,19 @@ impl Copy {
             let text = format!("it has format {format}, and this program knows {FORMAT}");
             return Err(Damaged::Form(text));
         }
-        let mut copy = Self::new(Database::from_bytes(d.bytes().map_err(form)?)?);
+        let mut replica = Self::new(Database::from_bytes(d.bytes().map_err(form)?)?);
         let mut records = Vec::new();
         for _ in 0..d.array().map_err(form)?.unwrap_or_default() {
             d.array().map_err(form)?;
             let record = Record::from_bytes(d.bytes().map_err(form)?)?;
             records.push((record, d.u64().map_err(form)?));
         }
-        copy.remember(records);
-        Ok(copy)
+        replica.restore_tail(records);
+        Ok(replica)
     }
 
     /// Uses `records` as the tail if they form an unbroken chain up to the replica's position.
-    fn remember(&mut self, records: Vec<(Record, u64)>) {
+    fn restore_tail(&mut self, records: Vec<(Record, u64)>) {
         let Some((first, _)) = records.first() else {
             return;
         };
@@ -95,7 +95,7 @@ impl Copy {
         let Some(standing) = self.database.standing_at(before) else {
             return;
         };
-        let mut tail = Tail::behind(standing);
+        let mut tail = Tail::starting_after(standing);
         let mut last = before;
         for (record, digest) in records {
             let position = record.position();

@@ -7,10 +7,10 @@
 //! There are no per-member queues. Records are read from one shared tail, and a member that has
 //! fallen behind the tail gets a snapshot.
 
-use super::copy::Copy;
 use super::guards::{Guard, Guards};
+use super::message::{Bytes, Parcel, Report, Snapshot};
 use super::output::Output;
-use super::parcel::{Bytes, Parcel, Report, Snapshot};
+use super::replica::Copy;
 use crate::database::Standing;
 use crate::ids::{NodeNumber, Position};
 use std::collections::{BTreeMap, VecDeque};
@@ -32,17 +32,17 @@ struct Member {
     reported: Position,
     sent: Position,
     /// Whether a snapshot is in flight. Nothing else is sent until it has arrived.
-    fetches: bool,
+    awaits_snapshot: bool,
     /// Whether the member's replica differs from the owner's. Nothing is sent to it until that is
     /// resolved.
     differs: bool,
     /// The number of the first message since `sent` was last rewound. Gaps reported for earlier
     /// messages are already being filled.
-    since: u64,
+    rewound_at: u64,
 }
 
 /// The owner's replica is corrupt in memory.
-pub(super) struct WentWrong;
+pub(super) struct CorruptReplica;
 
 /// Maximum bytes of unacknowledged records in flight to one member.
 const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
@@ -53,12 +53,12 @@ impl Members {
     }
 
     /// Handles the loss of the connection to `node`.
-    pub(super) fn gone(&mut self, node: NodeNumber) {
+    pub(super) fn disconnected(&mut self, node: NodeNumber) {
         self.members.remove(&node);
     }
 
     /// Handles a position report from a replica of this history.
-    pub(super) fn reported(&mut self, node: NodeNumber, report: &Report, guards: Guards) {
+    pub(super) fn on_report(&mut self, node: NodeNumber, report: &Report, guards: Guards) {
         let Standing { position, .. } = report.standing;
         let applied = self.applied.entry(node).or_default();
         *applied = position.max(*applied);
@@ -66,32 +66,32 @@ impl Members {
         let member = self.members.entry(node).or_insert(Member {
             reported: position,
             sent: position,
-            fetches: false,
+            awaits_snapshot: false,
             differs: false,
-            since: next,
+            rewound_at: next,
         });
         member.differs = false;
         let new_gap = report.about == 0
-            || report.about >= member.since
+            || report.about >= member.rewound_at
             || !guards.stands(Guard::EachGapIsFilledOnce);
         if report.missing && new_gap {
             *member = Member {
                 reported: position,
                 sent: position,
-                fetches: false,
+                awaits_snapshot: false,
                 differs: false,
-                since: next,
+                rewound_at: next,
             };
         }
         member.reported = position.max(member.reported);
         if member.reported >= member.sent {
             member.sent = member.reported;
-            member.fetches = false;
+            member.awaits_snapshot = false;
         }
     }
 
     /// Records that a member's replica differs from the owner's at `position`.
-    pub(super) fn doubt(&mut self, node: NodeNumber, position: Position) {
+    pub(super) fn mark_differing(&mut self, node: NodeNumber, position: Position) {
         if let Some(member) = self.members.get_mut(&node) {
             member.differs = true;
             member.reported = position.max(member.reported);
@@ -99,7 +99,7 @@ impl Members {
     }
 
     /// Returns whether any message to this member is unacknowledged.
-    pub(super) fn expects(&self, node: NodeNumber) -> bool {
+    pub(super) fn has_in_flight(&self, node: NodeNumber) -> bool {
         let member = self.members.get(&node);
         member.is_some_and(|member| member.reported < member.sent)
     }
@@ -111,16 +111,16 @@ impl Members {
     /// If a member needs a snapshot and the owner's replica is corrupt in memory.
     pub(super) fn send(
         &mut self,
-        copy: &Copy,
+        replica: &Copy,
         outputs: &mut VecDeque<Output>,
-    ) -> Result<(), WentWrong> {
-        let newest = copy.position();
+    ) -> Result<(), CorruptReplica> {
+        let newest = replica.position();
         loop {
             let mut groups: BTreeMap<Position, Vec<NodeNumber>> = BTreeMap::new();
             for (node, member) in &self.members {
-                let under_way = || copy.tail.bytes_between(member.reported, member.sent);
-                let waits = member.fetches || member.differs;
-                if member.sent < newest && !waits && under_way() < WINDOW_BYTES {
+                let in_flight = || replica.tail.bytes_between(member.reported, member.sent);
+                let waits = member.awaits_snapshot || member.differs;
+                if member.sent < newest && !waits && in_flight() < WINDOW_BYTES {
                     groups.entry(member.sent).or_default().push(*node);
                 }
             }
@@ -129,23 +129,30 @@ impl Members {
             }
             for (sent, to) in groups {
                 self.number += 1;
-                let (parcel, upto, fetches) = self.next(copy, sent)?;
+                let (message, upto, is_snapshot) = self.next_message(replica, sent)?;
                 for node in &to {
                     if let Some(member) = self.members.get_mut(node) {
                         member.sent = upto;
-                        member.fetches = fetches;
+                        member.awaits_snapshot = is_snapshot;
                     }
                 }
-                outputs.push_back(Output::Send { to, parcel });
+                outputs.push_back(Output::Send {
+                    to,
+                    parcel: message,
+                });
             }
         }
     }
 
     /// Returns the message that follows `sent`, its last position, and whether it is a snapshot.
-    fn next(&mut self, copy: &Copy, sent: Position) -> Result<(Parcel, Position, bool), WentWrong> {
+    fn next_message(
+        &mut self,
+        replica: &Copy,
+        sent: Position,
+    ) -> Result<(Parcel, Position, bool), CorruptReplica> {
         let number = self.number;
-        if let Some(standing) = copy.database().standing_at(sent) {
-            let mut records = copy.records_behind(standing);
+        if let Some(standing) = replica.database().standing_at(sent) {
+            let mut records = replica.batch_after(standing);
             if let Some(last) = records.records.0.last() {
                 let upto = last.position();
                 records.number = number;
@@ -155,14 +162,14 @@ impl Members {
         let fresh = self
             .snapshot
             .take()
-            .filter(|(at, _)| copy.tail.after(*at).is_some());
+            .filter(|(at, _)| replica.tail.after(*at).is_some());
         let (at, database) = match fresh {
             Some(fresh) => fresh,
             // The recipient of a corrupt snapshot would accept its values as correct.
-            None if !copy.database().is_sound() => return Err(WentWrong),
+            None if !replica.database().is_sound() => return Err(CorruptReplica),
             None => {
-                let bytes = copy.database().to_bytes();
-                (copy.position(), Bytes(Arc::new(bytes)))
+                let bytes = replica.database().to_bytes();
+                (replica.position(), Bytes(Arc::new(bytes)))
             }
         };
         self.snapshot = Some((at, database.clone()));

@@ -26,31 +26,31 @@
 //! Each condition that upholds an invariant is a named guard, with a test script that fails when
 //! the guard is disabled.
 
+mod anomalies;
 mod appended;
 mod callers;
 mod claimed;
 mod contradiction;
-mod copy;
-mod doubts;
 mod file;
 mod guards;
 mod members;
+mod message;
 mod ordering;
 mod output;
-mod parcel;
 mod record;
+mod replica;
 mod tail;
 mod watch;
 
 pub use callers::Book;
 pub use claimed::{Claimed, ForeignLog, Opened, Opening};
 pub use contradiction::Contradiction;
-pub(crate) use contradiction::skips;
-pub use copy::{Aside, Copy, Reached, Received};
+pub(crate) use contradiction::skip_epochs;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
+pub use message::{Batch, Bytes, Contradicts, Parcel, Records, Report, SetAside, Snapshot, Unlike};
 pub use ordering::{Ask, Ended, Ordering};
 pub use output::{Caller, End, Found, Output, Reply, Unknown, Wrong};
-pub use parcel::{Batch, Bytes, Contradicts, Parcel, Records, Report, SetAside, Snapshot, Unlike};
 pub use record::Record;
+pub use replica::{Aside, Copy, Reached, Received};
 pub use watch::Watched;

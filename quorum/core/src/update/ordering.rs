@@ -8,15 +8,15 @@
 //! The newest state lives as long as the log handle. [`Ordering::end`] discards it, and returns the
 //! replica with which this node continues as a member.
 
+use super::anomalies::Anomalies;
 use super::appended::{Appended, Full};
 use super::callers::{Book, Callers, Waiting};
-use super::copy::{Aside, Copy};
-use super::doubts::Doubts;
 use super::guards::{Guard, Guards};
 use super::members::Members;
+use super::message::{Bytes, Parcel, Unlike};
 use super::output::{Caller, End, Output, Reply, Unknown, Wrong};
-use super::parcel::{Bytes, Parcel, Unlike};
 use super::record::Record;
+use super::replica::{Aside, Copy};
 use crate::Instant;
 use crate::change::code;
 use crate::database::{Answer, Asked, Database, Effect, Known, Refusal, Transaction, What};
@@ -53,22 +53,22 @@ pub struct Ordering {
     pub(super) cluster: ClusterId,
     pub(super) guards: Guards,
     /// The state that the log has acknowledged.
-    pub(super) copy: Copy,
+    pub(super) replica: Copy,
     /// The state after all appended records.
     pub(super) newest: Database,
     pub(super) appended: Appended,
     pub(super) callers: Callers,
     pub(super) members: Members,
-    pub(super) doubts: Doubts,
+    pub(super) anomalies: Anomalies,
     /// The first epoch of this owner's term. No other node can have started an epoch since.
     pub(super) term_since: Epoch,
-    pub(super) book: Arc<Book>,
+    pub(super) leases: Arc<Book>,
     pub(super) orders_from: Instant,
     pub(super) proof_until: Instant,
     /// Whether a checkpoint is being stored.
-    pub(super) storing: bool,
+    pub(super) checkpointing: bool,
     /// Whether this owner's replica does not match the log.
-    pub(super) wrong: bool,
+    pub(super) is_corrupt: bool,
     pub(super) outputs: VecDeque<Output>,
 }
 
@@ -76,14 +76,14 @@ impl Ordering {
     /// Returns this node's replica, which contains only records that the log has acknowledged.
     #[must_use]
     pub const fn copy(&self) -> &Copy {
-        &self.copy
+        &self.replica
     }
 
     /// Returns the latest state, for reads that must not be stale. Returns `None` unless this owner
     /// has a valid proof and no earlier owner can still order changes.
     #[must_use]
     pub fn latest(&self, now: Instant) -> Option<&Database> {
-        (now >= self.orders_from && now < self.proof_until).then_some(&self.copy.database)
+        (now >= self.orders_from && now < self.proof_until).then_some(&self.replica.database)
     }
 
     /// Returns the state after all appended records. It is meant only for planning the next order,
@@ -96,7 +96,7 @@ impl Ordering {
     /// Injects memory corruption, for tests.
     #[doc(hidden)]
     pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
-        self.copy.database.go_wrong(key, noticed);
+        self.replica.database.go_wrong(key, noticed);
         self.newest.go_wrong(key, noticed);
     }
 
@@ -111,19 +111,19 @@ impl Ordering {
         let callers = self
             .callers
             .next_deadline(|node| self.members.applied(node));
-        callers.into_iter().chain(self.reads_log_at()).min()
+        callers.into_iter().chain(self.next_log_read_at()).min()
     }
 
     /// Handles expired deadlines.
     pub fn tick(&mut self, now: Instant) {
         self.read_log_again(now);
-        self.tell(now);
+        self.send_replies(now);
     }
 
     /// Checks the durable and the newest state for memory corruption.
     pub fn check(&mut self) {
-        if !self.copy.database.is_sound() || !self.newest.is_sound() {
-            self.went_wrong();
+        if !self.replica.database.is_sound() || !self.newest.is_sound() {
+            self.on_corruption();
         }
     }
 
@@ -135,26 +135,26 @@ impl Ordering {
         now: Instant,
         at_ms: u64,
         ask: Ask,
-        judge: impl FnOnce(&Database, Position) -> Result<Vec<Effect>, Refusal>,
+        validate: impl FnOnce(&Database, Position) -> Result<Vec<Effect>, Refusal>,
     ) {
         let caller = ask.caller;
-        if let Err(reply) = self.take(now, at_ms, ask, judge) {
+        if let Err(reply) = self.try_submit(now, at_ms, ask, validate) {
             self.outputs.push_back(Output::Answer { caller, reply });
         }
-        self.tell(now);
+        self.send_replies(now);
     }
 
-    fn take(
+    fn try_submit(
         &mut self,
         now: Instant,
         at_ms: u64,
         ask: Ask,
-        judge: impl FnOnce(&Database, Position) -> Result<Vec<Effect>, Refusal>,
+        validate: impl FnOnce(&Database, Position) -> Result<Vec<Effect>, Refusal>,
     ) -> Result<(), Reply> {
         if now < self.orders_from && self.guards.stands(Guard::RequestsWaitForEarlierOwners) {
             return Err(Reply::Unknown(Unknown::NotYet));
         }
-        if self.is_crowded() {
+        if self.is_overloaded() {
             return Err(Reply::Unknown(Unknown::Busy));
         }
         if ask.who.len() > Ask::WHO_BYTES_MAX || ask.reason.len() > Ask::REASON_BYTES_MAX {
@@ -164,17 +164,19 @@ impl Ordering {
             caller: ask.caller,
             everywhere: ask.everywhere,
         };
-        if let Some(answer) = self.first_answer(now, &ask.asked)? {
-            self.repeat(who, answer);
+        if let Some(answer) = self.cached_reply(now, &ask.asked)? {
+            self.reply_to_retry(who, answer);
             return Ok(());
         }
-        let what = match judge(&self.newest, self.next()).and_then(|effects| self.fits(effects)) {
+        let what = match validate(&self.newest, self.next_position())
+            .and_then(|effects| self.check_size(effects))
+        {
             Ok(effects) => What::Change(effects),
             Err(refusal) if self.guards.stands(Guard::RefusalsAreRecords) => {
                 What::Refusal(refusal.cut())
             }
             Err(refusal) => {
-                let position = self.copy.position();
+                let position = self.replica.position();
                 return Err(Reply::Refused { position, refusal });
             }
         };
@@ -186,12 +188,12 @@ impl Ordering {
     }
 
     /// Returns the earlier reply if this request is a retry.
-    fn first_answer(&mut self, now: Instant, asked: &Asked) -> Result<Option<Answer>, Reply> {
+    fn cached_reply(&mut self, now: Instant, asked: &Asked) -> Result<Option<Answer>, Reply> {
         let everything = self.guards.stands(Guard::RepetitionsAreFoundAtOnce);
         let state = if everything {
             &self.newest
         } else {
-            &self.copy.database
+            &self.replica.database
         };
         match state.answer_to(asked) {
             Known::Answered(answer) => return Ok(Some(answer)),
@@ -214,15 +216,15 @@ impl Ordering {
         Ok(None)
     }
 
-    fn repeat(&mut self, who: Waiting, answer: Answer) {
-        if answer.position > self.copy.position() {
+    fn reply_to_retry(&mut self, who: Waiting, answer: Answer) {
+        if answer.position > self.replica.position() {
             self.callers.wait(answer.position.place, who);
         } else {
             self.callers.answer(who, Reply::from(answer));
         }
     }
 
-    fn fits(&self, effects: Vec<Effect>) -> Result<Vec<Effect>, Refusal> {
+    fn check_size(&self, effects: Vec<Effect>) -> Result<Vec<Effect>, Refusal> {
         let (before, after) = (self.newest.bytes(), self.newest.bytes_after(&effects));
         let smaller = after <= before && self.guards.stands(Guard::DeletionsAlwaysPass);
         if after <= Database::BYTES_MAX || smaller || !self.guards.stands(Guard::DatabaseHasABound)
@@ -246,7 +248,7 @@ impl Ordering {
         reason: String,
         effects: Vec<Effect>,
     ) -> Option<Position> {
-        if self.is_crowded() {
+        if self.is_overloaded() {
             return None;
         }
         let transaction =
@@ -257,11 +259,11 @@ impl Ordering {
         Some(position)
     }
 
-    fn is_crowded(&self) -> bool {
-        self.appended.is_crowded() || self.callers.is_crowded()
+    fn is_overloaded(&self) -> bool {
+        self.appended.is_overloaded() || self.callers.is_overloaded()
     }
 
-    fn next(&self) -> Position {
+    fn next_position(&self) -> Position {
         let last = self.newest.position();
         Position {
             place: last.place + 1,
@@ -279,7 +281,7 @@ impl Ordering {
     ) -> Transaction {
         Transaction {
             cluster: self.cluster,
-            position: self.next(),
+            position: self.next_position(),
             previous: self.newest.position(),
             at_ms,
             owner: self.me,
@@ -310,7 +312,7 @@ impl Ordering {
         let followed = self.newest.follow(record.transaction());
         assert_eq!(followed, Ok(()), "the owner writes what comes next");
         if !self.guards.stands(Guard::OnlyDurableIsSeen) {
-            self.see(&record);
+            self.publish(&record);
             self.send();
         }
         let digest = self.newest.digest();
@@ -321,82 +323,84 @@ impl Ordering {
 
     /// Records that the log has acknowledged everything up to `upto`. `leases` gives the time until
     /// which each other node in the database may serve stale reads.
-    pub fn durable(&mut self, now: Instant, upto: Position, book: &Book) {
-        if *self.book != *book {
-            self.book = Arc::new(book.clone());
+    pub fn durable(&mut self, now: Instant, upto: Position, leases: &Book) {
+        if *self.leases != *leases {
+            self.leases = Arc::new(leases.clone());
         }
         while let Some(pending) = self.appended.pop(upto) {
-            self.see(&pending.record);
-            if pending.record.position() == self.copy.position()
-                && pending.digest != self.copy.database.digest()
+            self.publish(&pending.record);
+            if pending.record.position() == self.replica.position()
+                && pending.digest != self.replica.database.digest()
             {
-                return self.went_wrong();
+                return self.on_corruption();
             }
         }
-        if self.appended.is_due().is_some() {
+        if self.appended.checkpoint_due().is_some() {
             self.checkpoint();
         }
         self.send();
-        self.tell(now);
+        self.send_replies(now);
     }
 
     /// Sends the members the records that they lack.
     fn send(&mut self) {
-        let sent = self.members.send(&self.copy, &mut self.outputs);
+        let sent = self.members.send(&self.replica, &mut self.outputs);
         if sent.is_err() {
-            self.went_wrong();
+            self.on_corruption();
         }
     }
 
     /// Makes the record visible to readers, members and callers.
-    fn see(&mut self, record: &Record) {
+    fn publish(&mut self, record: &Record) {
         let transaction = record.transaction();
-        if transaction.position <= self.copy.position() {
+        if transaction.position <= self.replica.position() {
             return;
         }
-        let followed = self.copy.follow(record.clone());
+        let followed = self.replica.follow(record.clone());
         assert_eq!(followed, Ok(()), "records become durable in their order");
-        self.callers
-            .durable(transaction.position.place, || Reply::to(transaction));
+        self.callers.durable(transaction.position.place, || {
+            Reply::for_transaction(transaction)
+        });
     }
 
-    fn tell(&mut self, now: Instant) {
+    fn send_replies(&mut self, now: Instant) {
         if now < self.proof_until || !self.guards.stands(Guard::AnswersNeedProof) {
-            self.callers.tell(&self.book, &mut self.outputs);
+            self.callers.send_replies(&self.leases, &mut self.outputs);
         }
         let applied = |node| self.members.applied(node);
         self.callers
-            .spread(now, applied, self.guards, &mut self.outputs);
+            .notify_applied(now, applied, self.guards, &mut self.outputs);
     }
 
     /// Stores a checkpoint because the log asks for one or is full.
     pub fn checkpoint(&mut self) {
-        if std::mem::replace(&mut self.storing, true) {
+        if std::mem::replace(&mut self.checkpointing, true) {
             return;
         }
         let checked = self.guards.stands(Guard::CheckpointsAreSound);
-        if checked && !self.copy.database.is_sound() {
-            return self.went_wrong();
+        if checked && !self.replica.database.is_sound() {
+            return self.on_corruption();
         }
         self.outputs.push_back(Output::Checkpoint {
-            upto: self.copy.position(),
-            database: Bytes(Arc::new(self.copy.database.to_bytes())),
+            upto: self.replica.position(),
+            database: Bytes(Arc::new(self.replica.database.to_bytes())),
         });
     }
 
     /// Ends this machine because the owner's replica does not match the log, which is
     /// authoritative.
-    pub(super) fn went_wrong(&mut self) {
-        if !std::mem::replace(&mut self.wrong, true) {
+    pub(super) fn on_corruption(&mut self) {
+        if !std::mem::replace(&mut self.is_corrupt, true) {
             self.outputs.push_back(Output::End(End::CopyIsWrong));
         }
     }
 
     /// Records that the log has stored a checkpoint up to `upto`.
     pub fn checkpointed(&mut self, upto: Position) {
-        self.storing = false;
-        let again = self.appended.again(upto);
-        self.outputs.extend(again.into_iter().map(Output::Append));
+        self.checkpointing = false;
+        let rejected = self.appended.records_to_retry(upto);
+        self.outputs
+            .extend(rejected.into_iter().map(Output::Append));
     }
 
     /// Handles a full log, which has rejected the record at `first` and all later ones.
@@ -405,40 +409,40 @@ impl Ordering {
             self.outputs.push_back(Output::End(End::LogIsTooSmall));
             return;
         }
-        match self.appended.full(first) {
+        match self.appended.on_log_full(first) {
             Full::Checkpoint => self.checkpoint(),
             Full::Wait => {}
-            Full::Hopeless => self.outputs.push_back(Output::End(End::LogIsTooSmall)),
+            Full::TooSmall => self.outputs.push_back(Output::End(End::LogIsTooSmall)),
         }
     }
 
     /// Handles a completed clean round that was sent at `round` and proves ownership until `until`.
     pub fn proved(&mut self, now: Instant, at_ms: u64, round: Instant, until: Instant) {
         self.proof_until = until;
-        self.settle_doubts(at_ms, round);
-        self.tell(now);
+        self.resolve_anomalies(at_ms, round);
+        self.send_replies(now);
     }
 
     /// Handles a replication message from node `from`.
-    pub fn receive(&mut self, now: Instant, from: NodeNumber, parcel: &Parcel) {
-        match parcel {
-            Parcel::Report(report) => self.reported(now, from, report),
+    pub fn receive(&mut self, now: Instant, from: NodeNumber, message: &Parcel) {
+        match message {
+            Parcel::Report(report) => self.on_report(now, from, report),
             // The sender is an earlier or later owner, which can use this owner's durable records.
             Parcel::Want(after) => self.outputs.push_back(Output::Send {
                 to: vec![from],
-                parcel: Parcel::Records(self.copy.records_behind(*after)),
+                parcel: Parcel::Records(self.replica.batch_after(*after)),
             }),
             Parcel::Records(records) => self.seen_epoch(now, records.after.position.epoch),
             Parcel::Snapshot(_) | Parcel::SetAside(_) | Parcel::Contradicts(_) => {}
         }
         self.send();
-        self.tell(now);
+        self.send_replies(now);
     }
 
     /// Handles the loss of the connection to `node`.
     pub fn gone(&mut self, node: NodeNumber) {
-        self.members.gone(node);
-        self.doubts.gone(node);
+        self.members.disconnected(node);
+        self.anomalies.disconnected(node);
     }
 
     /// Stops because the log handle has ended or this node no longer owns the disk. Returns the
@@ -447,14 +451,14 @@ impl Ordering {
     pub fn end(mut self) -> Ended {
         if !self.guards.stands(Guard::EndForgetsTheRest) {
             for record in self.appended.records() {
-                let _not_there = self.copy.follow(record.clone());
+                let _not_there = self.replica.follow(record.clone());
             }
         }
-        let aside = self.wrong.then(|| self.copy.leave(Unlike::Differs));
+        let aside = self.is_corrupt.then(|| self.replica.reset(Unlike::Differs));
         Ended {
-            copy: self.copy,
+            copy: self.replica,
             aside,
-            unanswered: self.callers.left(),
+            unanswered: self.callers.into_remaining(),
         }
     }
 }
@@ -472,7 +476,7 @@ pub struct Ended {
 }
 
 impl Reply {
-    fn to(transaction: &Transaction) -> Self {
+    fn for_transaction(transaction: &Transaction) -> Self {
         let position = transaction.position;
         match &transaction.what {
             What::Refusal(refusal) => Self::Refused {

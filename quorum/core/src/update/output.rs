@@ -1,9 +1,9 @@
 //! The outputs of the owner's state machine, and its replies to requests.
 
 use super::contradiction::Contradiction;
-use super::copy::Aside;
-use super::parcel::{Bytes, Parcel, Unlike};
+use super::message::{Bytes, Parcel, Unlike};
 use super::record::Record;
+use super::replica::Aside;
 use crate::database::{Refusal, Standing};
 use crate::ids::{NodeNumber, Position};
 

@@ -35,7 +35,7 @@ impl Tail {
     /// as fast as the owner writes.
     pub(super) const WEIGHT_MAX: usize = 48 * 1024 * 1024;
 
-    pub(super) fn behind(before: Standing) -> Self {
+    pub(super) fn starting_after(before: Standing) -> Self {
         Self {
             before,
             ..Self::default()
@@ -106,7 +106,7 @@ impl Tail {
         if !joins {
             return;
         }
-        let mut joined = Self::behind(older.before);
+        let mut joined = Self::starting_after(older.before);
         for entry in older
             .entries
             .iter()

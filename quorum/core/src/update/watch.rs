@@ -4,9 +4,9 @@
 //! state, so a watch can resume on another node. The initial read and the initial position come
 //! from the same state of one replica.
 
-use super::copy::{Copy, Reached};
 use super::guards::Guard;
 use super::record::Record;
+use super::replica::{Copy, Reached};
 use crate::database::{Effect, Transaction};
 use crate::ids::Position;
 
@@ -39,14 +39,14 @@ impl Copy {
         if waits {
             return Watched::Shown { records, upto };
         }
-        let Some(behind) = self.tail.after(after) else {
+        let Some(later_entries) = self.tail.after(after) else {
             if self.guards.stands(Guard::WatchesStartAnew) {
                 return Watched::StartAnew;
             }
             upto = self.position();
             return Watched::Shown { records, upto };
         };
-        for entry in behind.take(most) {
+        for entry in later_entries.take(most) {
             upto = entry.record.position();
             if self.touches(entry.record.transaction(), below) {
                 records.push(entry.record.clone());

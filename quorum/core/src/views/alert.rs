@@ -61,7 +61,7 @@ pub const EVENTS: &[(&str, Alert)] = &[
 ];
 
 /// The default of `alerts/NAME/events`: the alerts that Pacemaker sends by default.
-const EVENTS_BY_DEFAULT: [&str; 3] = ["node", "fencing", "resource"];
+const DEFAULT_EVENTS: [&str; 3] = ["node", "fencing", "resource"];
 
 impl Alert {
     /// Returns the alert for an event.
@@ -91,7 +91,7 @@ pub fn is_chosen(chosen: Option<&[String]>, event: &str) -> bool {
     let means = |one: &str| one == "all" || one == kind || one == event;
     match chosen {
         Some(chosen) => chosen.iter().any(|one| means(one)),
-        None => EVENTS_BY_DEFAULT.into_iter().any(means),
+        None => DEFAULT_EVENTS.into_iter().any(means),
     }
 }
 
@@ -113,20 +113,20 @@ mod tests {
     use super::{check_choice, is_chosen};
 
     #[test]
-    fn what_pacemaker_tells_is_told_unless_somebody_chose() {
+    fn event_filter_defaults_to_pacemaker_alerts() {
         let all = ["node-lost", "resource-failed", "change", "an-event-to-come"];
-        let heard = |chosen: Option<&[&str]>| {
+        let selected = |chosen: Option<&[&str]>| {
             let chosen: Option<Vec<String>> =
                 chosen.map(|all| all.iter().map(|one| (*one).to_owned()).collect());
-            let heard = all.into_iter();
-            heard
+            let selected = all.into_iter();
+            selected
                 .filter(|event| is_chosen(chosen.as_deref(), event))
                 .collect::<Vec<_>>()
         };
-        assert_eq!(heard(None), all[..2]);
-        assert_eq!(heard(Some(&["all"])), all);
+        assert_eq!(selected(None), all[..2]);
+        assert_eq!(selected(Some(&["all"])), all);
         assert_eq!(
-            heard(Some(&["cluster", "node-lost"])),
+            selected(Some(&["cluster", "node-lost"])),
             [all[0], all[2], all[3]]
         );
         assert!(

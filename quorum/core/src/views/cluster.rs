@@ -122,8 +122,8 @@ impl DiskPlace {
     /// Returns whether `key` describes the current or the next quorum disk.
     #[must_use]
     pub fn is_told_by(&self, key: &Key) -> bool {
-        let wishes = ["disk", "next_disk", "next_disk_since"];
-        let names = wishes.iter().chain(&DISK).chain(&DISK_SINCE);
+        let selection_keys = ["disk", "next_disk", "next_disk_since"];
+        let names = selection_keys.iter().chain(&DISK).chain(&DISK_SINCE);
         let mut names = names.chain(&NEXT_DISK).chain(&DiskSet::KEYS);
         let name = key.below("cluster");
         names.any(|one| name == Some(*one))

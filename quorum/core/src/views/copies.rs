@@ -2,7 +2,7 @@
 
 use super::read::{Broken, Reader};
 use super::{Cluster, Failure, Group, Resource};
-use crate::copies::{Marks, marks_of_texts};
+use crate::copies::{Marks, parse_marks};
 use crate::ids::Position;
 use crate::level::Level;
 use minicbor::{Decode, Encode};
@@ -101,7 +101,7 @@ impl Copies {
         let Some(at) = read.position("current_at")? else {
             return Ok(None);
         };
-        let marks = marks_of_texts(&read.list("marks")?);
+        let marks = parse_marks(&read.list("marks")?);
         let misses = u8::try_from(read.number("quorum_misses", 0)?).unwrap_or(u8::MAX);
         let primary = read.text("quorum_primary")?;
         Ok(Some(Self {

@@ -55,7 +55,7 @@ impl DiskSet {
     pub(super) fn read(read: &Reader<'_>) -> Result<Option<Self>, Broken> {
         let list = |name: &str| {
             let why = "is no list of disks";
-            places(&read.list(name)?).ok_or_else(|| read.broken(name, why))
+            parse_disks(&read.list(name)?).ok_or_else(|| read.broken(name, why))
         };
         let [present, next, wanted, spares, silent] = Self::KEYS;
         let set = Self {
@@ -70,7 +70,7 @@ impl DiskSet {
 
     pub(crate) fn write(&self, edit: &mut Edit<'_>) {
         let lists = [&self.present, &self.next, &self.wanted, &self.spares];
-        let lists = lists.into_iter().map(|disks| texts(disks));
+        let lists = lists.into_iter().map(|disks| encode_disks(disks));
         for (name, list) in Self::KEYS
             .into_iter()
             .zip(lists.chain([self.silent.clone()]))
@@ -96,7 +96,7 @@ impl DiskSet {
                 Some(name) if name == next => &mut self.next,
                 Some(_) | None => continue,
             };
-            let disks = value.and_then(Value::list).and_then(places);
+            let disks = value.and_then(Value::list).and_then(parse_disks);
             *list = disks.unwrap_or_default();
         }
     }
@@ -178,8 +178,8 @@ impl DiskSet {
         let sets = [&self.present, &self.next];
         let sets = sets.into_iter().filter(|disks| !disks.is_empty());
         let to_spare = sets.map(|disks| {
-            let well = disks.iter().filter(|disk| self.responds(&disk.wwid));
-            well.count().saturating_sub(majority(disks.len()))
+            let responsive = disks.iter().filter(|disk| self.responds(&disk.wwid));
+            responsive.count().saturating_sub(majority(disks.len()))
         });
         to_spare.min().unwrap_or(0)
     }
@@ -189,7 +189,7 @@ const fn majority(disks: usize) -> usize {
     disks / 2 + 1
 }
 
-fn texts(disks: &[DiskPlace]) -> Vec<String> {
+fn encode_disks(disks: &[DiskPlace]) -> Vec<String> {
     let of = |disk: &DiskPlace| {
         let bytes = disk.log_bytes.map(|(from, end)| format!("{from}-{end}"));
         let bytes = bytes.unwrap_or_else(|| "all".into());
@@ -198,7 +198,7 @@ fn texts(disks: &[DiskPlace]) -> Vec<String> {
     disks.iter().flat_map(of).collect()
 }
 
-fn places(texts: &[String]) -> Option<Vec<DiskPlace>> {
+fn parse_disks(texts: &[String]) -> Option<Vec<DiskPlace>> {
     let (disks, []) = texts.as_chunks::<3>() else {
         return None;
     };

@@ -104,7 +104,7 @@ impl Views {
         for resource in group.resources.values() {
             for exclusive in resource.exclusives() {
                 let named = Named::Exclusive(exclusive.clone());
-                let groups = self.index.naming(&named);
+                let groups = self.index.referrers(&named);
                 let groups = groups.filter_map(|name| self.groups.get(name));
                 let others =
                     groups.flat_map(|other| other.resources.values().map(move |one| (other, one)));

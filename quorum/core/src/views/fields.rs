@@ -67,7 +67,7 @@ pub struct Field {
     pub by: By,
 }
 
-const fn people(name: &'static str, form: Form) -> Field {
+const fn setting(name: &'static str, form: Form) -> Field {
     let by = By::People;
     Field { name, form, by }
 }
@@ -83,7 +83,7 @@ const fn command(name: &'static str, form: Form) -> Field {
 }
 
 /// Maximum number of entries in a list.
-const TEXTS_MAX: usize = 256;
+const LIST_ENTRIES_MAX: usize = 256;
 /// Maximum length of a string set by an operator, in bytes.
 pub(super) const TEXT_BYTES_MAX: usize = 4096;
 /// One day in seconds, the upper limit of a resource's timeouts and intervals.
@@ -128,9 +128,9 @@ pub(super) const CLUSTER: &[Field] = &[
 pub(super) const NODE: &[Field] = &[
     cluster("number", Form::Number(1, 255)),
     cluster("fingerprint", Form::Text(128)),
-    people("addresses", Form::Texts),
-    people("memory", MEMORY),
-    people("processors", PROCESSORS),
+    setting("addresses", Form::Texts),
+    setting("memory", MEMORY),
+    setting("processors", PROCESSORS),
     cluster("paused", Form::Flag),
     cluster("keep", Form::Flag),
     cluster("leaving", Form::Flag),
@@ -141,57 +141,60 @@ pub(super) const NODE: &[Field] = &[
 ];
 
 pub(super) const NETWORK: &[Field] = &[
-    people(
+    setting(
         "for",
         Form::Word(&["clients", "cluster", "both", "nothing"]),
     ),
     command("prefix", Form::Prefix),
 ];
 
-pub(super) const TYPE: &[Field] = &[people("program", Form::Texts), people("only", Form::Names)];
+pub(super) const TYPE: &[Field] = &[
+    setting("program", Form::Texts),
+    setting("only", Form::Names),
+];
 
 /// The keys of an alert, which notifies a program of events.
 pub(super) const ALERT: &[Field] = &[
-    people("program", Form::Text(256)),
-    people("to", Form::Text(256)),
-    people("events", Form::Events),
-    people("url_file", Form::Text(256)),
+    setting("program", Form::Text(256)),
+    setting("to", Form::Text(256)),
+    setting("events", Form::Events),
+    setting("url_file", Form::Text(256)),
 ];
 
 /// The keys of the nodes' HTTPS listener, under `access/https`.
 pub(super) const ACCESS: &[Field] = &[
-    people("port", Form::Number(1, 65_535)),
-    people("network", Form::Text(64)),
-    people("hosts", Form::Texts),
-    people("certificate", Form::Text(TEXT_BYTES_MAX)),
-    people("key", Form::Text(TEXT_BYTES_MAX)),
+    setting("port", Form::Number(1, 65_535)),
+    setting("network", Form::Text(64)),
+    setting("hosts", Form::Texts),
+    setting("certificate", Form::Text(TEXT_BYTES_MAX)),
+    setting("key", Form::Text(TEXT_BYTES_MAX)),
 ];
 
 /// The keys of a token for network access. The token itself is never stored in the database.
 pub(super) const TOKEN: &[Field] = &[
-    people("sha256", Form::Text(64)),
-    people("may", Form::Word(&["look", "operate", "administer"])),
-    people("groups", Form::Names),
-    people("until_ms", Form::Number(0, i64::MAX)),
+    setting("sha256", Form::Text(64)),
+    setting("may", Form::Word(&["look", "operate", "administer"])),
+    setting("groups", Form::Names),
+    setting("until_ms", Form::Number(0, i64::MAX)),
 ];
 
 pub(super) const GROUP: &[Field] = &[
     command("wanted", Form::Flag),
-    people("prefer", Form::Names),
-    people("only", Form::Names),
-    people("failback", Form::Failback),
+    setting("prefer", Form::Names),
+    setting("only", Form::Names),
+    setting("failback", Form::Failback),
     // A key of its own: earlier versions cannot read a group whose `failback` names days.
-    people("failback_days", Form::Days),
-    people("after", Form::Names),
-    people("apart", Form::Names),
-    people("with", Form::Names),
-    people("memory", MEMORY),
-    people("processors", PROCESSORS),
-    people("moves_max", Form::Number(0, 60)),
-    people("strict", Form::Flag),
-    people("acks", Form::Number(1, 254)),
-    people("async", Form::Names),
-    people("standby_of", Form::Name),
+    setting("failback_days", Form::Days),
+    setting("after", Form::Names),
+    setting("apart", Form::Names),
+    setting("with", Form::Names),
+    setting("memory", MEMORY),
+    setting("processors", PROCESSORS),
+    setting("moves_max", Form::Number(0, 60)),
+    setting("strict", Form::Flag),
+    setting("acks", Form::Number(1, 254)),
+    setting("async", Form::Names),
+    setting("standby_of", Form::Name),
     cluster("hold", Form::Flag),
     cluster("node", Form::Name),
     cluster("assigned", Form::Position),
@@ -230,16 +233,16 @@ pub(super) const GROUP: &[Field] = &[
 ];
 
 pub(super) const RESOURCE: &[Field] = &[
-    command("kind", Form::Text(NAME_OF_KIND_MAX)),
-    people("needs", Form::Names),
-    people("own_monitor", Form::Flag),
-    people("restart", Form::Word(&["move", "stay", "never"])),
-    people("restarts_max", Form::Number(0, 1000)),
-    people("restarts_within_s", Form::Number(1, DAY_S)),
-    people("looks_alive_s", Form::Number(1, DAY_S)),
-    people("is_alive_s", Form::Number(1, DAY_S)),
-    people("start_s", Form::Number(1, DAY_S)),
-    people("stop_s", Form::Number(1, DAY_S)),
+    command("kind", Form::Text(KIND_NAME_MAX)),
+    setting("needs", Form::Names),
+    setting("own_monitor", Form::Flag),
+    setting("restart", Form::Word(&["move", "stay", "never"])),
+    setting("restarts_max", Form::Number(0, 1000)),
+    setting("restarts_within_s", Form::Number(1, DAY_S)),
+    setting("looks_alive_s", Form::Number(1, DAY_S)),
+    setting("is_alive_s", Form::Number(1, DAY_S)),
+    setting("start_s", Form::Number(1, DAY_S)),
+    setting("stop_s", Form::Number(1, DAY_S)),
     command("wanted", Form::Flag),
     command("follows", Form::Texts),
     cluster("cleared", Form::Position),
@@ -254,7 +257,7 @@ pub const FILES_BYTES_MAX: usize = 128 * 1024;
 
 /// Maximum length of a type name. The rules for object names do not apply, because a name such as
 /// `ocf:heartbeat:IPaddr2` contains colons.
-pub(super) const NAME_OF_KIND_MAX: usize = 128;
+pub(super) const KIND_NAME_MAX: usize = 128;
 
 /// Returns the fields of a kind of object: `cluster`, `nodes`, `networks`, `types`, `alerts`,
 /// `groups` or `resources`.
@@ -288,9 +291,9 @@ pub fn form_of(key: &str) -> Option<Field> {
         ["access", "https", last] => ("access", last),
         ["tokens", _, last] => ("tokens", last),
         ["groups", _, "resources", _, last] => ("resources", last),
-        ["witnesses", _, "disk"] => return Some(people("disk", Form::Text(DISK_NAME_MAX))),
+        ["witnesses", _, "disk"] => return Some(setting("disk", Form::Text(DISK_NAME_MAX))),
         ["groups", _, "resources", _, "parameters", _] | ["alerts", _, "parameters", _] => {
-            return Some(people("parameters", Form::Text(TEXT_BYTES_MAX)));
+            return Some(setting("parameters", Form::Text(TEXT_BYTES_MAX)));
         }
         _ => return None,
     };
@@ -310,7 +313,7 @@ impl Form {
                 if text.len() > bytes_max {
                     return Err(format!("has more than {bytes_max} bytes"));
                 }
-                plain(text)
+                check_printable(text)
             }
             Self::Word(words) => {
                 let text = text(value)?;
@@ -331,14 +334,18 @@ impl Form {
                     None => Ok(()),
                 }
             }
-            Self::Texts => list(value)?.iter().try_for_each(|text| plain(text)),
+            Self::Texts => list(value)?
+                .iter()
+                .try_for_each(|text| check_printable(text)),
             Self::Events => list(value)?.iter().try_for_each(|one| check_choice(one)),
             Self::Flag => value
                 .flag()
                 .map(|_| ())
-                .ok_or_else(|| not(value, "yes or no")),
+                .ok_or_else(|| type_mismatch(value, "yes or no")),
             Self::Number(least, most) => {
-                let number = value.number().ok_or_else(|| not(value, "a number"))?;
+                let number = value
+                    .number()
+                    .ok_or_else(|| type_mismatch(value, "a number"))?;
                 if (least..=most).contains(&number) {
                     return Ok(());
                 }
@@ -364,7 +371,7 @@ impl Form {
                 Value::Bytes(bytes) if bytes.len() <= most => Ok(()),
                 Value::Bytes(_) => Err(format!("has more than {most} bytes")),
                 Value::Text(_) | Value::Number(_) | Value::Flag(_) | Value::List(_) => {
-                    Err(not(value, "bytes"))
+                    Err(type_mismatch(value, "bytes"))
                 }
             },
         }
@@ -407,13 +414,13 @@ impl Form {
 }
 
 fn text(value: &Value) -> Result<&str, String> {
-    value.text().ok_or_else(|| not(value, "a text"))
+    value.text().ok_or_else(|| type_mismatch(value, "a text"))
 }
 
 fn list(value: &Value) -> Result<&[String], String> {
-    let texts = value.list().ok_or_else(|| not(value, "a list"))?;
-    if texts.len() > TEXTS_MAX {
-        return Err(format!("has more than {TEXTS_MAX} entries"));
+    let texts = value.list().ok_or_else(|| type_mismatch(value, "a list"))?;
+    if texts.len() > LIST_ENTRIES_MAX {
+        return Err(format!("has more than {LIST_ENTRIES_MAX} entries"));
     }
     if texts.iter().any(|text| text.len() > TEXT_BYTES_MAX) {
         return Err(format!("has an entry of more than {TEXT_BYTES_MAX} bytes"));
@@ -422,13 +429,13 @@ fn list(value: &Value) -> Result<&[String], String> {
 }
 
 /// Rejects control characters, which could affect a terminal, a header or a line of a file.
-fn plain(text: &str) -> Result<(), String> {
+fn check_printable(text: &str) -> Result<(), String> {
     let control = text.chars().any(char::is_control);
     (!control)
         .then_some(())
         .ok_or_else(|| "has a control character".into())
 }
 
-fn not(value: &Value, wanted: &str) -> String {
+fn type_mismatch(value: &Value, wanted: &str) -> String {
     format!("is {}, and must be {wanted}", value.kind())
 }

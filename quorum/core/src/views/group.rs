@@ -122,19 +122,19 @@ impl Group {
             (Some(_), None) => return Err(read.broken("assigned", "is missing beside a node")),
             (None, Some(_)) => return Err(read.broken("node", "is missing beside its assignment")),
         };
-        let goes_on = assignment.as_ref().is_some_and(|one| one.released);
+        let is_releasing = assignment.as_ref().is_some_and(|one| one.released);
         let is_cluster_held = database.get(Cluster::HOLD).is_some();
         let migration = guest::migration(&read, assignment.as_ref())?;
         let continues = guest::continues(&read, assignment.as_ref())?;
         // A hold in the middle of a migration would leave the guest paused.
-        let held = migration.is_none() && (read.flag("hold")? || is_cluster_held && !goes_on);
+        let held = migration.is_none() && (read.flag("hold")? || is_cluster_held && !is_releasing);
         let mut resources = BTreeMap::new();
-        for name_of_one in database.names_below(&format!("groups/{name}/resources")) {
+        for resource_name in database.names_below(&format!("groups/{name}/resources")) {
             if resources.len() == RESOURCES_MAX {
                 return Err(read.broken("resources", format!("are more than {RESOURCES_MAX}")));
             }
-            if let Some(resource) = Resource::of(database, name, name_of_one)? {
-                resources.insert(name_of_one.to_owned(), resource);
+            if let Some(resource) = Resource::of(database, name, resource_name)? {
+                resources.insert(resource_name.to_owned(), resource);
             }
         }
         let mut size = Size::read(&read)?;

@@ -130,7 +130,7 @@ impl Group {
 
     /// Returns the node on which the group's guest already runs, until the cluster has adopted the
     /// guest.
-    pub(crate) fn is_handed_over_on(&self) -> Option<&str> {
+    pub(crate) fn adoption_node(&self) -> Option<&str> {
         let guest = self
             .guests()
             .find(|one| one.parameters.contains_key(ADOPT))?;

@@ -42,7 +42,7 @@ pub(crate) struct Load {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Index {
     /// Pairs of a referenced object and a group that refers to it.
-    naming: SharedMap<(Named, String), ()>,
+    references: SharedMap<(Named, String), ()>,
     holders: SharedMap<(IpAddr, Holder), ()>,
     /// How many groups each node has.
     counts: SharedMap<String, usize>,
@@ -51,9 +51,9 @@ pub(crate) struct Index {
 
 impl Index {
     /// Returns the groups that refer to `named`.
-    pub(crate) fn naming(&self, named: &Named) -> impl Iterator<Item = &str> {
+    pub(crate) fn referrers(&self, named: &Named) -> impl Iterator<Item = &str> {
         let first = (named.clone(), String::new());
-        let naming = self.naming.from_key(&first).map(|(entry, ())| entry);
+        let naming = self.references.from_key(&first).map(|(entry, ())| entry);
         let naming = naming.take_while(move |(one, _)| *one == first.0);
         naming.map(|(_, group)| group.as_str())
     }
@@ -68,11 +68,11 @@ impl Index {
         self.loads.get(node).copied().unwrap_or_default()
     }
 
-    fn weigh(&mut self, group: &Group, is_there: bool) {
+    fn update_load(&mut self, group: &Group, is_present: bool) {
         let migrations = usize::from(group.copy_on().is_some());
         for node in group.node().into_iter().chain(group.copy_on()) {
             let mut load = self.load(node);
-            if is_there {
+            if is_present {
                 load.size = load.size.plus(group.size);
                 load.migrations += migrations;
             } else {
@@ -102,41 +102,41 @@ impl Index {
     }
 
     /// Adds a group to the index, or removes it.
-    pub(super) fn group(&mut self, group: &Group, is_there: bool) {
+    pub(super) fn update_group(&mut self, group: &Group, is_present: bool) {
         let after = group.after.iter().cloned().map(Named::After);
         let apart = group.apart.iter().cloned().map(Named::Apart);
         let apart = apart.chain(group.with.iter().cloned().map(Named::With));
         let nodes = group.prefer.iter().chain(&group.only).cloned();
         for named in after.chain(apart).chain(nodes.map(Named::Node)) {
             let entry = (named, group.name.clone());
-            note(&mut self.naming, entry, is_there);
+            insert_or_remove(&mut self.references, entry, is_present);
         }
-        self.weigh(group, is_there);
+        self.update_load(group, is_present);
         if let Some(node) = group.node() {
             // Remove the entry with the last group, so that the index does not depend on history.
             match self.count(node) {
-                1 if !is_there => drop(self.counts.remove(node)),
-                count if is_there => drop(self.counts.insert(node.to_owned(), count + 1)),
+                1 if !is_present => drop(self.counts.remove(node)),
+                count if is_present => drop(self.counts.insert(node.to_owned(), count + 1)),
                 count => drop(self.counts.insert(node.to_owned(), count - 1)),
             }
         }
         for resource in group.resources.values().filter(|_| !group.deleting) {
             for exclusive in resource.exclusives() {
                 let entry = (Named::Exclusive(exclusive), group.name.clone());
-                note(&mut self.naming, entry, is_there);
+                insert_or_remove(&mut self.references, entry, is_present);
             }
             if let Some(address) = resource.address() {
                 let holder = Holder::Resource(group.name.clone(), resource.name.clone());
-                note(&mut self.holders, (address, holder), is_there);
+                insert_or_remove(&mut self.holders, (address, holder), is_present);
             }
         }
     }
 
     /// Adds a node to the index, or removes it.
-    pub(super) fn node(&mut self, node: &Node, is_there: bool) {
+    pub(super) fn update_node(&mut self, node: &Node, is_present: bool) {
         for address in node.ips().filter(|_| !node.evicted) {
             let holder = Holder::Node(node.name.clone());
-            note(&mut self.holders, (address, holder), is_there);
+            insert_or_remove(&mut self.holders, (address, holder), is_present);
         }
     }
 }
@@ -149,8 +149,8 @@ impl Node {
     }
 }
 
-fn note<K: Ord + Clone>(set: &mut SharedMap<K, ()>, entry: K, is_there: bool) {
-    if is_there {
+fn insert_or_remove<K: Ord + Clone>(set: &mut SharedMap<K, ()>, entry: K, is_present: bool) {
+    if is_present {
         set.insert(entry, ());
     } else {
         set.remove(&entry);

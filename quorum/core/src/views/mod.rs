@@ -12,6 +12,7 @@
 //! * A database caches its views. After a change, only the affected objects are read again.
 
 mod alert;
+mod cache;
 mod cluster;
 mod copies;
 mod days;
@@ -21,7 +22,6 @@ mod fields;
 mod group;
 mod guest;
 mod index;
-mod kept;
 mod network;
 mod node;
 mod objects;
@@ -30,6 +30,7 @@ mod resource;
 mod write;
 
 pub use alert::{Alert, EVENTS, is_chosen};
+pub(crate) use cache::ViewCache;
 pub use cluster::{Cluster, DiskPlace, HandOver, ResourceType};
 pub(crate) use cluster::{DISK, DISK_SINCE, NEXT_DISK};
 pub use copies::{Copies, Quorum, Replication};
@@ -40,7 +41,6 @@ pub use fields::{By, FILES_BYTES_MAX, Field, Form, fields_of, form_of};
 pub use group::{Assignment, Failback, Failure, Group};
 pub use guest::{Size, memory_text};
 pub(crate) use index::{Holder, Index, Load, Named};
-pub(crate) use kept::Kept;
 pub use network::{Network, Prefix, Purpose};
 pub use node::Node;
 pub(crate) use objects::Object;
@@ -121,12 +121,12 @@ impl Views {
     pub(crate) fn after(&self, changed: &BTreeSet<Object>, database: &Database) -> Self {
         let mut views = self.clone();
         for object in changed {
-            views.read_again(object, database);
+            views.reload_object(object, database);
         }
         let is_held = |views: &Self| views.cluster.held_until_ms.is_some();
         if is_held(self) != is_held(&views) {
             for group in self.groups.keys() {
-                views.read_again(&Object::Group(group.clone()), database);
+                views.reload_object(&Object::Group(group.clone()), database);
             }
         }
         let kinds = ["cluster", "nodes", "groups", "networks", "types"];
@@ -136,8 +136,8 @@ impl Views {
         views
     }
 
-    fn read_again(&mut self, object: &Object, database: &Database) {
-        let Some(above) = object.above() else {
+    fn reload_object(&mut self, object: &Object, database: &Database) {
+        let Some(above) = object.key_prefix() else {
             return;
         };
         let (index, broken) = (&mut self.index, &mut self.broken);
@@ -150,24 +150,24 @@ impl Views {
                 });
             }
             Object::Node(name) => {
-                let read = known(Node::of(database, name), broken);
-                put(&mut self.nodes, name, read, |node, is_there| {
-                    index.node(node, is_there);
+                let read = ok_or_record(Node::of(database, name), broken);
+                replace_object(&mut self.nodes, name, read, |node, is_present| {
+                    index.update_node(node, is_present);
                 });
             }
             Object::Group(name) => {
-                let read = known(Group::of(database, name), broken);
-                put(&mut self.groups, name, read, |group, is_there| {
-                    index.group(group, is_there);
+                let read = ok_or_record(Group::of(database, name), broken);
+                replace_object(&mut self.groups, name, read, |group, is_present| {
+                    index.update_group(group, is_present);
                 });
             }
             Object::Network(name) => {
-                let read = known(Network::of(database, name), broken);
-                put(&mut self.networks, name, read, |_, _| {});
+                let read = ok_or_record(Network::of(database, name), broken);
+                replace_object(&mut self.networks, name, read, |_, _| {});
             }
             Object::Type(name) => {
-                let read = known(ResourceType::of(database, name), broken);
-                put(&mut self.types, name, read, |_, _| {});
+                let read = ok_or_record(ResourceType::of(database, name), broken);
+                replace_object(&mut self.types, name, read, |_, _| {});
             }
             Object::Other => {}
         }
@@ -204,7 +204,7 @@ impl Views {
 type Read<T> = Result<Option<T>, Broken>;
 
 /// Returns the object, or records the error in `broken`.
-fn known<T>(read: Read<T>, broken: &mut Vec<Broken>) -> Option<T> {
+fn ok_or_record<T>(read: Read<T>, broken: &mut Vec<Broken>) -> Option<T> {
     read.unwrap_or_else(|why| {
         broken.push(why);
         None
@@ -213,7 +213,7 @@ fn known<T>(read: Read<T>, broken: &mut Vec<Broken>) -> Option<T> {
 
 /// Inserts, replaces or removes an object. Calls `note` with `false` for the old object and with
 /// `true` for the new one.
-fn put<T>(
+fn replace_object<T>(
     all: &mut SharedMap<String, T>,
     name: &str,
     object: Option<T>,

@@ -158,7 +158,7 @@ mod tests {
     use super::Prefix;
 
     #[test]
-    fn a_prefix_has_its_addresses_and_is_typed_by_the_first() {
+    fn prefix_contains_its_addresses_and_rejects_host_bits() {
         let has = |prefix: &str, address: &str| {
             let prefix: Prefix = prefix.parse().unwrap();
             prefix.has(address.parse().unwrap())
@@ -173,8 +173,8 @@ mod tests {
             ("10.0.0.0/33", "no network"),
             ("10.0.0.0/0", "no network"),
         ] {
-            let told = text.parse::<Prefix>().unwrap_err();
-            assert!(told.contains(why), "{told}");
+            let error = text.parse::<Prefix>().unwrap_err();
+            assert!(error.contains(why), "{error}");
         }
     }
 }

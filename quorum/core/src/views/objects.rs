@@ -25,7 +25,7 @@ impl Object {
     pub(crate) fn of(key: &Key) -> Option<Self> {
         let mut names = key.names();
         let (objects, name) = (names.next()?, names.next());
-        let known: fn(String) -> Self = match objects {
+        let variant: fn(String) -> Self = match objects {
             "cluster" => return Some(Self::Cluster),
             "nodes" => Self::Node,
             "groups" => Self::Group,
@@ -33,11 +33,11 @@ impl Object {
             "types" => Self::Type,
             _ => return Some(Self::Other),
         };
-        name.map(|name| known(name.to_owned()))
+        name.map(|name| variant(name.to_owned()))
     }
 
     /// Returns the parent key of all the object's values, or `None` if the object has no view.
-    pub(crate) fn above(&self) -> Option<String> {
+    pub(crate) fn key_prefix(&self) -> Option<String> {
         let (objects, name) = match self {
             Self::Cluster => return Some("cluster".to_owned()),
             Self::Node(name) => ("nodes", name),

@@ -31,21 +31,21 @@ pub fn objects_read() -> u64 {
 
 /// The direct child values of one object, looked up once.
 pub(super) struct Reader<'a> {
-    above: &'a str,
+    prefix: &'a str,
     fields: &'static [Field],
     values: Vec<(&'a str, &'a Value)>,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(database: &'a Database, above: &'a str, fields: &'static [Field]) -> Self {
+    pub(super) fn new(database: &'a Database, prefix: &'a str, fields: &'static [Field]) -> Self {
         OBJECTS_READ.set(OBJECTS_READ.get() + 1);
-        let below = database.below(above);
+        let below = database.below(prefix);
         let values = below.filter_map(|(key, value)| {
-            let name = key.below(above)?;
+            let name = key.below(prefix)?;
             (!name.contains('/')).then_some((name, value))
         });
         Self {
-            above,
+            prefix,
             fields,
             values: values.collect(),
         }
@@ -55,16 +55,16 @@ impl<'a> Reader<'a> {
     /// or `None` if there is no such object.
     pub(super) fn of(
         database: &'a Database,
-        above: &'a str,
+        prefix: &'a str,
         fields: &'static [Field],
     ) -> Result<Option<Self>, Broken> {
-        if database.below(above).next().is_none() {
+        if database.below(prefix).next().is_none() {
             return Ok(None);
         }
-        match check_name(above.rsplit('/').next().unwrap_or_default()) {
-            Ok(()) => Ok(Some(Self::new(database, above, fields))),
+        match check_name(prefix.rsplit('/').next().unwrap_or_default()) {
+            Ok(()) => Ok(Some(Self::new(database, prefix, fields))),
             Err(why) => Err(Broken {
-                key: above.to_owned(),
+                key: prefix.to_owned(),
                 why: format!("has a name that {why}"),
             }),
         }
@@ -134,7 +134,7 @@ impl<'a> Reader<'a> {
     /// Creates an error for the object's field `name`.
     pub(super) fn broken(&self, name: &str, why: impl Into<String>) -> Broken {
         Broken {
-            key: format!("{}/{name}", self.above),
+            key: format!("{}/{name}", self.prefix),
             why: why.into(),
         }
     }

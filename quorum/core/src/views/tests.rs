@@ -8,7 +8,7 @@ fn database(entries: &[(&str, Value)]) -> Database {
 }
 
 #[test]
-fn a_broken_value_is_told_by_its_key_and_takes_nothing_else_with_it() {
+fn invalid_value_is_reported_by_key_and_affects_no_other_object() {
     let views = Views::of(&database(&[
         ("cluster/name", "alpha".into()),
         ("groups/db/wanted", "maybe".into()),
@@ -18,9 +18,9 @@ fn a_broken_value_is_told_by_its_key_and_takes_nothing_else_with_it() {
         ("nodes/b/number", 0.into()),
         ("nodes/-rf/number", 3.into()),
     ]));
-    let told: Vec<String> = views.broken.iter().map(ToString::to_string).collect();
+    let errors: Vec<String> = views.broken.iter().map(ToString::to_string).collect();
     assert_eq!(
-        told,
+        errors,
         [
             "nodes/-rf has a name that does not begin with a letter or a digit",
             "nodes/b/number is 0, and can be 1 to 255",
@@ -34,7 +34,7 @@ fn a_broken_value_is_told_by_its_key_and_takes_nothing_else_with_it() {
 }
 
 #[test]
-fn a_group_that_only_exists_has_the_defaults() {
+fn group_without_settings_has_the_defaults() {
     let database = database(&[("groups/web/resources/www/kind", "unit".into())]);
     let group = Group::of(&database, "web").expect("nothing is broken");
     let group = group.expect("it exists");
@@ -47,7 +47,7 @@ fn a_group_that_only_exists_has_the_defaults() {
 }
 
 #[test]
-fn hours_of_the_day_may_pass_midnight() {
+fn failback_window_may_cross_midnight() {
     let night: Failback = "22:00-05:00".parse().expect("hours");
     assert_eq!(night.to_string(), "22:00-05:00");
     let open = |hour: u16| night.is_open(hour * 60);
@@ -69,7 +69,7 @@ fn hours_of_the_day_may_pass_midnight() {
 }
 
 #[test]
-fn what_is_typed_is_read_by_the_field_of_its_key() {
+fn user_input_is_parsed_according_to_its_field() {
     let typed = |key: &str, text: &str| form_of(key).expect("a field").form.parse(text);
     assert_eq!(
         typed("groups/web/prefer", "a, b"),
@@ -90,7 +90,7 @@ fn what_is_typed_is_read_by_the_field_of_its_key() {
 }
 
 #[test]
-fn the_day_of_the_week_is_that_of_the_local_clock() {
+fn weekday_follows_the_local_clock() {
     // Friday, 15 January 2027, 08:00 UTC.
     let wall_ms = 1_800_000_000_000;
     let weekday = |minute| crate::placement::Clock { wall_ms, minute }.weekday();

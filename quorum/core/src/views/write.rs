@@ -31,7 +31,7 @@ impl<'a> Edit<'a> {
             form_of(key.as_str()).map(|_| Ok(())),
             "{key}"
         );
-        if self.now(&key) != Some(&value) {
+        if self.current_value(&key) != Some(&value) {
             self.set.insert(key.clone(), value.clone());
             self.effects.push(Effect::Set(key, value));
         }
@@ -55,7 +55,7 @@ impl<'a> Edit<'a> {
     }
 
     /// Returns the value of `key` after the effects collected so far.
-    fn now(&self, key: &Key) -> Option<&Value> {
+    fn current_value(&self, key: &Key) -> Option<&Value> {
         let gone = || {
             self.deleted
                 .iter()

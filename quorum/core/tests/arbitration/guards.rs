@@ -8,7 +8,7 @@ use super::script::Script;
 use quorum_core::arbitration::{Guard, Guards};
 use std::path::Path;
 
-const WITNESSES: &[(Guard, &str)] = &[
+const GUARD_SCRIPTS: &[(Guard, &str)] = &[
     (
         Guard::ForeignRefusedAtFirstLook,
         "persistent/foreign_keys_are_refused_before_anything_is_changed",
@@ -236,10 +236,10 @@ fn outcome(guards: Guards, text: &str) -> Result<String, String> {
 }
 
 #[test]
-fn every_guard_has_a_script_that_notices_when_it_is_off() {
+fn every_guard_is_detected_by_a_script_when_disabled() {
     let mut unnoticed = Vec::new();
     for guard in Guard::ALL {
-        let Some((_, script)) = WITNESSES.iter().find(|(named, _)| named == guard) else {
+        let Some((_, script)) = GUARD_SCRIPTS.iter().find(|(named, _)| named == guard) else {
             unnoticed.push(format!("{}: no script is named", guard.name()));
             continue;
         };
@@ -281,8 +281,8 @@ fn every_guard_is_consulted() {
     }
 }
 
-fn collect(folder: &Path, source: &mut String) {
-    for entry in std::fs::read_dir(folder).expect("the sources are there") {
+fn collect(directory: &Path, source: &mut String) {
+    for entry in std::fs::read_dir(directory).expect("the sources are there") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             collect(&path, source);

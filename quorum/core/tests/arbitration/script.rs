@@ -4,7 +4,7 @@
 //! [`super::single_machine`]) or with `world …` (several machines and a disk on a virtual clock:
 //! see [`quorum_sim::script`]).
 
-use super::alone::Alone;
+use super::single_machine::SingleMachine;
 use goldenscript::{Command, Context};
 use quorum_core::arbitration::Guards;
 use quorum_sim::script::Together;
@@ -17,8 +17,8 @@ pub(crate) struct Script {
 }
 
 enum Stage {
-    Alone(Alone),
-    Together(Box<Together>),
+    Machine(SingleMachine),
+    World(Box<Together>),
 }
 
 impl Script {
@@ -35,18 +35,18 @@ impl goldenscript::Runner for Script {
 
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
         if command.name == "machine" {
-            let (alone, text) = Alone::begin(command, self.guards)?;
-            self.stage = Some(Stage::Alone(alone));
+            let (alone, text) = SingleMachine::begin(command, self.guards)?;
+            self.stage = Some(Stage::Machine(alone));
             return Ok(text);
         }
         if command.name == "world" {
             let together = Together::begin(command, self.guards)?;
-            self.stage = Some(Stage::Together(Box::new(together)));
+            self.stage = Some(Stage::World(Box::new(together)));
             return Ok(String::new());
         }
         match &mut self.stage {
-            Some(Stage::Alone(alone)) => Ok(alone.run(command)?),
-            Some(Stage::Together(together)) => Ok(together.run(command)?),
+            Some(Stage::Machine(alone)) => Ok(alone.run(command)?),
+            Some(Stage::World(together)) => Ok(together.run(command)?),
             None => Err("begin with machine or world".into()),
         }
     }

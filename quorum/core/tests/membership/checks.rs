@@ -9,8 +9,8 @@ pub(crate) fn all(world: &mut World) {
     let found = [
         the_group_runs_on_one_node(world),
         one_node_gives_orders(world),
-        no_answer_is_older_than_everywhere(world),
-        what_is_over_is_over(world),
+        no_node_serves_stale_reads(world),
+        no_valid_lease_counts_as_expired(world),
     ];
     for violation in found.into_iter().flatten() {
         let at = world.now.as_millis();
@@ -33,38 +33,42 @@ fn one_node_gives_orders(world: &World) -> Option<String> {
         .hosts
         .keys()
         .copied()
-        .filter(|number| world.orders(*number))
+        .filter(|number| world.gives_orders(*number))
         .collect();
     (orders.len() > 1).then(|| format!("{orders:?} give orders"))
 }
 
-fn no_answer_is_older_than_everywhere(world: &World) -> Option<String> {
+fn no_node_serves_stale_reads(world: &World) -> Option<String> {
     world.hosts.iter().find_map(|(number, host)| {
         let awake = world.now >= host.stalled_until;
-        let acts = host.service.as_ref()?.lease().acts(world.shows(*number));
-        (awake && acts && host.copy < world.everywhere).then(|| {
+        let acts = host
+            .service
+            .as_ref()?
+            .lease()
+            .acts(world.local_time(*number));
+        (awake && acts && host.applied < world.everywhere).then(|| {
             format!(
                 "{number} answers from {} of the log, and {} are everywhere",
-                host.copy, world.everywhere
+                host.applied, world.everywhere
             )
         })
     })
 }
 
 /// Checks only the disk holder's lease records, because those of other nodes have no effect.
-fn what_is_over_is_over(world: &World) -> Option<String> {
+fn no_valid_lease_counts_as_expired(world: &World) -> Option<String> {
     let owner = world.disk.holder?;
     let book = world.hosts[&owner]
         .service
         .as_ref()
         .and_then(Membership::book)?;
-    let now = world.shows(owner);
+    let now = world.local_time(owner);
     world
         .hosts
         .iter()
         .filter(|(number, _)| **number != owner)
         .find_map(|(number, host)| {
-            let (node, there) = (NodeNumber(*number), world.shows(*number));
+            let (node, there) = (NodeNumber(*number), world.local_time(*number));
             let lease = host.service.as_ref()?.lease();
             let what = if now >= book.runs_end(node) && lease.runs(there) {
                 "what runs"

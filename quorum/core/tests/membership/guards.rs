@@ -6,7 +6,7 @@ use super::script::Script;
 use quorum_core::membership::{Guard, Guards};
 use std::path::Path;
 
-const WITNESSES: &[(Guard, &str)] = &[
+const GUARD_SCRIPTS: &[(Guard, &str)] = &[
     (
         Guard::GrantNamesLife,
         "a_grant_to_a_former_life_is_worth_nothing",
@@ -176,11 +176,11 @@ fn outcome(guards: Guards, text: &str) -> Result<String, String> {
 }
 
 #[test]
-fn every_guard_has_a_script_that_notices_when_it_is_off() {
+fn every_guard_is_detected_by_a_script_when_disabled() {
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts/membership");
     let mut unnoticed = Vec::new();
     for guard in Guard::ALL {
-        let Some((_, script)) = WITNESSES.iter().find(|(named, _)| named == guard) else {
+        let Some((_, script)) = GUARD_SCRIPTS.iter().find(|(named, _)| named == guard) else {
             unnoticed.push(format!("{}: no script is named", guard.name()));
             continue;
         };
@@ -203,8 +203,8 @@ fn every_guard_has_a_script_that_notices_when_it_is_off() {
 /// Each guard is consulted at exactly one place.
 #[test]
 fn every_guard_is_consulted() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/membership");
-    let files = std::fs::read_dir(folder).expect("the sources are there");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/membership");
+    let files = std::fs::read_dir(directory).expect("the sources are there");
     let source: String = files
         .map(|entry| {
             std::fs::read_to_string(entry.expect("an entry").path()).expect("a source file")

@@ -3,7 +3,7 @@
 //!
 //! `SEEDS=1000 cargo test --workspace --test machines membership::random` runs more seeds.
 
-use super::world::{Arbiter, What, World};
+use super::world::{Arbiter, RecordKind, World};
 use quorum_core::arbitration::Mode;
 use quorum_core::membership::{Guard, Guards};
 use quorum_core::times::{ClusterTimes, Profile};
@@ -43,14 +43,14 @@ pub(crate) fn world(seed: u64, guards: Guards, span: Duration) -> World {
     world.delay =
         Duration::from_millis([1, 5, 50, 900][usize::try_from(rng.below(4)).unwrap_or(0)]);
     while world.now < span && world.violations.is_empty() {
-        adversity(&mut rng, &mut world);
+        inject_random_event(&mut rng, &mut world);
         world.run(Duration::from_millis(rng.below(300)));
     }
     world
 }
 
 /// Injects one random fault or operation.
-fn adversity(rng: &mut Rng, world: &mut World) {
+fn inject_random_event(rng: &mut Rng, world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
     let all_nodes = all.clone().into_iter();
     let Some(one) = pick(rng, &all) else { return };
@@ -68,7 +68,7 @@ fn adversity(rng: &mut Rng, world: &mut World) {
         }
         2..=5 if !up => {
             // The replica on disk may be older than the position that the node last reported.
-            let copy = world.hosts[&one].copy;
+            let copy = world.hosts[&one].applied;
             let behind = usize::try_from(rng.below(3)).unwrap_or(0);
             world.count("restart");
             world.start(one, copy.saturating_sub(behind).max(all.len()));
@@ -99,7 +99,7 @@ fn adversity(rng: &mut Rng, world: &mut World) {
         }
         11..=13 => world.disk.silent.clear(),
         14 => {
-            if let Some(holder) = holder.filter(|holder| world.orders(*holder)) {
+            if let Some(holder) = holder.filter(|holder| world.gives_orders(*holder)) {
                 world.park(holder);
             }
         }
@@ -110,13 +110,13 @@ fn adversity(rng: &mut Rng, world: &mut World) {
             world.with(one, quorum_core::membership::Membership::leave);
         }
         _ => {
-            let Some(owner) = holder.filter(|owner| world.orders(*owner)) else {
+            let Some(owner) = holder.filter(|owner| world.gives_orders(*owner)) else {
                 return;
             };
             if rng.chance(400) {
-                let _begun = world.begin(owner, What::Data);
+                let _begun = world.begin(owner, RecordKind::Data);
             } else if rng.chance(400) {
-                let _begun = world.begin(owner, What::Release);
+                let _begun = world.begin(owner, RecordKind::Release);
             } else if world.assign(owner, other) {
                 world.count("assign");
             }
@@ -125,7 +125,7 @@ fn adversity(rng: &mut Rng, world: &mut World) {
 }
 
 #[test]
-fn no_right_is_held_by_two_in_random_worlds() {
+fn rights_are_exclusive_in_random_worlds() {
     let seeds: u64 = std::env::var("SEEDS")
         .ok()
         .and_then(|text| text.parse().ok())
@@ -156,7 +156,7 @@ fn no_right_is_held_by_two_in_random_worlds() {
 
 /// The guards without which some random world eventually gives one right to two nodes. The others
 /// need rarer conditions and are covered by their scripts.
-const NEEDED: &[Guard] = &[
+const DETECTABLE_GUARDS: &[Guard] = &[
     Guard::TimeBeginsAtSending,
     Guard::AgeIsTakenOff,
     Guard::OwnPositionIsApplied,
@@ -167,8 +167,8 @@ const NEEDED: &[Guard] = &[
 ];
 
 #[test]
-fn random_worlds_notice_when_a_guard_is_off() {
-    for guard in NEEDED {
+fn random_worlds_detect_disabled_guards() {
+    for guard in DETECTABLE_GUARDS {
         let broken = |seed: u64| {
             let world = world(seed, Guards::all_but(*guard), Duration::from_secs(40));
             !world.violations.is_empty()

@@ -27,7 +27,7 @@
 //!
 //! `mend` repairs all links.
 
-use super::world::{What, World};
+use super::world::{RecordKind, World};
 use goldenscript::{Argument, Command, Context};
 use quorum_core::arbitration::Mode;
 use quorum_core::ids::{DiskSince, Epoch, NodeNumber, Position};
@@ -96,11 +96,11 @@ fn begin(command: &Command, guards: Guards) -> Result<World, String> {
     Ok(world)
 }
 
-fn obey(world: &mut World, command: &Command) -> Result<String, String> {
+fn execute(world: &mut World, command: &Command) -> Result<String, String> {
     let mut arguments = command.consume_args();
     let mut word = || arguments.next_pos();
     let owner = world.disk.holder;
-    let write = |world: &mut World, what: What| -> Result<(), String> {
+    let write = |world: &mut World, what: RecordKind| -> Result<(), String> {
         let owner = owner.ok_or("nobody owns the disk")?;
         if world.begin(owner, what) {
             Ok(())
@@ -189,18 +189,18 @@ fn obey(world: &mut World, command: &Command) -> Result<String, String> {
                 return Ok("not yet".into());
             }
         }
-        "write" => write(world, What::Data)?,
-        "release" => write(world, What::Release)?,
-        "admit" => write(world, What::Admit(number(word())?))?,
-        "expel" => write(world, What::Expel(number(word())?))?,
-        "forget" => write(world, What::Forget(number(word())?))?,
+        "write" => write(world, RecordKind::Data)?,
+        "release" => write(world, RecordKind::Release)?,
+        "admit" => write(world, RecordKind::Admit(number(word())?))?,
+        "expel" => write(world, RecordKind::Expel(number(word())?))?,
+        "forget" => write(world, RecordKind::Forget(number(word())?))?,
         "host" => world.add_host(number(word())?, Clock::default()),
         "park" => world.park(number(word())?),
         "leave" => world.with(number(word())?, quorum_core::membership::Membership::leave),
         "aside" => {
             let node = number(word())?;
             if let Some(host) = world.hosts.get_mut(&node) {
-                host.copy = 1;
+                host.applied = 1;
             }
             world.lags.insert(node);
             let first = world.log[0].position;
@@ -247,12 +247,12 @@ fn show(world: &World) -> String {
             let _ = writeln!(text, "{number}: off");
             continue;
         };
-        let now = world.shows(*number);
+        let now = world.local_time(*number);
         let role = match service.role(now) {
             Role::Seeking => "seeks".into(),
             Role::Member { owner } => format!("member of {}", owner.0),
             Role::Orphan => "orphan".into(),
-            Role::Owner { ordering: true } if world.orders(*number) => "owner".into(),
+            Role::Owner { ordering: true } if world.gives_orders(*number) => "owner".into(),
             Role::Owner { ordering: true } => "owner, not yet giving orders".into(),
             Role::Owner { ordering: false } => "owner, reads the log".into(),
         };
@@ -285,7 +285,7 @@ impl goldenscript::Runner for Script {
             return Ok(String::new());
         }
         let world = self.world.as_mut().ok_or("begin with a cluster")?;
-        Ok(obey(world, command)?)
+        Ok(execute(world, command)?)
     }
 }
 

@@ -31,7 +31,7 @@ const REPLAY: Duration = Duration::from_millis(100);
 
 /// The content of a log record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum What {
+pub(crate) enum RecordKind {
     Epoch,
     Data,
     /// Assigns G to this node.
@@ -47,7 +47,7 @@ pub(crate) enum What {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Record {
     pub(crate) position: Position,
-    pub(crate) what: What,
+    pub(crate) what: RecordKind,
 }
 
 /// The state of a node's arbiter.
@@ -55,11 +55,11 @@ pub(crate) struct Record {
 pub(crate) enum Arbiter {
     Idle,
     /// Waiting in line since this local time, or `None` if not yet registered.
-    Lines(Option<Instant>),
+    InLine(Option<Instant>),
     /// Registered at this local time.
     Registered(Instant),
     /// About to inspect the disk, to contend for it or to regain it after it stopped responding.
-    Looks,
+    Inspecting,
     Owner {
         proof: Instant,
         next: Instant,
@@ -78,7 +78,7 @@ pub(crate) struct Running {
 
 /// An owner's state outside the membership machine.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Desk {
+pub(crate) struct OwnerState {
     /// The local time at which the log replay completes.
     replayed_at: Option<Instant>,
     /// The record being written, and its completion time.
@@ -90,15 +90,15 @@ pub(crate) struct Desk {
 
 pub(crate) struct Host {
     pub(crate) clock: Clock,
-    pub(crate) lives: u64,
+    pub(crate) incarnations: u64,
     pub(crate) service: Option<Membership>,
     /// Number of log records applied to the host's replica.
-    pub(crate) copy: usize,
+    pub(crate) applied: usize,
     pub(crate) arbiter: Arbiter,
     /// The end of the service's stall. Monitors keep running during a stall.
     pub(crate) stalled_until: Duration,
     pub(crate) running: Option<Running>,
-    pub(crate) desk: Desk,
+    pub(crate) owner_state: OwnerState,
     inbox: Vec<(u8, Datagram)>,
 }
 
@@ -118,8 +118,8 @@ pub(crate) struct World {
     pub(crate) hosts: BTreeMap<u8, Host>,
     pub(crate) disk: Disk,
     pub(crate) log: Vec<Record>,
-    mail: BTreeMap<(Duration, u64), (u8, u8, Datagram)>,
-    letters: u64,
+    in_flight: BTreeMap<(Duration, u64), (u8, u8, Datagram)>,
+    messages_sent: u64,
     /// The cut links, as (sender, receiver).
     pub(crate) cut: BTreeSet<(u8, u8)>,
     /// Whether arbiters obey orders to wait in line.
@@ -151,8 +151,8 @@ impl World {
             hosts: BTreeMap::new(),
             disk: Disk::default(),
             log: Vec::new(),
-            mail: BTreeMap::new(),
-            letters: 0,
+            in_flight: BTreeMap::new(),
+            messages_sent: 0,
             cut: BTreeSet::new(),
             has_line: false,
             slow: BTreeMap::new(),
@@ -175,11 +175,11 @@ impl World {
                 epoch: Epoch(0),
                 place: self.log.len() as u64 + 1,
             },
-            what: What::Known(number),
+            what: RecordKind::Known(number),
         });
         self.add_host(number, clock);
         for host in self.hosts.values_mut() {
-            host.copy = self.log.len();
+            host.applied = self.log.len();
         }
         self.everywhere = self.log.len();
     }
@@ -188,13 +188,13 @@ impl World {
     pub(crate) fn add_host(&mut self, number: u8, clock: Clock) {
         let host = Host {
             clock,
-            lives: 0,
+            incarnations: 0,
             service: None,
-            copy: self.log.len(),
+            applied: self.log.len(),
             arbiter: Arbiter::Idle,
             stalled_until: Duration::ZERO,
             running: None,
-            desk: Desk::default(),
+            owner_state: OwnerState::default(),
             inbox: Vec::new(),
         };
         self.hosts.insert(number, host);
@@ -204,13 +204,13 @@ impl World {
         *self.counts.entry(what.into()).or_default() += 1;
     }
 
-    pub(crate) fn tell(&mut self, number: u8, text: &str) {
+    pub(crate) fn trace(&mut self, number: u8, text: &str) {
         let at = self.now.as_millis();
         self.timeline.push(format!("{at:>6} ms  {number}: {text}"));
     }
 
     /// Returns the time on the node's clock.
-    pub(crate) fn shows(&self, number: u8) -> Instant {
+    pub(crate) fn local_time(&self, number: u8) -> Instant {
         self.hosts[&number]
             .clock
             .shows(Instant::since_zero(self.now))
@@ -222,11 +222,16 @@ impl World {
         for record in &self.log[..length] {
             let admitted = record.position;
             let _before = match record.what {
-                What::Known(node) => nodes.insert(NodeNumber(node), NodeStanding::Full),
-                What::Admit(node) => nodes.insert(NodeNumber(node), NodeStanding::New { admitted }),
-                What::Expel(node) => nodes.insert(NodeNumber(node), NodeStanding::Expelled),
-                What::Forget(node) => nodes.remove(&NodeNumber(node)),
-                What::Epoch | What::Data | What::Assign(_) | What::Release => None,
+                RecordKind::Known(node) => nodes.insert(NodeNumber(node), NodeStanding::Full),
+                RecordKind::Admit(node) => {
+                    nodes.insert(NodeNumber(node), NodeStanding::New { admitted })
+                }
+                RecordKind::Expel(node) => nodes.insert(NodeNumber(node), NodeStanding::Expelled),
+                RecordKind::Forget(node) => nodes.remove(&NodeNumber(node)),
+                RecordKind::Epoch
+                | RecordKind::Data
+                | RecordKind::Assign(_)
+                | RecordKind::Release => None,
             };
         }
         nodes
@@ -238,8 +243,8 @@ impl World {
         let mut last = None;
         for (index, record) in self.log[..length].iter().enumerate() {
             match (record.what, &mut last) {
-                (What::Assign(node), _) => last = Some((index + 1, node, false)),
-                (What::Release, Some((_, _, released))) => *released = true,
+                (RecordKind::Assign(node), _) => last = Some((index + 1, node, false)),
+                (RecordKind::Release, Some((_, _, released))) => *released = true,
                 _ => {}
             }
         }
@@ -248,20 +253,21 @@ impl World {
 
     /// Starts a node's service with a replica that holds `copy` log records.
     pub(crate) fn start(&mut self, number: u8, copy: usize) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let nodes = self.nodes(copy);
         let position = copy.checked_sub(1).map(|last| self.log[last].position);
         let (times, guards) = (self.times, self.guards);
         if let Some(host) = self.hosts.get_mut(&number) {
-            host.lives += 1;
-            let life = Life(u64::from(number) << 32 | host.lives);
+            host.incarnations += 1;
+            let life = Life(u64::from(number) << 32 | host.incarnations);
             let cluster = ClusterId([7; 16]);
             let mut service =
                 Membership::new(cluster, NodeNumber(number), life, times, now).with_guards(guards);
             service.nodes(now, &nodes);
             service.applied(now, position.unwrap_or(Position::START));
             host.service = Some(service);
-            (host.copy, host.arbiter, host.desk) = (copy, Arbiter::Idle, Desk::default());
+            (host.applied, host.arbiter, host.owner_state) =
+                (copy, Arbiter::Idle, OwnerState::default());
             host.inbox.clear();
         }
         self.disk.registered.remove(&number);
@@ -279,7 +285,7 @@ impl World {
     pub(crate) fn kill(&mut self, number: u8) {
         self.end(number);
         if let Some(host) = self.hosts.get_mut(&number) {
-            (host.running, host.desk) = (None, Desk::default());
+            (host.running, host.owner_state) = (None, OwnerState::default());
         }
     }
 
@@ -292,11 +298,11 @@ impl World {
 
     fn step(&mut self) {
         self.now += STEP;
-        while let Some(letter) = self.mail.first_entry() {
-            if letter.key().0 > self.now {
+        while let Some(entry) = self.in_flight.first_entry() {
+            if entry.key().0 > self.now {
                 break;
             }
-            let (from, to, datagram) = letter.remove();
+            let (from, to, datagram) = entry.remove();
             if let Some(host) = self
                 .hosts
                 .get_mut(&to)
@@ -318,7 +324,7 @@ impl World {
 
     /// Calls `change` on the node's membership machine, if the service is running.
     pub(crate) fn with(&mut self, number: u8, change: impl FnOnce(&mut Membership, Instant)) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         if let Some(service) = self.service(number) {
             change(service, now);
         }
@@ -331,7 +337,7 @@ impl World {
 
     /// Runs one iteration of a node's main loop: inbox, timers, disk, replica and group.
     fn serve(&mut self, number: u8) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let inbox = self
             .hosts
             .get_mut(&number)
@@ -350,7 +356,7 @@ impl World {
             self.with(number, Membership::tick);
         }
         self.arbitrate(number, now);
-        self.rule(number, now);
+        self.step_owner(number, now);
         self.follow(number);
         self.run_the_group(number, now);
     }
@@ -361,7 +367,7 @@ impl World {
                 Output::Send { to, datagram } => self.post(number, to.0, datagram),
                 Output::Contend { forms } => {
                     self.count("contend");
-                    self.tell(
+                    self.trace(
                         number,
                         if forms {
                             "contends, to form"
@@ -370,29 +376,29 @@ impl World {
                         },
                     );
                     let in_line = match self.hosts[&number].arbiter {
-                        Arbiter::Lines(since) => since,
+                        Arbiter::InLine(since) => since,
                         Arbiter::Idle
                         | Arbiter::Registered(_)
-                        | Arbiter::Looks
+                        | Arbiter::Inspecting
                         | Arbiter::Owner { .. } => None,
                     };
-                    let arbiter = in_line.map_or(Arbiter::Looks, Arbiter::Registered);
+                    let arbiter = in_line.map_or(Arbiter::Inspecting, Arbiter::Registered);
                     self.set_arbiter(number, arbiter);
                 }
                 Output::StandInLine => {
                     self.count("in line");
                     if self.has_line {
-                        self.set_arbiter(number, Arbiter::Lines(None));
+                        self.set_arbiter(number, Arbiter::InLine(None));
                     }
                 }
                 Output::Withdraw => {
                     let contends = matches!(
                         self.hosts[&number].arbiter,
-                        Arbiter::Looks | Arbiter::Registered(_)
+                        Arbiter::Inspecting | Arbiter::Registered(_)
                     );
                     if contends {
                         self.count("withdraw");
-                        self.tell(number, "withdraws");
+                        self.trace(number, "withdraws");
                     }
                     self.disk.registered.remove(&number);
                     self.set_arbiter(number, Arbiter::Idle);
@@ -401,28 +407,28 @@ impl World {
                 Output::GiveBack => self.give_back(number),
                 Output::Prove => {
                     self.count("prove");
-                    self.tell(number, "proves at once");
-                    let now = self.shows(number);
+                    self.trace(number, "proves at once");
+                    let now = self.local_time(number);
                     if let Arbiter::Owner { proof, .. } = self.hosts[&number].arbiter {
                         self.set_arbiter(number, Arbiter::Owner { proof, next: now });
                     }
                 }
                 Output::BeginEpoch { above } => {
-                    self.tell(number, &format!("begins an epoch above {above}"));
+                    self.trace(number, &format!("begins an epoch above {above}"));
                     if let Some(host) = self.hosts.get_mut(&number) {
-                        host.desk.begins_epoch = true;
+                        host.owner_state.begins_epoch = true;
                     }
                 }
                 Output::Known { node } => {
-                    self.tell(number, &format!("all know {}", node.0));
-                    self.begin(number, What::Known(node.0));
+                    self.trace(number, &format!("all know {}", node.0));
+                    self.begin(number, RecordKind::Known(node.0));
                 }
                 Output::Event(event) => {
                     let text = super::words::event(&event);
                     self.count(text.split(' ').next().unwrap_or_default());
-                    self.tell(number, &text);
+                    self.trace(number, &text);
                 }
-                other => self.tell(number, &format!("{other:?}")),
+                other => self.trace(number, &format!("{other:?}")),
             }
         }
     }
@@ -441,9 +447,9 @@ impl World {
         let steps = u64::try_from(self.delay.as_millis()).unwrap_or(1);
         let delay = STEP * (1 + u32::try_from(self.rng.below(steps)).unwrap_or(0));
         let delay = self.slow.get(&(from, to)).copied().unwrap_or(delay);
-        self.letters += 1;
-        self.mail
-            .insert((self.now + delay, self.letters), (from, to, datagram));
+        self.messages_sent += 1;
+        self.in_flight
+            .insert((self.now + delay, self.messages_sent), (from, to, datagram));
     }
 
     /// Makes the owner park the disk.
@@ -452,11 +458,11 @@ impl World {
             return;
         }
         self.count("park");
-        self.tell(number, "parks");
+        self.trace(number, "parks");
         self.disk.parked = true;
         self.set_arbiter(number, Arbiter::Idle);
         if let Some(host) = self.hosts.get_mut(&number) {
-            host.desk = Desk::default();
+            host.owner_state = OwnerState::default();
         }
         self.with(number, |service, now| service.disk(now, DiskNews::Parked));
     }
@@ -464,11 +470,11 @@ impl World {
     /// Makes the owner release a disk that is no longer the quorum disk.
     fn give_back(&mut self, number: u8) {
         self.count("give back");
-        self.tell(number, "gives the disk back");
+        self.trace(number, "gives the disk back");
         self.disk.holder = self.disk.holder.filter(|holder| *holder != number);
         self.set_arbiter(number, Arbiter::Idle);
         if let Some(host) = self.hosts.get_mut(&number) {
-            host.desk = Desk::default();
+            host.owner_state = OwnerState::default();
         }
     }
 
@@ -479,10 +485,10 @@ impl World {
         match self.hosts[&number].arbiter {
             Arbiter::Owner { proof, .. } if now.saturating_since(proof) >= times.self_stop => {
                 self.set_arbiter(number, Arbiter::Idle);
-                self.tell(number, "its disk is silent");
+                self.trace(number, "its disk is silent");
                 self.count("silent");
                 if let Some(host) = self.hosts.get_mut(&number) {
-                    host.desk = Desk::default();
+                    host.owner_state = OwnerState::default();
                 }
                 self.with(number, |service, now| service.disk(now, DiskNews::Silent));
             }
@@ -496,23 +502,23 @@ impl World {
                     });
                 } else {
                     self.set_arbiter(number, Arbiter::Idle);
-                    self.tell(number, "is deposed");
+                    self.trace(number, "is deposed");
                     self.count("deposed");
                     if let Some(host) = self.hosts.get_mut(&number) {
-                        host.desk = Desk::default();
+                        host.owner_state = OwnerState::default();
                     }
                     self.with(number, |service, now| service.disk(now, DiskNews::Lost));
                 }
             }
-            Arbiter::Lines(None) if !silent => {
+            Arbiter::InLine(None) if !silent => {
                 self.disk.registered.insert(number);
-                self.set_arbiter(number, Arbiter::Lines(Some(now)));
+                self.set_arbiter(number, Arbiter::InLine(Some(now)));
             }
-            Arbiter::Looks if !silent => {
+            Arbiter::Inspecting if !silent => {
                 if self.disk.holder == Some(number) && !self.disk.parked {
-                    self.holds(number, now, now, false);
-                } else if self.disk.parked && !self.writes_of(self.disk.holder) {
-                    self.holds(number, now, now, true);
+                    self.take_disk(number, now, now, false);
+                } else if self.disk.parked && !self.is_writing(self.disk.holder) {
+                    self.take_disk(number, now, now, true);
                 } else {
                     self.disk.registered.insert(number);
                     self.set_arbiter(number, Arbiter::Registered(now));
@@ -520,27 +526,27 @@ impl World {
             }
             Arbiter::Registered(since) if !silent => {
                 if !self.disk.registered.contains(&number) {
-                    self.set_arbiter(number, Arbiter::Looks);
+                    self.set_arbiter(number, Arbiter::Inspecting);
                 } else if now.saturating_since(since) > times.challenge_wait {
-                    self.holds(number, now, since, false);
+                    self.take_disk(number, now, since, false);
                 }
             }
             Arbiter::Owner { .. }
             | Arbiter::Idle
-            | Arbiter::Lines(_)
-            | Arbiter::Looks
+            | Arbiter::InLine(_)
+            | Arbiter::Inspecting
             | Arbiter::Registered(_) => {}
         }
     }
 
-    fn writes_of(&self, node: Option<u8>) -> bool {
+    fn is_writing(&self, node: Option<u8>) -> bool {
         let host = node.and_then(|node| self.hosts.get(&node));
-        host.is_some_and(|host| host.desk.writing.is_some())
+        host.is_some_and(|host| host.owner_state.writing.is_some())
     }
 
-    fn holds(&mut self, number: u8, now: Instant, earlier_until: Instant, after_mark: bool) {
+    fn take_disk(&mut self, number: u8, now: Instant, earlier_until: Instant, after_mark: bool) {
         self.count("held");
-        self.tell(
+        self.trace(
             number,
             if after_mark {
                 "holds the parked disk"
@@ -553,9 +559,9 @@ impl World {
         let next = now + self.times.arbitration.defend_interval;
         self.set_arbiter(number, Arbiter::Owner { proof: now, next });
         if let Some(host) = self.hosts.get_mut(&number) {
-            host.desk = Desk {
+            host.owner_state = OwnerState {
                 replayed_at: Some(now + REPLAY),
-                ..Desk::default()
+                ..OwnerState::default()
             };
         }
         let news = DiskNews::Held {

@@ -13,15 +13,15 @@ fn cluster() -> (World, [NodeNumber; 3]) {
     let owner = world.owner().expect("an owner");
     let members: Vec<NodeNumber> = [A, B, C].into_iter().filter(|one| *one != owner).collect();
     let (first, second) = (world.name(members[0]), world.name(members[1]));
-    world.done(owner, web());
+    world.apply_change(owner, web());
     world.until("web runs", |world| world.runs("web").is_some());
     let (group, settings) = (
         "web".to_owned(),
         vec![Setting::new("prefer", format!("{first},{second}"))],
     );
-    world.done(owner, Verb::SetGroup { group, settings });
+    world.apply_change(owner, Verb::SetGroup { group, settings });
     let (group, to) = ("web".to_owned(), Some(first));
-    world.done(owner, Verb::MoveGroup { group, to });
+    world.apply_change(owner, Verb::MoveGroup { group, to });
     world.until("web runs there", |world| {
         world.runs("web") == Some(members[0])
     });
@@ -42,7 +42,7 @@ fn lagging(world: &World, seen_by: NodeNumber) -> Vec<NodeNumber> {
 }
 
 #[test]
-fn a_failover_passes_over_a_member_that_receives_no_changes() {
+fn failover_skips_a_lagging_member() {
     let (mut world, [owner, first, second]) = cluster();
     block(&mut world, owner, second);
     world.kill(first);
@@ -52,7 +52,7 @@ fn a_failover_passes_over_a_member_that_receives_no_changes() {
 }
 
 #[test]
-fn every_node_reports_it_and_it_keeps_its_groups() {
+fn lagging_member_is_reported_everywhere_and_keeps_its_groups() {
     let (mut world, [owner, first, second]) = cluster();
     assert_eq!(lagging(&world, owner), []);
     block(&mut world, owner, first);
@@ -64,7 +64,7 @@ fn every_node_reports_it_and_it_keeps_its_groups() {
 }
 
 #[test]
-fn its_groups_fail_over_when_it_misses_the_epoch_of_a_new_owner() {
+fn groups_fail_over_when_a_lagging_member_misses_a_new_epoch() {
     let (mut world, [owner, first, second]) = cluster();
     block(&mut world, owner, first);
     world.diskless.insert(first);
@@ -76,7 +76,7 @@ fn its_groups_fail_over_when_it_misses_the_epoch_of_a_new_owner() {
 }
 
 #[test]
-fn a_paused_owner_does_not_hand_it_the_disk() {
+fn paused_owner_does_not_hand_the_disk_to_a_lagging_member() {
     let (mut world, [owner, first, second]) = cluster();
     block(&mut world, owner, first);
     world.wait(Duration::from_secs(10));
@@ -87,7 +87,7 @@ fn a_paused_owner_does_not_hand_it_the_disk() {
 }
 
 #[test]
-fn a_failover_in_an_idle_cluster_passes_over_it_too() {
+fn failover_in_an_idle_cluster_skips_a_blocked_member() {
     let (mut world, [owner, first, second]) = cluster();
     world.blocked.insert(second);
     world.kill(first);

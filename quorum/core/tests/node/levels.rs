@@ -34,13 +34,13 @@ fn the_owner_raises_the_level_only_when_every_node_has_it() {
     world.wait(Duration::from_secs(1));
     assert!(refusal(&mut world, owner).contains("runs an older qctl"));
     world.levels.clear();
-    world.plug(&[member]);
+    world.set_unplugged(&[member]);
     world.wait(Duration::from_secs(1));
     assert!(refusal(&mut world, owner).contains("is offline"));
-    world.plug(&[]);
+    world.set_unplugged(&[]);
     world.wait(Duration::from_secs(1));
-    assert!(world.done(owner, RAISE));
-    assert!(!world.done(member, RAISE));
+    assert!(world.apply_change(owner, RAISE));
+    assert!(!world.apply_change(member, RAISE));
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_program_below_the_clusters_level_gets_no_lease() {
     assert!(has_lease_later(&mut world), "at level 1");
     world.levels.clear();
     world.wait(Duration::from_secs(1));
-    world.done(owner, RAISE);
+    world.apply_change(owner, RAISE);
     world.levels.insert(member, Level::ONE);
     assert!(!has_lease_later(&mut world), "after a downgrade");
     world.levels.clear();

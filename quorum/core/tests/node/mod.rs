@@ -31,12 +31,12 @@ fn web() -> Verb {
 #[test]
 fn a_group_is_created_moved_and_stopped() {
     let mut world = World::of_three();
-    world.done(A, web());
+    world.apply_change(A, web());
     world.until("web runs", |world| world.runs("web").is_some());
     let first = world.runs("web");
     let target = if first == Some(A) { B } else { A };
     let to = world.name(target);
-    world.done(
+    world.apply_change(
         C,
         Verb::MoveGroup {
             group: "web".into(),
@@ -47,20 +47,23 @@ fn a_group_is_created_moved_and_stopped() {
     let stop = Verb::StopGroup {
         group: "web".into(),
     };
-    world.done(B, stop.clone());
+    world.apply_change(B, stop.clone());
     world.until("web has stopped", |world| world.runs("web").is_none());
-    assert!(!world.done(A, stop), "the same change again is unchanged");
+    assert!(
+        !world.apply_change(A, stop),
+        "the same change again is unchanged"
+    );
 }
 
 #[test]
-fn a_lost_member_s_group_starts_elsewhere_when_its_lease_is_over() {
+fn group_of_a_lost_member_fails_over_after_the_lease_expires() {
     let mut world = World::of_three();
-    world.done(A, web());
+    world.apply_change(A, web());
     world.until("web runs", |world| world.runs("web").is_some());
     let owner = world.owner().expect("an owner");
     let member = if owner == B { C } else { B };
     let to = world.name(member);
-    world.done(
+    world.apply_change(
         A,
         Verb::MoveGroup {
             group: "web".into(),
@@ -76,13 +79,13 @@ fn a_lost_member_s_group_starts_elsewhere_when_its_lease_is_over() {
 }
 
 #[test]
-fn a_lost_owner_s_group_starts_elsewhere() {
+fn group_of_a_lost_owner_fails_over() {
     let mut world = World::of_three();
-    world.done(A, web());
+    world.apply_change(A, web());
     world.until("web runs", |world| world.runs("web").is_some());
     let owner = world.owner().expect("an owner");
     let to = world.name(owner);
-    world.done(
+    world.apply_change(
         A,
         Verb::MoveGroup {
             group: "web".into(),
@@ -99,12 +102,12 @@ fn a_lost_owner_s_group_starts_elsewhere() {
 }
 
 #[test]
-fn a_node_without_a_freezer_is_waited_for_longer() {
+fn failover_waits_longer_for_a_node_without_a_freezer() {
     let mut world = World::of_three_without_freezer_on(&[B, C]);
     assert_eq!(world.owner(), Some(A), "the owner has a freezer");
-    world.done(A, web());
+    world.apply_change(A, web());
     world.until("web runs", |world| world.runs("web").is_some());
-    world.done(
+    world.apply_change(
         A,
         Verb::MoveGroup {
             group: "web".into(),
@@ -118,13 +121,13 @@ fn a_node_without_a_freezer_is_waited_for_longer() {
 }
 
 #[test]
-fn a_log_that_ends_is_claimed_again_with_the_next_proof() {
+fn failed_log_is_reclaimed_after_the_next_proof() {
     let mut world = World::of_three();
     let owner = world.owner().expect("an owner");
     let claims = world.claims;
     world.end_log(owner);
     assert_eq!(world.claims, claims, "the disk may be another's by now");
-    assert!(world.done(A, web()), "orders are given again");
+    assert!(world.apply_change(A, web()), "orders are given again");
     assert_eq!(world.claims, claims + 1);
 }
 
@@ -133,7 +136,7 @@ fn a_log_that_ends_is_claimed_again_with_the_next_proof() {
 #[test]
 fn the_last_node_takes_over_at_once() {
     let mut world = World::of_three();
-    world.done(A, web());
+    world.apply_change(A, web());
     world.until("web runs", |world| world.runs("web").is_some());
     for _ in 0..2 {
         let there = world.runs("web").expect("it runs");
@@ -151,12 +154,12 @@ fn the_last_node_takes_over_at_once() {
 }
 
 #[test]
-fn an_owner_that_no_network_leads_to_gives_way_to_a_node_that_one_does() {
+fn disconnected_owner_yields_to_a_connected_node() {
     let mut world = World::of_three();
-    world.plug(&[]);
+    world.set_unplugged(&[]);
     world.wait(Duration::from_secs(10));
     let owner = world.owner().expect("an owner");
-    world.plug(&[owner]);
+    world.set_unplugged(&[owner]);
     world.until("another node owns the disk", |world| {
         world.owner().is_some_and(|now| now != owner)
     });
@@ -164,30 +167,30 @@ fn an_owner_that_no_network_leads_to_gives_way_to_a_node_that_one_does() {
     let second = world.owner();
     world.wait(Duration::from_secs(40));
     assert_eq!(world.owner(), second);
-    world.plug(&[]);
+    world.set_unplugged(&[]);
     world.wait(Duration::from_secs(10));
     assert_eq!(world.owner(), second);
 }
 
 #[test]
-fn an_owner_gives_way_to_nobody_who_is_no_better_off() {
+fn owner_keeps_the_disk_when_all_nodes_are_disconnected() {
     let mut world = World::of_three();
     let owner = world.owner().expect("an owner");
-    world.plug(&[A, B, C]);
+    world.set_unplugged(&[A, B, C]);
     world.wait(Duration::from_secs(60));
     assert_eq!(world.owner(), Some(owner));
 }
 
 #[test]
-fn a_node_that_leaves_gives_its_groups_away_and_takes_no_part() {
+fn leaving_node_gives_up_its_groups_and_its_lease() {
     let mut world = World::of_three();
-    world.done(A, web());
+    world.apply_change(A, web());
     world.until("web runs", |world| world.runs("web").is_some());
     let owner = world.owner().expect("an owner");
     let leaver = if owner == B { C } else { B };
     let (name, to) = (world.name(leaver), world.name(leaver));
     let group = || String::from("web");
-    world.done(
+    world.apply_change(
         A,
         Verb::MoveGroup {
             group: group(),
@@ -195,7 +198,7 @@ fn a_node_that_leaves_gives_its_groups_away_and_takes_no_part() {
         },
     );
     world.until("web runs there", |world| world.runs("web") == Some(leaver));
-    world.done(A, Verb::LeaveNode { node: name });
+    world.apply_change(A, Verb::LeaveNode { node: name });
     world.until("web runs elsewhere", |world| {
         world.runs("web").is_some_and(|there| there != leaver)
     });
@@ -203,22 +206,22 @@ fn a_node_that_leaves_gives_its_groups_away_and_takes_no_part() {
 }
 
 #[test]
-fn a_lone_node_that_has_lost_its_copy_gets_it_back_from_the_disk() {
+fn lone_node_restores_its_lost_replica_from_the_disk() {
     let mut world = World::of_three();
-    world.done(A, web());
+    world.apply_change(A, web());
     for node in [A, B, C] {
         world.kill(node);
     }
-    world.boot_without_copy(B);
+    world.boot_without_replica(B);
     world.until("web runs again", |world| world.runs("web") == Some(B));
 }
 
 #[test]
-fn the_first_group_of_a_new_cluster_waits_for_nobody() {
+fn first_group_of_a_new_cluster_starts_without_a_lease_wait() {
     let mut world = World::of_one();
     let lease = ClusterTimes::of(Profile::Default, Mode::Persistent).lease;
     let took = world.measure("web runs", |world| {
-        world.done(A, web());
+        world.apply_change(A, web());
         world.until("web runs", |world| world.runs("web").is_some());
     });
     assert!(took < lease / 2, "{took:?}: nobody had a lease before");
@@ -229,12 +232,12 @@ fn the_first_group_of_a_new_cluster_waits_for_nobody() {
             addresses: vec!["10.0.0.2:3343".into()],
             replaces: false,
         };
-        world.done(A, b);
+        world.apply_change(A, b);
     });
     assert!(took < lease / 2, "{took:?}: b has never had a lease");
     // The disk cannot rule out that an earlier incarnation of this node admitted another node.
     world.kill(A);
-    world.boot_without_copy(A);
+    world.boot_without_replica(A);
     let took = world.measure("web runs again", |world| {
         world.until("web runs", |world| world.runs("web").is_some());
     });
@@ -244,7 +247,7 @@ fn the_first_group_of_a_new_cluster_waits_for_nobody() {
 #[test]
 fn a_request_without_an_owner_waits_for_one() {
     let mut world = World::of_three();
-    world.done(A, web());
+    world.apply_change(A, web());
     world.until("web runs", |world| world.runs("web").is_some());
     let owner = world.owner().expect("an owner");
     let member = if owner == B { C } else { B };
@@ -253,5 +256,5 @@ fn a_request_without_an_owner_waits_for_one() {
     let stop = Verb::StopGroup {
         group: "web".into(),
     };
-    assert!(world.done(member, stop));
+    assert!(world.apply_change(member, stop));
 }

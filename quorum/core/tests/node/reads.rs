@@ -7,7 +7,7 @@ use quorum_core::node::Answer;
 use std::time::Duration;
 
 #[test]
-fn the_latest_position_is_that_of_the_last_change_and_reading_does_not_move_it() {
+fn read_returns_the_last_change_position_without_advancing_it() {
     let mut world = World::of_three();
     world.wait(Duration::from_secs(10));
     let entries = vec![("apps/x".to_owned(), "1".into())];

@@ -27,7 +27,7 @@ enum Event {
     Opened(NodeNumber),
     News(NodeNumber, News),
     /// A contender checks whether the owner has defended the disk since this instant.
-    Look(NodeNumber, Instant),
+    CheckChallenge(NodeNumber, Instant),
     Defend(NodeNumber),
     MarkSent(NodeNumber),
     Tick(NodeNumber),
@@ -106,7 +106,7 @@ impl World {
             everywhere: BTreeSet::new(),
             claims: 0,
         };
-        let first = Self::first_copy(nodes);
+        let first = Self::initial_database(nodes);
         world.disk.checkpoint = first.clone();
         for (number, _) in (1..).zip(nodes) {
             world.boot(NodeNumber(number), Copy::new(first.clone()));
@@ -115,7 +115,7 @@ impl World {
         world
     }
 
-    fn first_copy(nodes: &[&str]) -> Database {
+    fn initial_database(nodes: &[&str]) -> Database {
         let mut database = Database::new();
         let mut verbs = vec![Verb::CreateCluster {
             name: "alpha".into(),
@@ -141,8 +141,8 @@ impl World {
                 epoch: Epoch(1),
                 place: previous.place + 1,
             };
-            let judged = Change::from(verb).judge(&database, &Seen::default(), position);
-            let effects: Vec<Effect> = judged.expect("a first change");
+            let validated = Change::from(verb).judge(&database, &Seen::default(), position);
+            let effects: Vec<Effect> = validated.expect("a first change");
             let what = if first {
                 What::Epoch { mark: 1, effects }
             } else {
@@ -165,7 +165,7 @@ impl World {
     }
 
     /// Starts a node that has lost its replica.
-    pub(crate) fn boot_without_copy(&mut self, me: NodeNumber) {
+    pub(crate) fn boot_without_replica(&mut self, me: NodeNumber) {
         self.boot(me, Copy::default());
     }
 
@@ -259,7 +259,7 @@ impl World {
                 self.disk.contenders.insert(me);
                 let registered = self.now;
                 let wait = self.times.arbitration.challenge_wait;
-                self.at(wait, Event::Look(me, registered));
+                self.at(wait, Event::CheckChallenge(me, registered));
             }
             DiskOrder::Withdraw => {
                 self.disk.contenders.remove(&me);
@@ -277,13 +277,13 @@ impl World {
         }
     }
 
-    fn look(&mut self, me: NodeNumber, registered: Instant) {
+    fn check_challenge(&mut self, me: NodeNumber, registered: Instant) {
         if !self.nodes.contains_key(&me) || !self.disk.contenders.contains(&me) {
             return;
         }
         if self.disk.owner.is_some() && self.disk.defended >= registered {
             let wait = self.times.arbitration.challenge_wait;
-            self.at(wait, Event::Look(me, self.now));
+            self.at(wait, Event::CheckChallenge(me, self.now));
             // The owner has seen this contender's key.
             let is_reached = self.nodes[&me].is_reached(self.now);
             if let Some(owner) = self.disk.owner {
@@ -349,7 +349,7 @@ impl World {
                 self.until.insert(me, until);
             }
             Order::Start(unit, _) => {
-                self.only_here(me, &unit.group);
+                self.assert_runs_nowhere_else(me, &unit.group);
                 let key = (me, unit.group.clone());
                 self.running.insert(key, (unit.assignment, self.now));
                 self.at(DELAY, Event::News(me, News::Online(unit)));
@@ -369,7 +369,7 @@ impl World {
     }
 
     /// Asserts that no other node is running `group`.
-    fn only_here(&self, me: NodeNumber, group: &str) {
+    fn assert_runs_nowhere_else(&self, me: NodeNumber, group: &str) {
         for (node, name) in self.running.keys() {
             if name == group && *node != me {
                 let end = self.until.get(node).copied().unwrap_or_default();
@@ -408,7 +408,7 @@ impl World {
                 self.with(me, |node, now| node.log_opened(now, log, claims.into()));
             }
             Event::News(me, news) => self.with(me, |node, now| node.news(now, news)),
-            Event::Look(me, registered) => self.look(me, registered),
+            Event::CheckChallenge(me, registered) => self.check_challenge(me, registered),
             Event::Defend(me) => self.defend(me),
             Event::MarkSent(me) => self.with(me, |node, now| node.mark_sent(now)),
             Event::Tick(me) => {
@@ -423,9 +423,9 @@ impl World {
     }
 
     /// Runs until the condition holds.
-    pub(crate) fn until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
+    pub(crate) fn until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
         let end = self.now + Duration::from_secs(60);
-        while !is_so(self) {
+        while !condition(self) {
             assert!(self.now < end, "{what}: not within a minute");
             self.step();
         }
@@ -449,8 +449,8 @@ impl World {
             return false;
         };
         let name = self.name(node);
-        let said = self.nodes[&owner].views().nodes[&name].life.is_none();
-        said && !self.nodes[&node].lease().runs(self.now)
+        let is_logged = self.nodes[&owner].views().nodes[&name].life.is_none();
+        is_logged && !self.nodes[&node].lease().runs(self.now)
     }
 
     /// Returns the node that runs `group`, according to the monitors.
@@ -503,7 +503,7 @@ impl World {
 
     /// Requests a change on node `on` and waits until it is applied everywhere. Returns whether
     /// anything changed.
-    pub(crate) fn done(&mut self, on: NodeNumber, verb: Verb) -> bool {
+    pub(crate) fn apply_change(&mut self, on: NodeNumber, verb: Verb) -> bool {
         let (ticket, answer) = self.ask(on, verb);
         let Answer::Done { changed, .. } = answer else {
             panic!("{answer:?}")
@@ -518,7 +518,7 @@ impl World {
     }
 
     /// Disconnects the nodes in `unplugged` and connects all others.
-    pub(crate) fn plug(&mut self, unplugged: &[NodeNumber]) {
+    pub(crate) fn set_unplugged(&mut self, unplugged: &[NodeNumber]) {
         self.unplugged = unplugged.iter().copied().collect();
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
             let works = !unplugged.contains(&node);

@@ -4,7 +4,7 @@ use super::script::Script;
 use quorum_core::placement::{Guard, Guards};
 use std::path::Path;
 
-const WITNESSES: &[(Guard, &str)] = &[
+const GUARD_SCRIPTS: &[(Guard, &str)] = &[
     (
         Guard::WhatIsMissingIsNoFailure,
         "a_group_that_fails_where_a_link_is_missing_has_not_failed",
@@ -151,11 +151,11 @@ fn outcome(guards: Guards, text: &str) -> Result<String, String> {
 }
 
 #[test]
-fn every_guard_has_a_script_that_notices_when_it_is_off() {
+fn every_guard_is_detected_by_a_script_when_disabled() {
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts/placement");
     let mut unnoticed = Vec::new();
     for guard in Guard::ALL {
-        let Some((_, script)) = WITNESSES.iter().find(|(named, _)| named == guard) else {
+        let Some((_, script)) = GUARD_SCRIPTS.iter().find(|(named, _)| named == guard) else {
             unnoticed.push(format!("{}: no script is named", guard.name()));
             continue;
         };
@@ -169,8 +169,8 @@ fn every_guard_has_a_script_that_notices_when_it_is_off() {
 
 #[test]
 fn every_guard_is_consulted_at_one_place() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/placement");
-    let files = std::fs::read_dir(folder).expect("the sources are there");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/placement");
+    let files = std::fs::read_dir(directory).expect("the sources are there");
     let source: String = files
         .map(|file| std::fs::read_to_string(file.expect("an entry").path()).expect("a source file"))
         .collect();

@@ -34,7 +34,7 @@ enum Step {
     HandOver,
     Wait(u64),
     Break(usize, usize),
-    Mend(usize, usize),
+    Repair(usize, usize),
     Ask(Verb),
 }
 
@@ -53,7 +53,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => Just(Step::HandOver),
         1 => (1_u64..200).prop_map(Step::Wait),
         2 => (group(), node()).prop_map(|(group, node)| Step::Break(group, node)),
-        2 => (group(), node()).prop_map(|(group, node)| Step::Mend(group, node)),
+        2 => (group(), node()).prop_map(|(group, node)| Step::Repair(group, node)),
         6 => verbs().prop_map(Step::Ask),
     ];
     prop::collection::vec(step, 0..120)
@@ -147,16 +147,16 @@ fn begin(guards: Guards) -> World {
     world
 }
 
-fn take(world: &mut World, step: &Step) -> Result<(), TestCaseError> {
+fn apply_step(world: &mut World, step: &Step) -> Result<(), TestCaseError> {
     match step {
         Step::Plan => round(world)?,
-        Step::Copy(node) => world.copy(NODES[*node]),
+        Step::Copy(node) => world.replicate_to(NODES[*node]),
         Step::Start(node) => world.follow(NODES[*node], true),
         Step::Stop(node) => world.follow(NODES[*node], false),
         // The owner only counts as lost once another node owns the disk.
         Step::Cut(node) if world.seen.owner == NODES[*node] => {}
         Step::Cut(node) => world.cut(NODES[*node]),
-        Step::End(node) => world.end(NODES[*node]),
+        Step::End(node) => world.expire_leases(NODES[*node]),
         Step::Up(node) if world.seen.is_member(NODES[*node]) => {}
         Step::Up(node) => world.up(NODES[*node]),
         Step::Own(node) if world.seen.is_member(NODES[*node]) => world.own(NODES[*node]),
@@ -169,7 +169,7 @@ fn take(world: &mut World, step: &Step) -> Result<(), TestCaseError> {
             let place = (GROUPS[*group].to_owned(), NODES[*node].to_owned());
             world.broken.insert(place, "exit 1".into());
         }
-        Step::Mend(group, node) => {
+        Step::Repair(group, node) => {
             let place = (GROUPS[*group].to_owned(), NODES[*node].to_owned());
             world.broken.remove(&place);
         }
@@ -229,7 +229,7 @@ fn may_run(world: &World, views: &Views, group: &Group, name: &str) -> bool {
 }
 
 /// Runs until the planner has no more orders, even if faults remain.
-fn rest(world: &mut World) -> Result<(), TestCaseError> {
+fn run_until_stable(world: &mut World) -> Result<(), TestCaseError> {
     for _ in 0..40 {
         world.obey();
         let before = world.database.position();
@@ -247,7 +247,7 @@ fn heal(world: &mut World) {
     world.broken.clear();
     for node in NODES {
         if !world.seen.is_member(node) {
-            world.end(node);
+            world.expire_leases(node);
             world.up(node);
         }
         let node = node.to_owned();
@@ -283,11 +283,11 @@ proptest! {
     fn no_group_runs_twice_and_in_the_end_every_one_runs(steps in steps()) {
         let mut world = begin(Guards::ALL_ON);
         for step in &steps {
-            take(&mut world, step)?;
+            apply_step(&mut world, step)?;
         }
-        rest(&mut world)?;
+        run_until_stable(&mut world)?;
         heal(&mut world);
-        rest(&mut world)?;
+        run_until_stable(&mut world)?;
         for (name, group) in Views::of(&world.database).groups {
             let online = world.seen.groups.get(&name).and_then(|seen| seen.online);
             let named = group.assignment.map(|present| present.at);
@@ -317,7 +317,7 @@ fn without_its_guard_a_group_runs_twice_in_some_world() {
                 if matches!(step, Step::Plan) {
                     drop(world.plan());
                 } else {
-                    drop(take(&mut world, step));
+                    drop(apply_step(&mut world, step));
                 }
             }
             prop_assert!(world.violations.is_empty());
@@ -334,7 +334,7 @@ fn without_its_guard_a_group_runs_twice_in_some_world() {
 /// An operator vouches for a member whose replica lacks the release. If that were accepted, the
 /// member could still start the group afterwards.
 #[test]
-fn nobody_can_vouch_for_a_member_that_has_not_heard_of_the_release() {
+fn operator_cannot_vouch_for_a_member_that_missed_the_release() {
     let mut world = begin(Guards::ALL_ON);
     let release = Verb::ReleaseGroup {
         group: "files".into(),
@@ -352,6 +352,6 @@ fn nobody_can_vouch_for_a_member_that_has_not_heard_of_the_release() {
         Step::Start(1),
     ];
     for step in &steps {
-        take(&mut world, step).expect("no group runs twice");
+        apply_step(&mut world, step).expect("no group runs twice");
     }
 }

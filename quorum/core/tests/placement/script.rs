@@ -66,7 +66,7 @@ impl Script {
             "cluster" => {
                 world.own(words.at(0)?);
                 for (number, node) in words.plain.iter().enumerate() {
-                    self.found(number, node)?;
+                    self.add_node(number, node)?;
                 }
                 self.0.wait(Duration::from_hours(1));
                 self.0.plan();
@@ -79,11 +79,11 @@ impl Script {
             "fails" => {
                 for node in &words.plain {
                     world.cut(node);
-                    world.end(node);
+                    world.expire_leases(node);
                 }
             }
             "cut" => world.cut(node()?),
-            "end" => world.end(node()?),
+            "end" => world.expire_leases(node()?),
             "up" => world.up(node()?),
             "breaks" | "brief" => {
                 let place = (words.at(0)?.to_owned(), words.at(1)?.to_owned());
@@ -156,7 +156,7 @@ impl Script {
         Ok(String::new())
     }
 
-    fn found(&mut self, number: usize, node: &str) -> Result<(), String> {
+    fn add_node(&mut self, number: usize, node: &str) -> Result<(), String> {
         let fingerprint = format!("key-of-{node}");
         let verb = if number == 0 {
             Verb::CreateCluster {

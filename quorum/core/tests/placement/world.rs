@@ -30,9 +30,9 @@ pub(crate) struct World {
     pub(crate) diskless: BTreeSet<String>,
     pub(crate) violations: Vec<String>,
     /// Each node's replica of the database.
-    copies: BTreeMap<String, Database>,
+    replicas: BTreeMap<String, Database>,
     /// The latest incarnation of each node's service.
-    lives: BTreeMap<String, Life>,
+    incarnations: BTreeMap<String, Life>,
 }
 
 impl World {
@@ -50,8 +50,8 @@ impl World {
             brief: BTreeMap::new(),
             diskless: BTreeSet::new(),
             violations: Vec::new(),
-            copies: BTreeMap::new(),
-            lives: BTreeMap::new(),
+            replicas: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
         }
     }
 
@@ -103,7 +103,7 @@ impl World {
         self.write(What::Change(effects.clone()));
         if let Verb::ReleaseGroup { group, node, .. } = &change.verb {
             // The operator has made sure that the group no longer runs there.
-            self.silence(node, group);
+            self.stop_group(node, group);
         }
         Ok(effects)
     }
@@ -139,7 +139,7 @@ impl World {
     /// Updates every member's replica and makes the member act on it. Starts run before stops.
     pub(crate) fn obey(&mut self) {
         let nodes: Vec<String> = self.seen.nodes.keys().cloned().collect();
-        nodes.iter().for_each(|node| self.copy(node));
+        nodes.iter().for_each(|node| self.replicate_to(node));
         for starts in [true, false] {
             for node in &nodes {
                 self.follow(node, starts);
@@ -148,16 +148,20 @@ impl World {
     }
 
     /// Brings a member's replica up to date.
-    pub(crate) fn copy(&mut self, node: &str) {
+    pub(crate) fn replicate_to(&mut self, node: &str) {
         if self.seen.is_member(node) {
-            self.copies.insert(node.to_owned(), self.database.clone());
+            self.replicas.insert(node.to_owned(), self.database.clone());
         }
     }
 
     /// Makes `node` start its assigned groups if `starts` is set, or else stop the other groups,
     /// and report the result.
     pub(crate) fn follow(&mut self, node: &str, starts: bool) {
-        let Some(copy) = self.copies.get(node).filter(|_| self.seen.is_member(node)) else {
+        let Some(copy) = self
+            .replicas
+            .get(node)
+            .filter(|_| self.seen.is_member(node))
+        else {
             return;
         };
         let groups = Views::of(copy).groups;
@@ -167,7 +171,7 @@ impl World {
             .filter(|group| !groups.contains_key(group))
             .collect();
         for group in gone.iter().filter(|_| !starts) {
-            self.silence(node, group);
+            self.stop_group(node, group);
         }
         for (name, group) in groups {
             let mine = group.assignment.filter(|present| present.node == node);
@@ -187,7 +191,7 @@ impl World {
                 }
                 _ if starts || group.held => {}
                 released => {
-                    self.silence(node, &name);
+                    self.stop_group(node, &name);
                     if let Some(present) = released {
                         let report = self.seen.groups.entry(name).or_default();
                         report.stopped = Some(present.at);
@@ -202,7 +206,7 @@ impl World {
         self.running.get(node).cloned().unwrap_or_default()
     }
 
-    fn silence(&mut self, node: &str, group: &str) {
+    fn stop_group(&mut self, node: &str, group: &str) {
         if let Some(running) = self.running.get_mut(node) {
             running.remove(group);
         }
@@ -234,7 +238,7 @@ impl World {
         } else {
             Duration::MAX
         };
-        let copy = self.copies.get(node);
+        let copy = self.replicas.get(node);
         report.failed = why.map(|why| {
             let resource = why.split_once(": ").map(|(name, _)| name.to_owned());
             let is_there = |name: &String| {
@@ -252,12 +256,12 @@ impl World {
     /// Starts the node's service, which becomes reachable at once.
     pub(crate) fn up(&mut self, node: &str) {
         let over = self.seen.is_over(node);
-        if over || !self.lives.contains_key(node) {
+        if over || !self.incarnations.contains_key(node) {
             let life = Life(self.database.position().place);
-            self.lives.insert(node.to_owned(), life);
+            self.incarnations.insert(node.to_owned(), life);
         }
         let seen = NodeSeen {
-            life: self.lives.get(node).copied(),
+            life: self.incarnations.get(node).copied(),
             member: true,
             ..NodeSeen::default()
         };
@@ -265,7 +269,7 @@ impl World {
         if over {
             self.running.remove(node);
         }
-        self.copy(node);
+        self.replicate_to(node);
     }
 
     /// Makes the node unreachable. Its leases remain valid.
@@ -276,7 +280,7 @@ impl World {
     }
 
     /// Expires an unreachable node's leases, so that its monitors stop all its groups.
-    pub(crate) fn end(&mut self, node: &str) {
+    pub(crate) fn expire_leases(&mut self, node: &str) {
         let seen = self.seen.nodes.entry(node.to_owned()).or_default();
         if !seen.member {
             seen.end_is_over = true;

@@ -18,15 +18,15 @@ use std::time::Duration;
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
 /// A runner and the replica that it follows.
-struct Stage {
+struct Harness {
     runner: Runner,
     named: Named,
     /// The assignments last passed to the runner.
-    heard: Named,
+    delivered: Named,
     now: Instant,
 }
 
-impl Stage {
+impl Harness {
     fn new() -> Self {
         Self {
             runner: Runner::new(at(2500), Duration::from_mins(10)),
@@ -34,18 +34,19 @@ impl Stage {
                 node: "a".into(),
                 ..Named::default()
             },
-            heard: Named::default(),
+            delivered: Named::default(),
             now: Instant::ZERO,
         }
     }
 
     /// Checks that evaluating the same state again produces no orders. A mere lease extension
     /// therefore needs no evaluation.
-    fn nothing_is_left_to_decide(&self) -> Outcome<()> {
+    fn check_no_pending_orders(&self) -> Outcome<()> {
         let mut again = self.runner.clone();
-        again.named(self.now, self.heard.clone());
+        again.named(self.now, self.delivered.clone());
         let order = again.poll_output();
-        let order = order.map(|order| format!("this was left to be done: {}", told(&order)));
+        let order =
+            order.map(|order| format!("this was left to be done: {}", describe_order(&order)));
         order.map_or(Ok(()), |left| Err(left.into()))
     }
 
@@ -84,7 +85,7 @@ impl Stage {
                         spec.kind = "filesystem".into();
                     }
                     if parameter == "unfenced" {
-                        unguard(&mut spec);
+                        make_unfenced(&mut spec);
                     }
                     spec.cleared = keyed(command, "cleared").map(str::parse).transpose()?;
                     if let Some(times) = keyed(command, "restarts") {
@@ -103,10 +104,10 @@ impl Stage {
 
     /// Passes the replica's assignments to the runner, and checks that full and incremental updates
     /// give the same result.
-    fn hear(&mut self) {
+    fn deliver_assignments(&mut self) {
         let mut again = self.runner.clone();
         let named = &self.named;
-        let groups = self.heard.groups.keys().chain(named.groups.keys());
+        let groups = self.delivered.groups.keys().chain(named.groups.keys());
         let changed = groups.map(|group| (group.clone(), named.groups.get(group).cloned()));
         let changed: BTreeMap<_, _> = changed.collect();
         let is_known = again.goes_by(&named.node, named.starts_from);
@@ -115,12 +116,12 @@ impl Stage {
             again.reassigned(self.now, named.applied, changed);
             assert_eq!(again.reports(), self.runner.reports());
         }
-        self.heard.clone_from(named);
+        self.delivered.clone_from(named);
     }
 
     fn assignment(&self, group: &str, command: &Command) -> Outcome<Position> {
-        if let Some(told) = keyed(command, "at") {
-            return Ok(told.parse()?);
+        if let Some(position) = keyed(command, "at") {
+            return Ok(position.parse()?);
         }
         let named = self.named.groups.get(group);
         Ok(named.ok_or("say at=POSITION")?.assignment)
@@ -174,7 +175,7 @@ impl Stage {
             }
             "copy" => {
                 self.named.applied = first(command)?.parse()?;
-                self.hear();
+                self.deliver_assignments();
                 return Ok(());
             }
             "lacks" => {
@@ -260,7 +261,7 @@ fn spec(needs: &str) -> Spec {
 }
 
 /// Turns the resource into a file system without disk fencing.
-fn unguard(spec: &mut Spec) {
+fn make_unfenced(spec: &mut Spec) {
     spec.kind = "filesystem".into();
     spec.parameters.insert("fence".into(), "none".into());
 }
@@ -269,7 +270,7 @@ fn at(ms: u64) -> Instant {
     Instant::since_zero(Duration::from_millis(ms))
 }
 
-fn told(order: &Order) -> String {
+fn describe_order(order: &Order) -> String {
     let unit = |unit: &Unit| format!("{}/{} at {}", unit.group, unit.resource, unit.assignment);
     match order {
         Order::Prolong(until) => format!("all may run until {until}"),
@@ -280,7 +281,7 @@ fn told(order: &Order) -> String {
     }
 }
 
-impl goldenscript::Runner for Stage {
+impl goldenscript::Runner for Harness {
     type Command = Command;
 
     fn run(&mut self, command: &Command, _: &Context) -> Outcome<String> {
@@ -302,8 +303,8 @@ impl goldenscript::Runner for Stage {
                     if let Some(lacks) = report.lacks {
                         write!(text, "; lacks {lacks}")?;
                     }
-                    for (name, said) in report.said {
-                        write!(text, "; {name} says: {said}")?;
+                    for (name, status_text) in report.said {
+                        write!(text, "; {name} says: {status_text}")?;
                     }
                     writeln!(text)?;
                 }
@@ -311,15 +312,15 @@ impl goldenscript::Runner for Stage {
             _ => self.act(command)?,
         }
         while let Some(order) = self.runner.poll_output() {
-            writeln!(text, "{}", told(&order))?;
+            writeln!(text, "{}", describe_order(&order))?;
         }
-        self.nothing_is_left_to_decide()?;
+        self.check_no_pending_orders()?;
         Ok(text)
     }
 }
 
 fn run(path: &Path) {
-    goldenscript::run(&mut Stage::new(), path).expect("the script runs as written");
+    goldenscript::run(&mut Harness::new(), path).expect("the script runs as written");
 }
 
 test_each_file::test_each_path! { in "./quorum/core/testscripts/resource" => run }

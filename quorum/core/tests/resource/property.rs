@@ -24,11 +24,11 @@ const LEASE: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 enum Step {
     /// The next order reaches the monitors.
-    Obey,
+    DeliverOrder,
     /// The next update from the monitors reaches the node.
-    Hear,
+    DeliverUpdate,
     /// A resource completes its current transition.
-    GoOn(usize),
+    Advance(usize),
     /// A resource fails. The flag says whether it needs cleanup.
     Fail(usize, bool),
     /// A resource hangs while it is stopping or being cleaned up.
@@ -36,7 +36,7 @@ enum Step {
     KillMonitor,
     RestartService,
     /// The last monitor reports its running resources.
-    HearLast,
+    LastMonitorReports,
     LoseLease,
     GetLease,
     List(usize, bool),
@@ -52,14 +52,14 @@ enum Step {
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let name = || 0..NAMES.len();
     let step = prop_oneof![
-        16 => Just(Step::Obey),
-        16 => Just(Step::Hear),
-        16 => name().prop_map(Step::GoOn),
+        16 => Just(Step::DeliverOrder),
+        16 => Just(Step::DeliverUpdate),
+        16 => name().prop_map(Step::Advance),
         6 => (name(), any::<bool>()).prop_map(|(name, leaves)| Step::Fail(name, leaves)),
         2 => name().prop_map(Step::Hang),
         2 => Just(Step::KillMonitor),
         1 => Just(Step::RestartService),
-        2 => Just(Step::HearLast),
+        2 => Just(Step::LastMonitorReports),
         1 => Just(Step::LoseLease),
         2 => Just(Step::GetLease),
         3 => (name(), any::<bool>()).prop_map(|(name, listed)| Step::List(name, listed)),
@@ -93,7 +93,7 @@ enum Asked {
 }
 
 #[derive(Clone, Debug)]
-struct Life {
+struct Instance {
     unit: Unit,
     phase: Phase,
     asked: Asked,
@@ -101,7 +101,7 @@ struct Life {
     /// Whether leftovers were reported to the node.
     left: bool,
     /// Whether this instance prevents other nodes from taking the group.
-    bars: bool,
+    blocks_failover: bool,
 }
 
 /// A node, its monitors, and their resources.
@@ -114,7 +114,7 @@ struct World {
     listed: BTreeMap<String, bool>,
     orders: VecDeque<Order>,
     news: VecDeque<News>,
-    lives: BTreeMap<String, Life>,
+    instances: BTreeMap<String, Instance>,
 }
 
 impl World {
@@ -136,9 +136,9 @@ impl World {
             listed: NAMES.map(|name| (name.to_owned(), true)).into(),
             orders: VecDeque::new(),
             news: VecDeque::new(),
-            lives: BTreeMap::new(),
+            instances: BTreeMap::new(),
         };
-        super::unguard(world.spec("disk"));
+        super::make_unfenced(world.spec("disk"));
         world.runner.found(world.now, Vec::new());
         world.get_lease();
         world.assign();
@@ -185,13 +185,17 @@ impl World {
         self.now = self.now + LEASE;
         self.runner.tick(self.now);
         for name in NAMES {
-            let Some(life) = self.lives.get_mut(name).filter(|life| !life.frozen) else {
+            let Some(instance) = self
+                .instances
+                .get_mut(name)
+                .filter(|instance| !instance.frozen)
+            else {
                 continue;
             };
-            match life.asked {
+            match instance.asked {
                 Asked::Run => {
-                    life.frozen = true;
-                    let unit = &life.unit;
+                    instance.frozen = true;
+                    let unit = &instance.unit;
                     let news = News::Frozen(unit.group.clone(), unit.assignment);
                     self.news.push_back(news);
                 }
@@ -206,25 +210,28 @@ impl World {
             Order::Prolong(_) => {}
             Order::Start(unit, spec) => self.start(unit, &spec)?,
             Order::Stop(unit, _) => {
-                let life = self.lives.get_mut(&unit.resource);
-                let Some(life) = life.filter(|life| life.unit == unit) else {
+                let instance = self.instances.get_mut(&unit.resource);
+                let Some(instance) = instance.filter(|instance| instance.unit == unit) else {
                     self.news.push_back(News::Offline(unit));
                     return Ok(());
                 };
-                life.asked = Asked::Stop;
-                if life.phase != Phase::Dead {
-                    life.phase = Phase::Stopping;
+                instance.asked = Asked::Stop;
+                if instance.phase != Phase::Dead {
+                    instance.phase = Phase::Stopping;
                 }
-                if life.frozen {
+                if instance.frozen {
                     self.end(&unit.resource);
                 }
             }
             Order::Thaw(group, assignment) => {
-                let frozen = self.lives.values_mut().filter(|life| life.frozen);
+                let frozen = self
+                    .instances
+                    .values_mut()
+                    .filter(|instance| instance.frozen);
                 let frozen: Vec<_> = frozen.collect();
                 if !frozen.is_empty() {
-                    for life in frozen {
-                        life.frozen = !self.leased;
+                    for instance in frozen {
+                        instance.frozen = !self.leased;
                     }
                     self.news.push_back(if self.leased {
                         News::Thawed(group, assignment)
@@ -234,18 +241,18 @@ impl World {
                 }
             }
             Order::End(group, assignment) => {
-                let lives = self.lives.values_mut();
-                let lives = lives.filter(|life| life.unit.assignment == assignment);
+                let instances = self.instances.values_mut();
+                let instances = instances.filter(|instance| instance.unit.assignment == assignment);
                 let (mut is_there, mut is_still) = (false, true);
-                for life in lives {
+                for instance in instances {
                     is_there = true;
-                    if life.frozen {
-                        life.phase = Phase::Dead;
-                    } else if life.phase != Phase::Dead {
-                        life.phase = Phase::Stopping;
+                    if instance.frozen {
+                        instance.phase = Phase::Dead;
+                    } else if instance.phase != Phase::Dead {
+                        instance.phase = Phase::Stopping;
                         is_still = false;
                     }
-                    (life.asked, life.frozen) = (Asked::End, false);
+                    (instance.asked, instance.frozen) = (Asked::End, false);
                 }
                 if !is_there {
                     self.news.push_back(News::Ended(group, assignment));
@@ -258,23 +265,23 @@ impl World {
     }
 
     fn start(&mut self, unit: Unit, spec: &Spec) -> Result<(), TestCaseError> {
-        let before = self.lives.get(&unit.resource);
+        let before = self.instances.get(&unit.resource);
         prop_assert!(before.is_none(), "{before:?} is there, and {unit:?} starts");
         for need in &spec.needs {
-            let phase = self.lives.get(need).map(|life| life.phase);
+            let phase = self.instances.get(need).map(|instance| instance.phase);
             let is_between = matches!(phase, Some(Phase::Starting | Phase::Stopping));
             prop_assert!(!is_between, "{unit:?} starts, and {need} is {phase:?}");
         }
         if self.leased {
-            let life = Life {
+            let instance = Instance {
                 unit: unit.clone(),
                 phase: Phase::Starting,
                 asked: Asked::Run,
                 frozen: false,
                 left: false,
-                bars: spec.is_unguarded(),
+                blocks_failover: spec.is_unguarded(),
             };
-            self.lives.insert(unit.resource, life);
+            self.instances.insert(unit.resource, instance);
         } else {
             self.news.push_back(News::Failed(unit, "no lease".into()));
         }
@@ -283,35 +290,39 @@ impl World {
 
     /// Removes the resource's instance completely.
     fn end(&mut self, name: &str) {
-        let Some(life) = self.lives.remove(name) else {
+        let Some(instance) = self.instances.remove(name) else {
             return;
         };
-        let (group, assignment) = (life.unit.group.clone(), life.unit.assignment);
-        let is_last = self.lives.is_empty();
-        let news = match life.asked {
-            Asked::Run => News::Failed(life.unit, "it was killed".into()),
-            Asked::Fail => News::Cleared(life.unit),
-            Asked::Stop => News::Offline(life.unit),
+        let (group, assignment) = (instance.unit.group.clone(), instance.unit.assignment);
+        let is_last = self.instances.is_empty();
+        let news = match instance.asked {
+            Asked::Run => News::Failed(instance.unit, "it was killed".into()),
+            Asked::Fail => News::Cleared(instance.unit),
+            Asked::Stop => News::Offline(instance.unit),
             Asked::End if is_last => News::Ended(group.clone(), assignment),
             Asked::End => return,
         };
         self.news.push_back(news);
-        if life.frozen && !self.lives.values().any(|life| life.frozen) {
+        if instance.frozen && !self.instances.values().any(|instance| instance.frozen) {
             self.news.push_back(News::Thawed(group.clone(), assignment));
         }
-        if life.left && is_last {
+        if instance.left && is_last {
             self.news.push_back(News::Ended(group, assignment));
         }
     }
 
-    fn go_on(&mut self, name: &str) {
-        let Some(life) = self.lives.get_mut(name).filter(|life| !life.frozen) else {
+    fn advance(&mut self, name: &str) {
+        let Some(instance) = self
+            .instances
+            .get_mut(name)
+            .filter(|instance| !instance.frozen)
+        else {
             return;
         };
-        match life.phase {
+        match instance.phase {
             Phase::Starting => {
-                life.phase = Phase::Online;
-                self.news.push_back(News::Online(life.unit.clone()));
+                instance.phase = Phase::Online;
+                self.news.push_back(News::Online(instance.unit.clone()));
             }
             Phase::Online => {}
             Phase::Stopping | Phase::Dead => self.end(name),
@@ -319,13 +330,15 @@ impl World {
     }
 
     fn fail(&mut self, name: &str, leaves: bool) {
-        let life = self.lives.get_mut(name);
-        let Some(life) = life.filter(|life| life.asked == Asked::Run && !life.frozen) else {
+        let instance = self.instances.get_mut(name);
+        let Some(instance) =
+            instance.filter(|instance| instance.asked == Asked::Run && !instance.frozen)
+        else {
             return;
         };
         if leaves {
-            (life.asked, life.phase) = (Asked::Fail, Phase::Dead);
-            let news = News::Failing(life.unit.clone(), "exit 1".into());
+            (instance.asked, instance.phase) = (Asked::Fail, Phase::Dead);
+            let news = News::Failing(instance.unit.clone(), "exit 1".into());
             self.news.push_back(news);
         } else {
             self.end(name);
@@ -333,11 +346,13 @@ impl World {
     }
 
     fn hang(&mut self, name: &str) {
-        let life = self.lives.get_mut(name);
-        let may = |life: &&mut Life| matches!(life.asked, Asked::Fail | Asked::Stop) && !life.left;
-        if let Some(life) = life.filter(may) {
-            (life.phase, life.left) = (Phase::Dead, true);
-            let news = News::Silent(life.unit.clone(), "it hangs".into());
+        let instance = self.instances.get_mut(name);
+        let may = |instance: &&mut Instance| {
+            matches!(instance.asked, Asked::Fail | Asked::Stop) && !instance.left
+        };
+        if let Some(instance) = instance.filter(may) {
+            (instance.phase, instance.left) = (Phase::Dead, true);
+            let news = News::Silent(instance.unit.clone(), "it hangs".into());
             self.news.push_back(news);
         }
     }
@@ -347,25 +362,25 @@ impl World {
         self.orders.clear();
         self.news.clear();
         let mut found = Vec::new();
-        for life in self.lives.values_mut() {
-            if life.asked == Asked::End {
+        for instance in self.instances.values_mut() {
+            if instance.asked == Asked::End {
                 // A kill takes effect faster than a service restarts.
-                life.phase = Phase::Dead;
+                instance.phase = Phase::Dead;
             }
-            let state = match life.phase {
+            let state = match instance.phase {
                 Phase::Starting => State::Starting,
                 Phase::Online => State::Online,
                 Phase::Stopping => State::Stopping,
                 Phase::Dead => {
-                    (life.asked, life.left) = (Asked::Fail, true);
+                    (instance.asked, instance.left) = (Asked::Fail, true);
                     State::Leftover("it hangs".into())
                 }
             };
             found.push(Found {
-                unit: life.unit.clone(),
+                unit: instance.unit.clone(),
                 spec: super::spec(""),
                 state,
-                frozen: life.frozen,
+                frozen: instance.frozen,
             });
         }
         self.runner = Runner::new(self.now + LEASE, Duration::from_mins(10));
@@ -376,26 +391,28 @@ impl World {
         }
     }
 
-    fn take(&mut self, step: &Step) -> Result<(), TestCaseError> {
+    fn apply_step(&mut self, step: &Step) -> Result<(), TestCaseError> {
         match step {
-            Step::Obey => {
+            Step::DeliverOrder => {
                 if let Some(order) = self.orders.pop_front() {
                     self.obey(order)?;
                 }
             }
-            Step::Hear => {
+            Step::DeliverUpdate => {
                 if let Some(news) = self.news.pop_front() {
                     self.runner.news(self.now, news);
                 }
             }
-            Step::GoOn(name) => self.go_on(NAMES[*name]),
+            Step::Advance(name) => self.advance(NAMES[*name]),
             Step::Fail(name, leaves) => self.fail(NAMES[*name], *leaves),
             Step::Hang(name) => self.hang(NAMES[*name]),
             Step::KillMonitor => NAMES.iter().for_each(|name| self.end(name)),
             Step::RestartService => self.restart_service(),
-            Step::HearLast if self.runner.is_asking() => self.runner.found(self.now, Vec::new()),
+            Step::LastMonitorReports if self.runner.is_asking() => {
+                self.runner.found(self.now, Vec::new());
+            }
             Step::LoseLease if self.leased => self.lose_lease(),
-            Step::HearLast | Step::LoseLease => {}
+            Step::LastMonitorReports | Step::LoseLease => {}
             Step::GetLease => self.get_lease(),
             Step::List(name, listed) => {
                 self.listed.insert(NAMES[*name].to_owned(), *listed);
@@ -428,7 +445,7 @@ impl World {
             }
             Step::Lose => {}
         }
-        self.look()
+        self.check_report()
     }
 
     fn spec(&mut self, name: &str) -> &mut Spec {
@@ -444,7 +461,7 @@ impl World {
     }
 
     /// Collects the node's orders and checks its report against the resources' actual state.
-    fn look(&mut self) -> Result<(), TestCaseError> {
+    fn check_report(&mut self) -> Result<(), TestCaseError> {
         while let Some(order) = self.runner.poll_output() {
             self.orders.push_back(order);
         }
@@ -454,15 +471,18 @@ impl World {
         if !is_stopped || !named.is_some_and(|named| named.released) {
             return Ok(());
         }
-        let runs = |life: &&Life| life.phase != Phase::Dead && !life.frozen;
-        let runs = self.lives.values().find(|life| life.bars || runs(life));
+        let runs = |instance: &&Instance| instance.phase != Phase::Dead && !instance.frozen;
+        let runs = self
+            .instances
+            .values()
+            .find(|instance| instance.blocks_failover || runs(instance));
         prop_assert!(runs.is_none(), "it is reported stopped: {runs:?}");
         let mut orders = self.orders.iter();
         let starts = orders.any(|order| matches!(order, Order::Start(..)));
         prop_assert!(!starts, "it is reported stopped, and is about to start");
         // The owner assigns the group to this node again.
         self.assign();
-        self.look()
+        self.check_report()
     }
 
     /// Ends all faults, enables all resources, and runs until the state is stable.
@@ -474,14 +494,14 @@ impl World {
         self.listed.values_mut().for_each(|listed| *listed = true);
         self.change(|group| group.held = false);
         self.clear(&NAMES);
-        self.take(&Step::HearLast)?;
+        self.apply_step(&Step::LastMonitorReports)?;
         for _ in 0..100 {
             while !self.orders.is_empty() || !self.news.is_empty() {
-                self.take(&Step::Obey)?;
-                self.take(&Step::Hear)?;
+                self.apply_step(&Step::DeliverOrder)?;
+                self.apply_step(&Step::DeliverUpdate)?;
             }
             for name in 0..NAMES.len() {
-                self.take(&Step::GoOn(name))?;
+                self.apply_step(&Step::Advance(name))?;
             }
             if self.orders.is_empty() && self.news.is_empty() {
                 return Ok(());
@@ -492,7 +512,7 @@ impl World {
 }
 
 #[test]
-fn when_everything_is_well_again_all_of_a_group_runs() {
+fn whole_group_runs_once_all_faults_are_repaired() {
     let config = ProptestConfig {
         failure_persistence: None,
         ..ProptestConfig::with_cases(1000)
@@ -501,14 +521,14 @@ fn when_everything_is_well_again_all_of_a_group_runs() {
     let mut runner = TestRunner::new_with_rng(config, rng);
     let held = runner.run(&steps(), |steps| {
         let mut world = World::new();
-        world.look()?;
+        world.check_report()?;
         for step in &steps {
-            world.take(step)?;
+            world.apply_step(step)?;
         }
         world.heal()?;
         let report = world.runner.reports().remove(GROUP);
-        let online = |life: &&Life| life.phase == Phase::Online && !life.frozen;
-        let online = world.lives.values().filter(online).count();
+        let online = |instance: &&Instance| instance.phase == Phase::Online && !instance.frozen;
+        let online = world.instances.values().filter(online).count();
         prop_assert_eq!(online, NAMES.len(), "{:?}", report);
         let stage = report.map(|report| report.stage);
         prop_assert_eq!(stage, Some(GroupStage::Online));

@@ -45,7 +45,7 @@ fn changed(before: &Database, effects: Vec<Effect>) -> Database {
 }
 
 /// Returns the effects that `verb` would have on `database`.
-fn judged(database: &Database, verb: Verb) -> Vec<Effect> {
+fn effects_of(database: &Database, verb: Verb) -> Vec<Effect> {
     let position = Position {
         epoch: Epoch(1),
         place: database.position().place + 1,
@@ -60,7 +60,7 @@ struct Host {
     disks: Disks,
     role: Role,
     acts: bool,
-    copy: Database,
+    replica: Database,
     at: Instant,
 }
 
@@ -72,70 +72,70 @@ impl Host {
             disks: Disks::new(Some("old".into())),
             role,
             acts: role != Role::Seeking,
-            copy: changed(&created, place("old").effects()),
+            replica: changed(&created, place("old").effects()),
             at: Instant::since_zero(Duration::from_secs(100)),
         }
     }
 
     /// Calls `act` with the disk state machine and the node's current view.
     fn with_sight<R>(&mut self, act: impl FnOnce(&mut Disks, &Sight<'_>) -> R) -> R {
-        let cluster = Cluster::of(&self.copy).expect("it is whole");
+        let cluster = Cluster::of(&self.replica).expect("it is whole");
         let sight = Sight {
             at: self.at,
             role: self.role,
             acts: self.acts,
-            copy: &self.copy,
+            copy: &self.replica,
             cluster: &cluster,
         };
         act(&mut self.disks, &sight)
     }
 
-    fn does(&mut self, input: Input) -> Vec<Output> {
+    fn handle(&mut self, input: Input) -> Vec<Output> {
         self.with_sight(|disks, sight| disks.handle(sight, input));
         std::iter::from_fn(|| self.disks.poll_output()).collect()
     }
 
-    fn brings(&mut self) -> Option<Database> {
+    fn carried_database(&mut self) -> Option<Database> {
         self.with_sight(|disks, sight| disks.brought(sight).cloned())
     }
 
-    fn wants(&mut self, verb: Verb) {
-        self.copy = changed(&self.copy, judged(&self.copy, verb));
+    fn request(&mut self, verb: Verb) {
+        self.replica = changed(&self.replica, effects_of(&self.replica, verb));
     }
 
     /// Requests the disk `new` and lets the owner contend for it.
     fn takes_new(&mut self) {
-        self.wants(Verb::WantDisk { disk: place("new") });
-        assert_eq!(self.does(Input::Tick), []);
-        assert_eq!(self.does(Input::Tick), [Output::FindNext(place("new"))]);
-        let found = self.does(Input::NextFound(place("new"), true));
+        self.request(Verb::WantDisk { disk: place("new") });
+        assert_eq!(self.handle(Input::Tick), []);
+        assert_eq!(self.handle(Input::Tick), [Output::FindNext(place("new"))]);
+        let found = self.handle(Input::NextFound(place("new"), true));
         assert_eq!(found, [Output::TakeNext(place("new"))]);
     }
 
     /// Starts writing the mark, which may or may not reach the log.
     fn writes_mark(&mut self) -> Position {
-        let since = Cluster::of(&self.copy).expect("it is whole");
+        let since = Cluster::of(&self.replica).expect("it is whole");
         let since = since.next_disk_since.expect("somebody wants it");
         let wwid = "new".to_owned();
         let marked = changed(
-            &self.copy,
-            judged(&self.copy, Verb::MoveToDisk { wwid, since }),
+            &self.replica,
+            effects_of(&self.replica, Verb::MoveToDisk { wwid, since }),
         );
         let position = marked.position();
         let moves_to = Some("new".into());
-        assert_eq!(self.does(Input::Writes { position, moves_to }), []);
+        assert_eq!(self.handle(Input::Writes { position, moves_to }), []);
         position
     }
 
     /// Writes the mark and makes it durable.
-    fn has_marked(&mut self) -> Vec<Output> {
+    fn commit_mark(&mut self) -> Vec<Output> {
         let upto = self.writes_mark();
-        self.goes_in_the_log("new");
-        self.does(Input::Durable(upto))
+        self.record_move_to("new");
+        self.handle(Input::Durable(upto))
     }
 
-    fn goes_in_the_log(&mut self, wwid: &str) {
-        self.copy = changed(&self.copy, place(wwid).effects());
+    fn record_move_to(&mut self, wwid: &str) {
+        self.replica = changed(&self.replica, place(wwid).effects());
     }
 }
 
@@ -148,162 +148,171 @@ fn opened(wwid: &str, log: &Database) -> Input {
 }
 
 #[test]
-fn an_owner_that_has_taken_the_other_disk_goes_there_with_the_mark() {
+fn owner_switches_to_the_new_disk_once_the_mark_is_durable() {
     let mut host = Host::at_old(OWNER);
     host.takes_new();
-    assert_eq!(host.does(Input::NextHeld), []);
-    let asks = host.does(Input::NextOwned);
+    assert_eq!(host.handle(Input::NextHeld), []);
+    let asks = host.handle(Input::NextOwned);
     let [Output::Ask { number, .. }] = asks[..] else {
         panic!("it asks whether all know: {asks:?}")
     };
-    let asks = host.does(Input::Everywhere(number));
+    let asks = host.handle(Input::Everywhere(number));
     let [Output::Ask { verb, .. }] = &asks[..] else {
         panic!("it asks for the mark: {asks:?}")
     };
     assert!(matches!(verb, Verb::MoveToDisk { wwid, .. } if wwid == "new"));
-    assert_eq!(host.has_marked(), [Output::UseNext(place("new"))]);
-    assert_eq!(host.brings(), Some(host.copy.clone()));
+    assert_eq!(host.commit_mark(), [Output::UseNext(place("new"))]);
+    assert_eq!(host.carried_database(), Some(host.replica.clone()));
 }
 
 #[test]
-fn a_disk_that_two_terms_have_looked_for_is_taken_once() {
+fn disk_searched_for_in_two_terms_is_taken_once() {
     let mut host = Host::at_old(OWNER);
-    host.wants(Verb::WantDisk { disk: place("new") });
+    host.request(Verb::WantDisk { disk: place("new") });
     for _term in 0..2 {
-        assert_eq!(host.does(Input::Over), [Output::CloseLog]);
-        assert_eq!(host.does(Input::Tick), []);
-        assert_eq!(host.does(Input::Tick), [Output::FindNext(place("new"))]);
+        assert_eq!(host.handle(Input::Over), [Output::CloseLog]);
+        assert_eq!(host.handle(Input::Tick), []);
+        assert_eq!(host.handle(Input::Tick), [Output::FindNext(place("new"))]);
     }
     let found = Input::NextFound(place("new"), true);
-    assert_eq!(host.does(found.clone()), [Output::TakeNext(place("new"))]);
-    assert_eq!(host.does(found), []);
+    assert_eq!(host.handle(found.clone()), [Output::TakeNext(place("new"))]);
+    assert_eq!(host.handle(found), []);
 }
 
 #[test]
-fn a_wish_that_was_taken_back_is_not_brought_back_by_the_owner() {
+fn owner_does_not_revive_a_cancelled_request() {
     let mut host = Host::at_old(OWNER);
     host.takes_new();
-    host.does(Input::NextHeld);
-    let asks = host.does(Input::NextOwned);
+    host.handle(Input::NextHeld);
+    let asks = host.handle(Input::NextOwned);
     let [Output::Ask { verb, .. }] = &asks[..] else {
         panic!("it asks whether all know: {asks:?}")
     };
     // An operator cancels the request first.
-    host.wants(Verb::KeepDisk);
-    assert_eq!(judged(&host.copy, verb.clone()), []);
+    host.request(Verb::KeepDisk);
+    assert_eq!(effects_of(&host.replica, verb.clone()), []);
 }
 
 #[test]
-fn what_went_wrong_in_memory_stays_behind() {
+fn memory_corruption_does_not_reach_the_new_disk() {
     let mut host = Host::at_old(OWNER);
     host.takes_new();
-    host.does(Input::NextHeld);
+    host.handle(Input::NextHeld);
     let upto = host.writes_mark();
-    host.goes_in_the_log("new");
-    let log = host.copy.clone();
+    host.record_move_to("new");
+    let log = host.replica.clone();
     let key: Key = "apps/shop".parse().expect("it is a key");
-    host.copy.go_wrong(&key, false);
-    let says = host.does(Input::Durable(upto));
-    assert!(matches!(says[..], [Output::EndLog(_)]), "{says:?}");
+    host.replica.go_wrong(&key, false);
+    let outputs = host.handle(Input::Durable(upto));
+    assert!(matches!(outputs[..], [Output::EndLog(_)]), "{outputs:?}");
     assert_eq!(
-        host.does(opened("old", &log)),
+        host.handle(opened("old", &log)),
         [Output::UseNext(place("new"))]
     );
-    assert_eq!(host.brings(), Some(log));
+    assert_eq!(host.carried_database(), Some(log));
 }
 
 #[test]
-fn a_challenge_from_before_the_mark_is_begun_anew() {
+fn challenge_started_before_the_mark_is_restarted() {
     let mut host = Host::at_old(OWNER);
     host.takes_new();
-    let says = host.has_marked();
-    assert!(says.contains(&Output::LeaveNext), "{says:?}");
-    assert!(says.contains(&Output::TellLost), "{says:?}");
+    let outputs = host.commit_mark();
+    assert!(outputs.contains(&Output::LeaveNext), "{outputs:?}");
+    assert!(outputs.contains(&Output::TellLost), "{outputs:?}");
     host.role = Role::Orphan;
-    assert!(host.does(Input::Tick).contains(&Output::Find(place("new"))));
+    assert!(
+        host.handle(Input::Tick)
+            .contains(&Output::Find(place("new")))
+    );
 }
 
 #[test]
-fn a_log_that_leads_on_knows_better_than_an_older_copy() {
+fn log_that_names_a_new_disk_overrides_an_older_replica() {
     let mut host = Host::at_old(Role::Orphan);
     host.acts = false;
-    assert_eq!(host.does(Input::Contend), [Output::Contend]);
-    assert_eq!(host.does(Input::Held), [Output::ClaimLog]);
-    let log = changed(&host.copy, place("new").effects());
-    host.does(opened("old", &log));
-    assert!(host.does(Input::Tick).contains(&Output::Find(place("new"))));
-    let found = host.does(Input::Found(place("new"), true));
+    assert_eq!(host.handle(Input::Contend), [Output::Contend]);
+    assert_eq!(host.handle(Input::Held), [Output::ClaimLog]);
+    let log = changed(&host.replica, place("new").effects());
+    host.handle(opened("old", &log));
+    assert!(
+        host.handle(Input::Tick)
+            .contains(&Output::Find(place("new")))
+    );
+    let found = host.handle(Input::Found(place("new"), true));
     assert_eq!(found, [Output::Use(place("new")), Output::Contend]);
     host.at = host.at + Duration::from_secs(10);
-    assert_eq!(host.does(Input::Tick), [], "it stays there");
-    assert_eq!(host.does(Input::Held), [Output::ClaimLog]);
-    assert_eq!(host.brings(), Some(log));
+    assert_eq!(host.handle(Input::Tick), [], "it stays there");
+    assert_eq!(host.handle(Input::Held), [Output::ClaimLog]);
+    assert_eq!(host.carried_database(), Some(log));
 }
 
 #[test]
-fn a_disk_without_a_log_of_the_cluster_is_nobodys_and_no_seat_names_it() {
+fn disk_without_a_cluster_log_is_not_owned_or_saved_in_the_seat() {
     let mut host = Host::at_old(Role::Member {
         owner: NodeNumber(2),
     });
-    host.goes_in_the_log("new");
-    assert!(host.does(Input::Tick).contains(&Output::Find(place("new"))));
-    let found = host.does(Input::Found(place("new"), true));
+    host.record_move_to("new");
+    assert!(
+        host.handle(Input::Tick)
+            .contains(&Output::Find(place("new")))
+    );
+    let found = host.handle(Input::Found(place("new"), true));
     assert_eq!(found, [Output::Use(place("new"))]);
     // The owner died before writing to the new disk, and this node's replica is unusable.
     let key: Key = "apps/shop".parse().expect("it is a key");
-    let sound = host.copy.clone();
-    host.copy.go_wrong(&key, false);
-    assert_eq!(host.brings(), None);
+    let sound = host.replica.clone();
+    host.replica.go_wrong(&key, false);
+    assert_eq!(host.carried_database(), None);
     (host.role, host.acts) = (Role::Orphan, false);
-    assert_eq!(host.does(Input::Held), [Output::ClaimLog]);
-    let says = host.does(opened("new", &Database::new()));
-    assert!(says.contains(&Output::Withdraw), "{says:?}");
-    let goes_on = |said: &Output| matches!(said, Output::KeepSeat | Output::Open(..));
-    assert!(!says.iter().any(goes_on), "{says:?}");
+    assert_eq!(host.handle(Input::Held), [Output::ClaimLog]);
+    let outputs = host.handle(opened("new", &Database::new()));
+    assert!(outputs.contains(&Output::Withdraw), "{outputs:?}");
+    let proceeds = |output: &Output| matches!(output, Output::KeepSeat | Output::Open(..));
+    assert!(!outputs.iter().any(proceeds), "{outputs:?}");
     // Another node has since written the log to the new disk.
-    assert_eq!(host.does(Input::Held), [Output::ClaimLog]);
-    let says = host.does(opened("new", &sound));
-    assert_eq!(says, [Output::KeepSeat, Output::TellHeld]);
+    assert_eq!(host.handle(Input::Held), [Output::ClaimLog]);
+    let outputs = host.handle(opened("new", &sound));
+    assert_eq!(outputs, [Output::KeepSeat, Output::TellHeld]);
 }
 
 #[test]
-fn a_member_keeps_its_seat_when_only_the_owner_of_that_disk_can_have_granted_its_lease() {
+fn member_saves_its_seat_once_its_lease_must_be_from_the_new_disk() {
     let mut host = Host::at_old(Role::Member {
         owner: NodeNumber(2),
     });
-    host.goes_in_the_log("new");
-    host.does(Input::Tick);
-    host.does(Input::Found(place("new"), true));
-    assert_eq!(host.does(Input::Tick), []);
+    host.record_move_to("new");
+    host.handle(Input::Tick);
+    host.handle(Input::Found(place("new"), true));
+    assert_eq!(host.handle(Input::Tick), []);
     host.at = host.at + Duration::from_mins(1);
-    assert_eq!(host.does(Input::Tick), [Output::KeepSeat]);
-    assert_eq!(host.does(Input::Tick), []);
+    assert_eq!(host.handle(Input::Tick), [Output::KeepSeat]);
+    assert_eq!(host.handle(Input::Tick), []);
 }
 
 #[test]
-fn a_mark_that_had_no_room_takes_nobody_anywhere() {
+fn mark_rejected_by_a_full_log_does_not_switch_disks() {
     let mut host = Host::at_old(OWNER);
     host.takes_new();
-    host.does(Input::NextHeld);
+    host.handle(Input::NextHeld);
     let upto = host.writes_mark();
     // The log was full. Before the mark is retried, the log is read again for an unrelated reason.
-    let log = host.copy.clone();
-    let says = host.does(opened("old", &log));
-    let again = |said: &Output| {
+    let log = host.replica.clone();
+    let outputs = host.handle(opened("old", &log));
+    let again = |output: &Output| {
         matches!(
-            said,
+            output,
             Output::Ask {
                 verb: Verb::MoveToDisk { .. },
                 ..
             }
         )
     };
-    assert!(says.iter().any(again), "{says:?}");
-    assert_eq!(host.does(Input::Durable(upto)), []);
+    assert!(outputs.iter().any(again), "{outputs:?}");
+    assert_eq!(host.handle(Input::Durable(upto)), []);
 }
 
 #[test]
-fn a_disk_that_is_taken_again_proves_nothing_while_the_mark_may_be_there() {
+fn retaken_disk_proves_nothing_while_the_mark_is_in_doubt() {
     let mut host = Host::at_old(OWNER);
     host.takes_new();
     host.writes_mark();
@@ -311,7 +320,7 @@ fn a_disk_that_is_taken_again_proves_nothing_while_the_mark_may_be_there() {
         why: "the disk has lost power".into(),
         last_proof: host.at,
     };
-    host.does(ended);
-    let says = host.does(Input::Held);
-    assert!(!says.contains(&Output::TellHeld), "{says:?}");
+    host.handle(ended);
+    let outputs = host.handle(Input::Held);
+    assert!(!outputs.contains(&Output::TellHeld), "{outputs:?}");
 }

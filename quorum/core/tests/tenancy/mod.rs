@@ -23,7 +23,7 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 const SELF_STOP: Duration = Duration::from_millis(780);
 const STOP_TIME: Duration = Duration::from_millis(300);
 
-struct Stage {
+struct Harness {
     tenancy: Tenancy,
     now: Instant,
     right: Right,
@@ -70,7 +70,7 @@ fn stopped(word: Option<&str>) -> Outcome<Stopped> {
     })
 }
 
-impl Stage {
+impl Harness {
     fn new() -> Self {
         Self {
             tenancy: Tenancy::new(Plan::new(STOP_TIME)),
@@ -174,7 +174,7 @@ impl Stage {
     }
 }
 
-fn told(output: &Output) -> String {
+fn describe_output(output: &Output) -> String {
     let but = |error: &Option<String>| match error {
         Some(why) => format!(", but: {why}"),
         None => String::new(),
@@ -225,7 +225,7 @@ const fn phase_word(phase: Phase) -> &'static str {
     }
 }
 
-impl goldenscript::Runner for Stage {
+impl goldenscript::Runner for Harness {
     type Command = Command;
 
     fn run(&mut self, command: &Command, _: &Context) -> Outcome<String> {
@@ -242,7 +242,7 @@ impl goldenscript::Runner for Stage {
                     self.tenancy.sees(self.right);
                     self.tenancy.handle(self.now, input);
                     for output in self.tenancy.drain() {
-                        writeln!(text, "{}", told(&output))?;
+                        writeln!(text, "{}", describe_output(&output))?;
                     }
                     if self.tenancy.is_over() && !was_over {
                         writeln!(text, "--- over")?;
@@ -254,7 +254,7 @@ impl goldenscript::Runner for Stage {
     }
 }
 
-impl Stage {
+impl Harness {
     fn new_with(plan: Plan) -> Self {
         Self {
             tenancy: Tenancy::new(plan),
@@ -264,7 +264,7 @@ impl Stage {
 }
 
 fn run(path: &Path) {
-    goldenscript::run(&mut Stage::new(), path).expect("the script runs as written");
+    goldenscript::run(&mut Harness::new(), path).expect("the script runs as written");
 }
 
 test_each_file::test_each_path! { in "./quorum/core/testscripts/tenancy" => run }

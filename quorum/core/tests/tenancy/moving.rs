@@ -3,28 +3,28 @@
 
 use quorum_core::tenancy::moving::{Input, Moving, Output};
 
-fn done(moving: &mut Moving, input: Input) -> Vec<Output> {
+fn step(moving: &mut Moving, input: Input) -> Vec<Output> {
     moving.handle(input);
     std::iter::from_fn(|| moving.poll_output()).collect()
 }
 
 /// Applies each input, then checks the outputs and whether proofs on the current disk still count.
-fn goes(steps: &[(Input, &[Output], bool)]) {
+fn assert_steps(steps: &[(Input, &[Output], bool)]) {
     let mut moving = Moving::default();
-    for (step, (input, outputs, proofs_count)) in steps.iter().enumerate() {
-        let found = done(&mut moving, *input);
-        assert_eq!(found, *outputs, "step {step}, {input:?}");
+    for (index, (input, outputs, proofs_count)) in steps.iter().enumerate() {
+        let found = step(&mut moving, *input);
+        assert_eq!(found, *outputs, "step {index}, {input:?}");
         assert_eq!(
             moving.proofs_count(),
             *proofs_count,
-            "step {step}, {input:?}"
+            "step {index}, {input:?}"
         );
     }
 }
 
 #[test]
 fn the_mark_comes_last_and_decides() {
-    goes(&[
+    assert_steps(&[
         (Input::Wanted, &[Output::Take], true),
         (Input::Held, &[Output::Announce], true),
         (Input::AllKnow, &[Output::Mark], true),
@@ -34,7 +34,7 @@ fn the_mark_comes_last_and_decides() {
 }
 
 #[test]
-fn a_mark_of_which_nobody_knows_is_looked_for_in_the_log() {
+fn mark_with_unknown_outcome_is_looked_up_in_the_log() {
     let begin = [
         (Input::Wanted, &[Output::Take][..], true),
         (Input::Held, &[Output::Announce], true),
@@ -43,16 +43,16 @@ fn a_mark_of_which_nobody_knows_is_looked_for_in_the_log() {
         (Input::LogEnded, &[], false),
     ];
     let there = (Input::Read { marked: true }, &[Output::Go][..], true);
-    goes(&[&begin[..], &[there]].concat());
+    assert_steps(&[&begin[..], &[there]].concat());
     let not_there = (Input::Read { marked: false }, &[Output::Mark][..], true);
-    goes(&[&begin[..], &[not_there, (Input::Written, &[], false)]].concat());
+    assert_steps(&[&begin[..], &[not_there, (Input::Written, &[], false)]].concat());
     let lost = (Input::Over, &[Output::GiveBack][..], true);
-    goes(&[&begin[..], &[lost]].concat());
+    assert_steps(&[&begin[..], &[lost]].concat());
 }
 
 #[test]
 fn a_new_disk_that_is_lost_or_not_wanted_any_more_changes_nothing() {
-    goes(&[
+    assert_steps(&[
         (Input::Wanted, &[Output::Take], true),
         (Input::Held, &[Output::Announce], true),
         (Input::Lost, &[], true),
@@ -71,7 +71,7 @@ struct World {
     /// Whether the mark is in the current disk's log.
     is_marked: bool,
     /// Whether the owner has switched to the new disk.
-    is_there: bool,
+    has_switched: bool,
 }
 
 impl World {
@@ -80,7 +80,7 @@ impl World {
             match output {
                 Output::Take => self.is_held = true,
                 Output::GiveBack => self.is_held = false,
-                Output::Go => self.is_there = true,
+                Output::Go => self.has_switched = true,
                 Output::Announce | Output::Mark | _ => {}
             }
         }
@@ -88,7 +88,7 @@ impl World {
 
     /// Returns whether a successor, which starts at the current disk and follows the mark, ends up
     /// on the new disk.
-    fn successor_goes(&self) -> bool {
+    fn successor_switches(&self) -> bool {
         self.is_marked
     }
 }
@@ -96,7 +96,7 @@ impl World {
 /// Explores every input sequence, deep enough to reach each stage twice. The owner may die after
 /// any step.
 #[test]
-fn wherever_the_owner_dies_one_disk_counts() {
+fn one_disk_is_authoritative_whenever_the_owner_dies() {
     let inputs = [
         Input::Wanted,
         Input::NotWanted,
@@ -134,8 +134,8 @@ fn wherever_the_owner_dies_one_disk_counts() {
                     world.moving.handle(input);
                     world.carry_out();
                     seen += 1;
-                    if world.is_there {
-                        assert!(world.successor_goes(), "it went where nobody follows");
+                    if world.has_switched {
+                        assert!(world.successor_switches(), "it went where nobody follows");
                         continue;
                     }
                     if world.is_marked && world.moving.proofs_count() {

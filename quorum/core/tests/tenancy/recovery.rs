@@ -5,7 +5,7 @@ use quorum_core::ids::{ClusterId, DiskSince, Epoch, NodeNumber, Position};
 use quorum_core::tenancy::recovery::history;
 use quorum_core::views::{Cluster, DiskPlace};
 
-fn with(epoch: u64, since: DiskSince) -> Database {
+fn database_at(epoch: u64, since: DiskSince) -> Database {
     let mut database = Database::new();
     let first = Transaction {
         cluster: ClusterId([1; 16]),
@@ -28,12 +28,12 @@ fn with(epoch: u64, since: DiskSince) -> Database {
     database
 }
 
-fn named_by(database: &Database) -> DiskSince {
+fn disk_since(database: &Database) -> DiskSince {
     Cluster::of(database).expect("it is sound").disk_since
 }
 
 #[test]
-fn the_last_recovery_counts_whatever_the_copy_and_the_clock_say() {
+fn latest_recovery_wins_despite_an_old_replica_and_a_slow_clock() {
     let moved = DiskSince {
         recovered_ms: 5000,
         position: Position {
@@ -46,7 +46,7 @@ fn the_last_recovery_counts_whatever_the_copy_and_the_clock_say() {
         position: Position::START,
         ..moved
     };
-    let copy = with(20, before);
+    let copy = database_at(20, before);
     let values = copy.below("");
     let values = values.map(|(key, value)| Effect::Set(key.clone(), value.clone()));
     let disk = DiskPlace::new("new".into(), "/dev/new".into(), None);
@@ -55,8 +55,8 @@ fn the_last_recovery_counts_whatever_the_copy_and_the_clock_say() {
     for transaction in &begun {
         log.follow(transaction).expect("each follows the last one");
     }
-    assert!(named_by(&log) > named_by(&with(60, moved)));
-    assert_eq!(named_by(&log).position, begun[0].position);
+    assert!(disk_since(&log) > disk_since(&database_at(60, moved)));
+    assert_eq!(disk_since(&log).position, begun[0].position);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_node_that_was_just_admitted_may_own_the_log_that_it_recovers() {
         set("nodes/b/number", Value::Number(2)),
         set("nodes/b/admitted", Value::Text("19.5".into())),
     ];
-    let copy = with(20, DiskSince::default()).with(&values);
+    let copy = database_at(20, DiskSince::default()).with(&values);
     let disk = DiskPlace::new("new".into(), "/dev/new".into(), None);
     let mut log = Database::new();
     for transaction in &history(&copy, values, NodeNumber(1), &disk, 1000) {

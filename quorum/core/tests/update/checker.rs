@@ -23,7 +23,7 @@ pub(crate) struct Checker {
     answers: BTreeMap<String, Reply>,
     at: BTreeMap<NodeNumber, Position>,
     seen: Position,
-    wrong: Option<String>,
+    violation: Option<String>,
     /// Whether a node's memory was corrupted, so that replicas may differ from the log.
     stopped: bool,
 }
@@ -37,14 +37,14 @@ impl Checker {
     /// Notes that `record` is durable in the log.
     pub(crate) fn durable(&mut self, record: &Record) {
         if let Err(why) = self.truth.follow(record.transaction()) {
-            self.blame(format!("the log has two orders: {why}"));
+            self.record_violation(format!("the log has two orders: {why}"));
             return;
         }
         let asked = record.transaction().request;
         let same = |other: &&Record| asked.is_some() && other.transaction().request == asked;
         if let Some(other) = self.log.iter().find(same) {
             let twice = (other.position(), record.position());
-            self.blame(format!("a request is in the log twice: {twice:?}"));
+            self.record_violation(format!("a request is in the log twice: {twice:?}"));
         }
         let there = (record.position(), self.truth.digest());
         self.digests.insert(there.0, there.1);
@@ -75,7 +75,7 @@ impl Checker {
 
     /// Notes that the disk was rolled back to an older image, so that replicas hold records that it
     /// lacks.
-    pub(crate) fn was_put_back(&mut self, log: Database) {
+    pub(crate) fn rolled_back(&mut self, log: Database) {
         let upto = log.position();
         let lost = self.log.extract_if(.., |record| record.position() > upto);
         let lost: Vec<Position> = lost.map(|record| record.position()).collect();
@@ -88,7 +88,7 @@ impl Checker {
     }
 
     /// Notes that the log continues from a replica that was ahead of it.
-    pub(crate) fn goes_on_from(&mut self, copy: Database) {
+    pub(crate) fn continues_from(&mut self, copy: Database) {
         self.digests.insert(copy.position(), copy.digest());
         self.truth = copy;
     }
@@ -112,15 +112,15 @@ impl Checker {
             .or_insert_with(|| reply.clone());
         if first != reply {
             let text = format!("{request} was answered {first:?}, then {reply:?}");
-            self.blame(text);
+            self.record_violation(text);
         }
     }
 
-    fn blame(&mut self, what: String) {
-        self.wrong.get_or_insert(what);
+    fn record_violation(&mut self, what: String) {
+        self.violation.get_or_insert(what);
     }
 
-    fn holds_what_it_told(&self) -> Result<(), String> {
+    fn check_replies_are_logged(&self) -> Result<(), String> {
         for (request, reply) in &self.answers {
             let (position, refused) = match reply {
                 Reply::Done { position, .. } => (position, false),
@@ -147,10 +147,10 @@ impl Checker {
 
 /// Checks all invariants against the current state.
 pub(crate) fn check(world: &mut World) -> Result<(), String> {
-    if let Some(wrong) = world.checker.wrong.take() {
+    if let Some(wrong) = world.checker.violation.take() {
         return Err(wrong);
     }
-    world.checker.holds_what_it_told()?;
+    world.checker.check_replies_are_logged()?;
     for (number, node) in &world.nodes {
         let (name, copy) = (super::words::node(*number), node.copy());
         let (position, digest) = (copy.position(), copy.database().digest());

@@ -61,7 +61,7 @@ fn records() -> Vec<Record> {
         .collect()
 }
 
-fn copy() -> Copy {
+fn sample_replica() -> Copy {
     let mut copy = Copy::new(Database::new());
     for record in records() {
         copy.follow(record).expect("it is the next one");
@@ -70,15 +70,18 @@ fn copy() -> Copy {
 }
 
 #[test]
-fn a_nodes_file_of_the_first_version_opens() {
-    let bytes = image("copy-1", || copy().to_bytes());
-    assert_eq!(Copy::from_bytes(&bytes), Ok(copy()));
+fn version_1_replica_file_decodes() {
+    let bytes = image("copy-1", || sample_replica().to_bytes());
+    assert_eq!(Copy::from_bytes(&bytes), Ok(sample_replica()));
 }
 
 #[test]
 fn a_checkpoint_of_the_first_version_opens() {
-    let bytes = image("checkpoint-1", || copy().database().to_bytes());
-    assert_eq!(Database::from_bytes(&bytes).as_ref(), Ok(copy().database()));
+    let bytes = image("checkpoint-1", || sample_replica().database().to_bytes());
+    assert_eq!(
+        Database::from_bytes(&bytes).as_ref(),
+        Ok(sample_replica().database())
+    );
 }
 
 #[test]
@@ -90,12 +93,12 @@ fn records_of_the_first_version_open() {
 }
 
 #[test]
-fn parcels_of_the_first_version_open() {
-    let report = copy().report();
+fn version_1_replication_messages_decode() {
+    let report = sample_replica().report();
     let bytes = image("report-1", || report.to_bytes());
     assert_eq!(Parcel::from_bytes(&bytes), Ok(report));
     let wanted = Parcel::Want(quorum_core::database::Standing::default());
-    let records = Copy::clone(&copy())
+    let records = Copy::clone(&sample_replica())
         .receive(wanted)
         .expect("it answers")
         .reply;
@@ -107,7 +110,7 @@ fn parcels_of_the_first_version_open() {
 
 #[test]
 fn a_damaged_file_is_refused() {
-    let bytes = copy().to_bytes();
+    let bytes = sample_replica().to_bytes();
     for at in 0..bytes.len() {
         let mut damaged = bytes.clone();
         damaged[at] ^= 4;

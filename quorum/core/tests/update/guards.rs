@@ -5,7 +5,7 @@ use quorum_core::update::{Guard, Guards};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-const fn witness(guard: Guard) -> &'static str {
+const fn script_for(guard: Guard) -> &'static str {
     match guard {
         Guard::OnlyDurableIsSeen => "a_change_is_durable_before_anybody_hears_of_it",
         Guard::EndForgetsTheRest => "a_change_whose_write_failed_is_forgotten_by_its_owner",
@@ -60,12 +60,12 @@ fn outcome(guards: Guards, text: &str) -> Option<String> {
 }
 
 #[test]
-fn every_guard_has_a_script_that_notices_when_it_is_off() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts/update");
+fn every_guard_is_detected_by_a_script_when_disabled() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts/update");
     let mut unnoticed = Vec::new();
     for guard in Guard::ALL {
-        let script = witness(*guard);
-        let text = std::fs::read_to_string(folder.join(script));
+        let script = script_for(*guard);
+        let text = std::fs::read_to_string(directory.join(script));
         let text = text.unwrap_or_else(|error| panic!("{script}: {error}"));
         assert_eq!(
             outcome(Guards::ALL_ON, &text).as_ref(),
@@ -81,8 +81,8 @@ fn every_guard_has_a_script_that_notices_when_it_is_off() {
 
 #[test]
 fn every_guard_is_consulted_at_one_place() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/update");
-    let files = std::fs::read_dir(folder).expect("the sources are there");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/update");
+    let files = std::fs::read_dir(directory).expect("the sources are there");
     let source: String = files
         .map(|entry| std::fs::read_to_string(entry.expect("an entry").path()).expect("a file"))
         .collect();

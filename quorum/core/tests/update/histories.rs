@@ -5,7 +5,7 @@
 //! must be equal and every request must have a reply.
 
 use super::checker;
-use super::world::{Fate, Role, Wish, World};
+use super::world::{ClientRequest, Role, World, WriteOutcome};
 use quorum_core::database::Effect;
 use quorum_core::ids::NodeNumber;
 use quorum_core::update::Guards;
@@ -37,16 +37,16 @@ const PROOF: Duration = Duration::from_secs(1);
 
 /// Builds a request. Every third one succeeds only if its predecessor was applied, and every fourth
 /// only if it was not.
-fn wish(request: usize) -> Wish {
+fn nth_request(request: usize) -> ClientRequest {
     let key = |n: usize| format!("k{n}");
-    Wish {
+    ClientRequest {
         effects: vec![Effect::Set(
             key(request).parse().expect("a key"),
             "1".into(),
         )],
         only_with: (request % 3 == 2).then(|| key(request - 1)),
         only_without: (request % 4 == 3).then(|| key(request - 1)),
-        ..Wish::default()
+        ..ClientRequest::default()
     }
 }
 
@@ -61,18 +61,18 @@ fn begin(world: &mut World, node: NodeNumber) -> Result<(), String> {
     world.begin(node, world.disk.claim, Duration::ZERO)
 }
 
-fn step(world: &mut World, random: &mut Random, lies: bool) -> Result<(), String> {
+fn step(world: &mut World, random: &mut Random, loses_records: bool) -> Result<(), String> {
     let node = random.node();
     let ordering = matches!(world.node(node).role, Role::Ordering(_));
     match random.below(20) {
         0..=4 if ordering => {
             let request = random.below(REQUESTS);
-            world.ask(node, &format!("r{request}"), &wish(request))?;
+            world.ask(node, &format!("r{request}"), &nth_request(request))?;
         }
         5..=7 => match random.below(12) {
-            0 => world.write(node, Fate::Landed),
-            1 => world.write(node, Fate::Void),
-            _ => world.write(node, Fate::Durable),
+            0 => world.write(node, WriteOutcome::Landed),
+            1 => world.write(node, WriteOutcome::Void),
+            _ => world.write(node, WriteOutcome::Durable),
         },
         8..=13 if !world.sent.is_empty() => {
             // Pick a recent message, whether or not it was already delivered.
@@ -82,7 +82,7 @@ fn step(world: &mut World, random: &mut Random, lies: bool) -> Result<(), String
         14 if random.one_in(4) => world.die(node, random.below(3)),
         15 if !world.node(node).is_up() => world.start(node),
         16 if matches!(world.node(node).role, Role::Member(_)) && random.one_in(4) => {
-            if lies && random.one_in(2) {
+            if loses_records && random.one_in(2) {
                 let _lost = world.lose();
             }
             take(world, node)?;
@@ -114,19 +114,19 @@ fn heal(world: &mut World, random: &mut Random) -> Result<(), String> {
     take(world, owner)?;
     world.deliver();
     begin(world, owner)?;
-    world.write(owner, Fate::Durable);
+    world.write(owner, WriteOutcome::Durable);
     world.prove(owner, PROOF);
-    world.greet(owner);
+    world.send_reports(owner);
     world.deliver();
     for request in 0..REQUESTS {
-        world.ask(owner, &format!("r{request}"), &wish(request))?;
+        world.ask(owner, &format!("r{request}"), &nth_request(request))?;
     }
-    world.write(owner, Fate::Durable);
+    world.write(owner, WriteOutcome::Durable);
     world.prove(owner, PROOF);
     world.deliver();
     checker::check(world)?;
     let answered = world
-        .told
+        .trace
         .iter()
         .filter(|line| line.contains("answers r"))
         .count();
@@ -145,33 +145,33 @@ fn heal(world: &mut World, random: &mut Random) -> Result<(), String> {
     Ok(())
 }
 
-fn history(seed: u64, lies: bool, guards: Guards) -> Result<(), String> {
+fn history(seed: u64, loses_records: bool, guards: Guards) -> Result<(), String> {
     let mut world = World::new(guards);
     let mut random = Random(seed);
     for _ in 0..250 {
-        step(&mut world, &mut random, lies)?;
+        step(&mut world, &mut random, loses_records)?;
         checker::check(&mut world)?;
     }
-    world.told.clear();
+    world.trace.clear();
     heal(&mut world, &mut random)
 }
 
-fn histories(lies: bool) {
+fn histories(loses_records: bool) {
     let first: u64 = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number"));
     let count: u64 = std::env::var("HISTORIES").map_or(400, |n| n.parse().expect("a number"));
     for seed in first..first + count {
-        if let Err(why) = history(seed, lies, Guards::ALL_ON) {
+        if let Err(why) = history(seed, loses_records, Guards::ALL_ON) {
             panic!("{why}\nagain with SEED={seed} HISTORIES=1");
         }
     }
 }
 
 #[test]
-fn one_order_whatever_fails() {
+fn replicas_agree_on_one_order_under_any_failure() {
     histories(false);
 }
 
 #[test]
-fn one_order_on_a_disk_that_loses_what_it_has_acknowledged() {
+fn replicas_agree_when_the_disk_loses_acknowledged_writes() {
     histories(true);
 }

@@ -39,7 +39,7 @@
 
 use super::checker;
 use super::words::{node, number, parcel, position};
-use super::world::{Fate, Role, Wish, World};
+use super::world::{ClientRequest, Role, World, WriteOutcome};
 use goldenscript::{Argument, Command, Context};
 use quorum_core::database::{Effect, Value};
 use quorum_core::ids::Epoch;
@@ -61,12 +61,12 @@ impl Script {
 }
 
 /// The arguments of a command.
-struct Words<'a> {
+struct Arguments<'a> {
     plain: Vec<&'a str>,
     named: Vec<(&'a str, &'a str)>,
 }
 
-impl<'a> Words<'a> {
+impl<'a> Arguments<'a> {
     fn of(command: &'a Command) -> Self {
         let (mut plain, mut named) = (Vec::new(), Vec::new());
         for argument in &command.args {
@@ -107,7 +107,7 @@ fn set(key: &str, value: impl Into<Value>) -> Result<Effect, String> {
     Ok(Effect::Set(key, value.into()))
 }
 
-fn wish(words: &Words<'_>) -> Result<Wish, String> {
+fn parse_request(words: &Arguments<'_>) -> Result<ClientRequest, String> {
     let effects = match words.at(2)? {
         "set" => vec![set(words.at(3)?, words.at(4)?)?],
         "delete" => vec![Effect::Delete(
@@ -122,7 +122,7 @@ fn wish(words: &Words<'_>) -> Result<Wish, String> {
         }
         other => return Err(format!("not a change: {other}")),
     };
-    Ok(Wish {
+    Ok(ClientRequest {
         effects,
         only_with: words.named("with").map(str::to_owned),
         only_without: words.named("without").map(str::to_owned),
@@ -136,12 +136,12 @@ impl World {
     pub(crate) fn deliver(&mut self) {
         // No script needs this many messages, unless two machines reply to each other forever.
         for _ in 0..2000 {
-            let Some(at) = self.sent.iter().position(|message| !message.came) else {
+            let Some(at) = self.sent.iter().position(|message| !message.delivered) else {
                 return;
             };
             self.arrive(at);
         }
-        self.say("the network never rests".into());
+        self.add_trace("the network never rests".into());
     }
 
     fn take(&mut self, owner: quorum_core::ids::NodeNumber) -> Result<(), String> {
@@ -149,24 +149,24 @@ impl World {
         self.claim(owner)?;
         self.deliver();
         self.begin(owner, 0, Duration::ZERO)?;
-        self.write(owner, Fate::Durable);
+        self.write(owner, WriteOutcome::Durable);
         self.prove(owner, proof);
         self.deliver();
         Ok(())
     }
 
     fn run(&mut self, command: &Command) -> Result<(), String> {
-        let words = Words::of(command);
+        let words = Arguments::of(command);
         let proof = Duration::from_secs(3600);
         let who = || number(words.at(0)?);
         match command.name.as_str() {
             "cluster" => {
                 self.take(number("a")?)?;
-                self.told.clear();
+                self.trace.clear();
             }
             "take" => {
                 self.take(who()?)?;
-                self.told
+                self.trace
                     .retain(|line| line.contains("people") || line.contains("aside"));
             }
             "claim" => self.claim(who()?)?,
@@ -174,7 +174,7 @@ impl World {
                 let wait = words.named("wait").map_or(Ok(Duration::ZERO), span)?;
                 self.begin(who()?, words.count("seen")? as u64, wait)?;
             }
-            "ask" => self.ask(who()?, words.at(1)?, &wish(&words)?)?,
+            "ask" => self.ask(who()?, words.at(1)?, &parse_request(&words)?)?,
             "order" => {
                 let value = words.at(2)?.repeat(words.count("times")?.max(1));
                 let effects = vec![set(words.at(1)?, value)?];
@@ -193,8 +193,8 @@ impl World {
                     }
                 }
                 self.drain(who()?);
-                self.write(who()?, Fate::Durable);
-                self.told.clear();
+                self.write(who()?, WriteOutcome::Durable);
+                self.trace.clear();
             }
             "checkpoint" => {
                 if let Role::Ordering(ordering) = &mut self.node(who()?).role {
@@ -227,10 +227,10 @@ impl World {
             }
             "write" => {
                 let fate = match words.plain.get(1) {
-                    None => Fate::Durable,
-                    Some(&"landed") => Fate::Landed,
-                    Some(&"void") => Fate::Void,
-                    Some(&"unheard") => Fate::Unheard,
+                    None => WriteOutcome::Durable,
+                    Some(&"landed") => WriteOutcome::Landed,
+                    Some(&"void") => WriteOutcome::Void,
+                    Some(&"unheard") => WriteOutcome::Unheard,
                     Some(other) => return Err(format!("not a fate: {other}")),
                 };
                 self.write(who()?, fate);
@@ -247,7 +247,7 @@ impl World {
                         )
                     })
                     .collect();
-                self.told.extend(lines);
+                self.trace.extend(lines);
             }
             "arrive" => {
                 let at: usize = words.at(0)?.parse().map_err(|_| "not a number")?;
@@ -257,10 +257,12 @@ impl World {
                 self.arrive(at);
             }
             "drop" => {
-                self.sent.iter_mut().for_each(|message| message.came = true);
+                self.sent
+                    .iter_mut()
+                    .for_each(|message| message.delivered = true);
                 let owners: Vec<_> = self.owners().collect();
                 for owner in owners {
-                    self.greet(owner);
+                    self.send_reports(owner);
                 }
             }
             "die" => self.die(who()?, words.count("older")?),
@@ -275,17 +277,17 @@ impl World {
                 let lost = self
                     .lose()
                     .ok_or("the log has nothing but its checkpoint")?;
-                self.say(format!("the disk loses {lost}"));
+                self.add_trace(format!("the disk loses {lost}"));
             }
-            "keep-disk" => self.keep_disk(),
-            "put-back" => self.put_back(),
+            "keep-disk" => self.save_disk(),
+            "put-back" => self.restore_disk(),
             "room" => {
                 self.disk.room = Some(words.at(0)?.parse().map_err(|_| "not a number")?);
                 self.disk.tight = words.plain.contains(&"tight");
             }
             "withdraw" => self.end(who()?, "it withdraws"),
             "replay" => self.replay(who()?),
-            "copies" => self.copies(),
+            "copies" => self.print_replicas(),
             "watch" => {
                 let from = position(words.at(1)?)?;
                 let below = words.plain.get(2).copied().unwrap_or_default();
@@ -299,18 +301,18 @@ impl World {
                         format!("{shown:?}, go on from {upto}")
                     }
                 };
-                self.say(text);
+                self.add_trace(text);
             }
             "reached" => {
                 let reached = self.node(who()?).copy().reached(position(words.at(1)?)?);
-                self.say(format!("{reached:?}"));
+                self.add_trace(format!("{reached:?}"));
             }
             other => return Err(format!("unknown command {other}")),
         }
         Ok(())
     }
 
-    fn copies(&mut self) {
+    fn print_replicas(&mut self) {
         let mut lines = Vec::new();
         for (number, node) in &self.nodes {
             let role = match &node.role {
@@ -331,7 +333,7 @@ impl World {
                 values.join(" ")
             ));
         }
-        self.told.extend(lines);
+        self.trace.extend(lines);
     }
 }
 
@@ -340,7 +342,7 @@ impl goldenscript::Runner for Script {
 
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
         self.world.run(command)?;
-        let mut text = std::mem::take(&mut self.world.told).join("\n");
+        let mut text = std::mem::take(&mut self.world.trace).join("\n");
         if let Err(why) = checker::check(&mut self.world) {
             text = format!("{text}\nBROKEN: {why}");
         }

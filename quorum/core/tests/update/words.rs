@@ -81,9 +81,9 @@ pub(crate) fn output(output: &Output, request: impl Fn(Caller) -> String) -> Str
         }
         Output::Answer {
             caller,
-            reply: told,
+            reply: response,
         } => {
-            format!("answers {}: {}", request(*caller), reply(told))
+            format!("answers {}: {}", request(*caller), reply(response))
         }
         Output::Everywhere { caller, position } => {
             format!("answers {}: {position} is everywhere", request(*caller))

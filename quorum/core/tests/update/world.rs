@@ -22,10 +22,10 @@ pub(crate) struct World {
     pub(crate) nodes: BTreeMap<NodeNumber, Node>,
     pub(crate) disk: Disk,
     /// A saved image of the disk.
-    kept: Disk,
+    saved_disk: Disk,
     /// Number of times the image was restored. A restore rewinds the disk's claim count, so this
     /// keeps epoch marks unique.
-    put_back: u64,
+    restores: u64,
     pub(crate) sent: Vec<Message>,
     /// The time until which each node may serve older state, according to the owner's lease
     /// records.
@@ -34,14 +34,14 @@ pub(crate) struct World {
     pub(crate) callers: Vec<String>,
     pub(crate) checker: Checker,
     /// The trace lines that have not been printed yet.
-    pub(crate) told: Vec<String>,
+    pub(crate) trace: Vec<String>,
 }
 
 pub(crate) struct Message {
     pub(crate) from: NodeNumber,
     pub(crate) to: NodeNumber,
     pub(crate) parcel: Parcel,
-    pub(crate) came: bool,
+    pub(crate) delivered: bool,
 }
 
 #[derive(Clone, Default)]
@@ -82,7 +82,7 @@ pub(crate) enum Role {
 
 /// The outcome of writing a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum WriteOutcome {
     Durable,
     /// The frame reaches the disk, but the owner never gets a response.
     Landed,
@@ -94,7 +94,7 @@ pub(crate) enum Fate {
 
 /// A client's change, optionally conditional on the presence or absence of another key.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Wish {
+pub(crate) struct ClientRequest {
     pub(crate) effects: Vec<Effect>,
     pub(crate) only_with: Option<String>,
     pub(crate) only_without: Option<String>,
@@ -159,14 +159,14 @@ impl World {
             now: Instant::ZERO + Duration::from_secs(1),
             nodes: (1..=3).map(node).collect(),
             disk: Disk::default(),
-            kept: Disk::default(),
-            put_back: 0,
+            saved_disk: Disk::default(),
+            restores: 0,
             sent: Vec::new(),
             book: Book::new(),
             ids: BTreeMap::new(),
             callers: Vec::new(),
             checker: Checker::default(),
-            told: Vec::new(),
+            trace: Vec::new(),
         }
     }
 
@@ -174,12 +174,12 @@ impl World {
         self.nodes.get_mut(&node).expect("there are three nodes")
     }
 
-    pub(crate) fn say(&mut self, text: String) {
-        self.told.push(text);
+    pub(crate) fn add_trace(&mut self, text: String) {
+        self.trace.push(text);
     }
 
     /// Makes all other members report their progress to `owner`, as on a new connection.
-    pub(crate) fn greet(&mut self, owner: NodeNumber) {
+    pub(crate) fn send_reports(&mut self, owner: NodeNumber) {
         let members: Vec<(NodeNumber, Parcel)> = self
             .nodes
             .iter()
@@ -201,7 +201,7 @@ impl World {
             from,
             to,
             parcel,
-            came: false,
+            delivered: false,
         });
     }
 
@@ -219,7 +219,7 @@ impl World {
         };
         let claimed = Claimed::new(number, CLUSTER, log, own).map_err(|e| e.to_string())?;
         node.role = Role::Claimed(claimed);
-        self.greet(number);
+        self.send_reports(number);
         Ok(())
     }
 
@@ -230,7 +230,7 @@ impl World {
         seen: u64,
         wait: Duration,
     ) -> Result<(), String> {
-        let (mark, from) = (self.disk.claim * 1001 + self.put_back, self.now + wait);
+        let (mark, from) = (self.disk.claim * 1001 + self.restores, self.now + wait);
         let node = self.node(number);
         let Role::Claimed(claimed) = node.take_role() else {
             return Err("it has not claimed".into());
@@ -238,7 +238,7 @@ impl World {
         if let Some(found) = claimed.contradiction(|_| Some(DiskSince::default())) {
             node.role = Role::Member(claimed.end());
             let copy = super::words::node(found.node);
-            self.say(format!(
+            self.add_trace(format!(
                 "{} refuses the log: it is at {}, and {copy} at {}",
                 super::words::node(number),
                 found.log,
@@ -253,7 +253,7 @@ impl World {
     }
 
     /// Runs the node's log thread to the end of a frame.
-    pub(crate) fn write(&mut self, number: NodeNumber, fate: Fate) {
+    pub(crate) fn write(&mut self, number: NodeNumber, fate: WriteOutcome) {
         let current = self.disk.claim == self.node(number).claim;
         if !current {
             return self.end(number, "its write is refused");
@@ -278,14 +278,14 @@ impl World {
                 }
                 Work::Checkpoint(upto, bytes) => {
                     self.durable(number, std::mem::take(&mut frame), fate);
-                    if fate != Fate::Durable {
+                    if fate != WriteOutcome::Durable {
                         return;
                     }
                     let least = if self.disk.tight { 0 } else { 4 };
                     self.disk.room = self.disk.room.map(|room| room.max(least));
                     if upto > self.disk.replay().position() {
                         let database = Database::from_bytes(&bytes).expect("a checkpoint opens");
-                        self.checker.goes_on_from(database);
+                        self.checker.continues_from(database);
                     }
                     self.disk.checkpoint = Some((upto, bytes));
                     self.disk.records.retain(|record| record.position() > upto);
@@ -294,7 +294,7 @@ impl World {
                         Role::Ordering(ordering) => ordering.checkpointed(upto),
                         Role::Down(_) | Role::Member(_) | Role::Claimed(_) => return,
                     }
-                    self.say(format!("the log has a checkpoint of {upto}"));
+                    self.add_trace(format!("the log has a checkpoint of {upto}"));
                     self.drain(number);
                 }
             }
@@ -303,7 +303,7 @@ impl World {
     }
 
     fn full(&mut self, number: NodeNumber, first: Position) {
-        self.say(format!("the log has no room for {first}"));
+        self.add_trace(format!("the log has no room for {first}"));
         match &mut self.node(number).role {
             Role::Opening(opening) => opening.full(first),
             Role::Ordering(ordering) => ordering.full(first),
@@ -312,20 +312,20 @@ impl World {
         self.drain(number);
     }
 
-    fn durable(&mut self, number: NodeNumber, frame: Vec<Record>, fate: Fate) {
+    fn durable(&mut self, number: NodeNumber, frame: Vec<Record>, fate: WriteOutcome) {
         let Some(upto) = frame.last().map(Record::position) else {
             return;
         };
-        if fate != Fate::Void {
+        if fate != WriteOutcome::Void {
             for record in &frame {
                 self.checker.durable(record);
             }
             self.disk.records.extend(frame);
         }
-        if fate == Fate::Unheard {
+        if fate == WriteOutcome::Unheard {
             return;
         }
-        if fate != Fate::Durable {
+        if fate != WriteOutcome::Durable {
             return self.end(number, "it does not know what became of its write");
         }
         let (now, book) = (self.now, self.book.clone());
@@ -341,7 +341,7 @@ impl World {
             }
             other @ (Role::Down(_) | Role::Member(_) | Role::Claimed(_)) => other,
         };
-        self.say(format!("durable up to {upto}"));
+        self.add_trace(format!("durable up to {upto}"));
         self.drain(number);
     }
 
@@ -366,7 +366,7 @@ impl World {
                 } = ordering.end();
                 if aside.is_some() {
                     self.checker.forget(number);
-                    self.say(format!(
+                    self.add_trace(format!(
                         "{} sets its copy aside",
                         super::words::node(number)
                     ));
@@ -375,10 +375,10 @@ impl World {
             }
         };
         self.node(number).role = Role::Member(copy);
-        self.say(format!("{} ends: {why}", super::words::node(number)));
+        self.add_trace(format!("{} ends: {why}", super::words::node(number)));
         for caller in unanswered {
             let request = self.request(caller);
-            self.say(format!("{request}: nobody knows"));
+            self.add_trace(format!("{request}: nobody knows"));
         }
     }
 
@@ -445,7 +445,7 @@ impl World {
         &mut self,
         number: NodeNumber,
         name: &str,
-        wish: &Wish,
+        request: &ClientRequest,
     ) -> Result<(), String> {
         self.make_id(name);
         let id = self.ids[name];
@@ -454,11 +454,11 @@ impl World {
             caller: Caller(self.callers.len() as u64 - 1),
             asked: Asked {
                 id,
-                content: wish.content,
+                content: request.content,
             },
             who: "client".into(),
             reason: name.to_owned(),
-            everywhere: wish.everywhere,
+            everywhere: request.everywhere,
         };
         let now = self.now;
         let Role::Ordering(ordering) = &mut self.node(number).role else {
@@ -467,13 +467,13 @@ impl World {
         ordering.submit(now, 0, ask, |newest, _| {
             let refusal = |text: String| Refusal { code: 36, text };
             let there = |key: &&String| newest.get(key).is_some();
-            if let Some(key) = wish.only_with.as_ref().filter(|key| !there(key)) {
+            if let Some(key) = request.only_with.as_ref().filter(|key| !there(key)) {
                 return Err(refusal(format!("there is no {key}")));
             }
-            if let Some(key) = wish.only_without.as_ref().filter(there) {
+            if let Some(key) = request.only_without.as_ref().filter(there) {
                 return Err(refusal(format!("there is {key}")));
             }
-            Ok(wish.effects.clone())
+            Ok(request.effects.clone())
         });
         self.drain(number);
         Ok(())
@@ -505,7 +505,7 @@ impl World {
     /// Delivers the message with index `at`, possibly as a duplicate.
     pub(crate) fn arrive(&mut self, at: usize) {
         let message = &mut self.sent[at];
-        message.came = true;
+        message.delivered = true;
         let (from, to, parcel) = (message.from, message.to, message.parcel.clone());
         let parcel = Parcel::from_bytes(&parcel.to_bytes()).expect("a parcel opens");
         let now = self.now;
@@ -526,13 +526,13 @@ impl World {
                 }
                 if let Some(log) = received.contradicts {
                     let copy = super::words::node(to);
-                    self.say(format!("{copy} keeps its copy, though the log is at {log}"));
+                    self.add_trace(format!("{copy} keeps its copy, though the log is at {log}"));
                 }
                 if let Some(aside) = received.aside {
                     let copy = super::words::node(to);
                     let standing = aside.copy.position();
                     self.checker.forget(to);
-                    self.say(format!(
+                    self.add_trace(format!(
                         "{copy} sets its copy of {standing} aside: {:?}",
                         aside.why
                     ));
@@ -569,16 +569,16 @@ impl World {
     }
 
     /// Saves an image of the disk.
-    pub(crate) fn keep_disk(&mut self) {
-        self.kept = self.disk.clone();
+    pub(crate) fn save_disk(&mut self) {
+        self.saved_disk = self.disk.clone();
     }
 
     /// Restores the saved image of the disk.
-    pub(crate) fn put_back(&mut self) {
-        self.disk = self.kept.clone();
-        self.put_back += 1;
+    pub(crate) fn restore_disk(&mut self) {
+        self.disk = self.saved_disk.clone();
+        self.restores += 1;
         let database = self.disk.replay().database().clone();
-        self.checker.was_put_back(database);
+        self.checker.rolled_back(database);
     }
 
     /// Replays the log again for an owner that requested it.
@@ -606,7 +606,7 @@ impl World {
 
     fn carry_out(&mut self, number: NodeNumber, output: Output) {
         let text = super::words::output(&output, |caller| self.request(caller));
-        self.say(format!("{} {text}", super::words::node(number)));
+        self.add_trace(format!("{} {text}", super::words::node(number)));
         match output {
             Output::Append(record) => self.node(number).work.push_back(Work::Append(record)),
             Output::Checkpoint { upto, database } => {

@@ -25,7 +25,7 @@ pub struct Adversary {
 }
 
 /// Share of actions that are scripted scenes in a world with a specific shape, per thousand.
-const SCENES: u64 = 400;
+const SCENES_PER_MILLE: u64 = 400;
 
 /// Maximum number of foreign initiators.
 pub const STRANGERS: u32 = 2;
@@ -56,10 +56,10 @@ impl Adversary {
 
     /// Performs one random action.
     pub fn act(&mut self, world: &mut World, plan: &Plan) {
-        self.wake_the_dead(world, plan);
+        self.restart_dead_nodes(world, plan);
         self.spare(world, plan);
-        if plan.shape != Shape::Everything && self.rng.chance(SCENES) {
-            scenes::play(&mut self.rng, world, plan);
+        if plan.shape != Shape::Everything && self.rng.chance(SCENES_PER_MILLE) {
+            scenes::run_scene(&mut self.rng, world, plan);
             return;
         }
         let victim = self.victim(world);
@@ -143,7 +143,7 @@ impl Adversary {
     }
 
     /// Randomly restarts dead and stopped nodes, so that each eventually returns.
-    fn wake_the_dead(&mut self, world: &mut World, plan: &Plan) {
+    fn restart_dead_nodes(&mut self, world: &mut World, plan: &Plan) {
         let down: Vec<u8> = world
             .nodes()
             .iter()
@@ -155,12 +155,12 @@ impl Adversary {
             .collect();
         for number in down {
             if self.rng.chance(500) {
-                self.bear(world, number, plan);
+                self.start_node(world, number, plan);
             }
         }
     }
 
-    fn bear(&mut self, world: &mut World, number: u8, plan: &Plan) {
+    fn start_node(&mut self, world: &mut World, number: u8, plan: &Plan) {
         let rivals = plan.shape == Shape::Rivals;
         let single_try = self.rng.chance(if rivals { 400 } else { 200 });
         let no_preempt = self.rng.chance(60);
@@ -228,7 +228,7 @@ impl Adversary {
     fn restart(&mut self, world: &mut World, victim: u8, plan: &Plan) {
         count(world, FaultKind::Death, victim);
         world.kill(victim);
-        self.bear(world, victim, plan);
+        self.start_node(world, victim, plan);
     }
 
     fn path_trouble(&mut self, world: &mut World, victim: u8, plan: &Plan) {

@@ -35,7 +35,7 @@ impl Nexus {
 pub struct Disk {
     unit: Shared,
     behaviour: Behaviour,
-    ways: BTreeMap<Nexus, OverDevice<SharedDevice>>,
+    sessions: BTreeMap<Nexus, OverDevice<SharedDevice>>,
     lacks: Lacks,
     /// The accepted writes, by token.
     queued: BTreeMap<u64, Tag>,
@@ -72,7 +72,7 @@ pub enum Admission {
 /// as the unit can queue.
 const WRITE_TRIES: usize = 8;
 /// Never reached, because the unit responds immediately.
-const BOUND: Duration = Duration::from_secs(1);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Disk {
     /// Creates a disk. `seed` drives the random misbehaviour of `hostile`.
@@ -85,7 +85,7 @@ impl Disk {
         Self {
             unit: Shared::new(config),
             behaviour,
-            ways: BTreeMap::new(),
+            sessions: BTreeMap::new(),
             lacks,
             queued: BTreeMap::new(),
         }
@@ -98,9 +98,9 @@ impl Disk {
 
     /// Logs a nexus in, so that it receives future unit attentions.
     pub fn log_in(&mut self, nexus: Nexus) {
-        let way = OverDevice::new(self.unit.device(nexus.of_unit()));
-        if let std::collections::btree_map::Entry::Vacant(vacant) = self.ways.entry(nexus) {
-            vacant.insert(way);
+        let session = OverDevice::new(self.unit.device(nexus.of_unit()));
+        if let std::collections::btree_map::Entry::Vacant(vacant) = self.sessions.entry(nexus) {
+            vacant.insert(session);
             self.eat_attentions(nexus);
         }
     }
@@ -173,7 +173,7 @@ impl Disk {
 
     /// Executes `verb` for `nexus` immediately.
     pub fn perform(&mut self, nexus: Nexus, verb: &Verb) -> Exchange {
-        if let Some(answer) = self.lacking(verb) {
+        if let Some(answer) = self.reject_unsupported(verb) {
             return answer.into();
         }
         self.log_in(nexus);
@@ -188,8 +188,8 @@ impl Disk {
     }
 
     fn send(&mut self, nexus: Nexus, verb: &Verb) -> Exchange {
-        let way = self.ways.get_mut(&nexus).expect("it has logged in");
-        way.perform(verb, BOUND)
+        let session = self.sessions.get_mut(&nexus).expect("it has logged in");
+        session.perform(verb, COMMAND_TIMEOUT)
     }
 
     fn drain(&mut self, nexus: Nexus) {
@@ -197,7 +197,7 @@ impl Disk {
     }
 
     /// Returns the rejection for a verb that needs a missing feature.
-    fn lacking(&self, verb: &Verb) -> Option<Answer> {
+    fn reject_unsupported(&self, verb: &Verb) -> Option<Answer> {
         let lacking = match verb {
             Verb::Reset { .. } => self.lacks.reset,
             Verb::ClearTaskSet => self.lacks.clear_task_set,
@@ -265,7 +265,7 @@ impl Disk {
                         met_attentions: attempt > 0,
                     };
                 }
-                Accepted::Ended(outcome) if met_attention(outcome.sense) => {}
+                Accepted::Ended(outcome) if is_unit_attention(outcome.sense) => {}
                 Accepted::Ended(_) => return Admission::Refused,
             }
         }
@@ -289,7 +289,7 @@ impl Disk {
     }
 }
 
-fn met_attention(sense: Option<Sense>) -> bool {
+fn is_unit_attention(sense: Option<Sense>) -> bool {
     let attention: Option<Attention> = sense.and_then(|sense| sense.attention());
     attention.is_some()
 }

@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Number of recent records in a checkpoint, far more than are written in two terms.
-const NAMED: usize = 256;
+const CHECKPOINT_RECORDS: usize = 256;
 
 /// Returns a layout that is quick to read: a ring of four segments that wraps within a few terms.
 fn format() -> Format {
@@ -45,11 +45,11 @@ fn format() -> Format {
 
 /// A fault to inject into an upcoming write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Spoil {
+pub(crate) enum WriteFault {
     /// The write times out in the host, but stays in flight.
-    Kept,
+    HeldInHost,
     /// The write takes effect, but its response is lost.
-    AnswerLost,
+    ResponseLost,
 }
 
 /// The medium, and whether it currently admits writes.
@@ -57,7 +57,7 @@ pub(crate) enum Spoil {
 struct Region {
     image: Vec<u8>,
     admits: bool,
-    spoil: Option<(u64, Spoil)>,
+    fault: Option<(u64, WriteFault)>,
     kept: Vec<(u64, Vec<u8>)>,
 }
 
@@ -93,20 +93,20 @@ impl Storage for Port {
         if !region.admits {
             return Err(io::Error::other("reservation conflict"));
         }
-        let spoil = match &mut region.spoil {
-            Some((0, spoil)) => Some(*spoil),
+        let fault = match &mut region.fault {
+            Some((0, fault)) => Some(*fault),
             Some((left, _)) => {
                 *left -= 1;
                 None
             }
             None => None,
         };
-        if spoil == Some(Spoil::Kept) {
+        if fault == Some(WriteFault::HeldInHost) {
             region.kept.push((offset, bytes.to_vec()));
         } else {
             region.image[range].copy_from_slice(bytes);
         }
-        if spoil.is_some() {
+        if fault.is_some() {
             // The nexus has failed, so later writes fail too.
             region.admits = false;
             return Err(io::Error::from(io::ErrorKind::TimedOut));
@@ -142,17 +142,17 @@ impl Proof for Proved {
 }
 
 /// An owner's open log handle.
-struct Open {
+struct OpenLog {
     log: Log<Port>,
     proof: Arc<Proved>,
     /// The last records, for the next checkpoint.
-    named: Vec<u64>,
+    recent: Vec<u64>,
 }
 
 /// The log of a world.
-pub(crate) struct Quorum {
+pub(crate) struct QuorumLog {
     port: Port,
-    open: BTreeMap<u8, Open>,
+    open: BTreeMap<u8, OpenLog>,
     /// The acknowledged records, which every later owner must find.
     acknowledged: Vec<u64>,
     /// Whether an earlier owner has written through an open disk, which disables the checks.
@@ -161,9 +161,9 @@ pub(crate) struct Quorum {
 
 /// The result of a log operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Done {
+pub(crate) struct LogOutcome {
     /// Whether the operation succeeded.
-    pub(crate) well: bool,
+    pub(crate) succeeded: bool,
     /// The writes that timed out in the host.
     pub(crate) kept: Vec<(u64, Vec<u8>)>,
 }
@@ -189,7 +189,7 @@ fn token(bytes: &[u8]) -> u64 {
         .map_or(0, u64::from_le_bytes)
 }
 
-impl Quorum {
+impl QuorumLog {
     /// Creates an empty log.
     pub(crate) fn new() -> Self {
         let format = format();
@@ -197,7 +197,7 @@ impl Quorum {
         let port = Port(Arc::new(Mutex::new(Region {
             image: vec![0; len],
             admits: true,
-            spoil: None,
+            fault: None,
             kept: Vec::new(),
         })));
         let cluster = Cluster {
@@ -214,24 +214,24 @@ impl Quorum {
     }
 
     /// Notes that an earlier owner has written. Returns true the first time.
-    pub(crate) const fn is_exposed(&mut self) -> bool {
+    pub(crate) const fn mark_exposed(&mut self) -> bool {
         !std::mem::replace(&mut self.exposed, true)
     }
 
     /// Sets the admission and the fault for the next operation's writes.
-    pub(crate) fn prepare(&self, admits: bool, spoil: Option<(u64, Spoil)>) {
+    pub(crate) fn prepare(&self, admits: bool, fault: Option<(u64, WriteFault)>) {
         let mut region = self.port.lock();
         region.admits = admits;
-        region.spoil = spoil;
+        region.fault = fault;
         region.kept.clear();
     }
 
-    fn done(&self, well: bool) -> Done {
+    fn done(&self, succeeded: bool) -> LogOutcome {
         let mut region = self.port.lock();
         region.admits = false;
-        region.spoil = None;
-        Done {
-            well,
+        region.fault = None;
+        LogOutcome {
+            succeeded,
             kept: std::mem::take(&mut region.kept),
         }
     }
@@ -257,7 +257,7 @@ impl Quorum {
         node: u8,
         key: Option<Key>,
         rng: &mut Rng,
-    ) -> Result<Done, String> {
+    ) -> Result<LogOutcome, String> {
         self.open.remove(&node);
         let mut found = Replayed::default();
         let recovered = match qlog::open(self.port.clone(), &mut found) {
@@ -287,21 +287,21 @@ impl Quorum {
         let Ok(log) = recovered.claim(claim) else {
             return Ok(self.done(false));
         };
-        let mut open = Open {
+        let mut open = OpenLog {
             log,
             proof,
-            named: found.0,
+            recent: found.0,
         };
-        let mut well = true;
+        let mut succeeded = true;
         if rng.chance(300) {
-            well = open.checkpoint();
+            succeeded = open.checkpoint();
         }
         self.open.insert(node, open);
-        Ok(self.done(well))
+        Ok(self.done(succeeded))
     }
 
     /// Appends a record. `proved` is whether the owner's proof is still valid.
-    pub(crate) fn append(&mut self, node: u8, record: u64, proved: bool) -> Done {
+    pub(crate) fn append(&mut self, node: u8, record: u64, proved: bool) -> LogOutcome {
         let Some(open) = self.open.get_mut(&node) else {
             return self.done(false);
         };
@@ -311,23 +311,23 @@ impl Quorum {
         if matches!(answer, Err(WriteError::Full { .. })) && open.checkpoint() {
             answer = open.log.append_durable(&bytes);
         }
-        let well = answer.is_ok();
-        if well {
-            open.named.push(record);
+        let succeeded = answer.is_ok();
+        if succeeded {
+            open.recent.push(record);
         }
-        self.done(well)
+        self.done(succeeded)
     }
 
     /// Marks a record as acknowledged, so that every later owner must find it.
     pub(crate) fn acknowledge(&mut self, record: u64) {
         self.acknowledged.push(record);
-        if self.acknowledged.len() > NAMED / 2 {
+        if self.acknowledged.len() > CHECKPOINT_RECORDS / 2 {
             self.acknowledged.remove(0);
         }
     }
 
     /// Writes the parked mark and closes the owner's handle.
-    pub(crate) fn park(&mut self, node: u8) -> Done {
+    pub(crate) fn park(&mut self, node: u8) -> LogOutcome {
         let parked = self
             .open
             .get(&node)
@@ -359,13 +359,13 @@ impl Quorum {
     }
 }
 
-impl Open {
+impl OpenLog {
     /// Replaces all records in the ring with a checkpoint of the most recent ones.
     fn checkpoint(&mut self) -> bool {
-        let from = self.named.len().saturating_sub(NAMED);
-        self.named.drain(..from);
+        let from = self.recent.len().saturating_sub(CHECKPOINT_RECORDS);
+        self.recent.drain(..from);
         let bytes: Vec<u8> = self
-            .named
+            .recent
             .iter()
             .flat_map(|token| token.to_le_bytes())
             .collect();

@@ -34,14 +34,14 @@ pub(crate) struct Unsent {
     pub(crate) id: CommandId,
     pub(crate) path: PathId,
     pub(crate) verb: Verb,
-    pub(crate) bound: Duration,
+    pub(crate) timeout: Duration,
     /// The world time at which the command was issued.
     pub(crate) decided_at: Instant,
 }
 
 /// A command that is awaiting its response.
 #[derive(Clone, Debug)]
-pub(crate) struct Out {
+pub(crate) struct PendingCommand {
     pub(crate) id: CommandId,
     pub(crate) verb: Verb,
     /// The local time at which the command times out, counted from when it was issued.
@@ -58,11 +58,11 @@ pub struct Node {
     pub host: Host<Arbitration>,
     pub(crate) unsent: Vec<Unsent>,
     /// The local time at which the stopped clock resumed. Older proofs are void.
-    pub(crate) stood_until: Option<Instant>,
+    pub(crate) clock_resumed_at: Option<Instant>,
     /// The world time at which the clock last stopped.
-    pub(crate) stands_since: Instant,
+    pub(crate) clock_stopped_at: Instant,
     /// Whether the clock has stopped during the current term.
-    pub(crate) stood: bool,
+    pub(crate) clock_stopped_in_term: bool,
     /// The nexus of each path.
     pub nexuses: Vec<Nexus>,
     pub(crate) path_up: Vec<bool>,
@@ -73,7 +73,7 @@ pub struct Node {
     /// The local time at which the ownership proof expires.
     pub proved_until: Instant,
     /// The expiry that the machine has just output, before the driver applies it.
-    pub(crate) told_until: Instant,
+    pub(crate) reported_until: Instant,
     /// The node's own view of its ownership.
     pub belief: Belief,
     /// The key of the node's term.
@@ -98,7 +98,7 @@ pub struct Node {
     /// The world time of the next data write.
     pub(crate) next_write: Instant,
     /// The outstanding commands, for the checkers.
-    pub(crate) out: Vec<Out>,
+    pub(crate) outstanding: Vec<PendingCommand>,
     /// The commands and responses that this process has observed.
     pub(crate) seen: Seen,
     /// The node's last win.
@@ -158,15 +158,15 @@ impl Node {
             config,
             host: Host::new(clock),
             unsent: Vec::new(),
-            stood_until: None,
-            stands_since: Instant::ZERO,
-            stood: false,
+            clock_resumed_at: None,
+            clock_stopped_at: Instant::ZERO,
+            clock_stopped_in_term: false,
             nexuses: Vec::new(),
             path_up: vec![true; paths],
             path_good: vec![false; paths],
             registered_as: None,
             proved_until: Instant::ZERO,
-            told_until: Instant::ZERO,
+            reported_until: Instant::ZERO,
             belief: Belief::Nothing,
             key: None,
             term: 0,
@@ -179,7 +179,7 @@ impl Node {
             eats_attentions: false,
             faults: Vec::new(),
             next_write: Instant::ZERO,
-            out: Vec::new(),
+            outstanding: Vec::new(),
             seen: Seen::default(),
             win: Win::default(),
             fed_at: Instant::ZERO,
@@ -206,7 +206,7 @@ impl Node {
         self.writes_out = 0;
         self.hungry = false;
         self.path_good.fill(false);
-        self.out.clear();
+        self.outstanding.clear();
         self.seen = Seen::default();
         self.win = Win::default();
         self.release_asked_at = None;
@@ -242,6 +242,6 @@ impl Node {
     /// Returns whether the last proof was sent after the clock resumed.
     pub(crate) fn proof_is_fresh(&self) -> bool {
         let sent_at = self.proved_until - self.config.times.self_stop;
-        self.clock.runs() && self.stood_until.is_none_or(|at| sent_at >= at)
+        self.clock.runs() && self.clock_resumed_at.is_none_or(|at| sent_at >= at)
     }
 }

@@ -143,7 +143,7 @@ impl Plan {
             has_log,
             keeps_log,
             no_abort: lacks.abort || (!lacks.reset && rng.chance(300)),
-            chances: shaped(shape, chances(&mut rng, storm)),
+            chances: adjust_for_shape(shape, chances(&mut rng, storm)),
             late_timers: rng.below(10) * storm / 1000,
             act_every: times
                 .challenge_wait
@@ -226,7 +226,7 @@ fn shape(seed: u64, mode: Mode, forgets: bool) -> Shape {
 
 /// Adjusts the fault rates to the shape. An owner leaves only after its writes complete, so delayed
 /// writes must be rare if it is to leave within the few milliseconds of a power loss.
-fn shaped(shape: Shape, chances: Chances) -> Chances {
+fn adjust_for_shape(shape: Shape, chances: Chances) -> Chances {
     match shape {
         Shape::PowerCycles => Chances {
             hold_write: chances.hold_write / 8,

@@ -19,7 +19,7 @@ use scsi::logical_unit::Behaviour;
 use std::time::Duration;
 
 /// How many lines before a violation a report shows.
-const LINES: usize = 400;
+const CONTEXT_LINES: usize = 400;
 
 /// The result of one run.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub fn run(plan: &Plan, tells: Tells, trials: &mut Option<Trials>) -> Outcome {
         let pause = adversary.pause(world, plan);
         world.run(pause);
         adversary.act(world, plan);
-        world.forget_old_lines(LINES);
+        world.forget_old_lines(CONTEXT_LINES);
     });
     if !world.is_broken() {
         heal(&mut world, plan);
@@ -100,11 +100,11 @@ fn heal(world: &mut World, plan: &Plan) {
     world.healed = true;
     let numbers: Vec<u8> = world.nodes().iter().map(|node| node.number).collect();
     // A node with `no_preempt` would never take over from a dead owner.
-    let timid = |node: &&Node| node.config.policy.no_preempt;
-    let timid: Vec<u8> = world
+    let non_preempting = |node: &&Node| node.config.policy.no_preempt;
+    let non_preempting: Vec<u8> = world
         .nodes()
         .iter()
-        .filter(timid)
+        .filter(non_preempting)
         .map(|node| node.number)
         .collect();
     for number in &numbers {
@@ -131,7 +131,7 @@ fn heal(world: &mut World, plan: &Plan) {
         let stage = world
             .node(number)
             .and_then(|node| node.machine.as_ref().map(Arbitration::stage));
-        let over = stage.is_none_or(Stage::is_final) || timid.contains(&number);
+        let over = stage.is_none_or(Stage::is_final) || non_preempting.contains(&number);
         if over || world.is_cut_off(number) {
             if let Some(node) = world.node(number) {
                 node.config.policy = plan.config(number).policy;

@@ -12,10 +12,12 @@ use crate::rng::Rng;
 use std::time::Duration;
 
 /// Runs one scene for the world's shape.
-pub(crate) fn play(rng: &mut Rng, world: &mut World, plan: &Plan) {
+pub(crate) fn run_scene(rng: &mut Rng, world: &mut World, plan: &Plan) {
     match plan.shape {
         Shape::Everything => {}
-        Shape::PowerCycles if plan.has_log && rng.chance(250) => epoch_of_another(rng, world, plan),
+        Shape::PowerCycles if plan.has_log && rng.chance(250) => {
+            retake_after_newer_epoch(rng, world, plan);
+        }
         Shape::PowerCycles => power_cycle(rng, world),
         Shape::Rivals => rivals(rng, world, plan),
     }
@@ -52,7 +54,7 @@ fn power_cycle(rng: &mut Rng, world: &mut World) {
 /// Suspends the owner and its clock until another node owns the disk, then cuts the power. The old
 /// owner resumes, retakes the disk, reads the other node's epoch, and releases the disk. Meanwhile
 /// its earlier write of a parked mark completes.
-fn epoch_of_another(rng: &mut Rng, world: &mut World, plan: &Plan) {
+fn retake_after_newer_epoch(rng: &mut Rng, world: &mut World, plan: &Plan) {
     let owner = world.believers().find(|node| node.belief == Belief::Owner);
     let owner = owner.map(|node| node.number);
     let Some(owner) = owner.filter(|_| world.spared.is_none()) else {
@@ -69,7 +71,7 @@ fn epoch_of_another(rng: &mut Rng, world: &mut World, plan: &Plan) {
     world.ask_to_park(owner);
     world.befell(FaultKind::PauseStanding, owner);
     world.stand_still_for(owner, span);
-    world.later(span.saturating_sub(before), owner, Ambush::PowerLoss);
+    world.schedule_ambush(span.saturating_sub(before), owner, Ambush::PowerLoss);
 }
 
 /// Invalidates a SCSI-2 win while it is in progress.
@@ -93,7 +95,7 @@ fn rivals(rng: &mut Rng, world: &mut World, plan: &Plan) {
         // may still hold the disk.
         0 => {
             let verb = *pick(rng, &["REPORT", "TEST"]);
-            lose(world, one, "RELEASE", Fault::LoseRequest);
+            queue_fault(world, one, "RELEASE", Fault::LoseRequest);
             world.ambush(one, &[("CLEAR", too_long), (verb, Ambush::Release)]);
         }
         // The win expires unnoticed, and the RELEASE outlasts the node's rest period.
@@ -115,14 +117,14 @@ fn rivals(rng: &mut Rng, world: &mut World, plan: &Plan) {
             }
             let pause = Ambush::Pause(times.self_stop.mul_f64(rng.below(1000) as f64 / 1000.0));
             let end = rng.chance(500).then_some(("RESERVE", Ambush::Release));
-            let occasions = [("RESERVE", Ambush::Reset), ("CLEAR", pause)];
-            let occasions: Vec<_> = occasions.into_iter().chain(end).collect();
-            world.ambush(one, &occasions);
+            let triggers = [("RESERVE", Ambush::Reset), ("CLEAR", pause)];
+            let triggers: Vec<_> = triggers.into_iter().chain(end).collect();
+            world.ambush(one, &triggers);
         }
     }
 }
 
-fn lose(world: &mut World, number: u8, verb: &str, fault: Fault) {
+fn queue_fault(world: &mut World, number: u8, verb: &str, fault: Fault) {
     if let Some(node) = world.node(number) {
         node.faults.push((verb.into(), fault));
     }

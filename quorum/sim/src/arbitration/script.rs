@@ -80,7 +80,7 @@ impl Together {
     /// # Errors
     /// Fails if the command is invalid or a checker finds a violation.
     pub fn run(&mut self, command: &Command) -> Result<String, String> {
-        self.obey(command)?;
+        self.execute(command)?;
         let mut text = std::mem::take(&mut self.world.timeline).join("\n");
         if command.name == "disk" {
             let state = self.world.disk.state();
@@ -91,7 +91,7 @@ impl Together {
             );
         }
         if command.name == "before" {
-            text = self.known_before(command)?;
+            text = self.describe_succession(command)?;
         }
         match self.world.checkers.violations.first() {
             Some(violation) => Err(format!("{text}\nVIOLATED {violation}")),
@@ -99,7 +99,7 @@ impl Together {
         }
     }
 
-    fn known_before(&mut self, command: &Command) -> Result<String, String> {
+    fn describe_succession(&mut self, command: &Command) -> Result<String, String> {
         let mut arguments = command.consume_args();
         let number = arguments.next_pos().and_then(|word| word.parse().ok());
         let node = number.and_then(|number| self.world.node(number));
@@ -111,7 +111,7 @@ impl Together {
         Ok(format!("no clean round of others after {until}{how}"))
     }
 
-    fn obey(&mut self, command: &Command) -> Result<(), String> {
+    fn execute(&mut self, command: &Command) -> Result<(), String> {
         let mut arguments = command.consume_args();
         if command.name == "node" {
             return self.add(command);
@@ -140,12 +140,12 @@ impl Together {
                 };
                 world.reserve_stranger(self.strangers, &reserve);
             }
-            _ => return self.obey_for_a_node(command),
+            _ => return self.execute_on_node(command),
         }
         Ok(())
     }
 
-    fn obey_for_a_node(&mut self, command: &Command) -> Result<(), String> {
+    fn execute_on_node(&mut self, command: &Command) -> Result<(), String> {
         let world = &mut self.world;
         let mut arguments = command.consume_args();
         let number = |word: Option<&str>| -> Result<u8, String> {

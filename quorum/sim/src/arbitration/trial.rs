@@ -12,9 +12,9 @@ use scsi::reservation::Answer;
 /// Number of distinct input kinds.
 const KINDS: usize = 22;
 /// Number of initial inputs per kind and stage that are always tried.
-const FIRST: u64 = 64;
+const INITIAL_SAMPLES: u64 = 64;
 /// After the initial inputs, one input in this many is tried.
-const LATER: u64 = 1024;
+const SAMPLE_INTERVAL: u64 = 1024;
 
 /// Input counts by stage and kind.
 #[derive(Clone, Debug)]
@@ -32,10 +32,10 @@ impl Default for Trials {
 
 impl Trials {
     /// Counts an input, and returns `Some` if it is part of the sample.
-    pub(crate) fn wants(&mut self, stage: Stage, input: &Input) -> Option<()> {
+    pub(crate) fn sample(&mut self, stage: Stage, input: &Input) -> Option<()> {
         let seen = &mut self.seen[stage as usize * KINDS + kind(input)];
         *seen += 1;
-        (*seen <= FIRST || seen.is_multiple_of(LATER)).then_some(())
+        (*seen <= INITIAL_SAMPLES || seen.is_multiple_of(SAMPLE_INTERVAL)).then_some(())
     }
 
     /// Replays the input with each guard disabled in turn.

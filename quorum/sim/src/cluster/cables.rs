@@ -12,7 +12,7 @@ impl World {
         self.network.cut_between(&[number], &others);
         self.unplugged.insert(number);
         self.relink_all_soon();
-        self.tell_of_cables(number);
+        self.report_link_state(number);
     }
 
     /// Restores a host's links. Other unplugged hosts stay unplugged.
@@ -27,18 +27,18 @@ impl World {
             }
         }
         self.relink_all_soon();
-        self.tell_of_cables(number);
+        self.report_link_state(number);
     }
 
     /// Marks every host as plugged in.
     pub(super) fn plug_all_in(&mut self) {
         for number in std::mem::take(&mut self.unplugged) {
-            self.tell_of_cables(number);
+            self.report_link_state(number);
         }
     }
 
     /// Reports the kernel's link state to a host's service.
-    pub(super) fn tell_of_cables(&mut self, number: u8) {
+    pub(super) fn report_link_state(&mut self, number: u8) {
         let works = !self.unplugged.contains(&number);
         self.with(number, |node, now| node.reached(now, works));
     }

@@ -39,7 +39,7 @@ impl World {
 
     /// Calls `act` on a slot's `Contention` and executes the resulting steps.
     fn contend(&mut self, number: u8, slot: Slot, act: impl FnOnce(&mut Contention, Instant)) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let Some(one) = self.slot(number, slot) else {
             return;
         };
@@ -89,7 +89,7 @@ impl World {
     }
 
     fn start_arbiter(&mut self, number: u8, slot: Slot, in_line: bool, asks_first: bool) {
-        let (now, marks) = (self.shows(number), self.key_marks(number));
+        let (now, marks) = (self.local_time(number), self.key_marks(number));
         let (times, mode) = (self.times.arbitration, self.mode);
         let slots = &mut self.host(number).slots;
         // A host has one nexus per disk, and an arbiter that is releasing the disk still uses it.
@@ -130,7 +130,9 @@ impl World {
 
     fn key_marks(&self, number: u8) -> KeyMarks {
         let node = self.hosts[&number].node.as_ref();
-        node.map_or_else(KeyMarks::default, |node| node.key_marks(self.shows(number)))
+        node.map_or_else(KeyMarks::default, |node| {
+            node.key_marks(self.local_time(number))
+        })
     }
 
     fn slots_of(&self, number: u8) -> Vec<Slot> {
@@ -138,9 +140,9 @@ impl World {
     }
 
     /// Feeds a node's arbiters and fires their due timers.
-    pub(super) fn tend_arbiters(&mut self, number: u8) {
-        let now = self.shows(number);
-        let often = self.times.arbitration.self_stop / 4;
+    pub(super) fn poll_arbiters(&mut self, number: u8) {
+        let now = self.local_time(number);
+        let feed_interval = self.times.arbitration.self_stop / 4;
         for slot in self.slots_of(number) {
             let Some(one) = self.slot(number, slot) else {
                 continue;
@@ -150,7 +152,7 @@ impl World {
                 continue;
             };
             let due = machine.next_deadline().is_some_and(|due| due <= now);
-            if now.saturating_since(one.fed_at) >= often {
+            if now.saturating_since(one.fed_at) >= feed_interval {
                 one.fed_at = now;
                 self.arbiter(number, slot, Input::Fed);
             }
@@ -172,18 +174,18 @@ impl World {
     }
 
     fn drive(&mut self, number: u8, slot: Slot, act: impl FnOnce(&mut Arbitration, Instant)) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let Some(machine) = self.slot(number, slot).and_then(|one| one.machine.as_mut()) else {
             return;
         };
         act(machine, now);
         let outputs: Vec<Output> = std::iter::from_fn(|| machine.poll_output()).collect();
         for output in outputs {
-            self.arbiter_wants(number, slot, output);
+            self.handle_arbiter_output(number, slot, output);
         }
     }
 
-    fn arbiter_wants(&mut self, number: u8, slot: Slot, output: Output) {
+    fn handle_arbiter_output(&mut self, number: u8, slot: Slot, output: Output) {
         let (trip, stop) = (self.disk_trip(), self.times.arbitration.self_stop);
         let Some(one) = self.slot(number, slot) else {
             return;
@@ -199,20 +201,20 @@ impl World {
                 id, verb, bound, ..
             } => self.send(number, slot, id, verb, bound),
             Output::ReadMark { id } => {
-                if !self.is_silent(disk, number) {
+                if !self.is_unresponsive(disk, number) {
                     let mark = self.disks[disk].log.mark();
-                    self.later(trip, reply(Input::Mark { id, mark }));
+                    self.schedule(trip, reply(Input::Mark { id, mark }));
                 } else {
-                    self.later(trip * 8, reply(Input::Mark { id, mark: None }));
+                    self.schedule(trip * 8, reply(Input::Mark { id, mark: None }));
                 }
             }
             Output::ReadEpoch { id } => {
                 let still_ours = key.is_some() && self.disks[disk].log.claimed_by() == key;
-                self.later(trip, reply(Input::Epoch { id, still_ours }));
+                self.schedule(trip, reply(Input::Epoch { id, still_ours }));
             }
             Output::NeedSerials => {
                 let serials = self.host(number).slots.serials();
-                self.later(Duration::from_millis(1), reply(Input::Serials { serials }));
+                self.schedule(Duration::from_millis(1), reply(Input::Serials { serials }));
             }
             Output::ProvedUntil(until) => {
                 one.proved_until = until;
@@ -220,13 +222,13 @@ impl World {
                     self.report(number, slot, Duration::ZERO, News::Proved(until - stop));
                 }
             }
-            Output::Event(event) => self.hear_arbiter(number, slot, event),
+            Output::Event(event) => self.handle_arbiter_event(number, slot, event),
         }
     }
 
     fn send(&mut self, number: u8, slot: Slot, id: CommandId, verb: Verb, bound: Duration) {
         let trip = self.disk_trip();
-        let sent_at = self.shows(number);
+        let sent_at = self.local_time(number);
         let Some(one) = self.slot(number, slot) else {
             return;
         };
@@ -239,22 +241,25 @@ impl World {
             sent_at,
             late: false,
         };
-        let lost = self.is_silent(sent.disk, number);
-        let spoilt = self.spoils.take_if(|spoilt| *spoilt == number).is_some();
+        let lost = self.is_unresponsive(sent.disk, number);
+        let spoilt = self
+            .loses_next_reply
+            .take_if(|spoilt| *spoilt == number)
+            .is_some();
         let reply_is_lost = !lost && (spoilt || self.rng.chance(self.chances.reply_lost));
         sent.late = reply_is_lost;
         if lost || reply_is_lost {
             let timed_out = Answer::OutcomeUnknown(Uncertainty::TimedOut);
             let answer = sent.answer(timed_out.into());
-            self.later(bound, answer);
+            self.schedule(bound, answer);
         }
         if reply_is_lost {
             self.count("fault: command without an end");
             // The command may take effect at any time, even long after its timeout.
             let late = self.rng.below(1500);
-            self.later(Duration::from_millis(late), Step::Effect(sent));
+            self.schedule(Duration::from_millis(late), Step::Effect(sent));
         } else if !lost {
-            self.later(trip / 2, Step::Effect(sent));
+            self.schedule(trip / 2, Step::Effect(sent));
         }
     }
 
@@ -264,7 +269,7 @@ impl World {
         let exchange = unit.perform(nexus(sent.number), &sent.verb);
         if !sent.late {
             let trip = self.disk_trip();
-            self.later(trip / 2, sent.answer(exchange));
+            self.schedule(trip / 2, sent.answer(exchange));
         }
     }
 
@@ -276,13 +281,13 @@ impl World {
         }
     }
 
-    fn hear_arbiter(&mut self, number: u8, slot: Slot, event: Event) {
+    fn handle_arbiter_event(&mut self, number: u8, slot: Slot, event: Event) {
         match &event {
             // The real service is not woken for these events either.
             Event::Defended { .. } => return,
-            Event::Held { key, .. } => self.holds(number, slot, *key),
-            Event::Retaken { key } => self.holds(number, slot, Some(*key)),
-            Event::Stopped(why) => self.has_stopped(number, slot, why),
+            Event::Held { key, .. } => self.on_disk_held(number, slot, *key),
+            Event::Retaken { key } => self.on_disk_held(number, slot, Some(*key)),
+            Event::Stopped(why) => self.on_arbiter_stopped(number, slot, why),
             _ => {}
         }
         self.contend(number, slot, |contention, now| {
@@ -294,7 +299,7 @@ impl World {
         self.report(number, slot, Duration::ZERO, News::Event(event));
     }
 
-    fn has_stopped(&mut self, number: u8, slot: Slot, why: &Stopped) {
+    fn on_arbiter_stopped(&mut self, number: u8, slot: Slot, why: &Stopped) {
         if let Some(one) = self.slot(number, slot) {
             (one.machine, one.held) = (None, false);
         }
@@ -307,10 +312,10 @@ impl World {
             Stopped::Released { .. } => "term: released",
             Stopped::Withdrawn => "term: withdrawn",
         });
-        self.tell(number, || format!("its arbiter stops: {why:?}"));
+        self.trace(number, || format!("its arbiter stops: {why:?}"));
     }
 
-    fn holds(&mut self, number: u8, slot: Slot, key: Option<Key>) {
+    fn on_disk_held(&mut self, number: u8, slot: Slot, key: Option<Key>) {
         self.count("held");
         let Some(one) = self.slot(number, slot) else {
             return;
@@ -318,11 +323,11 @@ impl World {
         (one.held, one.key) = (true, key);
         let disk = one.disk;
         let wwid = self.disks[disk].wwid.clone();
-        self.tell(number, || format!("holds the disk {wwid}"));
+        self.trace(number, || format!("holds the disk {wwid}"));
         let now = self.now;
         let host = self.host(number);
         if host.custody.single().is_none_or(|single| single == slot) {
-            host.silence.own(now);
+            host.silence.on_disk_taken(now);
         }
     }
 

@@ -51,7 +51,7 @@ impl QuorumDisk {
 
     /// Returns the log's last position, unless a later epoch has claimed the disk.
     pub(super) fn unclaimed_end(&self) -> Option<Position> {
-        let log = self.log.look()?;
+        let log = self.log.read_state()?;
         let last = log.database.position();
         (log.claimed <= last.epoch).then_some(last)
     }
@@ -59,14 +59,14 @@ impl QuorumDisk {
 
 impl World {
     /// Returns whether the disk is unresponsive to the host.
-    pub(super) fn is_silent(&self, disk: usize, number: u8) -> bool {
+    pub(super) fn is_unresponsive(&self, disk: usize, number: u8) -> bool {
         self.silent.contains(&number)
             || self.disks[disk].silent.contains(&number)
             || self.is_out_of_reach(disk, number)
     }
 
     /// Makes every disk respond to every host.
-    pub(super) fn all_disks_answer(&mut self) {
+    pub(super) fn end_disk_outages(&mut self) {
         self.silent.clear();
         for disk in &mut self.disks {
             disk.silent.clear();
@@ -102,7 +102,7 @@ impl World {
     /// host's replica shows that it is already in use. Returns false if there is no owner to make
     /// the move, or if the disk is reserved.
     pub(super) fn prepare_disk(&mut self, number: u8, place: &DiskPlace) -> bool {
-        self.goes_places = true;
+        self.changes_disks = true;
         let host = &self.hosts[&number];
         if !matches!(host.standing, Standing::Member | Standing::Owner) {
             return false;

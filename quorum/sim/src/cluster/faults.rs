@@ -27,7 +27,7 @@
 
 use super::World;
 use super::checkers::Excuse;
-use super::first::{GROUPS, admission, node_name};
+use super::initial_log::{GROUPS, admission, node_name};
 use super::step::Step;
 use super::transitions::Standing;
 use crate::rng::Rng;
@@ -39,49 +39,49 @@ use quorum_core::views::DiskPlace;
 use std::time::Duration;
 
 impl World {
-    pub(super) fn all(&self) -> Vec<u8> {
+    pub(super) fn host_numbers(&self) -> Vec<u8> {
         self.hosts.keys().copied().collect()
     }
 
     /// Injects one random fault, repair or request.
-    pub(super) fn strike(&mut self, rng: &mut Rng) {
-        let all = self.all();
+    pub(super) fn inject_random_event(&mut self, rng: &mut Rng) {
+        let all = self.host_numbers();
         let mut pick = || all[usize::try_from(rng.below(all.len() as u64)).unwrap_or(0)];
         let (one, other) = (pick(), pick());
         let up = self.hosts[&one].node.is_some();
         let lease = u64::try_from(self.times.lease.as_millis()).unwrap_or(0);
         let until = |rng: &mut Rng, most: u64| Duration::from_millis(rng.below(most.max(1)));
         match rng.below(40) {
-            0 if up => self.befalls("fault: service ends", |world| world.end(one)),
-            1 | 2 if up => self.befalls("fault: host dies", |world| world.kill(one)),
+            0 if up => self.inject_fault("fault: service ends", |world| world.stop_service(one)),
+            1 | 2 if up => self.inject_fault("fault: host dies", |world| world.kill(one)),
             3..=8 if !up => self.restart(rng, one),
             9 => {
                 let span = until(rng, 2 * lease);
-                self.befalls("fault: stall", |world| world.stall(one, span));
+                self.inject_fault("fault: stall", |world| world.stall(one, span));
             }
-            10 if one != other => self.befalls("fault: one way cut", |world| {
+            10 if one != other => self.inject_fault("fault: one way cut", |world| {
                 world.network.cut(one, other);
                 world.relink_soon(one, other);
             }),
-            11 if one != other => self.befalls("fault: link cut", |world| {
+            11 if one != other => self.inject_fault("fault: link cut", |world| {
                 world.network.cut_between(&[one], &[other]);
                 world.relink_soon(one, other);
             }),
             12 => {
                 let (these, those): (Vec<u8>, Vec<u8>) = all.iter().partition(|_| rng.chance(500));
-                self.befalls("fault: network split", |world| {
+                self.inject_fault("fault: network split", |world| {
                     world.network.cut_between(&these, &those);
                     world.relink_all_soon();
                 });
             }
-            13..=15 => self.mend_network(),
+            13..=15 => self.repair_network(),
             16 => {
                 let those = if rng.chance(500) { all } else { vec![one] };
-                self.befalls("fault: silent disk", |world| world.silent.extend(those));
+                self.inject_fault("fault: silent disk", |world| world.silent.extend(those));
             }
-            17..=19 => self.all_disks_answer(),
-            20 => self.befalls("fault: reset of the disk", |world| world.reset_disk()),
-            21 => self.befalls("fault: power loss of the disk", |world| {
+            17..=19 => self.end_disk_outages(),
+            20 => self.inject_fault("fault: reset of the disk", |world| world.reset_disk()),
+            21 => self.inject_fault("fault: power loss of the disk", |world| {
                 world.cut_disk_power();
             }),
             22 if rng.chance(300) && !self.keeps_writes => {
@@ -91,29 +91,29 @@ impl World {
                 let which = usize::try_from(rng.below(4)).unwrap_or(0);
                 let news = self.host(one).monitors.fail(which);
                 if news.is_some() {
-                    self.befalls("fault: resource fails", |world| {
-                        world.monitors_say(one, news);
+                    self.inject_fault("fault: resource fails", |world| {
+                        world.send_monitor_updates(one, news);
                     });
                 }
             }
             24..=31 => self.operate(rng, one, other),
-            _ => self.ask(one),
+            _ => self.request_write(one),
         }
     }
 
     /// Unplugs a host's cables, or plugs them back in.
-    pub(super) fn pull_cables(&mut self, number: u8) {
+    pub(super) fn toggle_cables(&mut self, number: u8) {
         if self.unplugged.contains(&number) {
             self.plug_in(number);
         } else {
-            self.befalls("fault: cables out", |world| world.unplug(number));
+            self.inject_fault("fault: cables out", |world| world.unplug(number));
         }
     }
 
     /// Occasionally requests another quorum disk, reverts to the current one, or makes a single
     /// disk unresponsive.
-    pub(super) fn wander(&mut self, rng: &mut Rng) {
-        let all = self.all();
+    pub(super) fn inject_disk_change(&mut self, rng: &mut Rng) {
+        let all = self.host_numbers();
         let on = all[usize::try_from(rng.below(all.len() as u64)).unwrap_or(0)];
         let present = self.quorum_disk();
         match rng.below(200) {
@@ -129,7 +129,7 @@ impl World {
                 let newest = self.disks.len() - 1;
                 let disk = if rng.chance(500) { present } else { newest };
                 let those = if rng.chance(500) { all } else { vec![on] };
-                self.befalls("fault: one silent disk", |world| {
+                self.inject_fault("fault: one silent disk", |world| {
                     world.disks[disk].silent.extend(those);
                 });
             }
@@ -139,53 +139,53 @@ impl World {
 
     fn want_disk(&mut self, on: u8, wwid: String) {
         let name = format!("/dev/{wwid}");
-        self.tell(on, || format!("somebody wants the disk {wwid}"));
+        self.trace(on, || format!("somebody wants the disk {wwid}"));
         let disk = DiskPlace::new(wwid.clone(), name, None);
-        if self.ask_for(on, Verb::WantDisk { disk }).is_some() {
+        if self.request_change(on, Verb::WantDisk { disk }).is_some() {
             self.count("operator: another disk");
         }
     }
 
-    pub(super) fn befalls(&mut self, name: &'static str, fault: impl FnOnce(&mut Self)) {
+    pub(super) fn inject_fault(&mut self, name: &'static str, fault: impl FnOnce(&mut Self)) {
         self.count(name);
-        self.tell(0, || name.into());
+        self.trace(0, || name.into());
         fault(self);
     }
 
     /// Flips a bit in a service's memory, and then writes to the same key to expose the corruption.
-    pub(super) fn spoil_memory(&mut self, number: u8) {
+    pub(super) fn corrupt_memory(&mut self, number: u8) {
         let key = Key::of(&["apps", "memory"]).expect("these are names");
         let Some(node) = &mut self.host(number).node else {
             return;
         };
         node.go_wrong(&key, false);
-        self.host(number).is_spoilt = true;
-        self.befalls("fault: memory goes wrong", |_| ());
+        self.host(number).has_bit_flip = true;
+        self.inject_fault("fault: memory goes wrong", |_| ());
         let written = self.counts["fault: memory goes wrong"];
         let value = Value::Number(u32::try_from(written).unwrap_or(0).into());
         let entries = vec![(key.to_string(), value)];
-        self.ask_for(number, Verb::SetConfig { entries });
+        self.request_change(number, Verb::SetConfig { entries });
     }
 
     /// Randomly redelivers a node's last grant just before it learns that it holds the disk. The
     /// node then follows the old owner again and stops contending.
-    pub(super) fn grant_again(&mut self, number: u8) {
+    pub(super) fn maybe_repeat_grant(&mut self, number: u8) {
         let chance = self.chances.grant_again;
         if chance == 0 || !self.rng.chance(chance) {
             return;
         }
         if let Some((from, grant)) = self.host(number).granted.take() {
-            self.befalls("fault: grant comes again", |world| {
-                world.take(Step::Datagram(from, number, grant));
+            self.inject_fault("fault: grant comes again", |world| {
+                world.dispatch(Step::Datagram(from, number, grant));
             });
         }
     }
 
-    pub(super) fn mend_network(&mut self) {
+    pub(super) fn repair_network(&mut self) {
         let chances = self.network.chances;
         self.network.heal();
         self.plug_all_in();
-        self.promises_alone.clear();
+        self.promises_only.clear();
         self.blocked.clear();
         self.network.chances = chances;
         self.relink_all_soon();
@@ -194,7 +194,7 @@ impl World {
     fn restart(&mut self, rng: &mut Rng, number: u8) {
         // An invited machine runs no service until it is admitted. Otherwise it would search the
         // disks of its former membership.
-        if self.goes_places && self.people.invited.values().any(|one| *one == number) {
+        if self.changes_disks && self.operators.invited.values().any(|one| *one == number) {
             return;
         }
         let files = &self.hosts[&number].files;
@@ -207,30 +207,30 @@ impl World {
             _ => ("fault: restart without a copy", None),
         };
         let file = file.unwrap_or_else(Copy::default);
-        self.befalls(name, |world| world.start(number, file));
+        self.inject_fault(name, |world| world.start(number, file));
     }
 
     /// Cuts power to the disk and its owner before the disk has persisted all acknowledged writes.
     pub(super) fn lose_last_writes(&mut self, writes: usize) {
-        let owner = self.all().into_iter().find_map(|number| {
+        let owner = self.host_numbers().into_iter().find_map(|number| {
             let host = &self.hosts[&number];
             let held = host.single_disk()?;
             // A node that holds an old disk only to find the new one writes nothing to it.
             let is_at_it = held.disk == self.quorum_disk();
             let is_owner = matches!(host.standing, Standing::Gathering | Standing::Owner);
-            let proved = held.is_proved(self.shows(number));
+            let proved = held.is_proved(self.local_time(number));
             (proved && (is_at_it || is_owner)).then_some((number, held.disk))
         });
         // The faults for disk sets are in `sets`.
         let Some((owner, disk)) = owner.filter(|_| !self.has_set) else {
             return;
         };
-        self.befalls("fault: lost writes", |world| {
+        self.inject_fault("fault: lost writes", |world| {
             world.kill(owner);
             world.disks[disk].log.lose(writes);
             let Some(left) = world.disks[disk].log.read() else {
                 let text = "the log cannot be read any more".to_owned();
-                return world.checkers.blame(world.now, text);
+                return world.checkers.record_violation(world.now, text);
             };
             let last = left.position();
             // The cluster has only just moved to this disk, so there is nothing to lose yet.
@@ -269,7 +269,7 @@ impl World {
                 ("operator: move", Verb::MoveGroup { group, to })
             }
         };
-        if self.ask_for(on, verb).is_some() {
+        if self.request_change(on, verb).is_some() {
             self.count(what);
         }
     }
@@ -277,23 +277,26 @@ impl World {
     /// Invites the first machine outside the cluster. It gets the lowest free node number, which
     /// equals its host number.
     pub(super) fn invite(&mut self, on: u8) {
-        let outside = self.all().into_iter().find(|number| !self.belongs(*number));
+        let outside = self
+            .host_numbers()
+            .into_iter()
+            .find(|number| !self.belongs(*number));
         let Some(number) = outside else { return };
-        if self.people.invited.values().any(|one| *one == number) || self.needs_disk_of(number) {
+        if self.operators.invited.values().any(|one| *one == number) || self.needs_disk_of(number) {
             return;
         }
         // Erase the machine's earlier state.
         self.kill(number);
         if let Some(disk) = self
             .disk_of(number)
-            .filter(|disk| !self.is_still_the_first(*disk))
+            .filter(|disk| !self.would_look_new_if_wiped(*disk))
         {
             self.wipe(disk);
         }
         self.host(number).files = [Copy::default()].into();
-        if let Some(ticket) = self.ask_for(on, admission(number)) {
+        if let Some(ticket) = self.request_change(on, admission(number)) {
             self.count("operator: invite");
-            self.people.invited.insert(ticket, number);
+            self.operators.invited.insert(ticket, number);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests each forecast against the outcome of simulating its failure.
 
 use super::World;
-use super::first::{GROUPS, node_name};
+use super::initial_log::{GROUPS, node_name};
 use super::plan::pick;
 use super::sets::place;
 use crate::clock::Clock;
@@ -63,14 +63,17 @@ fn forecast(world: &World, owner: u8, what: &WhatIf) -> Places {
     let node = world.hosts[&owner].node.as_ref().expect("the owner runs");
     let first = || DiskSet::of(vec![place("wwid-1")]);
     let mut votes = Votes::new(node.views().cluster.disks.clone().unwrap_or_else(first));
-    for machine in world.all().into_iter().chain([WITNESS]) {
+    for machine in world.host_numbers().into_iter().chain([WITNESS]) {
         if let Some(disk) = world.disk_of(machine) {
-            let (wwid, responds) = (format!("wwid-{machine}"), !world.is_silent(disk, owner));
+            let (wwid, responds) = (
+                format!("wwid-{machine}"),
+                !world.is_unresponsive(disk, owner),
+            );
             let addresses = [LAN, HEART].map(|network| address(network, machine));
             votes.host(&wwid, &node_name(machine), addresses.into(), responds);
         }
     }
-    let seen = node.seen(world.shows(owner));
+    let seen = node.seen(world.local_time(owner));
     let forecast = votes.forecast(node.copy().database(), &seen, world.wall(), what);
     let mut expected = places(world);
     for fate in forecast.fates {
@@ -83,7 +86,7 @@ fn forecast(world: &World, owner: u8, what: &WhatIf) -> Places {
 }
 
 #[test]
-fn every_forecast_of_a_node_failure_comes_true() {
+fn node_failure_forecasts_match_the_outcome() {
     let (mut failovers, mut lost_quorums) = (0, 0);
     for seed in 0..36 {
         let mut rng = Rng(seed);
@@ -91,7 +94,7 @@ fn every_forecast_of_a_node_failure_comes_true() {
         let (is_hosted, has_witness) = (seed / 3 % 3 > 0, seed / 3 % 3 > 1);
         let mut world = cluster(seed, nodes, is_hosted, has_witness);
         assert_eq!(places(&world).len(), GROUPS.len(), "seed {seed}");
-        let mut machines = world.all();
+        let mut machines = world.host_numbers();
         machines.extend(has_witness.then_some(WITNESS));
         while let Some(owner) = world.owner().filter(|_| !places(&world).is_empty()) {
             let failing = machines.swap_remove(super::sets::index(&mut rng, machines.len()));
@@ -117,23 +120,23 @@ fn every_forecast_of_a_node_failure_comes_true() {
 }
 
 /// Configures two networks: `lan` with all nodes, and `heart` with those in `in_heart`.
-fn wire(world: &mut World, in_heart: &BTreeSet<u8>) {
+fn add_networks(world: &mut World, in_heart: &BTreeSet<u8>) {
     for (name, network) in [("lan", LAN), ("heart", HEART)] {
         let (network, prefix) = (name.to_owned(), format!("{}/24", address(network, 0)));
-        world.ask_for(1, Verb::AddNetwork { network, prefix });
+        world.request_change(1, Verb::AddNetwork { network, prefix });
     }
     for node in in_heart {
         let [lan, heart] = [LAN, HEART].map(|network| address(network, *node));
         let key = format!("nodes/{}/addresses", node_name(*node));
         let entries = vec![(key, format!("{lan}:3343,{heart}:3343").into())];
-        world.ask_for(1, Verb::SetConfig { entries });
+        world.request_change(1, Verb::SetConfig { entries });
     }
     world.run(SETTLE);
 }
 
 /// Disconnects one node, or all nodes, from `lan`.
 fn fail_lan(world: &mut World, in_heart: &BTreeSet<u8>, only: Option<u8>) {
-    let all = world.all();
+    let all = world.host_numbers();
     for node in only.map_or_else(|| all.clone(), |only| vec![only]) {
         if in_heart.contains(&node) {
             let others = all.iter().copied().filter(|one| !in_heart.contains(one));
@@ -148,7 +151,7 @@ fn fail_lan(world: &mut World, in_heart: &BTreeSet<u8>, only: Option<u8>) {
 
 /// Compares a forecast with what happened. If groups leave several nodes at once, the order in
 /// which their leases end decides which survivor gets which of them, and that is not compared.
-fn assert_came_true(before: &Places, expected: &Places, found: &Places, case: &str) {
+fn assert_matches_forecast(before: &Places, expected: &Places, found: &Places, case: &str) {
     let leaving = before
         .iter()
         .filter(|(group, node)| expected.get(*group) != Some(node));
@@ -171,7 +174,7 @@ fn pause(world: &mut World, number: u8, seed: u64) {
         keep: false,
     };
     let node = world.hosts[&owner].node.as_ref().expect("the owner runs");
-    let (database, seen) = (node.copy().database(), node.seen(world.shows(owner)));
+    let (database, seen) = (node.copy().database(), node.seen(world.local_time(owner)));
     let next = Position {
         place: database.position().place + 1,
         ..database.position()
@@ -179,13 +182,13 @@ fn pause(world: &mut World, number: u8, seed: u64) {
     let effects = Change::from(verb.clone()).judge(database, &seen, next);
     let what = WhatIf::Change(effects.expect("another node can take its groups"));
     let expected = forecast(world, owner, &what);
-    world.ask_for(owner, verb);
+    world.request_change(owner, verb);
     world.run(SETTLE);
     assert_eq!(places(world), expected, "seed {seed}, {number} is paused");
 }
 
 #[test]
-fn every_forecast_of_a_pause_or_a_network_failure_comes_true() {
+fn pause_and_network_failure_forecasts_match_the_outcome() {
     let seeds = std::env::var("SEEDS").map_or(48, |text| text.parse().expect("SEEDS is a number"));
     let (mut outvoted, mut lost_quorums) = (0, 0);
     for seed in 0..seeds {
@@ -193,7 +196,7 @@ fn every_forecast_of_a_pause_or_a_network_failure_comes_true() {
         let nodes = 2 + u8::try_from(seed % 4).expect("it is small");
         let (is_hosted, has_witness) = (seed / 4 % 3 > 0, seed / 4 % 3 > 1);
         let mut world = cluster(seed, nodes, is_hosted, has_witness);
-        let all = world.all();
+        let all = world.host_numbers();
         // Bias towards the rare case of an owner that keeps a link but loses its peers.
         let is_in = |node: &u8| {
             rng.chance(if world.owner() == Some(*node) {
@@ -203,7 +206,7 @@ fn every_forecast_of_a_pause_or_a_network_failure_comes_true() {
             })
         };
         let in_heart: BTreeSet<u8> = all.iter().copied().filter(is_in).collect();
-        wire(&mut world, &in_heart);
+        add_networks(&mut world, &in_heart);
         if rng.chance(300) {
             pause(&mut world, pick(&mut rng, &all), seed);
         }
@@ -220,7 +223,7 @@ fn every_forecast_of_a_pause_or_a_network_failure_comes_true() {
         world.run(SETTLE);
         let case = format!("seed {seed}: owner {owner}, heart {in_heart:?}, {what:?}");
         assert!(!world.is_broken(), "{case}");
-        assert_came_true(&before, &expected, &places(&world), &case);
+        assert_matches_forecast(&before, &expected, &places(&world), &case);
         let has_changed = world.owner().is_some_and(|now| now != owner);
         outvoted += usize::from(has_changed && in_heart.contains(&owner));
         lost_quorums += usize::from(expected.is_empty());
@@ -232,7 +235,7 @@ fn every_forecast_of_a_pause_or_a_network_failure_comes_true() {
 }
 
 #[test]
-fn every_forecast_of_a_disk_failure_comes_true() {
+fn disk_failure_forecasts_match_the_outcome() {
     for (seed, is_one_off) in [(0, false), (1, true)] {
         let mut world = cluster(seed, 3, false, false);
         if is_one_off {
@@ -241,7 +244,7 @@ fn every_forecast_of_a_disk_failure_comes_true() {
         }
         let owner = world.owner().expect("the cluster has an owner");
         let expected = forecast(&world, owner, &WhatIf::DiskFails);
-        let all = world.all();
+        let all = world.host_numbers();
         world.silent.extend(all);
         world.run(SETTLE);
         assert_eq!(places(&world), expected, "seed {seed}");

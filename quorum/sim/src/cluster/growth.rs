@@ -2,7 +2,7 @@
 //! healthy cluster.
 
 use super::World;
-use super::first::{GROUPS, node_name};
+use super::initial_log::{GROUPS, node_name};
 use crate::clock::Clock;
 use crate::phases::get_somewhere;
 use quorum_core::arbitration::Mode;
@@ -35,7 +35,7 @@ pub struct Growth {
 }
 
 /// Timeout for each measured operation.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 impl Growth {
     /// Measures a cluster whose final size is `nodes`, which must be at least 2. Returns `None` if
@@ -52,16 +52,16 @@ impl Growth {
             let runs = |group: &&str| world.hosts.values().any(|host| host.monitors.runs(group));
             GROUPS.iter().all(runs)
         };
-        until(&mut world, |world| {
+        measure_until(&mut world, |world| {
             all_run(world) && world.owner().is_some()
         })?;
         world.run(times.cold_start);
 
         let on = world.owner()?;
         world.invite(on);
-        let join = until(&mut world, |world| {
+        let join = measure_until(&mut world, |world| {
             let node = world.hosts[&nodes].node.as_ref();
-            node.is_some_and(|node| node.lease().acts(world.shows(nodes)))
+            node.is_some_and(|node| node.lease().acts(world.local_time(nodes)))
         })?;
         world.run(times.cold_start);
 
@@ -70,8 +70,8 @@ impl Growth {
         let datagrams = world.datagrams - datagrams;
 
         let before = world.checkers.everywhere;
-        world.ask(nodes);
-        let update = until(&mut world, |world| world.checkers.everywhere > before)?;
+        world.request_write(nodes);
+        let update = measure_until(&mut world, |world| world.checkers.everywhere > before)?;
 
         let (owner, hosts) = (world.owner()?, &world.hosts);
         let runs = |number: &u8| {
@@ -89,15 +89,15 @@ impl Growth {
                     group: GROUPS[0].into(),
                     to: Some(node_name(to)),
                 };
-                world.ask_for(owner, verb)?;
-                until(&mut world, |world| {
+                world.request_change(owner, verb)?;
+                measure_until(&mut world, |world| {
                     world.hosts[&to].monitors.runs(GROUPS[0])
                 })?;
                 to
             }
         };
         world.kill(lost);
-        let failover = until(&mut world, all_run)?;
+        let failover = measure_until(&mut world, all_run)?;
         Some(Self {
             nodes,
             datagrams,
@@ -108,10 +108,10 @@ impl Growth {
     }
 }
 
-fn until(world: &mut World, is_there: impl Fn(&World) -> bool) -> Option<Cost> {
+fn measure_until(world: &mut World, is_there: impl Fn(&World) -> bool) -> Option<Cost> {
     let (messages, began) = (world.messages, world.now);
     let step = Duration::from_millis(1);
-    get_somewhere(world, PATIENCE, step, |world| is_there(world).then_some(()))?;
+    get_somewhere(world, TIMEOUT, step, |world| is_there(world).then_some(()))?;
     Some(Cost {
         messages: world.messages - messages,
         took: world.now.saturating_since(began),
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_change_costs_grows_with_the_nodes_and_not_with_their_square() {
+    fn cost_of_a_change_grows_linearly_with_cluster_size() {
         let [small, large] = [4, 16].map(|nodes| Growth::of(nodes).expect("all ends well"));
         assert!(large.update.messages <= small.update.messages * 8);
         assert!(large.update.messages >= small.update.messages);

@@ -16,7 +16,7 @@ use quorum_core::update::Copy;
 use std::collections::VecDeque;
 
 /// Number of versions of the replica file that are kept. A restart may find any of them.
-const FILES: usize = 4;
+const FILE_VERSIONS: usize = 4;
 
 /// A host's record of the quorum disk, stored outside the database.
 #[derive(Clone, Default)]
@@ -31,7 +31,7 @@ pub(super) struct Host {
     pub(super) clock: Clock,
     pub(super) node: Option<Node>,
     /// Number of incarnations of the service so far.
-    pub(super) life: u64,
+    pub(super) incarnation: u64,
     /// The node's role at the last check.
     pub(super) standing: Standing,
     /// The replica's standing at the last check.
@@ -48,10 +48,10 @@ pub(super) struct Host {
     /// Whether the monitors freeze processes with signals, which takes longer.
     pub(super) by_signals: bool,
     /// Whether a script has corrupted the replica detectably, so that it differs from the others.
-    pub(super) is_rotten: bool,
+    pub(super) is_visibly_corrupt: bool,
     /// Whether a bit has flipped in the service's memory, so that the replica may not match its
     /// records.
-    pub(super) is_spoilt: bool,
+    pub(super) has_bit_flip: bool,
     /// The versions of the replica file, oldest first.
     pub(super) files: VecDeque<Copy>,
     /// The peers that the node learned of when it joined.
@@ -81,7 +81,7 @@ impl Host {
         Self {
             clock,
             node: None,
-            life: 0,
+            incarnation: 0,
             standing: Standing::default(),
             place: Place::default(),
             checked: Position::START,
@@ -90,8 +90,8 @@ impl Host {
             silence: Silence::default(),
             granted: None,
             by_signals,
-            is_rotten: false,
-            is_spoilt: false,
+            is_visibly_corrupt: false,
+            has_bit_flip: false,
             files: VecDeque::from([file]),
             known,
             stalled_until: None,
@@ -108,7 +108,7 @@ impl Host {
     }
 
     /// Initializes the quorum disk manager for a starting service.
-    pub(super) fn begin_at_its_disk(&mut self, guards: custody::Guards) {
+    pub(super) fn init_disk_manager(&mut self, guards: custody::Guards) {
         let start = Start {
             came_to: self.seat.wwid.clone(),
             set: self.set.clone(),
@@ -131,14 +131,15 @@ impl Host {
     }
 
     /// Returns whether the replica no longer matches its records.
-    pub(super) fn is_wrong(&self) -> bool {
+    pub(super) fn is_corrupt(&self) -> bool {
         let mut node = self.node.iter();
-        self.is_rotten || self.is_spoilt && node.any(|node| !node.copy().database().is_sound())
+        self.is_visibly_corrupt
+            || self.has_bit_flip && node.any(|node| !node.copy().database().is_sound())
     }
 
     /// Returns whether the host has ever had a replica, which makes it a node even if the replica
     /// was lost.
-    pub(super) fn has_had_a_copy(&self) -> bool {
+    pub(super) fn has_had_replica(&self) -> bool {
         let mut files = self.files.iter();
         files.any(|file| file.position() != Position::START)
     }
@@ -148,14 +149,14 @@ impl Host {
         let Some(node) = &self.node else { return };
         // The real service writes its file from a separate copy, so corruption does not reach the
         // file.
-        if self.is_wrong() {
+        if self.is_corrupt() {
             return;
         }
         let last = self.files.back().map(Copy::position);
         if last == Some(node.copy().position()) {
             return;
         }
-        if self.files.len() == FILES {
+        if self.files.len() == FILE_VERSIONS {
             self.files.pop_front();
         }
         self.files.push_back(node.copy().clone());

@@ -13,7 +13,7 @@
 
 use super::World;
 use super::disks::QuorumDisk;
-use super::first::node_name;
+use super::initial_log::node_name;
 use super::log::Port;
 use super::sets::{index, place};
 use super::step::Step;
@@ -26,7 +26,7 @@ use std::time::Duration;
 /// The machine numbers of the witnesses. Each machine has the same number as its disk.
 const WITNESSES: [u8; 2] = [6, 7];
 /// Interval at which the owner evaluates the disk set.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of evaluations between two probes.
 const PROBES_EVERY: u64 = 10;
 
@@ -37,7 +37,7 @@ pub(super) struct Hosted {
     pub(super) witnesses: BTreeSet<u8>,
     /// The machines that responded to the last probe.
     responding: BTreeSet<u8>,
-    looks: u64,
+    polls: u64,
 }
 
 fn wwid(machine: u8) -> String {
@@ -47,14 +47,14 @@ fn wwid(machine: u8) -> String {
 impl World {
     /// Gives every machine a disk. The first node's disk is already the quorum disk.
     pub(super) fn host_disks(&mut self) {
-        for machine in self.all().into_iter().skip(1).chain(WITNESSES) {
-            let disk = QuorumDisk::new(wwid(machine), Port::empty(), self.all());
+        for machine in self.host_numbers().into_iter().skip(1).chain(WITNESSES) {
+            let disk = QuorumDisk::new(wwid(machine), Port::empty(), self.host_numbers());
             self.disks.push(disk);
         }
         // A hosted disk flushes before it responds.
         self.keeps_writes = true;
         self.hosted = Some(Hosted::default());
-        self.later(LOOK, Step::Choose);
+        self.schedule(POLL_INTERVAL, Step::Choose);
     }
 
     pub(super) fn disk_of(&self, machine: u8) -> Option<usize> {
@@ -113,21 +113,21 @@ impl World {
 
     /// Makes the owner evaluate the machines and request a suitable disk set.
     pub(super) fn choose_disks(&mut self) {
-        self.later(LOOK, Step::Choose);
+        self.schedule(POLL_INTERVAL, Step::Choose);
         let Some(owner) = self.owner().filter(|owner| self.hosts[owner].is_awake()) else {
             return;
         };
-        let machines = self.all().into_iter().chain(WITNESSES);
-        let answers = |disk| !self.is_silent(disk, owner);
+        let machines = self.host_numbers().into_iter().chain(WITNESSES);
+        let answers = |disk| !self.is_unresponsive(disk, owner);
         let responding = machines.filter(|machine| self.disk_of(*machine).is_some_and(answers));
         let responding: BTreeSet<u8> = responding.collect();
         let Some(hosted) = &mut self.hosted else {
             return;
         };
-        if hosted.looks.is_multiple_of(PROBES_EVERY) {
+        if hosted.polls.is_multiple_of(PROBES_EVERY) {
             hosted.responding = responding;
         }
-        hosted.looks += 1;
+        hosted.polls += 1;
         let probed = hosted.responding.clone();
         let node = self.hosts[&owner].node.as_ref();
         let next = node.and_then(|node| {
@@ -136,11 +136,11 @@ impl World {
         let Some(verb) = next.and_then(|(choice, layout)| choice.verb_for(&layout)) else {
             return;
         };
-        self.tell(owner, || format!("chooses {verb:?}"));
-        if let Some(ticket) = self.ask_for(owner, verb) {
+        self.trace(owner, || format!("chooses {verb:?}"));
+        if let Some(ticket) = self.request_change(owner, verb) {
             self.count("owner: other hosted disks");
             // The reply is not awaited, because the next evaluation retries.
-            self.people.open.remove(&ticket);
+            self.operators.open.remove(&ticket);
         }
     }
 
@@ -154,13 +154,13 @@ impl World {
         match rng.below(400) {
             0 | 1 if !is_admitted => {
                 hosted.witnesses.insert(witness);
-                self.befalls("operator: witness joins", |_| ());
+                self.inject_fault("operator: witness joins", |_| ());
             }
             2..=4 if is_admitted => {
                 hosted.witnesses.remove(&witness);
-                self.befalls("operator: witness is removed", |_| ());
+                self.inject_fault("operator: witness is removed", |_| ());
             }
-            5..=24 if is_admitted => self.befalls("fault: witness dies", |world| {
+            5..=24 if is_admitted => self.inject_fault("fault: witness dies", |world| {
                 world.switch_off(witness, disk);
             }),
             _ => {}
@@ -172,7 +172,7 @@ impl World {
         if self.hosts.contains_key(&machine) {
             return self.kill(machine);
         }
-        let all = self.all();
+        let all = self.host_numbers();
         self.disks[disk].silent.extend(all);
         self.disks[disk].unit.lose_power();
     }

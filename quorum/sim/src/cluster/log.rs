@@ -127,9 +127,9 @@ pub(super) struct Open {
 
 /// A replay that also collects the transactions after the checkpoint.
 #[derive(Default)]
-struct Noted(Replayed, Vec<Transaction>);
+struct RecordingReplay(Replayed, Vec<Transaction>);
 
-impl Replay for Noted {
+impl Replay for RecordingReplay {
     fn checkpoint(&mut self, upto: Lsn, state: &[u8]) {
         self.0.checkpoint(upto, state);
     }
@@ -193,7 +193,7 @@ impl Port {
         incarnation: u64,
         wanted: LogClaim,
     ) -> Result<(Open, LogNews, Vec<Transaction>), String> {
-        let mut read = Noted::default();
+        let mut read = RecordingReplay::default();
         let recovered = qlog::open(self.clone(), &mut read).map_err(|why| why.to_string())?;
         let proof = Arc::new(Proved(AtomicBool::new(true)));
         let claim = Claim {
@@ -219,13 +219,13 @@ impl Port {
 
     /// Returns an image of the medium.
     #[cfg(feature = "script")]
-    pub(super) fn copied(&self) -> Vec<u8> {
+    pub(super) fn snapshot(&self) -> Vec<u8> {
         self.lock().image.clone()
     }
 
     /// Restores an image of the medium.
     #[cfg(feature = "script")]
-    pub(super) fn put_back(&self, copy: Vec<u8>) {
+    pub(super) fn restore(&self, copy: Vec<u8>) {
         let mut region = self.lock();
         region.image = copy;
         region.replaced.clear();
@@ -233,11 +233,11 @@ impl Port {
 
     /// Replays the log into a database.
     pub(super) fn read(&self) -> Option<Database> {
-        self.look().map(|state| *state.database)
+        self.read_state().map(|state| *state.database)
     }
 
     /// Replays the log, and also returns the claimed epoch.
-    pub(super) fn look(&self) -> Option<LogState> {
+    pub(super) fn read_state(&self) -> Option<LogState> {
         let mut replayed = Replayed::default();
         let read = qlog::open(self.clone(), &mut replayed).ok()?;
         replayed.seen(&read)

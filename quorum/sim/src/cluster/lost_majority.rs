@@ -17,9 +17,9 @@
 
 use super::World;
 use super::checkers::{Checkers, Excuse};
-use super::first::node_name;
 use super::host::Seat;
-use super::plan::{heal, settles};
+use super::initial_log::node_name;
+use super::plan::{heal, recovery_timeout};
 use super::sets::index;
 use crate::phases::{get_somewhere, suffer};
 use crate::rng::Rng;
@@ -32,10 +32,10 @@ use quorum_core::update::Copy;
 use std::time::Duration;
 
 /// Length of the fault phase after the recovery, in leases.
-const SUFFERS: u32 = 15;
+const FAULT_PHASE_LEASES: u32 = 15;
 
 /// The shared disk onto which the cluster is recovered.
-const NEW: &str = "wwid-new";
+const RECOVERY_DISK: &str = "wwid-new";
 
 impl World {
     /// Returns whether the host's seat names the new disk while that disk's log is still empty.
@@ -46,22 +46,22 @@ impl World {
     }
 }
 
-pub(super) fn play(world: &mut World, rng: &mut Rng) {
+pub(super) fn simulate(world: &mut World, rng: &mut Rng) {
     // Recovery of a single shared disk does not query the nodes.
     let fewest = if world.hosted.is_some() { 1 } else { 3 };
-    if !world.is_past_one_disk() || world.voters().len() < fewest {
+    if !world.uses_disk_set() || world.voters().len() < fewest {
         return;
     }
-    let nodes = lose(world, rng);
+    let nodes = lose_majority(world, rng);
     if agree(world, rng, &nodes) {
         recover(world, rng, &nodes);
     } else if rng.chance(500) {
         nodes.iter().for_each(|node| world.start_from_disk(*node));
     }
     let lease = world.times.lease;
-    let end = world.now + lease * SUFFERS;
+    let end = world.now + lease * FAULT_PHASE_LEASES;
     suffer(world, end, |world| {
-        world.strike(rng);
+        world.inject_random_event(rng);
         world.vary_witnesses(rng);
         world.vary_set(rng);
         world.run(up_to(rng, lease / 8));
@@ -72,7 +72,7 @@ pub(super) fn play(world: &mut World, rng: &mut Rng) {
         for number in stranded {
             world.excuse(Excuse::EmptiedAfterRecovery);
             world.kill(number);
-            empty(world, number);
+            reset_node(world, number);
         }
         heal(world);
     }
@@ -96,7 +96,10 @@ fn stranded(world: &World) -> Vec<u8> {
     if world.recovered_on.is_none() {
         return Vec::new();
     }
-    let nodes = world.all().into_iter().filter(|one| is_node(world, *one));
+    let nodes = world
+        .host_numbers()
+        .into_iter()
+        .filter(|one| is_node(world, *one));
     let (mut waiting, others): (Vec<u8>, Vec<u8>) =
         nodes.partition(|number| world.hosts[number].custody.has_given_disks_up());
     let lacks_the_owner = |number: &u8| {
@@ -109,7 +112,7 @@ fn stranded(world: &World) -> Vec<u8> {
 
 /// Resets a node to start without a replica on the current disk, as an operator would with a new
 /// invitation.
-fn empty(world: &mut World, number: u8) {
+fn reset_node(world: &mut World, number: u8) {
     let disk = world.quorum_disk();
     let wwid = Some(world.disks[disk].wwid.clone());
     let host = world.host(number);
@@ -123,18 +126,18 @@ fn up_to(rng: &mut Rng, most: Duration) -> Duration {
 
 /// Makes a majority of the disks unresponsive during a change, and may kill nodes too. Returns the
 /// running nodes once no owner is left.
-fn lose(world: &mut World, rng: &mut Rng) -> Vec<u8> {
+fn lose_majority(world: &mut World, rng: &mut Rng) -> Vec<u8> {
     let is_on = |number: &u8| is_node(world, *number) && world.hosts[number].is_awake();
-    let mut nodes: Vec<u8> = world.all().into_iter().filter(is_on).collect();
-    world.ask(nodes[index(rng, nodes.len())]);
+    let mut nodes: Vec<u8> = world.host_numbers().into_iter().filter(is_on).collect();
+    world.request_write(nodes[index(rng, nodes.len())]);
     world.run(up_to(rng, Duration::from_millis(30)));
     let mut disks = world.voters();
     for _ in 0..rng.below(disks.len() as u64 / 2 + 1) {
         disks.swap_remove(index(rng, disks.len()));
     }
-    world.befalls("fault: lost majority", |world| {
+    world.inject_fault("fault: lost majority", |world| {
         for disk in &disks {
-            world.disks[*disk].silent = world.all().into_iter().collect();
+            world.disks[*disk].silent = world.host_numbers().into_iter().collect();
         }
     });
     for number in nodes.clone() {
@@ -151,15 +154,15 @@ fn lose(world: &mut World, rng: &mut Rng) -> Vec<u8> {
     }
     let knows_an_owner = |world: &World, number: u8| {
         let node = world.hosts[&number].node.as_ref();
-        let role = node.map(|node| node.role(world.shows(number)));
+        let role = node.map(|node| node.role(world.local_time(number)));
         matches!(role, Some(Role::Owner { .. } | Role::Member { .. }))
     };
-    let (bound, step) = (settles(&world.times, true), world.times.lease / 4);
+    let (bound, step) = (recovery_timeout(&world.times, true), world.times.lease / 4);
     let has_none =
         |world: &World| (!nodes.iter().any(|one| knows_an_owner(world, *one))).then_some(());
     if get_somewhere(world, bound, step, has_none).is_none() && !world.is_broken() {
         let text = "a minority of the disks has an owner".to_owned();
-        world.checkers.blame(world.now, text);
+        world.checkers.record_violation(world.now, text);
     }
     nodes
 }
@@ -178,7 +181,7 @@ fn agree(world: &mut World, rng: &mut Rng, nodes: &[u8]) -> bool {
     let asker = newest(world, nodes).map_or(nodes[0], |(_, number)| number);
     while !unasked.is_empty() && !world.is_broken() {
         if rng.chance(200) {
-            world.all_disks_answer();
+            world.end_disk_outages();
         }
         world.run(up_to(rng, pause));
         let next = unasked.swap_remove(index(rng, unasked.len()));
@@ -200,19 +203,21 @@ fn recover(world: &mut World, rng: &mut Rng, nodes: &[u8]) {
         return;
     };
     world.count("operator: recover");
-    world.tell(newest, || format!("recovers from {position}"));
+    world.trace(newest, || format!("recovers from {position}"));
     world.host(newest).save();
-    world.end(newest);
+    world.stop_service(newest);
     let own = world.disk_of(newest);
-    let wwid = own.map_or(NEW, |disk| &world.disks[disk].wwid).to_owned();
+    let wwid = own
+        .map_or(RECOVERY_DISK, |disk| &world.disks[disk].wwid)
+        .to_owned();
     if let Err(why) = world.recover(newest, &wwid) {
-        return world.checkers.blame(world.now, why);
+        return world.checkers.record_violation(world.now, why);
     }
     let is_off = |number: &u8| is_node(world, *number) && !nodes.contains(number);
-    let off: Vec<u8> = world.all().into_iter().filter(is_off).collect();
-    Checkers::begin_anew(world, position, off.is_empty());
+    let off: Vec<u8> = world.host_numbers().into_iter().filter(is_off).collect();
+    Checkers::note_recovery(world, position, off.is_empty());
     for number in off {
-        empty(world, number);
+        reset_node(world, number);
         if let Some(disk) = world.disk_of(number) {
             world.wipe(disk);
         }

@@ -49,19 +49,19 @@ mod counts;
 mod databases;
 mod disks;
 mod faults;
-mod first;
 #[cfg(test)]
 mod forecasts;
 mod growth;
 mod guests;
 mod host;
 mod hosted;
+mod initial_log;
 mod log;
 mod lost_majority;
 mod monitors;
 mod one_fault;
+mod operators;
 mod partitions;
-mod people;
 mod plan;
 mod recovery;
 #[cfg(feature = "script")]

@@ -17,7 +17,7 @@ pub(super) struct Monitors {
     /// The groups that leave a hung process on this host when they stop.
     pub(super) hanging: BTreeSet<String>,
     /// The assignments that have leftovers.
-    left: BTreeSet<(String, Position)>,
+    leftovers: BTreeSet<(String, Position)>,
     /// The latest lease expiry that the monitors have received.
     until: Instant,
     /// The world time at which the last queued order completes.
@@ -27,7 +27,7 @@ pub(super) struct Monitors {
     /// Whether a check is scheduled for the lease's expiry.
     pub(super) watched: bool,
     /// The time that each order takes, or `None` for the default.
-    pub(super) takes: Option<Duration>,
+    pub(super) order_delay: Option<Duration>,
 }
 
 /// The running resources of a group under one assignment.
@@ -60,7 +60,7 @@ impl Monitors {
     }
 
     /// Executes an order at local time `now`, and returns the resulting update.
-    pub(super) fn obey(&mut self, now: Instant, order: Order) -> Option<News> {
+    pub(super) fn execute(&mut self, now: Instant, order: Order) -> Option<News> {
         let in_time = now < self.until;
         Some(match order {
             Order::Prolong(until) => {
@@ -87,7 +87,7 @@ impl Monitors {
                     group.units.remove(&unit.resource);
                 }
                 if self.hanging.contains(&unit.group) {
-                    self.left.insert(name);
+                    self.leftovers.insert(name);
                     return Some(News::Silent(unit, "a process hangs in the kernel".into()));
                 }
                 News::Offline(unit)
@@ -106,7 +106,7 @@ impl Monitors {
             Order::End(group, assignment) => {
                 let name = (group, assignment);
                 self.groups.remove(&name);
-                if self.left.contains(&name) {
+                if self.leftovers.contains(&name) {
                     return Some(News::Ending(name.0, name.1));
                 }
                 News::Ended(name.0, name.1)
@@ -116,10 +116,10 @@ impl Monitors {
 
     /// Clears a group's injected faults and leftovers on this host.
     #[cfg(feature = "script")]
-    pub(super) fn mend(&mut self, group: &str) -> Vec<News> {
+    pub(super) fn repair(&mut self, group: &str) -> Vec<News> {
         self.broken.remove(group);
         self.hanging.remove(group);
-        let gone = self.left.extract_if(.., |(name, _)| name == group);
+        let gone = self.leftovers.extract_if(.., |(name, _)| name == group);
         gone.map(|(group, assignment)| News::Ended(group, assignment))
             .collect()
     }
@@ -183,7 +183,7 @@ impl Monitors {
     }
 
     /// Returns the units that are running and not frozen.
-    pub(super) fn at_work(&self) -> Vec<(Unit, Spec)> {
+    pub(super) fn active_units(&self) -> Vec<(Unit, Spec)> {
         let found = self.found().into_iter().filter(|found| !found.frozen);
         found.map(|found| (found.unit, found.spec)).collect()
     }

@@ -14,7 +14,7 @@
 
 use super::World;
 use super::checkers::Checkers;
-use super::plan::{Report, mend, recovers};
+use super::plan::{Report, recovers, repair_all};
 use super::world::Fault;
 use crate::clock::Clock;
 use quorum_core::arbitration::Mode;
@@ -30,8 +30,8 @@ use std::time::Duration;
 const FAULTS: &[(&str, Fault)] = &[
     ("fault: host dies", |world| world.kill(1)),
     ("fault: host dies", |world| world.kill(2)),
-    ("fault: service ends", |world| world.end(1)),
-    ("fault: service ends", |world| world.end(2)),
+    ("fault: service ends", |world| world.stop_service(1)),
+    ("fault: service ends", |world| world.stop_service(2)),
     ("fault: restart with an older copy", |world| {
         start_older(world, 1);
     }),
@@ -60,10 +60,10 @@ const FAULTS: &[(&str, Fault)] = &[
     ("fault: silent disk", |world| world.silent.extend([2])),
     ("fault: silent disk", |world| world.silent.extend([1, 2])),
     ("fault: command without an end", |world| {
-        world.spoils = Some(1);
+        world.loses_next_reply = Some(1);
     }),
     ("fault: command without an end", |world| {
-        world.spoils = Some(2);
+        world.loses_next_reply = Some(2);
     }),
     ("fault: reset of the disk", |world| {
         world.disks[0].unit.reset();
@@ -72,18 +72,18 @@ const FAULTS: &[(&str, Fault)] = &[
         world.disks[0].unit.lose_power();
     }),
     ("fault: lost writes", |world| world.lose_last_writes(1)),
-    ("fault: memory goes wrong", |world| world.spoil_memory(1)),
-    ("fault: memory goes wrong", |world| world.spoil_memory(2)),
+    ("fault: memory goes wrong", |world| world.corrupt_memory(1)),
+    ("fault: memory goes wrong", |world| world.corrupt_memory(2)),
     ("fault: resource fails", |world| {
         for number in [1, 2] {
             let news = world.host(number).monitors.fail(0);
-            world.monitors_say(number, news);
+            world.send_monitor_updates(number, news);
         }
     }),
 ];
 
 fn start_older(world: &mut World, number: u8) {
-    world.end(number);
+    world.stop_service(number);
     let older = world.hosts[&number].files.front().cloned();
     world.start(number, older.unwrap_or_default());
 }
@@ -94,7 +94,7 @@ fn cut(world: &mut World, from: u8, to: u8) {
 }
 
 /// Additional faults during a move to another quorum disk.
-const ON_THE_WAY: &[(&str, Fault)] = &[
+const DISK_MOVE_FAULTS: &[(&str, Fault)] = &[
     ("fault: the old disk is silent", |world| {
         world.disks[0].silent.extend([1]);
     }),
@@ -102,13 +102,13 @@ const ON_THE_WAY: &[(&str, Fault)] = &[
         world.disks[0].silent.extend([1, 2]);
     }),
     ("fault: the new disk is silent", |world| {
-        silence(world, 1, &[1]);
+        make_unresponsive(world, 1, &[1]);
     }),
     ("fault: the new disk is silent", |world| {
-        silence(world, 1, &[2]);
+        make_unresponsive(world, 1, &[2]);
     }),
     ("fault: the new disk is silent", |world| {
-        silence(world, 1, &[1, 2]);
+        make_unresponsive(world, 1, &[1, 2]);
     }),
     ("fault: all power is lost", |world| {
         world.kill(1);
@@ -122,17 +122,23 @@ const ON_THE_WAY: &[(&str, Fault)] = &[
 ];
 
 /// Additional faults for disk sets.
-const WITH_SETS: &[(&str, Fault)] = &[
-    ("fault: one silent disk", |world| silence(world, 0, &[1, 2])),
-    ("fault: one silent disk", |world| silence(world, 1, &[1, 2])),
-    ("fault: one silent disk", |world| silence(world, 3, &[1, 2])),
+const DISK_SET_FAULTS: &[(&str, Fault)] = &[
+    ("fault: one silent disk", |world| {
+        make_unresponsive(world, 0, &[1, 2]);
+    }),
+    ("fault: one silent disk", |world| {
+        make_unresponsive(world, 1, &[1, 2]);
+    }),
+    ("fault: one silent disk", |world| {
+        make_unresponsive(world, 3, &[1, 2]);
+    }),
     ("fault: nodes reach different disks", |world| {
-        silence(world, 1, &[1]);
-        silence(world, 2, &[2]);
+        make_unresponsive(world, 1, &[1]);
+        make_unresponsive(world, 2, &[2]);
     }),
     ("fault: owner dies with a disk", |world| {
         world.kill(world.owner().unwrap_or(1));
-        silence(world, 1, &[1, 2]);
+        make_unresponsive(world, 1, &[1, 2]);
     }),
     ("fault: all power is lost", |world| {
         world.kill(1);
@@ -140,7 +146,7 @@ const WITH_SETS: &[(&str, Fault)] = &[
     }),
 ];
 
-fn silence(world: &mut World, disk: usize, hosts: &[u8]) {
+fn make_unresponsive(world: &mut World, disk: usize, hosts: &[u8]) {
     if let Some(disk) = world.disks.get_mut(disk) {
         disk.silent.extend(hosts);
     }
@@ -148,32 +154,32 @@ fn silence(world: &mut World, disk: usize, hosts: &[u8]) {
 
 /// The requests that the cluster receives during a run.
 #[derive(Clone, Copy)]
-enum Life {
+enum Scenario {
     /// An operator moves the group, and a client writes.
     Ordinary,
     /// An operator requests another quorum disk.
-    OnTheWay,
+    DiskMove,
     /// An operator requests three quorum disks, and then replaces the first.
     WithSets,
 }
 
-impl Life {
+impl Scenario {
     /// Returns the faults that apply to this scenario.
     fn faults(self) -> impl Iterator<Item = (&'static str, Fault)> {
         let more = match self {
             Self::Ordinary => &[],
-            Self::OnTheWay => ON_THE_WAY,
-            Self::WithSets => WITH_SETS,
+            Self::DiskMove => DISK_MOVE_FAULTS,
+            Self::WithSets => DISK_SET_FAULTS,
         };
         FAULTS.iter().chain(more).copied()
     }
 
     /// Returns the number of events in a fault-free run.
     fn moments(self) -> u64 {
-        live(self, None, Guards::default(), false).moment
+        run_scenario(self, None, Guards::default(), false).moment
     }
 
-    fn lives(self) -> u64 {
+    fn run_count(self) -> u64 {
         /// Cached event counts. Every run matches the fault-free one up to its fault.
         static MOMENTS: [OnceLock<u64>; 3] = [const { OnceLock::new() }; 3];
         let moments = MOMENTS[self as usize].get_or_init(|| self.moments());
@@ -182,7 +188,12 @@ impl Life {
 }
 
 /// Runs a scenario up to the last moment at which its fault can occur.
-fn live(life: Life, fault: Option<(u64, Fault)>, guards: Guards, tells: bool) -> World {
+fn run_scenario(
+    scenario: Scenario,
+    fault: Option<(u64, Fault)>,
+    guards: Guards,
+    tells: bool,
+) -> World {
     let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
     let clocks = [Clock::default(); 2];
     let mut world = World::new(Mode::Persistent, times, &clocks, 2, &["web"], 1);
@@ -194,22 +205,22 @@ fn live(life: Life, fault: Option<(u64, Fault)>, guards: Guards, tells: bool) ->
     let set = Verb::SetConfig {
         entries: vec![("apps/a".into(), Value::Number(1))],
     };
-    let first = match life {
-        Life::Ordinary => Verb::MoveGroup {
+    let first = match scenario {
+        Scenario::Ordinary => Verb::MoveGroup {
             group: "web".into(),
             to: None,
         },
-        Life::OnTheWay => Verb::WantDisk {
+        Scenario::DiskMove => Verb::WantDisk {
             disk: DiskPlace::new("wwid-2".into(), "/dev/wwid-2".into(), None),
         },
-        Life::WithSets => world.wish(&["wwid-1", "wwid-2", "wwid-3"], &[]),
+        Scenario::WithSets => world.disk_set_request(&["wwid-1", "wwid-2", "wwid-3"], &[]),
     };
-    let replace = world.wish(&["wwid-4", "wwid-2", "wwid-3"], &[]);
-    let replace = matches!(life, Life::WithSets).then_some(replace);
+    let replace = world.disk_set_request(&["wwid-4", "wwid-2", "wwid-3"], &[]);
+    let replace = matches!(scenario, Scenario::WithSets).then_some(replace);
     for verb in [first, set].into_iter().chain(replace) {
         let on = [1, 2].into_iter().find(|one| world.hosts[one].is_awake());
         if let Some(on) = on {
-            world.ask_for(on, verb);
+            world.request_change(on, verb);
         }
         world.run(Duration::from_millis(1500));
     }
@@ -219,43 +230,46 @@ fn live(life: Life, fault: Option<(u64, Fault)>, guards: Guards, tells: bool) ->
 /// Returns the number of single-fault runs.
 #[must_use]
 pub fn lives() -> u64 {
-    Life::Ordinary.lives() + lives_with_sets() + lives_on_the_way()
+    Scenario::Ordinary.run_count() + lives_with_sets() + lives_on_the_way()
 }
 
 /// Returns the number of runs with disk sets. They are numbered just before the runs that move to
 /// another disk.
 #[must_use]
 pub fn lives_with_sets() -> u64 {
-    Life::WithSets.lives()
+    Scenario::WithSets.run_count()
 }
 
 /// Returns the number of runs that move to another quorum disk. They are numbered last.
 #[must_use]
 pub fn lives_on_the_way() -> u64 {
-    Life::OnTheWay.lives()
+    Scenario::DiskMove.run_count()
 }
 
-/// Performs run `number`. Numbers from [`lives`] upwards have a migrating guest. `tells` enables
-/// the timeline.
+/// Performs run `number`. Numbers from [`run_count`] upwards have a migrating guest. `tells`
+/// enables the timeline.
 #[must_use]
 pub fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
     if let Some(number) = number.checked_sub(lives()) {
         return super::guests::one_fault(number, guards, tells);
     }
-    let ordinary = Life::Ordinary.lives();
-    let (life, number) = match number.checked_sub(ordinary) {
-        None => (Life::Ordinary, number),
-        Some(rest) if rest < lives_with_sets() => (Life::WithSets, rest),
-        Some(rest) => (Life::OnTheWay, rest - lives_with_sets()),
+    let ordinary = Scenario::Ordinary.run_count();
+    let (scenario, number) = match number.checked_sub(ordinary) {
+        None => (Scenario::Ordinary, number),
+        Some(rest) if rest < lives_with_sets() => (Scenario::WithSets, rest),
+        Some(rest) => (Scenario::DiskMove, rest - lives_with_sets()),
     };
-    let count = life.faults().count() as u64;
+    let count = scenario.faults().count() as u64;
     let which = usize::try_from(number % count).unwrap_or(0);
-    let (name, fault) = life.faults().nth(which).expect("it is below their number");
+    let (name, fault) = scenario
+        .faults()
+        .nth(which)
+        .expect("it is below their number");
     let moment = number / count + 1;
-    let mut world = live(life, Some((moment, fault)), guards, tells);
+    let mut world = run_scenario(scenario, Some((moment, fault)), guards, tells);
     world.count(name);
     world.run(world.times.lease * 2);
-    mend(&mut world);
+    repair_all(&mut world);
     recovers(&mut world);
     if !world.is_broken() {
         Checkers::finish(&mut world);

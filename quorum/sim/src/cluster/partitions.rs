@@ -12,7 +12,7 @@
 //! Packet loss may delay a winner, so with loss only a majority is required to win.
 
 use super::World;
-use super::first::{GROUPS, node_name};
+use super::initial_log::{GROUPS, node_name};
 use super::plan::{Report, pick, recovers};
 use crate::clock::Clock;
 use crate::rng::Rng;
@@ -78,7 +78,7 @@ struct Outcome {
 }
 
 /// Simulates the partition generated from `seed`.
-pub(super) fn play(seed: u64, level: Level, with_timeline: bool) -> Report {
+pub(super) fn simulate(seed: u64, level: Level, with_timeline: bool) -> Report {
     let mut rng = Rng(seed);
     let mut world = cluster(&mut rng, level, with_timeline);
     let workers = choose_workers(&mut world, &mut rng);
@@ -88,9 +88,9 @@ pub(super) fn play(seed: u64, level: Level, with_timeline: bool) -> Report {
             let winners = partition.winners(&world);
             partition.apply(&mut world, &mut rng);
             let outcome = watch(&mut world, owner);
-            if let Err(why) = partition.judge(&world, winners.as_ref(), &outcome) {
+            if let Err(why) = partition.check_outcome(&world, winners.as_ref(), &outcome) {
                 let violation = format!("{why}: {partition:?}");
-                world.checkers.blame(world.now, violation);
+                world.checkers.record_violation(world.now, violation);
             }
             if !outcome.owners.is_empty() {
                 world.count("partition: another owner");
@@ -98,7 +98,7 @@ pub(super) fn play(seed: u64, level: Level, with_timeline: bool) -> Report {
         }
         None => world
             .checkers
-            .blame(world.now, "a healthy cluster has no owner".into()),
+            .record_violation(world.now, "a healthy cluster has no owner".into()),
     }
     Report::of(world)
 }
@@ -112,7 +112,7 @@ fn cluster(rng: &mut Rng, level: Level, with_timeline: bool) -> World {
     let hosted = Disks::Hosted { has_witness };
     let disks = pick(rng, &[Disks::One, Disks::One, Disks::Three, hosted]);
     let clocks = vec![Clock::default(); usize::from(nodes)];
-    let log = super::first::database(nodes, &GROUPS, level);
+    let log = super::initial_log::database(nodes, &GROUPS, level);
     let mut world = World::with_log(Mode::Persistent, times, &clocks, log, rng.draw());
     world.timeline = with_timeline.then(Vec::new);
     world.network.delay.1 = world
@@ -128,8 +128,8 @@ fn cluster(rng: &mut Rng, level: Level, with_timeline: bool) -> World {
     (1..=nodes).for_each(|number| world.start_again(number));
     recovers(&mut world);
     if disks == Disks::Three {
-        let wish = world.wish(&["wwid-1", "wwid-2", "wwid-3"], &[]);
-        world.ask_for(1, wish);
+        let request = world.disk_set_request(&["wwid-1", "wwid-2", "wwid-3"], &[]);
+        world.request_change(1, request);
         recovers(&mut world);
     }
     world
@@ -138,7 +138,7 @@ fn cluster(rng: &mut Rng, level: Level, with_timeline: bool) -> World {
 /// Chooses the nodes that may run groups. In half of the worlds, some nodes are paused or lack the
 /// programs.
 fn choose_workers(world: &mut World, rng: &mut Rng) -> Nodes {
-    let all = world.all();
+    let all = world.host_numbers();
     let (idle_chance, by_pause) = (pick(rng, &[0, 500]), rng.chance(500));
     let mut workers: Nodes = all
         .iter()
@@ -149,7 +149,7 @@ fn choose_workers(world: &mut World, rng: &mut Rng) -> Nodes {
         workers.insert(pick(rng, &all));
     }
     let ask = |world: &mut World, verb| {
-        world.ask_for(1, verb);
+        world.request_change(1, verb);
         world.run(world.times.lease);
         recovers(world);
     };
@@ -171,7 +171,7 @@ fn choose_workers(world: &mut World, rng: &mut Rng) -> Nodes {
         for group in GROUPS.into_iter().filter(|_| workers.len() < all.len()) {
             let to = workers.first().copied().map(node_name);
             let group = group.to_owned();
-            world.ask_for(1, Verb::MoveGroup { group, to });
+            world.request_change(1, Verb::MoveGroup { group, to });
         }
     }
     world.run(WARM_UP.max(world.times.lease * 2));
@@ -187,7 +187,7 @@ impl Partition {
         use Cut::{BothWays, DeadSwitch, Deaf, Mute, Random};
         let cut = pick(rng, &[BothWays, BothWays, Deaf, Mute, DeadSwitch, Random]);
         let others: Vec<u8> = world
-            .all()
+            .host_numbers()
             .into_iter()
             .filter(|one| *one != owner)
             .collect();
@@ -210,7 +210,7 @@ impl Partition {
     }
 
     fn apply(&self, world: &mut World, rng: &mut Rng) {
-        let all = world.all();
+        let all = world.host_numbers();
         let links = all
             .iter()
             .flat_map(|from| all.iter().map(|to| (*from, *to)));
@@ -229,7 +229,7 @@ impl Partition {
                 world.network.cut(from, to);
             }
         }
-        world.befalls("fault: lasting partition", World::relink_all_soon);
+        world.inject_fault("fault: lasting partition", World::relink_all_soon);
     }
 
     fn can_work(&self, side: &Nodes) -> bool {
@@ -263,7 +263,12 @@ impl Partition {
         }
     }
 
-    fn judge(&self, world: &World, winners: Option<&Nodes>, seen: &Outcome) -> Result<(), String> {
+    fn check_outcome(
+        &self,
+        world: &World,
+        winners: Option<&Nodes>,
+        seen: &Outcome,
+    ) -> Result<(), String> {
         let Outcome { owners, lapsed } = seen;
         let changes_max = if self.cut == Cut::Random { 2 } else { 1 };
         if owners.len() > changes_max || owners.iter().any(|(_, lease)| *lease >= LEASES / 2) {
@@ -309,7 +314,7 @@ fn watch(world: &mut World, first_owner: u8) -> Outcome {
             }
             for (number, host) in &world.hosts {
                 let lease = host.node.as_ref().map(|node| node.lease());
-                if !lease.is_some_and(|lease| lease.runs(world.shows(*number))) {
+                if !lease.is_some_and(|lease| lease.runs(world.local_time(*number))) {
                     outcome.lapsed.insert(*number);
                 }
             }
@@ -320,7 +325,7 @@ fn watch(world: &mut World, first_owner: u8) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, GROUPS, Level, Rng, World, cluster, play};
+    use super::{Duration, GROUPS, Level, Rng, World, cluster, simulate};
     use crate::phases::get_somewhere;
 
     /// Returns the simulated time from the owner's death until all groups run again, in heartbeats.
@@ -329,7 +334,7 @@ mod tests {
         let mut world = cluster(&mut rng, level, false);
         let (lease, heartbeat) = (world.times.lease, world.times.heartbeat);
         // Without the freezer on some hosts, the time would depend on which survivor wins.
-        for number in world.all() {
+        for number in world.host_numbers() {
             world.host(number).by_signals = false;
             world.with(number, |node, now| node.freezer(now, true));
         }
@@ -362,9 +367,9 @@ mod tests {
         let (first, seeds) = (number("SEED").unwrap_or(0), number("SEEDS").unwrap_or(60));
         let mut changes = 0;
         for seed in first..first + seeds {
-            let report = play(seed, Level::TWO, false);
+            let report = simulate(seed, Level::TWO, false);
             if !report.violations.is_empty() {
-                let timeline = play(seed, Level::TWO, true).timeline.join("\n");
+                let timeline = simulate(seed, Level::TWO, true).timeline.join("\n");
                 panic!("{timeline}\nseed {seed}: {:?}", report.violations);
             }
             changes += report.counts.get("partition: another owner").unwrap_or(&0);
@@ -374,7 +379,7 @@ mod tests {
 
     #[test]
     fn below_level_two_a_cut_off_owner_defeats_the_majority() {
-        let mut violations = (0..20).flat_map(|seed| play(seed, Level::ONE, false).violations);
+        let mut violations = (0..20).flat_map(|seed| simulate(seed, Level::ONE, false).violations);
         assert!(violations.any(|text| text.contains("is the owner, and not one of")));
     }
 }

@@ -2,8 +2,8 @@
 
 use super::World;
 use super::checkers::{Checkers, Excuse};
-use super::first::{GROUPS, database, node_name};
-use super::people::PATIENCE;
+use super::initial_log::{GROUPS, database, node_name};
+use super::operators::RETRY_INTERVAL;
 use super::transitions::Standing;
 use super::world::Chances;
 use super::{lost_majority, partitions};
@@ -25,21 +25,21 @@ use std::time::Duration;
 /// resolution.
 const DRIFT_PPM: u32 = 10_000;
 /// One world in this many redelivers grants at the worst moment.
-const GRANTS_COME_AGAIN: u64 = 64;
+const REPEATED_GRANT_PERIOD: u64 = 64;
 /// One world in this many moves to other quorum disks.
-const GOES_PLACES: u64 = 8;
+const DISK_MOVE_PERIOD: u64 = 8;
 /// The remainder modulo `DISK_MOVE_PERIOD` of the seeds whose worlds have disk sets.
-const HAS_SETS: u64 = 2;
+const DISK_SET_REMAINDER: u64 = 2;
 /// The modulus and remainder of the seeds whose nodes and witnesses host the disks.
 const HOSTS_DISKS: (u64, u64) = (16, 9);
 /// One world in this many stays at protocol level 1.
-const HAS_LEVEL_ONE: u64 = 5;
+const LEVEL_ONE_PERIOD: u64 = 5;
 /// One seed in this many also simulates a lasting partition, in a separate cluster.
-const PLAYS_A_PARTITION: u64 = 3;
+const PARTITION_PERIOD: u64 = 3;
 /// Salt that gives cable faults an independent random stream for every seed.
-const CABLES: u64 = 0x6361_626c_6573;
+const CABLE_SALT: u64 = 0x6361_626c_6573;
 /// Length of the fault phase, in leases.
-const SUFFERS: u32 = 60;
+const FAULT_PHASE_LEASES: u32 = 60;
 
 /// The result of one run.
 pub struct Report {
@@ -92,7 +92,7 @@ impl Suffering for World {
 pub fn run(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);
     let world = world(seed, &mut rng, guards);
-    live(seed, rng, world, tells)
+    simulate(seed, rng, world, tells)
 }
 
 /// Like `run`, but the disk never loses an acknowledged write.
@@ -101,12 +101,12 @@ pub fn run_on_an_honest_disk(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);
     let mut world = world(seed, &mut rng, guards);
     world.keeps_writes = true;
-    live(seed, rng, world, tells)
+    simulate(seed, rng, world, tells)
 }
 
 /// Returns the seeds, starting at `from`, whose clusters have sets of quorum disks.
 pub fn seeds_with_sets(from: u64) -> impl Iterator<Item = u64> {
-    (from..).filter(|seed| seed % GOES_PLACES == HAS_SETS)
+    (from..).filter(|seed| seed % DISK_MOVE_PERIOD == DISK_SET_REMAINDER)
 }
 
 /// Returns the seeds, starting at `from`, whose nodes and witnesses host the quorum disks.
@@ -118,46 +118,46 @@ const fn hosts_disks(seed: u64) -> bool {
     seed % HOSTS_DISKS.0 == HOSTS_DISKS.1
 }
 
-fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
+fn simulate(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     // Some worlds have memory corruption. It uses its own random stream, so that other worlds are
     // unaffected.
     let mut memory = Rng(!seed);
-    let spoils = memory.chance(250);
-    if seed % GRANTS_COME_AGAIN == GRANTS_COME_AGAIN - 1 {
+    let corrupts_memory = memory.chance(250);
+    if seed % REPEATED_GRANT_PERIOD == REPEATED_GRANT_PERIOD - 1 {
         world.chances.grant_again = 500;
     }
     // Disk changes also use their own random stream.
-    let mut way = Rng(seed.rotate_left(32));
-    world.goes_places = seed % GOES_PLACES == GOES_PLACES - 1;
-    let has_sets = seed % GOES_PLACES == HAS_SETS;
+    let mut disk_rng = Rng(seed.rotate_left(32));
+    world.changes_disks = seed % DISK_MOVE_PERIOD == DISK_MOVE_PERIOD - 1;
+    let has_sets = seed % DISK_MOVE_PERIOD == DISK_SET_REMAINDER;
     if hosts_disks(seed) {
         world.host_disks();
     }
     // Cable faults also use their own random stream.
-    let mut cables = Rng(seed.rotate_left(16) ^ CABLES);
+    let mut cables = Rng(seed.rotate_left(16) ^ CABLE_SALT);
     let pulls = cables.chance(250);
     world.timeline = tells.then(Vec::new);
     let lease = world.times.lease;
     world.run(lease * 2);
     let pause = u64::try_from(lease.as_millis()).unwrap_or(0) / 8;
-    let end = world.now + lease * SUFFERS;
+    let end = world.now + lease * FAULT_PHASE_LEASES;
     suffer(&mut world, end, |world| {
-        world.strike(&mut rng);
-        if spoils && memory.chance(10) {
+        world.inject_random_event(&mut rng);
+        if corrupts_memory && memory.chance(10) {
             let one = 1 + memory.below(world.hosts.len() as u64);
-            world.spoil_memory(u8::try_from(one).unwrap_or(1));
+            world.corrupt_memory(u8::try_from(one).unwrap_or(1));
         }
         if hosts_disks(seed) {
-            world.vary_witnesses(&mut way);
-            world.vary_set(&mut way);
+            world.vary_witnesses(&mut disk_rng);
+            world.vary_set(&mut disk_rng);
         } else if has_sets {
-            world.vary_set(&mut way);
-        } else if world.goes_places {
-            world.wander(&mut way);
+            world.vary_set(&mut disk_rng);
+        } else if world.changes_disks {
+            world.inject_disk_change(&mut disk_rng);
         }
         if pulls && cables.chance(10) {
             let one = 1 + cables.below(world.hosts.len() as u64);
-            world.pull_cables(u8::try_from(one).unwrap_or(1));
+            world.toggle_cables(u8::try_from(one).unwrap_or(1));
         }
         world.run(Duration::from_millis(rng.below(pause)));
     });
@@ -165,17 +165,17 @@ fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     if hosts_disks(seed) && !world.is_broken() {
         // In every other world the survivor reads the logs over a slow link.
         if seed / HOSTS_DISKS.0 % 2 == 1 {
-            world.reads_take = world.times.arbitration.challenge_wait * 2;
+            world.read_delay = world.times.arbitration.challenge_wait * 2;
         }
-        survive_a_machine(&mut world, &mut way);
-        world.reads_take = Duration::ZERO;
+        survive_machine_loss(&mut world, &mut disk_rng);
+        world.read_delay = Duration::ZERO;
     }
     if (has_sets || hosts_disks(seed)) && !world.is_broken() {
-        lost_majority::play(&mut world, &mut way);
+        lost_majority::simulate(&mut world, &mut disk_rng);
     }
     let report = Report::of(world);
-    if report.violations.is_empty() && seed.is_multiple_of(PLAYS_A_PARTITION) {
-        return report.followed_by(partitions::play(seed, Level::NEWEST, tells));
+    if report.violations.is_empty() && seed.is_multiple_of(PARTITION_PERIOD) {
+        return report.followed_by(partitions::simulate(seed, Level::NEWEST, tells));
     }
     report
 }
@@ -206,7 +206,7 @@ fn world(seed: u64, rng: &mut Rng, guards: Guards) -> World {
         .collect();
     // Some machines are invited later.
     let nodes = u8::try_from(hosts - rng.below(hosts - 1)).unwrap_or(2);
-    let level = if seed % HAS_LEVEL_ONE == HAS_LEVEL_ONE - 1 {
+    let level = if seed % LEVEL_ONE_PERIOD == LEVEL_ONE_PERIOD - 1 {
         Level::ONE
     } else {
         Level::NEWEST
@@ -241,8 +241,8 @@ fn heal_and_check(world: &mut World) {
 
 /// Checks that a cluster on hosted disks recovers, survives the loss of a machine, and recovers
 /// again when the machine returns.
-pub(super) fn survive_a_machine(world: &mut World, rng: &mut Rng) {
-    let all = world.all();
+pub(super) fn survive_machine_loss(world: &mut World, rng: &mut Rng) {
+    let all = world.host_numbers();
     clear(world, &all);
     world.run(world.times.lease);
     heal_and_check(world);
@@ -257,7 +257,7 @@ pub(super) fn survive_a_machine(world: &mut World, rng: &mut Rng) {
 /// Repairs all faults, and performs any recovery steps that need an operator.
 pub(super) fn heal(world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
-    mend(world);
+    repair_all(world);
     if recovers(world) {
         return;
     }
@@ -277,7 +277,7 @@ pub(super) fn heal(world: &mut World) {
                 && world.hosts[number].node.as_ref().is_none_or(Node::has_left);
             if is_out && has_left && world.belongs(*number) {
                 world.excuse(Excuse::RestartAfterLeaving);
-                world.end(*number);
+                world.stop_service(*number);
                 world.join(*number);
             }
         }
@@ -291,7 +291,7 @@ pub(super) fn heal(world: &mut World) {
 /// Permanently removes one machine from a healthy cluster on hosted disks. With only two machines,
 /// it is paused first.
 fn lose_a_machine(world: &mut World, rng: &mut Rng) {
-    let all = world.all();
+    let all = world.host_numbers();
     let takes_part = |number: &u8| {
         matches!(
             world.hosts[number].standing,
@@ -311,7 +311,7 @@ fn lose_a_machine(world: &mut World, rng: &mut Rng) {
     let lost = pick(rng, &machines);
     if machines.len() == 2 {
         let node = node_name(lost);
-        world.ask_for(lost, Verb::PauseNode { node, keep: false });
+        world.request_change(lost, Verb::PauseNode { node, keep: false });
         world.run(world.times.lease);
         if !recovers(world) {
             return Checkers::finish(world);
@@ -323,25 +323,25 @@ fn lose_a_machine(world: &mut World, rng: &mut Rng) {
     ) else {
         return;
     };
-    world.befalls("fault: a machine is lost for good", |world| {
+    world.inject_fault("fault: a machine is lost for good", |world| {
         world.switch_off(lost, disk);
     });
-    world.ask(*left);
-    let (bound, step) = (settles(&world.times, true), world.times.lease / 4);
-    let is_answered = |world: &World| world.people.open.is_empty().then_some(());
+    world.request_write(*left);
+    let (bound, step) = (recovery_timeout(&world.times, true), world.times.lease / 4);
+    let is_answered = |world: &World| world.operators.open.is_empty().then_some(());
     if get_somewhere(world, bound, step, is_answered).is_none() && !world.is_broken() {
         let text = format!("the machines {machines:?} take no change without {lost}");
-        world.checkers.blame(world.now, text);
+        world.checkers.record_violation(world.now, text);
     }
 }
 
 /// Repairs all faults of the hosts, the network and the disks.
-pub(super) fn mend(world: &mut World) {
+pub(super) fn repair_all(world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
     world.network.heal();
     world.plug_all_in();
     world.relink_all_soon();
-    world.all_disks_answer();
+    world.end_disk_outages();
     world.chances = Chances::default();
     world.network.delay.1 = world.times.network_delay;
     for number in &all {
@@ -350,7 +350,7 @@ pub(super) fn mend(world: &mut World) {
             host.stalled_until = Some(Instant::ZERO);
             world.resume(*number);
         }
-        if world.hosts[number].has_had_a_copy()
+        if world.hosts[number].has_had_replica()
             || world.belongs(*number)
             || world.needs_disk_of(*number)
         {
@@ -362,20 +362,20 @@ pub(super) fn mend(world: &mut World) {
 /// Runs the world, and returns whether the cluster recovers within the timeout.
 pub(super) fn recovers(world: &mut World) -> bool {
     let (bound, step) = (
-        settles(&world.times, world.goes_places),
+        recovery_timeout(&world.times, world.changes_disks),
         world.times.lease / 4,
     );
-    let is_well = |world: &World| Checkers::is_well(world).then_some(());
+    let is_well = |world: &World| Checkers::is_healthy(world).then_some(());
     get_somewhere(world, bound, step, is_well).is_some()
 }
 
 /// Returns the time allowed for recovery after the last fault: a cold start, two takeovers, a lost
 /// owner's leases, and one retry of a request that went to an evicted node.
-pub(super) fn settles(times: &ClusterTimes, goes_places: bool) -> Duration {
+pub(super) fn recovery_timeout(times: &ClusterTimes, changes_disks: bool) -> Duration {
     let turns = times.turn() * 2 + times.elsewhere(times.lease) * 2;
     // During a disk change, both disks may have to be taken in turn.
-    let turns = turns * if goes_places { 2 } else { 1 };
-    times.cold_start + times.discovery + turns + PATIENCE
+    let turns = turns * if changes_disks { 2 } else { 1 };
+    times.cold_start + times.discovery + turns + RETRY_INTERVAL
 }
 
 /// Clears the records of lost and leaving nodes and of failed groups.
@@ -393,18 +393,18 @@ fn clear(world: &mut World, all: &[u8]) {
         if given.is_some_and(|given| *given != Value::Number((*number).into())) {
             // The node was admitted under another host's number, but simulated hosts cannot change
             // their number.
-            world.ask_for(on, Verb::EvictNode { node, yes: true });
+            world.request_change(on, Verb::EvictNode { node, yes: true });
             continue;
         }
         let resume = Verb::ResumeNode {
             node: node.clone(),
             failback: false,
         };
-        world.ask_for(on, resume);
-        world.ask_for(on, Verb::ClearNode { node });
+        world.request_change(on, resume);
+        world.request_change(on, Verb::ClearNode { node });
     }
     for group in GROUPS {
         let group = group.into();
-        world.ask_for(on, Verb::StartGroup { group });
+        world.request_change(on, Verb::StartGroup { group });
     }
 }

@@ -15,17 +15,17 @@ use quorum_core::views::DiskPlace;
 impl World {
     /// Saves an image of the quorum disk.
     #[cfg(feature = "script")]
-    pub(super) fn keep_disk(&mut self) {
+    pub(super) fn save_disk_image(&mut self) {
         let disk = self.quorum_disk();
-        self.kept_disk = self.disks[disk].log.copied();
+        self.saved_disk = self.disks[disk].log.snapshot();
     }
 
     /// Restores the saved image, which loses all writes acknowledged since.
     #[cfg(feature = "script")]
-    pub(super) fn put_disk_back(&mut self) -> Result<(), String> {
+    pub(super) fn restore_disk_image(&mut self) -> Result<(), String> {
         let disk = self.quorum_disk();
-        let copy = std::mem::take(&mut self.kept_disk);
-        self.disks[disk].log.put_back(copy);
+        let copy = std::mem::take(&mut self.saved_disk);
+        self.disks[disk].log.restore(copy);
         let log = self.disks[disk].log.read();
         self.truth.lose(log.ok_or("the copy is no log")?);
         Ok(())
@@ -41,7 +41,7 @@ impl World {
             custody.settle(node, now);
         });
         if note.is_some() {
-            self.tell(number, || "gives its disks up".into());
+            self.trace(number, || "gives its disks up".into());
             self.host(number).given_up = note;
         }
         note.is_some()
@@ -62,7 +62,7 @@ impl World {
         if self.hosts[&number].node.is_some() {
             return Err("its service runs".into());
         }
-        self.goes_places = true;
+        self.changes_disks = true;
         let file = self.hosts[&number].files.back().cloned();
         let file = file.unwrap_or_default();
         let values = file.database().below("");
@@ -87,7 +87,7 @@ impl World {
             None => self.disks.push(new),
         }
         self.recovered_on = Some(disk);
-        self.truth.begins_anew(copy.database().clone());
+        self.truth.restart_from(copy.database().clone());
         let host = self.host(number);
         host.files = [copy].into();
         host.seat = Seat {

@@ -17,19 +17,19 @@ impl World {
                 self.datagrams += 1;
                 self.host(number).epoch = datagram.epoch;
                 let is_promise = matches!(datagram.body, Body::Promise(_));
-                if !is_promise && self.promises_alone.contains(&(number, to.0)) {
+                if !is_promise && self.promises_only.contains(&(number, to.0)) {
                     return;
                 }
                 for at in self.network.send(&mut self.rng, self.now, number, to.0) {
                     let after = at.saturating_since(self.now);
-                    self.later(after, Step::Datagram(number, to.0, datagram));
+                    self.schedule(after, Step::Datagram(number, to.0, datagram));
                 }
             }
             Output::Message(to, message) => self.send_message(number, &to, &message),
             Output::Disk(DiskOrder::StandInLine) => self.count("stands in line"),
             Output::Disk(DiskOrder::Contend) => {
                 self.count("contends");
-                Checkers::look_at_contender(self, number);
+                Checkers::check_contender(self, number);
             }
             Output::Disk(_) => {}
             Output::Monitor(order) => self.order_monitors(number, order),
@@ -40,28 +40,28 @@ impl World {
             }
             Output::Everywhere { position, .. } => {
                 self.count("everywhere");
-                self.tell(number, || format!("hears that {position} is everywhere"));
+                self.trace(number, || format!("hears that {position} is everywhere"));
                 // Ignore a record that the disk has since lost.
                 if self.truth.database.knows(position) {
                     self.checkers.everywhere = self.checkers.everywhere.max(position);
-                    Checkers::look_at_all(self);
+                    Checkers::check_all_reads(self);
                 }
             }
             Output::SetAside(aside) => {
                 self.count("copy set aside");
-                self.host(number).is_rotten = false;
-                self.tell(number, || format!("sets a copy aside: {:?}", aside.why));
+                self.host(number).is_visibly_corrupt = false;
+                self.trace(number, || format!("sets a copy aside: {:?}", aside.why));
             }
             Output::Event(event) => {
                 self.count(name(&event));
-                self.tell(number, || format!("{event:?}"));
+                self.trace(number, || format!("{event:?}"));
                 if let Event::Membership(MembershipEvent::Suspected { owner, why }) = event
                     && let (Some(owner), Suspicion::Silent) = (owner, why)
                 {
-                    Checkers::look_at_suspicion(self, number, owner.0);
+                    Checkers::check_suspicion(self, number, owner.0);
                 }
             }
-            other => self.tell(number, || format!("{other:?}")),
+            other => self.trace(number, || format!("{other:?}")),
         }
     }
 
@@ -83,7 +83,7 @@ impl World {
                 Some(at) => {
                     let after = at.saturating_since(self.now);
                     let step = Step::Message(from, to.0, link.number, message.clone());
-                    self.later(after, step);
+                    self.schedule(after, step);
                 }
                 None => self.link_mut(from, to.0).broken = true,
             }
@@ -96,7 +96,7 @@ impl World {
         self.blocked.insert(host);
         let others = self.hosts.keys().copied().filter(|other| *other != host);
         for other in others.collect::<Vec<_>>() {
-            self.later(IDLE_MAX, Step::Relink(host, other));
+            self.schedule(IDLE_MAX, Step::Relink(host, other));
         }
     }
 
@@ -118,7 +118,7 @@ impl World {
     /// Schedules an update of the connection between two hosts, after a random detection delay.
     pub(super) fn relink_soon(&mut self, one: u8, other: u8) {
         let after = Duration::from_millis(1 + self.rng.below(200));
-        self.later(after, Step::Relink(one, other));
+        self.schedule(after, Step::Relink(one, other));
     }
 
     /// Schedules an update of all connections after a network change.
@@ -136,27 +136,27 @@ impl World {
     pub(super) fn relink(&mut self, one: u8, other: u8) {
         let passes = self.network.passes(one, other) && self.network.passes(other, one);
         let there = |number: u8| self.hosts[&number].node.is_some();
-        let stands = passes && !self.is_blocked(one, other) && there(one) && there(other);
+        let is_connected = passes && !self.is_blocked(one, other) && there(one) && there(other);
         let link = self.link_mut(one, other);
-        if link.up && (!stands || link.broken) {
+        if link.up && (!is_connected || link.broken) {
             link.up = false;
-            self.tell_of_link(one, other, false);
+            self.report_connection(one, other, false);
         }
         let link = self.link_mut(one, other);
-        if stands && !link.up {
+        if is_connected && !link.up {
             *link = Link {
                 up: true,
                 broken: false,
                 number: link.number + 1,
             };
             self.network.connect(one, other);
-            self.tell_of_link(one, other, true);
+            self.report_connection(one, other, true);
         }
     }
 
-    fn tell_of_link(&mut self, one: u8, other: u8, up: bool) {
+    fn report_connection(&mut self, one: u8, other: u8, up: bool) {
         for (number, other) in [(one, other), (other, one)] {
-            self.later(Duration::ZERO, Step::Link(number, other, up));
+            self.schedule(Duration::ZERO, Step::Link(number, other, up));
         }
     }
 }

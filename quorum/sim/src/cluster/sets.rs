@@ -35,7 +35,7 @@ pub(super) fn index(rng: &mut Rng, len: usize) -> usize {
 
 impl World {
     /// Builds the request for a disk set.
-    pub(super) fn wish(&self, disks: &[&str], spares: &[&str]) -> Verb {
+    pub(super) fn disk_set_request(&self, disks: &[&str], spares: &[&str]) -> Verb {
         Verb::WantDisks {
             disks: disks.iter().copied().map(place).collect(),
             spares: spares.iter().copied().map(place).collect(),
@@ -45,10 +45,10 @@ impl World {
 
     /// Creates any of `disks` that do not exist yet, with empty logs.
     pub(super) fn prepare_set<'a>(&mut self, disks: impl Iterator<Item = &'a DiskPlace>) {
-        (self.has_set, self.goes_places) = (true, true);
+        (self.has_set, self.changes_disks) = (true, true);
         for place in disks {
             if self.disk_named(&place.wwid).is_none() {
-                let disk = QuorumDisk::new(place.wwid.clone(), Port::empty(), self.all());
+                let disk = QuorumDisk::new(place.wwid.clone(), Port::empty(), self.host_numbers());
                 self.disks.push(disk);
             }
         }
@@ -59,7 +59,7 @@ impl World {
     }
 
     /// Returns whether the cluster has switched to a disk set.
-    pub(super) fn is_past_one_disk(&self) -> bool {
+    pub(super) fn uses_disk_set(&self) -> bool {
         self.has_set && self.set().is_some()
     }
 
@@ -79,22 +79,26 @@ impl World {
     pub(super) fn follow_owner_of_set(&mut self, number: u8) {
         let node = self.hosts[&number].node.as_ref().filter(|_| self.has_set);
         let orders = Role::Owner { ordering: true };
-        let owner = node.filter(|node| node.role(self.shows(number)) == orders);
+        let owner = node.filter(|node| node.role(self.local_time(number)) == orders);
         let Some(copy) = owner.map(|node| node.copy().database()) else {
             return;
         };
         if copy.views().cluster.disks.is_none() {
             return;
         }
-        match self.truth.way_to(copy.position()) {
-            Ok(way) => way.iter().for_each(|one| self.is_done(one)),
-            Err(why) => self.checkers.blame(self.now, why),
+        match self.truth.records_up_to(copy.position()) {
+            Ok(way) => way.iter().for_each(|one| self.commit_record(one)),
+            Err(why) => self.checkers.record_violation(self.now, why),
         }
     }
 
     /// Simulates the loss of a disk's file, detected by its server.
     pub(super) fn wipe(&mut self, disk: usize) {
-        let new = QuorumDisk::new(self.disks[disk].wwid.clone(), Port::empty(), self.all());
+        let new = QuorumDisk::new(
+            self.disks[disk].wwid.clone(),
+            Port::empty(),
+            self.host_numbers(),
+        );
         let old = std::mem::replace(&mut self.disks[disk], new);
         let ends = old.unclaimed_end().into_iter().chain([old.had_unclaimed]);
         let new = &mut self.disks[disk];
@@ -103,7 +107,7 @@ impl World {
     }
 
     /// Returns whether some node would mistake this disk for a new one if it were wiped.
-    pub(super) fn is_still_the_first(&self, disk: usize) -> bool {
+    pub(super) fn would_look_new_if_wiped(&self, disk: usize) -> bool {
         // A real node has the first owner's epoch in its replica from its admission. Simulated
         // nodes start with only the founding epoch, and would mistake an empty log for that of a
         // cluster that has not started.
@@ -119,7 +123,7 @@ impl World {
         // The first record of a change to this disk alone may be in flight, after which the disk is
         // essential.
         let is_soon_alone = self.now < self.disks[wiped].wanted_alone_until;
-        if self.is_still_the_first(wiped) || is_soon_alone {
+        if self.would_look_new_if_wiped(wiped) || is_soon_alone {
             return false;
         }
         let has_log = |disk: usize| {
@@ -132,7 +136,7 @@ impl World {
 
     /// Randomly injects a fault on one disk, or requests another set.
     pub(super) fn vary_set(&mut self, rng: &mut Rng) {
-        let all = self.all();
+        let all = self.host_numbers();
         let on = all[index(rng, all.len())];
         let voters = self.voters();
         let disk = voters[index(rng, voters.len())];
@@ -142,25 +146,25 @@ impl World {
             draw if (has_few || draw < 2) && self.hosted.is_none() => self.want_set(rng, on),
             2..=25 => {
                 let those = if rng.chance(300) { all } else { vec![on] };
-                self.befalls("fault: one silent disk", |world| {
+                self.inject_fault("fault: one silent disk", |world| {
                     world.disks[disk].silent.extend(those);
                 });
             }
             26..=31 => {
                 let Some(owner) = self.owner() else { return };
-                self.befalls("fault: owner dies with a disk", |world| {
+                self.inject_fault("fault: owner dies with a disk", |world| {
                     world.kill(owner);
                     world.disks[disk].silent.extend(all);
                 });
             }
-            32..=34 => self.befalls("fault: reset of the disk", |world| {
+            32..=34 => self.inject_fault("fault: reset of the disk", |world| {
                 world.disks[disk].unit.reset();
             }),
-            35..=37 => self.befalls("fault: power loss of the disk", |world| {
+            35..=37 => self.inject_fault("fault: power loss of the disk", |world| {
                 world.disks[disk].unit.lose_power();
             }),
             38 | 39 if self.survives_a_wipe(disk) => {
-                self.befalls("fault: wiped disk", |world| world.wipe(disk));
+                self.inject_fault("fault: wiped disk", |world| world.wipe(disk));
             }
             _ => {}
         }
@@ -174,8 +178,11 @@ impl World {
         let picked: Vec<String> = picks.collect();
         let picked: Vec<&str> = picked.iter().map(String::as_str).collect();
         let (disks, spares) = picked.split_at(size);
-        self.tell(on, || format!("somebody wants the disks {disks:?}"));
-        if self.ask_for(on, self.wish(disks, spares)).is_some() {
+        self.trace(on, || format!("somebody wants the disks {disks:?}"));
+        if self
+            .request_change(on, self.disk_set_request(disks, spares))
+            .is_some()
+        {
             self.count("operator: another set of disks");
         }
     }

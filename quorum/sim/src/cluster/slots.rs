@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Timeout of the search for an unresponsive disk.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+const FIND_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many serials a machine is given at once.
 const SERIALS: u32 = 1000;
 
@@ -97,7 +97,7 @@ impl World {
     fn order(&mut self, number: u8, output: Output) {
         match output {
             Output::Node(output) => self.carry_out(number, output),
-            Output::Find(slot, place) => self.look_for(number, slot, place),
+            Output::Find(slot, place) => self.start_disk_search(number, slot, place),
             Output::AtSeat(slot) => {
                 let host = self.host(number);
                 host.slots.add(slot, host.seat.disk);
@@ -106,10 +106,10 @@ impl World {
             Output::Claim(slot, claim) => self.claim_log(number, slot, *claim),
             Output::Log(slot, LogJob::Close) => self.close(number, slot),
             Output::Log(slot, job) => self.order_log(number, slot, job),
-            Output::Look(slot) => self.look_at_log(number, slot),
+            Output::Look(slot) => self.inspect_log(number, slot),
             Output::Uses(_, place) => {
                 self.count("another quorum disk is used");
-                self.tell(number, || format!("uses the disk {}", place.wwid));
+                self.trace(number, || format!("uses the disk {}", place.wwid));
             }
             Output::KeepSeat => {
                 let single = self.hosts[&number].single_disk();
@@ -137,14 +137,14 @@ impl World {
             }
             Output::RemoveNote => {
                 self.count("recovery abandoned");
-                self.tell(number, || "removes its note".into());
+                self.trace(number, || "removes its note".into());
                 self.host(number).given_up = None;
             }
             Output::Report(report)
                 if self.has_set
                     && !matches!(report, quorum_core::tenancy::custody::Report::Event(_)) =>
             {
-                self.tell(number, || format!("{report:?}"));
+                self.trace(number, || format!("{report:?}"));
             }
             _ => {}
         }
@@ -152,54 +152,54 @@ impl World {
 
     fn keep_seat(&mut self, number: u8, disk: usize) {
         let wwid = Some(self.disks[disk].wwid.clone());
-        let (life, seat) = (self.hosts[&number].life, Seat { disk, wwid });
+        let (life, seat) = (self.hosts[&number].incarnation, Seat { disk, wwid });
         let takes = Duration::from_millis(1 + self.rng.below(20));
-        self.later(takes, Step::Seat { number, life, seat });
+        self.schedule(takes, Step::Seat { number, life, seat });
     }
 
-    fn answers(&self, number: u8, place: &DiskPlace) -> Option<usize> {
+    fn responsive_disk(&self, number: u8, place: &DiskPlace) -> Option<usize> {
         let disk = self.disk_named(&place.wwid);
-        disk.filter(|disk| !self.is_silent(*disk, number))
+        disk.filter(|disk| !self.is_unresponsive(*disk, number))
     }
 
-    fn look_for(&mut self, number: u8, slot: Slot, place: DiskPlace) {
-        let takes = match self.answers(number, &place) {
+    fn start_disk_search(&mut self, number: u8, slot: Slot, place: DiskPlace) {
+        let takes = match self.responsive_disk(number, &place) {
             Some(_) => Duration::from_millis(1 + self.rng.below(50)),
-            None => LOOK_MAX,
+            None => FIND_TIMEOUT,
         };
-        let life = self.hosts[&number].life;
-        let step = Step::Looked {
+        let life = self.hosts[&number].incarnation;
+        let step = Step::DiskSearchDone {
             number,
             life,
             slot,
             place,
         };
-        self.later(takes, step);
+        self.schedule(takes, step);
     }
 
     /// Completes a host's search for a disk.
-    pub(super) fn has_looked(&mut self, number: u8, slot: Slot, place: &DiskPlace) {
-        let found = self.answers(number, place);
+    pub(super) fn finish_disk_search(&mut self, number: u8, slot: Slot, place: &DiskPlace) {
+        let found = self.responsive_disk(number, place);
         let found = found.map(|disk| self.host(number).slots.add(slot, disk));
         let found = found.ok_or_else(|| "it does not answer".to_owned());
-        self.hear_of_disk(number, slot, News::Found(found));
+        self.deliver_disk_update(number, slot, News::Found(found));
     }
 
     /// Schedules an update from a slot's thread to the node's thread.
     pub(super) fn report(&mut self, number: u8, slot: Slot, after: Duration, news: News) {
-        let life = self.hosts[&number].life;
+        let life = self.hosts[&number].incarnation;
         let step = Step::Disk {
             number,
             life,
             slot,
             news,
         };
-        self.later(after, step);
+        self.schedule(after, step);
     }
 
-    pub(super) fn hear_of_disk(&mut self, number: u8, slot: Slot, news: News) {
+    pub(super) fn deliver_disk_update(&mut self, number: u8, slot: Slot, news: News) {
         if matches!(news, News::Held(_) | News::Log(_, LogNews::Opened { .. })) {
-            self.grant_again(number);
+            self.maybe_repeat_grant(number);
         }
         self.with_custody(number, |custody, node, now| {
             custody.hear(node, now, slot, news);

@@ -28,7 +28,7 @@ pub(super) enum Step {
     /// The host's groups are frozen if its lease has expired.
     Freeze(u8),
     /// The host's monitors execute an order.
-    Obeyed(u8, u64, Order),
+    MonitorOrder(u8, u64, Order),
     /// An update from the monitors reaches the service.
     Monitors(u8, u64, News),
     /// The monitors report their running resources to this incarnation of the service.
@@ -49,7 +49,7 @@ pub(super) enum Step {
         news: custody::News,
     },
     /// The search for a disk completes.
-    Looked {
+    DiskSearchDone {
         number: u8,
         life: u64,
         slot: Slot,
@@ -68,7 +68,7 @@ pub(super) enum Step {
         slot: Slot,
     },
     /// The request with this ticket is due for a retry.
-    AskAgain(u64),
+    RetryRequest(u64),
     /// libvirt on this host takes the next step of a migration.
     Libvirt(u8),
     /// The owner evaluates the hosted disks.
@@ -77,7 +77,7 @@ pub(super) enum Step {
 
 impl Step {
     /// Returns the host whose service must be running to handle this event.
-    pub(super) const fn needs(&self) -> Option<u8> {
+    pub(super) const fn required_host(&self) -> Option<u8> {
         match self {
             Self::Datagram(_, number, _)
             | Self::Message(_, number, ..)
@@ -87,18 +87,18 @@ impl Step {
             | Self::Link(number, ..)
             | Self::Arbiter { number, .. }
             | Self::Disk { number, .. }
-            | Self::Looked { number, .. }
+            | Self::DiskSearchDone { number, .. }
             | Self::Log { number, .. } => Some(*number),
             Self::Relink(..)
             | Self::Join(_)
             | Self::Resume(_)
             | Self::Freeze(_)
-            | Self::Obeyed(..)
+            | Self::MonitorOrder(..)
             | Self::Effect(_)
             | Self::Seat { .. }
             | Self::Libvirt(_)
             | Self::Choose
-            | Self::AskAgain(_) => None,
+            | Self::RetryRequest(_) => None,
         }
     }
 
@@ -110,14 +110,16 @@ impl Step {
             }
             Self::Message(from, to, _, message) => format!("{from} sends {to} {message:?}"),
             Self::Wake(number, _) => format!("{number} wakes"),
-            Self::Obeyed(number, _, order) => format!("{number} carries out {order:?}"),
+            Self::MonitorOrder(number, _, order) => format!("{number} carries out {order:?}"),
             Self::Monitors(number, _, news) => format!("{number} hears {news:?}"),
             Self::Found(number, _) => format!("{number} hears what it runs"),
             Self::Arbiter { number, input, .. } => {
                 format!("the arbiter of {number} hears {input:?}")
             }
             Self::Disk { number, news, .. } => format!("{number} hears {news:?}"),
-            Self::Looked { number, place, .. } => format!("{number} has looked for {place:?}"),
+            Self::DiskSearchDone { number, place, .. } => {
+                format!("{number} has looked for {place:?}")
+            }
             Self::Log { number, .. } => format!("the log of {number}"),
             _ => "something else".into(),
         }

@@ -6,7 +6,7 @@ use quorum_core::node::Guards;
 use std::collections::BTreeMap;
 
 #[test]
-fn clusters_keep_their_promises_and_heal() {
+fn random_clusters_keep_their_invariants_and_recover() {
     let number = |name: &str| {
         std::env::var(name)
             .ok()
@@ -18,12 +18,12 @@ fn clusters_keep_their_promises_and_heal() {
     for seed in first..first + seeds {
         let report = run(seed, Guards::default(), false);
         if !report.violations.is_empty() {
-            let told = run(seed, Guards::default(), true);
-            let last = told.timeline.len().saturating_sub(400);
+            let traced = run(seed, Guards::default(), true);
+            let last = traced.timeline.len().saturating_sub(400);
             panic!(
                 "seed {seed}: {:?}\n{}",
                 report.violations,
-                told.timeline[last..].join("\n")
+                traced.timeline[last..].join("\n")
             );
         }
         for (what, count) in report.counts {
@@ -37,7 +37,7 @@ fn clusters_keep_their_promises_and_heal() {
 }
 
 #[test]
-fn a_seed_that_once_broke_a_promise_keeps_it() {
+fn regression_seeds_keep_the_invariants() {
     // The bugs that these seeds found:
     //
     // * The disk lost a group's assignment to a, which had it only in a snapshot and not as a
@@ -70,7 +70,7 @@ fn a_seed_that_once_broke_a_promise_keeps_it() {
 }
 
 #[test]
-fn clusters_that_go_to_other_quorum_disks_keep_their_promises() {
+fn clusters_keep_their_invariants_across_disk_moves() {
     // These seeds found three bugs, with the simulator as it was at the time:
     //
     // * The owner's own request revived a disk change that an operator had cancelled.
@@ -97,7 +97,7 @@ fn clusters_that_go_to_other_quorum_disks_keep_their_promises() {
 /// A sample of the single-fault runs with a disk move. `qctl sim cluster --one-fault` runs them
 /// all.
 #[test]
-fn one_fault_on_the_way_to_another_quorum_disk_leaves_one_that_counts() {
+fn fault_during_a_disk_move_leaves_one_authoritative_disk() {
     for life in (lives() - lives_on_the_way()..lives()).step_by(331) {
         let report = one_fault(life, Guards::default(), false);
         assert!(

@@ -57,7 +57,7 @@ pub fn transitions() -> impl Iterator<Item = &'static str> {
 impl World {
     /// Records and validates any change in a node's role since the last check.
     pub(super) fn note_transition(&mut self, number: u8) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let host = self.host(number);
         let role = host.node.as_ref().map(|node| node.role(now));
         let standing = match role {
@@ -79,9 +79,9 @@ impl World {
             Some((_, _, name)) => self.count(name),
             None => {
                 let text = format!("{number} cannot go from {before:?} to {standing:?}");
-                self.checkers.blame(self.now, text);
+                self.checkers.record_violation(self.now, text);
             }
         }
-        self.tell(number, || format!("{before:?} -> {standing:?}"));
+        self.trace(number, || format!("{before:?} -> {standing:?}"));
     }
 }

@@ -13,7 +13,7 @@ pub(super) struct Truth {
     /// The records sent to the disks of a set, whether or not they were committed.
     proposed: BTreeMap<Position, Transaction>,
     /// The records since a script last read this field, or `None` if they are not collected.
-    pub(super) news: Option<Vec<Transaction>>,
+    pub(super) unread: Option<Vec<Transaction>>,
 }
 
 impl Truth {
@@ -23,7 +23,7 @@ impl Truth {
             requests: BTreeMap::new(),
             lost: BTreeSet::new(),
             proposed: BTreeMap::new(),
-            news: None,
+            unread: None,
         }
     }
 
@@ -33,7 +33,7 @@ impl Truth {
         if let Err(why) = self.database.follow(transaction) {
             return Err(format!("the log has two orders: {why}"));
         }
-        if let Some(news) = &mut self.news {
+        if let Some(news) = &mut self.unread {
             news.push(transaction.clone());
         }
         if let Some(asked) = transaction.request
@@ -48,7 +48,7 @@ impl Truth {
     }
 
     /// Notes that a record was sent to a disk of a set.
-    pub(super) fn is_proposed(&mut self, transaction: &Transaction) -> Result<(), String> {
+    pub(super) fn note_proposed(&mut self, transaction: &Transaction) -> Result<(), String> {
         let position = transaction.position;
         let first = self.proposed.entry(position);
         if first.or_insert_with(|| transaction.clone()) != transaction {
@@ -59,7 +59,7 @@ impl Truth {
 
     /// Returns, in order, the records that become committed when a set's owner commits up to
     /// `done`.
-    pub(super) fn way_to(&self, done: Position) -> Result<Vec<Transaction>, String> {
+    pub(super) fn records_up_to(&self, done: Position) -> Result<Vec<Transaction>, String> {
         let (known, mut at, mut way) = (self.database.position(), done, Vec::new());
         while !self.database.knows(at) {
             let transaction = self.proposed.get(&at);
@@ -76,12 +76,12 @@ impl Truth {
 
     /// Checks the log that a new owner has read, which may include a record whose response was
     /// lost.
-    pub(super) fn is_read(
+    pub(super) fn check_replay(
         &mut self,
         log: &Database,
         transactions: &[Transaction],
     ) -> Result<(), String> {
-        self.is_left(transactions)?;
+        self.adopt_new_records(transactions)?;
         if self.database.position() != log.position() || self.database.digest() != log.digest() {
             let (has, had) = (log.position(), self.database.position());
             return Err(format!(
@@ -93,7 +93,7 @@ impl Truth {
 
     /// Adopts the new records read from a log, without comparing the result. Used directly for a
     /// superseded log.
-    pub(super) fn is_left(&mut self, transactions: &[Transaction]) -> Result<(), String> {
+    pub(super) fn adopt_new_records(&mut self, transactions: &[Transaction]) -> Result<(), String> {
         let known = self.database.position();
         let mut news = transactions.iter().filter(|one| one.position > known);
         news.try_for_each(|transaction| self.follow(transaction))
@@ -101,14 +101,14 @@ impl Truth {
 
     /// Adopts a new owner's checkpoint if it is ahead of the log, because a node kept records that
     /// the disk lost.
-    pub(super) fn goes_on_from(&mut self, checkpoint: Database) {
+    pub(super) fn adopt_checkpoint(&mut self, checkpoint: Database) {
         if checkpoint.position() > self.database.position() {
             self.database = checkpoint;
         }
     }
 
     /// Restarts from the log of an operator's recovery.
-    pub(super) fn begins_anew(&mut self, log: Database) {
+    pub(super) fn restart_from(&mut self, log: Database) {
         self.requests.clear();
         self.proposed.clear();
         self.database = log;

@@ -3,8 +3,8 @@
 use super::cables::Unplugged;
 use super::checkers::Checkers;
 use super::disks::QuorumDisk;
-use super::first::{CLUSTER, database, fingerprint, node_name};
 use super::host::Host;
+use super::initial_log::{CLUSTER, database, fingerprint, node_name};
 use super::log::Port;
 use super::step::Step;
 use super::transitions::Standing;
@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Minimum interval between two wake-ups of a host.
-const SHORTEST: Duration = Duration::from_micros(100);
+const WAKE_INTERVAL_MIN: Duration = Duration::from_micros(100);
 
 /// Rates of spontaneous faults, per thousand.
 #[derive(Clone, Copy, Default)]
@@ -70,9 +70,9 @@ pub struct World {
     pub(super) disks: Vec<QuorumDisk>,
     /// A saved image of the quorum disk.
     #[cfg(feature = "script")]
-    pub(super) kept_disk: Vec<u8>,
+    pub(super) saved_disk: Vec<u8>,
     /// Whether the cluster changes its quorum disks in this world.
-    pub(super) goes_places: bool,
+    pub(super) changes_disks: bool,
     /// Whether a disk set has been requested.
     pub(super) has_set: bool,
     /// The target disk of the last recovery.
@@ -87,7 +87,7 @@ pub struct World {
     /// The hosts whose kernels report that all network links are down.
     pub(super) unplugged: Unplugged,
     /// The (sender, receiver) pairs for which all datagrams except promises are dropped.
-    pub(super) promises_alone: BTreeSet<(u8, u8)>,
+    pub(super) promises_only: BTreeSet<(u8, u8)>,
     /// The hosts whose replication port is blocked.
     pub(super) blocked: BTreeSet<u8>,
     pub(super) links: BTreeMap<(u8, u8), Link>,
@@ -100,16 +100,16 @@ pub struct World {
     /// A fault to inject just before the event with the given number.
     pub(super) fault: Option<(u64, Fault)>,
     /// The duration of each log write, or `None` for the default.
-    pub(super) writes_take: Option<Duration>,
+    pub(super) write_delay: Option<Duration>,
     /// How much longer a new holder needs to read a log.
-    pub(super) reads_take: Duration,
+    pub(super) read_delay: Duration,
     /// The host whose next disk command gets no response.
-    pub(super) spoils: Option<u8>,
+    pub(super) loses_next_reply: Option<u8>,
     /// Whether the disk never loses an acknowledged write.
     pub(super) keeps_writes: bool,
     pub(super) rng: Rng,
     pub(super) chances: Chances,
-    pub(super) people: super::people::People,
+    pub(super) operators: super::operators::Operators,
     pub(super) guests: super::guests::Guests,
     /// The invariant checkers.
     pub checkers: Checkers,
@@ -167,8 +167,8 @@ impl World {
             hosts,
             disks: vec![disk],
             #[cfg(feature = "script")]
-            kept_disk: Vec::new(),
-            goes_places: false,
+            saved_disk: Vec::new(),
+            changes_disks: false,
             has_set: false,
             recovered_on: None,
             hosted: None,
@@ -177,7 +177,7 @@ impl World {
             tokens: 0,
             network: Network::new((ms(1) / 5, ms(1))),
             unplugged: Unplugged::new(),
-            promises_alone: BTreeSet::new(),
+            promises_only: BTreeSet::new(),
             blocked: BTreeSet::new(),
             links: BTreeMap::new(),
             datagrams: 0,
@@ -185,13 +185,13 @@ impl World {
             queue: Schedule::default(),
             moment: 0,
             fault: None,
-            writes_take: None,
-            reads_take: Duration::ZERO,
-            spoils: None,
+            write_delay: None,
+            read_delay: Duration::ZERO,
+            loses_next_reply: None,
             keeps_writes: false,
             rng,
             chances: Chances::default(),
-            people: super::people::People::default(),
+            operators: super::operators::Operators::default(),
             guests: super::guests::Guests::default(),
             checkers: Checkers::default(),
             counts: BTreeMap::new(),
@@ -203,7 +203,7 @@ impl World {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    pub(super) fn tell(&mut self, number: u8, text: impl FnOnce() -> String) {
+    pub(super) fn trace(&mut self, number: u8, text: impl FnOnce() -> String) {
         let at = self.now.elapsed_since_zero().as_millis();
         if let Some(timeline) = &mut self.timeline {
             timeline.push(format!("{at:>6} ms  {number}: {}", text()));
@@ -213,13 +213,13 @@ impl World {
         }
     }
 
-    pub(super) fn shows(&self, number: u8) -> Instant {
+    pub(super) fn local_time(&self, number: u8) -> Instant {
         self.hosts[&number].clock.shows(self.now)
     }
 
     fn time(&self, number: u8) -> Now {
         Now {
-            at: self.shows(number),
+            at: self.local_time(number),
             clock: self.wall(),
         }
     }
@@ -252,7 +252,7 @@ impl World {
         found.map(|(number, _)| *number)
     }
 
-    pub(super) fn later(&mut self, after: Duration, step: Step) {
+    pub(super) fn schedule(&mut self, after: Duration, step: Step) {
         self.queue.put(self.now + after, step);
     }
 
@@ -266,8 +266,8 @@ impl World {
                 fault(self);
             }
             if let Some(step) = self.queue.take() {
-                self.checkers.look_at_rest(self.now, || step.name());
-                self.take(step);
+                self.checkers.check_event_rate(self.now, || step.name());
+                self.dispatch(step);
             }
             if self.is_broken() {
                 return;
@@ -282,8 +282,8 @@ impl World {
         !self.checkers.violations.is_empty()
     }
 
-    pub(super) fn take(&mut self, step: Step) {
-        if let Some(number) = step.needs() {
+    pub(super) fn dispatch(&mut self, step: Step) {
+        if let Some(number) = step.required_host() {
             let host = self.host(number);
             if host.stalled_until.is_some() {
                 host.held_back.push(step);
@@ -293,17 +293,19 @@ impl World {
                 return;
             }
         }
-        let lives = |world: &Self, number: u8, life: u64| world.hosts[&number].life == life;
+        let is_current =
+            |world: &Self, number: u8, life: u64| world.hosts[&number].incarnation == life;
         match step {
             Step::Datagram(from, to, datagram) => {
                 let (now, old) = (self.now, self.times.old_proof());
                 let needs_grants = self.truth.database.views().cluster.has_level(Level::TWO);
                 let host = self.host(to);
-                let life = life_of(to, host.life);
+                let life = incarnation_of(to, host.incarnation);
                 let own = host.node.as_ref();
                 let own = own.map(|node| node.views().cluster.disk_since);
-                host.silence.knows(own.unwrap_or_default());
-                host.silence.hear(now, &datagram, old, life, needs_grants);
+                host.silence.note_disk_change(own.unwrap_or_default());
+                host.silence
+                    .on_datagram(now, &datagram, old, life, needs_grants);
                 if matches!(datagram.body, Body::Grant(_)) {
                     host.granted = Some((from, datagram));
                 }
@@ -325,11 +327,13 @@ impl World {
             Step::Wake(number, at) => self.wake(number, at),
             Step::Resume(number) => self.resume(number),
             Step::Freeze(number) => self.freeze(number),
-            Step::Obeyed(number, boot, order) => self.obeyed(number, boot, order),
-            Step::Monitors(number, life, news) if lives(self, number, life) => {
+            Step::MonitorOrder(number, boot, order) => {
+                self.execute_monitor_order(number, boot, order);
+            }
+            Step::Monitors(number, life, news) if is_current(self, number, life) => {
                 self.with(number, |node, now| node.news(now, news));
             }
-            Step::Found(number, life) if lives(self, number, life) => {
+            Step::Found(number, life) if is_current(self, number, life) => {
                 let found = self.hosts[&number].monitors.found();
                 self.with(number, |node, now| node.found(now, found));
                 self.repeat_verdicts(number);
@@ -348,26 +352,26 @@ impl World {
                 life,
                 slot,
                 news,
-            } if lives(self, number, life) => self.hear_of_disk(number, slot, news),
-            Step::Looked {
+            } if is_current(self, number, life) => self.deliver_disk_update(number, slot, news),
+            Step::DiskSearchDone {
                 number,
                 life,
                 slot,
                 place,
-            } if lives(self, number, life) => self.has_looked(number, slot, &place),
-            Step::Seat { number, life, seat } if lives(self, number, life) => {
+            } if is_current(self, number, life) => self.finish_disk_search(number, slot, &place),
+            Step::Seat { number, life, seat } if is_current(self, number, life) => {
                 self.host(number).seat = seat;
             }
-            Step::Log { number, life, slot } if lives(self, number, life) => {
+            Step::Log { number, life, slot } if is_current(self, number, life) => {
                 self.write(number, slot);
             }
-            Step::AskAgain(ticket) => self.ask_again(ticket),
-            Step::Libvirt(number) => self.libvirt_goes_on(number),
+            Step::RetryRequest(ticket) => self.retry_request(ticket),
+            Step::Libvirt(number) => self.step_libvirt(number),
             Step::Choose => self.choose_disks(),
             Step::Monitors(..)
             | Step::Found(..)
             | Step::Disk { .. }
-            | Step::Looked { .. }
+            | Step::DiskSearchDone { .. }
             | Step::Seat { .. }
             | Step::Log { .. } => {}
         }
@@ -396,7 +400,7 @@ impl World {
         self.pass_marks(number);
         self.drain(number);
         self.note_transition(number);
-        Checkers::look_at(self, number);
+        Checkers::check_node(self, number);
         self.arm(number);
     }
 
@@ -409,7 +413,7 @@ impl World {
         let arbiter = host.slots.next_deadline(&self.times.arbitration);
         let due = [node.next_deadline(), arbiter].into_iter().flatten().min();
         let Some(due) = due else { return };
-        let at = host.clock.when(due).max(self.now + SHORTEST);
+        let at = host.clock.when(due).max(self.now + WAKE_INTERVAL_MIN);
         if host.wakes_at.is_none_or(|wakes| at < wakes) {
             let late = if self.rng.chance(self.chances.late_timers) {
                 let most = self.times.arbitration.lateness.as_micros() / 2;
@@ -423,14 +427,14 @@ impl World {
     }
 
     fn wake(&mut self, number: u8, at: Instant) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let host = self.host(number);
         if host.wakes_at != Some(at) {
             return; // the timers have been rescheduled
         }
         host.wakes_at = None;
         let due = host.node.as_ref().and_then(Node::next_deadline);
-        self.tend_arbiters(number);
+        self.poll_arbiters(number);
         if due.is_some_and(|due| due <= now) {
             self.with(number, Node::tick);
             let next = self.hosts[&number].node.as_ref();
@@ -457,14 +461,14 @@ impl World {
         let (times, guards, started_at) = (self.times, self.guards, self.now);
         let is_plugged_in = !self.unplugged.contains(&number);
         let host = self.host(number);
-        host.life += 1;
-        host.begin_at_its_disk(guards.disks);
+        host.incarnation += 1;
+        host.init_disk_manager(guards.disks);
         host.checked = file.position();
         let origin = Origin {
             cluster: CLUSTER,
             me: NodeNumber(number),
             fingerprint: fingerprint(number),
-            life: life_of(number, host.life),
+            life: incarnation_of(number, host.incarnation),
             times,
             by_signals: host.by_signals,
             copy: file.with_guards(guards.update),
@@ -474,16 +478,16 @@ impl World {
         let mut node = Node::new(origin, now).with_guards(guards);
         node.reached(now, is_plugged_in);
         // The monitors first finish the orders of the previous service.
-        let (tell_at, life) = (host.monitors.busy_until, host.life);
-        let are_busy = tell_at > Instant::ZERO && tell_at >= started_at;
+        let (report_at, life) = (host.monitors.busy_until, host.incarnation);
+        let are_busy = report_at > Instant::ZERO && report_at >= started_at;
         if !are_busy {
             node.found(now, host.monitors.found());
         }
         host.node = Some(node);
         (host.wakes_at, host.started_at) = (None, started_at);
-        (host.is_rotten, host.is_spoilt) = (false, false);
+        (host.is_visibly_corrupt, host.has_bit_flip) = (false, false);
         if are_busy {
-            self.queue.put(tell_at, Step::Found(number, life));
+            self.queue.put(report_at, Step::Found(number, life));
         } else {
             self.repeat_verdicts(number);
         }
@@ -515,7 +519,7 @@ impl World {
     }
 
     /// Terminates a host's service and leaves its groups running.
-    pub(super) fn end(&mut self, number: u8) {
+    pub(super) fn stop_service(&mut self, number: u8) {
         let slots: Vec<_> = self.hosts[&number].slots.all.keys().copied().collect();
         for slot in slots {
             self.close(number, slot);
@@ -524,7 +528,7 @@ impl World {
         (host.node, host.stalled_until) = (None, None);
         host.held_back.clear();
         host.slots.all.clear();
-        host.life += 1;
+        host.incarnation += 1;
         if let Some(disk) = self.disk_of(number) {
             self.disks[disk].unit.lose_power();
         }
@@ -538,10 +542,10 @@ impl World {
 
     /// Kills a host, including its groups.
     pub(super) fn kill(&mut self, number: u8) {
-        self.end(number);
+        self.stop_service(number);
         self.host(number).monitors.die();
-        self.tend_guests();
-        Checkers::look_at_groups(self);
+        self.poll_guest_workers();
+        Checkers::check_groups(self);
     }
 
     /// Stalls a host's service for `span`. Its monitors keep running.
@@ -551,7 +555,7 @@ impl World {
         if host.node.is_some() && host.stalled_until.is_none() {
             host.stalled_at = stalled_at;
             host.stalled_until = Some(until);
-            self.later(span, Step::Resume(number));
+            self.schedule(span, Step::Resume(number));
         }
     }
 
@@ -564,15 +568,15 @@ impl World {
         }
         host.stalled_until = None;
         host.silence
-            .stand(now.saturating_since(host.stalled_at), counts);
+            .note_stall(now.saturating_since(host.stalled_at), counts);
         let held_back = std::mem::take(&mut host.held_back);
         self.arbiters_have_stalled(number);
         for step in held_back {
-            self.take(step);
+            self.dispatch(step);
         }
         self.host(number).wakes_at = None;
         self.arm(number);
-        Checkers::look_at(self, number);
+        Checkers::check_node(self, number);
     }
 
     // -------------------------------------------------------------- monitors
@@ -581,38 +585,42 @@ impl World {
         let takes = Duration::from_millis(1 + self.rng.below(20));
         let now = self.now;
         let monitors = &mut self.host(number).monitors;
-        let takes = monitors.takes.unwrap_or(takes);
+        let takes = monitors.order_delay.unwrap_or(takes);
         if let Order::Prolong(until) = order {
             monitors.prolong(until);
         } else {
             monitors.busy_until = monitors.busy_until.max(now + takes);
             let (at, boot) = (monitors.busy_until, monitors.boot);
-            self.queue.put(at, Step::Obeyed(number, boot, order));
+            self.queue.put(at, Step::MonitorOrder(number, boot, order));
         }
     }
 
-    fn obeyed(&mut self, number: u8, boot: u64, order: Order) {
-        let now = self.shows(number);
+    fn execute_monitor_order(&mut self, number: u8, boot: u64, order: Order) {
+        let now = self.local_time(number);
         let monitors = &mut self.host(number).monitors;
         if monitors.boot != boot {
             return;
         }
-        let news = monitors.obey(now, order);
-        self.monitors_say(number, news);
-        self.freeze_in_time(number);
+        let news = monitors.execute(now, order);
+        self.send_monitor_updates(number, news);
+        self.schedule_freeze(number);
     }
 
-    pub(super) fn monitors_say(&mut self, number: u8, news: impl IntoIterator<Item = News>) {
-        let life = self.hosts[&number].life;
+    pub(super) fn send_monitor_updates(
+        &mut self,
+        number: u8,
+        news: impl IntoIterator<Item = News>,
+    ) {
+        let life = self.hosts[&number].incarnation;
         for news in news {
-            if self.comes_too_early(&news) {
+            if self.is_premature_online(&news) {
                 continue;
             }
-            self.tell(number, || format!("{news:?}"));
-            self.later(Duration::ZERO, Step::Monitors(number, life, news));
+            self.trace(number, || format!("{news:?}"));
+            self.schedule(Duration::ZERO, Step::Monitors(number, life, news));
         }
-        self.tend_guests();
-        Checkers::look_at_groups(self);
+        self.poll_guest_workers();
+        Checkers::check_groups(self);
     }
 
     /// Returns the latest allowed local time at which a host's groups freeze.
@@ -626,7 +634,7 @@ impl World {
         host.monitors.freezes_after().map(|until| until + stop)
     }
 
-    fn freeze_in_time(&mut self, number: u8) {
+    fn schedule_freeze(&mut self, number: u8) {
         let Some(due) = self.freezes_at(number) else {
             return;
         };
@@ -638,20 +646,20 @@ impl World {
     }
 
     fn freeze(&mut self, number: u8) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let over = self.freezes_at(number).is_some_and(|due| now >= due);
         let monitors = &mut self.host(number).monitors;
         monitors.watched = false;
         if over {
             let news = monitors.freeze();
             self.count("frozen");
-            self.monitors_say(number, news);
+            self.send_monitor_updates(number, news);
         }
-        self.freeze_in_time(number);
+        self.schedule_freeze(number);
     }
 }
 
 /// Returns the unique incarnation ID for one start of a host's service.
-const fn life_of(number: u8, start: u64) -> Life {
+const fn incarnation_of(number: u8, start: u64) -> Life {
     Life((number as u64) << 32 | start)
 }

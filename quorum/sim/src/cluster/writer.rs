@@ -27,7 +27,7 @@ pub(super) struct Writer {
     ticket: u64,
     queue: VecDeque<Job>,
     /// Whether the first job is in progress.
-    works: bool,
+    is_busy: bool,
     /// When the first job times out, if the disk is unresponsive.
     gives_up_at: Option<Instant>,
 }
@@ -42,8 +42,8 @@ impl World {
             && self.has_set
         {
             let mut transactions = records.iter().map(Record::transaction);
-            let noted = transactions.try_for_each(|one| self.truth.is_proposed(one));
-            noted.unwrap_or_else(|why| self.checkers.blame(self.now, why));
+            let noted = transactions.try_for_each(|one| self.truth.note_proposed(one));
+            noted.unwrap_or_else(|why| self.checkers.record_violation(self.now, why));
         }
         self.queue_job(number, slot, Job::Log(job));
     }
@@ -52,15 +52,15 @@ impl World {
         if let Some(one) = self.slot(number, slot) {
             one.writer.queue.push_back(job);
         }
-        self.work(number, slot);
+        self.start_next_job(number, slot);
     }
 
     /// Reads the log, which any node may do if the disk responds.
-    pub(super) fn look_at_log(&mut self, number: u8, slot: Slot) {
+    pub(super) fn inspect_log(&mut self, number: u8, slot: Slot) {
         let Some((disk, held)) = self.slot(number, slot).map(|one| (one.disk, one.held)) else {
             return;
         };
-        if self.is_silent(disk, number) {
+        if self.is_unresponsive(disk, number) {
             let bound = self.times.arbitration.command_bound;
             return self.report(number, slot, bound, News::Seen(None));
         }
@@ -69,7 +69,7 @@ impl World {
         } else {
             "log read by a node that seeks"
         });
-        let seen = self.disks[disk].log.look();
+        let seen = self.disks[disk].log.read_state();
         if let Some(seen) = &seen {
             self.checkers.history.note_read(number, &seen.database);
         }
@@ -83,13 +83,13 @@ impl World {
             return;
         };
         let (disk, writer) = (one.disk, &mut one.writer);
-        let first = writer.queue.pop_front().filter(|_| writer.works);
+        let first = writer.queue.pop_front().filter(|_| writer.is_busy);
         writer.queue.clear();
         let (Some(mut open), Some(Job::Log(mut job))) = (writer.open.take(), first) else {
             return;
         };
         let lands = matches!(job, LogJob::Append(_)) || open.is_of_a_set && job != LogJob::Park;
-        if !lands || self.is_silent(disk, number) || !self.rng.chance(500) {
+        if !lands || self.is_unresponsive(disk, number) || !self.rng.chance(500) {
             return;
         }
         let mut moves = None;
@@ -98,7 +98,7 @@ impl World {
             let first = records.first().map(Record::transaction);
             moves = first.filter(|one| one.moves_to_disk().is_some()).cloned();
         }
-        let log = self.admitting(disk, number);
+        let log = self.log_for_writer(disk, number);
         let news = open.perform(job.clone(), true, false);
         log.admit(false);
         self.note_stored(&job, &news);
@@ -111,46 +111,46 @@ impl World {
             // Any node that reads the record moves to the new disk at once, so this log is never
             // claimed again.
             if let Some(Err(why)) = moves.map(|one| self.truth.follow(&one)) {
-                self.checkers.blame(self.now, why);
+                self.checkers.record_violation(self.now, why);
             }
         }
     }
 
     /// Starts the next job, unless one is in progress.
-    fn work(&mut self, number: u8, slot: Slot) {
-        let (milliseconds, reads_take) = (self.rng.below(20), self.reads_take);
+    fn start_next_job(&mut self, number: u8, slot: Slot) {
+        let (milliseconds, reads_take) = (self.rng.below(20), self.read_delay);
         let Some(writer) = self.slot(number, slot).map(|one| &mut one.writer) else {
             return;
         };
-        let (takes, reading) = match writer.queue.front().filter(|_| !writer.works) {
+        let (takes, reading) = match writer.queue.front().filter(|_| !writer.is_busy) {
             Some(Job::Claim(_)) => (100, reads_take),
             Some(Job::Log(_)) => (1 + milliseconds, Duration::ZERO),
             None => return,
         };
-        writer.works = true;
-        let takes = self.writes_take.unwrap_or(Duration::from_millis(takes));
-        let life = self.hosts[&number].life;
-        self.later(takes + reading, Step::Log { number, life, slot });
+        writer.is_busy = true;
+        let takes = self.write_delay.unwrap_or(Duration::from_millis(takes));
+        let life = self.hosts[&number].incarnation;
+        self.schedule(takes + reading, Step::Log { number, life, slot });
     }
 
     /// Completes the first job after its simulated delay.
     pub(super) fn write(&mut self, number: u8, slot: Slot) {
         let bound = self.times.arbitration.command_bound;
-        let (now, life) = (self.now, self.hosts[&number].life);
+        let (now, life) = (self.now, self.hosts[&number].incarnation);
         let Some(disk) = self.slot(number, slot).map(|one| one.disk) else {
             return;
         };
-        let silent = self.is_silent(disk, number);
+        let silent = self.is_unresponsive(disk, number);
         let Some(writer) = self.slot(number, slot).map(|one| &mut one.writer) else {
             return;
         };
         if silent && !writer.queue.is_empty() {
             let ends = *writer.gives_up_at.get_or_insert(now + bound);
             if now < ends {
-                return self.later(bound / 4, Step::Log { number, life, slot });
+                return self.schedule(bound / 4, Step::Log { number, life, slot });
             }
         }
-        (writer.works, writer.gives_up_at) = (false, None);
+        (writer.is_busy, writer.gives_up_at) = (false, None);
         let Some(mut job) = writer.queue.pop_front() else {
             return; // the log was closed meanwhile
         };
@@ -160,7 +160,7 @@ impl World {
                 writer.queue.pop_front();
             }
         }
-        let log = self.admitting(disk, number);
+        let log = self.log_for_writer(disk, number);
         let news = match job {
             Job::Claim(claim) => vec![self.claim(number, slot, claim)],
             Job::Log(job) => self.perform(number, slot, job),
@@ -169,12 +169,12 @@ impl World {
         for news in news {
             self.report_log(number, slot, news);
         }
-        self.work(number, slot);
+        self.start_next_job(number, slot);
     }
 
     /// Returns the disk's log, set to admit the node's writes only if the disk does.
-    fn admitting(&mut self, disk: usize, number: u8) -> Port {
-        let admits = !self.is_silent(disk, number) && {
+    fn log_for_writer(&mut self, disk: usize, number: u8) -> Port {
+        let admits = !self.is_unresponsive(disk, number) && {
             self.tokens += 1;
             let unit = &mut self.disks[disk].unit;
             let admitted = unit.accept_write(nexus(number), self.tokens, true);
@@ -204,7 +204,7 @@ impl World {
             self.checkers.history.note_read(number, &state.database);
             let last = state.database.position();
             if !open.is_of_a_set {
-                self.has_read(disk, &state.database, &transactions);
+                self.note_replay(disk, &state.database, &transactions);
             } else if state.claimed <= last.epoch {
                 self.disks[disk].had_unclaimed = last;
             }
@@ -219,20 +219,20 @@ impl World {
     }
 
     /// Updates the ground truth from the log that a new owner read on a single disk.
-    fn has_read(&mut self, disk: usize, log: &Database, transactions: &[Transaction]) {
+    fn note_replay(&mut self, disk: usize, log: &Database, transactions: &[Transaction]) {
         let read = if self.disks[disk].is_former || log.views().cluster.disks.is_some() {
             Ok(())
-        } else if self.quorum_disk_of(log) == disk && !self.is_past_one_disk() {
-            self.truth.is_read(log, transactions)
+        } else if self.quorum_disk_of(log) == disk && !self.uses_disk_set() {
+            self.truth.check_replay(log, transactions)
         } else {
             // This log is superseded, but its last record may still be unknown to all nodes.
-            self.truth.is_left(transactions)
+            self.truth.adopt_new_records(transactions)
         };
-        read.unwrap_or_else(|why| self.checkers.blame(self.now, why));
+        read.unwrap_or_else(|why| self.checkers.record_violation(self.now, why));
     }
 
     fn perform(&mut self, number: u8, slot: Slot, job: LogJob) -> Vec<LogNews> {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let one = self.slot(number, slot).expect("it has just worked");
         let (disk, is_proved) = (one.disk, one.is_proved(now));
         let status = one.machine.as_ref().map(|machine| machine.status());
@@ -247,13 +247,13 @@ impl World {
         match (&job, news.first()) {
             (LogJob::Append(records), Some(LogNews::Durable(upto))) if counts => {
                 for record in records.iter().filter(|record| record.position() <= *upto) {
-                    self.is_done(record.transaction());
+                    self.commit_record(record.transaction());
                 }
             }
             (LogJob::Checkpoint(_, bytes), Some(LogNews::Checkpointed(_))) => {
                 self.count("checkpoint");
                 if let Ok(database) = Database::from_bytes(&bytes.0) {
-                    self.truth.goes_on_from(database);
+                    self.truth.adopt_checkpoint(database);
                 }
             }
             (LogJob::Replace(..), Some(LogNews::Checkpointed(_))) => self.count("log replaced"),
@@ -271,12 +271,12 @@ impl World {
     }
 
     /// Marks a record as committed, so that every later owner must have it.
-    pub(super) fn is_done(&mut self, transaction: &Transaction) {
+    pub(super) fn commit_record(&mut self, transaction: &Transaction) {
         if super::counts::is_failover(transaction) {
             self.count("failover");
         }
-        Checkers::look_at_order(self, transaction);
-        self.tell(transaction.owner.0, || {
+        Checkers::check_record(self, transaction);
+        self.trace(transaction.owner.0, || {
             let Transaction {
                 position,
                 who,
@@ -286,14 +286,14 @@ impl World {
             format!("writes {position}, {who}: {reason}")
         });
         if let Err(why) = self.truth.follow(transaction) {
-            self.checkers.blame(self.now, why);
+            self.checkers.record_violation(self.now, why);
         }
     }
 
     fn report_log(&mut self, number: u8, slot: Slot, news: LogNews) {
         if let LogNews::Ended(why) = &news {
             self.count("log has ended");
-            self.tell(number, || format!("its log has ended: {why}"));
+            self.trace(number, || format!("its log has ended: {why}"));
         } else if matches!(news, LogNews::Full(_)) {
             self.count("log is full");
         }

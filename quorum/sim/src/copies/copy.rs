@@ -16,7 +16,7 @@ pub(super) struct Copy {
     pub(super) source: Option<String>,
     pub(super) is_connected: bool,
     /// Whether this copy has all of its source's writes.
-    pub(super) is_level: bool,
+    pub(super) is_caught_up: bool,
     /// The copies that this copy's writes wait for.
     pub(super) awaited: BTreeSet<String>,
     /// The writes that were accepted but not yet acknowledged.
@@ -32,7 +32,7 @@ impl Copy {
             role: Role::Apart,
             source: None,
             is_connected: false,
-            is_level: false,
+            is_caught_up: false,
             awaited: BTreeSet::new(),
             pending: Writes::new(),
             wants_promotion: false,
@@ -70,15 +70,15 @@ impl Resource {
         self.copies.get_mut(node).expect("each node has a copy")
     }
 
-    pub(super) fn look(&self, node: &str) -> Look {
+    pub(super) fn inspect(&self, node: &str) -> Look {
         let own = &self.copies[node];
         let link = |(name, other): (&String, &Copy)| {
             let works = other.takes_from(node) && other.data == Data::Whole;
             let link = match (own.awaited.contains(name), works) {
                 (true, false) => Link::Lost,
-                (true, true) if other.is_level => Link::Current,
+                (true, true) if other.is_caught_up => Link::Current,
                 (true, true) => Link::Awaited,
-                (false, true) if other.is_level || self.ships_log => Link::Ready,
+                (false, true) if other.is_caught_up || self.ships_log => Link::Ready,
                 (false, _) => Link::Apart,
             };
             (name.clone(), link)
@@ -97,12 +97,12 @@ impl Resource {
     pub(super) fn disconnect(&mut self, node: &str) {
         for (name, copy) in &mut self.copies {
             if name == node || copy.source.as_deref() == Some(node) {
-                (copy.is_connected, copy.is_level) = (false, false);
+                (copy.is_connected, copy.is_caught_up) = (false, false);
             }
         }
     }
 
-    pub(super) fn part(&mut self, node: &str) {
+    pub(super) fn detach(&mut self, node: &str) {
         self.disconnect(node);
         let copy = self.copy(node);
         (copy.role, copy.source) = (Role::Apart, None);
@@ -110,7 +110,7 @@ impl Resource {
     }
 
     pub(super) fn follow(&mut self, node: &str, primary: &str, assignment: Position) {
-        self.part(node);
+        self.detach(node);
         let copy = self.copy(node);
         copy.role = Role::Follows(Some(assignment));
         copy.source = Some(primary.to_owned());
@@ -126,11 +126,11 @@ impl Resource {
         let stays_whole = self.ships_log || source.awaited.contains(node);
         let copy = self.copy(node);
         let can_fill = source.role == Role::Primary && source.data == Data::Whole;
-        if !can_fill || copy.is_level || copy.data == Data::Failed {
+        if !can_fill || copy.is_caught_up || copy.data == Data::Failed {
             return None;
         }
         if std::mem::replace(&mut copy.is_connected, true) {
-            (copy.writes, copy.data, copy.is_level) = (source.writes, Data::Whole, true);
+            (copy.writes, copy.data, copy.is_caught_up) = (source.writes, Data::Whole, true);
             return Some("has caught up");
         }
         if !stays_whole || !copy.writes.is_subset(&source.writes) {
@@ -147,12 +147,12 @@ impl Resource {
         let awaited = self.copies[node].awaited.clone();
         let mut have = Vec::new();
         for (name, copy) in &mut self.copies {
-            let is_sent = copy.takes_from(node) && copy.is_level;
+            let is_sent = copy.takes_from(node) && copy.is_caught_up;
             if copy.data == Data::Failed || name != node && !is_sent {
                 continue;
             }
             if name != node && ships_log && !awaited.contains(name) {
-                copy.is_level = false;
+                copy.is_caught_up = false;
             } else {
                 copy.writes.insert(write);
                 have.push(name.clone());

@@ -15,7 +15,7 @@ pub(super) const GROUP: &str = "db";
 pub(super) struct Answer {
     pub(super) node: String,
     /// The incarnation of the service that sent the request.
-    pub(super) life: u32,
+    pub(super) incarnation: u32,
     /// The request's sequence number on that node.
     pub(super) ticket: u32,
     pub(super) question: Question,
@@ -42,12 +42,12 @@ impl Owner {
             },
             held: Vec::new(),
         };
-        owner.succeed();
+        owner.fail_over();
         owner
     }
 
     /// Replaces the owner with one that continues from the durable state.
-    pub(super) fn succeed(&mut self) {
+    pub(super) fn fail_over(&mut self) {
         self.newest = self.durable.clone();
         self.held.clear();
         let (mark, effects) = (self.newest.position().place, Vec::new());
@@ -61,7 +61,7 @@ impl Owner {
         std::mem::take(&mut self.held)
     }
 
-    pub(super) fn judge(&mut self, verb: Verb, seen: &Seen) -> Result<Position, Refusal> {
+    pub(super) fn apply_change(&mut self, verb: Verb, seen: &Seen) -> Result<Position, Refusal> {
         let change = Change::from_bytes(&Change::from(verb).to_bytes());
         let change = change.expect("what is sent is understood");
         let effects = change.judge(&self.newest, seen, self.next())?;

@@ -80,7 +80,7 @@ fn progress(world: &mut World, rng: &mut Rng, name: &str, index: usize) {
         28..31 => world.flush(),
         31..34 if !world.answers.is_empty() => {
             let any = pick(rng, world.answers.len());
-            world.hear(any);
+            world.deliver_reply(any);
             if rng.chance(800) {
                 world.answers.remove(any);
             }
@@ -97,16 +97,16 @@ fn progress(world: &mut World, rng: &mut Rng, name: &str, index: usize) {
 fn fault(world: &mut World, rng: &mut Rng, name: &str, index: usize, loses_disks: bool) {
     let (group, node) = (GROUP.to_owned(), name.to_owned());
     match rng.below(22) {
-        0..4 => world.take_power(name),
+        0..4 => world.power_off(name),
         4..7 => world.cut(name),
         7..9 => world.isolate(name),
         9 => world.resources[index].disconnect(name),
         10 => world.restart_service(name),
         11 => world.restart_resource(name, index),
-        12 => world.owner.succeed(),
+        12 => world.owner.fail_over(),
         13 => world.questions.clear(),
         14 => world.answers.clear(),
-        15 => world.names().iter().for_each(|one| world.take_power(one)),
+        15 => world.names().iter().for_each(|one| world.power_off(one)),
         16 => {
             let to = Some(node);
             drop(world.command(Verb::MoveGroup { group, to }));
@@ -134,9 +134,9 @@ fn start_from(node: String) -> Verb {
 fn check_primaries(world: &mut World) {
     for name in world.names() {
         for index in 0..world.resources.len() {
-            let look = world.resources[index].look(&name);
-            let is_alone = look.links.values().all(|link| *link != Link::Current);
-            if look.role == Role::Primary && look.data == Data::Failed && is_alone {
+            let state = world.resources[index].inspect(&name);
+            let is_alone = state.links.values().all(|link| *link != Link::Current);
+            if state.role == Role::Primary && state.data == Data::Failed && is_alone {
                 world.restart_resource(&name, index);
             }
         }
@@ -179,7 +179,7 @@ fn heal(world: &mut World) -> Result<(), String> {
     }
     match world.violations.pop() {
         Some(broken) => Err(broken),
-        None if world.is_well() => Ok(()),
+        None if world.is_healthy() => Ok(()),
         None => Err(world.summary()),
     }
 }

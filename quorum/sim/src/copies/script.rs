@@ -24,7 +24,7 @@
 //!
 //! `mend N` undoes `cut N`. `--resource:N` selects a resource other than the first.
 
-use super::world::{Shape, World, set};
+use super::world::{Shape, World, format_set};
 use crate::typed::{Words, verb};
 use goldenscript::{Command, Context};
 use std::error::Error;
@@ -44,7 +44,7 @@ impl goldenscript::Runner for Script {
         }
         let world = self.0.as_mut().ok_or("a script begins with `copies`")?;
         world.names().iter().for_each(|name| world.read(name));
-        let lines = play(world, &command.name, &words)?;
+        let lines = execute(world, &command.name, &words)?;
         world.check();
         if let Some(broken) = world.violations.first() {
             return Err(broken.as_str().into());
@@ -67,7 +67,7 @@ fn begin(words: &Words) -> Result<World, Box<dyn Error>> {
     Ok(world)
 }
 
-fn play(world: &mut World, command: &str, words: &Words) -> Result<Vec<String>, Box<dyn Error>> {
+fn execute(world: &mut World, command: &str, words: &Words) -> Result<Vec<String>, Box<dyn Error>> {
     let name = words.at(0).unwrap_or_default();
     let index: usize = words.option("resource").unwrap_or("0").parse()?;
     let of_node = |all: &[super::owner::Answer]| {
@@ -91,7 +91,7 @@ fn play(world: &mut World, command: &str, words: &Words) -> Result<Vec<String>, 
                 return or(None, "gets no answer");
             };
             let is_entry = world.answers[index].entry.is_some();
-            let lines = world.hear(index);
+            let lines = world.deliver_reply(index);
             let line = (!lines.is_empty()).then(|| lines.join("; "));
             let what = if is_entry { "an entry" } else { "a refusal" };
             return or(line, &format!("hears of {what}, which allows no step"));
@@ -99,7 +99,7 @@ fn play(world: &mut World, command: &str, words: &Words) -> Result<Vec<String>, 
         "record" => {
             let mut lines = Vec::new();
             for command in ["step", "deliver", "flush", "hear"] {
-                lines.extend(play(world, command, words)?);
+                lines.extend(execute(world, command, words)?);
             }
             return Ok(lines);
         }
@@ -114,7 +114,7 @@ fn play(world: &mut World, command: &str, words: &Words) -> Result<Vec<String>, 
         "catch-up" => return or(world.catch_up(name, index), "does not catch up"),
         "write" => {
             return Ok(vec![match world.write(name, index) {
-                Ok(have) => format!("{name} acknowledges a write that {} has", set(&have)),
+                Ok(have) => format!("{name} acknowledges a write that {} has", format_set(&have)),
                 Err(why) => format!("{name} {why}"),
             }]);
         }
@@ -128,7 +128,7 @@ fn play(world: &mut World, command: &str, words: &Words) -> Result<Vec<String>, 
             return Ok(Vec::from_iter(refused.map(|why| format!("refused: {why}"))));
         }
         "off" => words.plain.iter().for_each(|name| {
-            world.take_power(name);
+            world.power_off(name);
             world.expire(name);
         }),
         "on" => words.plain.iter().for_each(|name| world.join(name)),
@@ -141,7 +141,7 @@ fn play(world: &mut World, command: &str, words: &Words) -> Result<Vec<String>, 
         "give-up" => world.give_up(name),
         "disk-fails" => world.fail_disk(name, index),
         "new-disk" => world.replace_disks(name),
-        "owner-dies" => world.owner.succeed(),
+        "owner-dies" => world.owner.fail_over(),
         "recover" => world.recover(name),
         other => return Err(format!("unknown command {other}").into()),
     }

@@ -30,7 +30,7 @@ pub struct Shape {
 pub(super) enum Reach {
     Member,
     /// The node is unreachable, but its lease is still valid.
-    Unheard,
+    Unreachable,
     /// The node's lease has expired, so its groups are frozen.
     Expired,
 }
@@ -43,7 +43,7 @@ pub(super) struct Node {
     pub(super) is_cut: bool,
     database: Database,
     steward: Steward,
-    life: u32,
+    incarnation: u32,
     ticket: u32,
     /// The assignment whose resources run or start here.
     runs: Option<Position>,
@@ -64,7 +64,7 @@ pub(super) struct World {
     /// The replies in flight, which may be delivered more than once.
     pub(super) answers: Vec<Answer>,
     /// The last accepted loss whose copy has been promoted.
-    forgiven: Option<Position>,
+    applied_loss: Option<Position>,
     pub(super) promotions: u64,
     pub(super) violations: Vec<String>,
 }
@@ -80,7 +80,7 @@ impl World {
             is_cut: false,
             database: Database::new(),
             steward: Steward::default(),
-            life: 0,
+            incarnation: 0,
             ticket: 0,
             runs: None,
             stopped: None,
@@ -95,7 +95,7 @@ impl World {
             resources: vec![Resource::new(&names, shape.ships_log); shape.resources],
             questions: Vec::new(),
             answers: Vec::new(),
-            forgiven: None,
+            applied_loss: None,
             promotions: 0,
             violations: Vec::new(),
         };
@@ -116,7 +116,7 @@ impl World {
             resources: (0..shape.resources).map(resource).collect(),
         };
         for verb in names.iter().map(admit).chain([create]) {
-            let made = world.owner.judge(verb, &Seen::default());
+            let made = world.owner.apply_change(verb, &Seen::default());
             made.expect("a world can be set up");
         }
         world.flush();
@@ -188,7 +188,7 @@ impl World {
         for resource in &mut self.resources {
             // The replica controller handles a primary that has lost the group.
             if mine.is_some() && resource.copies[name].role == Role::Primary {
-                resource.part(name);
+                resource.detach(name);
             }
             resource.copy(name).wants_promotion = wanted.is_some();
         }
@@ -218,8 +218,8 @@ impl World {
     /// Runs one step of a node's replica controller.
     pub(super) fn step(&mut self, name: &str) -> Option<String> {
         let duty = self.duty(name).filter(|_| self.nodes[name].is_on)?;
-        let looks: Vec<_> = self.resources.iter().map(|one| one.look(name)).collect();
-        let step = self.node(name).steward.next(&duty, &looks)?;
+        let states: Vec<_> = self.resources.iter().map(|one| one.inspect(name)).collect();
+        let step = self.node(name).steward.next(&duty, &states)?;
         Some(self.carry_out(name, &duty, step))
     }
 
@@ -229,10 +229,10 @@ impl World {
             Step::Ask(question) => {
                 let node = self.node(name);
                 node.ticket += 1;
-                let text = format!("{name} asks for {}", set(&question.current));
+                let text = format!("{name} asks for {}", format_set(&question.current));
                 let question = Answer {
                     node: name.to_owned(),
-                    life: node.life,
+                    incarnation: node.incarnation,
                     ticket: node.ticket,
                     question,
                     entry: None,
@@ -251,11 +251,11 @@ impl World {
                 format!("{name} follows {node}")
             }
             Step::Part(index) => {
-                self.resources[index].part(name);
+                self.resources[index].detach(name);
                 format!("{name} drops its connections")
             }
             Step::WaitFor(index, awaited) => {
-                let text = format!("{name}'s writes wait for {}", set(&awaited));
+                let text = format!("{name}'s writes wait for {}", format_set(&awaited));
                 self.resources[index].copy(name).awaited = awaited;
                 text
             }
@@ -279,8 +279,8 @@ impl World {
         if is_frozen || !self.resources[index].copies[name].wants_promotion {
             return format!("{name} may promote, and does not");
         }
-        if duty.is_forced && accepted != self.forgiven {
-            self.forgiven = accepted;
+        if duty.is_forced && accepted != self.applied_loss {
+            self.applied_loss = accepted;
             for resource in &mut self.resources {
                 let copy = resource.copy(name);
                 copy.data = copy.data.max(Data::Whole);
@@ -311,11 +311,11 @@ impl World {
             question: answer.question.clone(),
             at_ms: self.owner.clock.wall_ms,
         };
-        let judged = self.owner.judge(verb, &Seen::default());
-        let current = set(&answer.question.current);
-        answer.entry = judged.as_ref().ok().copied();
+        let result = self.owner.apply_change(verb, &Seen::default());
+        let current = format_set(&answer.question.current);
+        answer.entry = result.as_ref().ok().copied();
         self.owner.held.push(answer);
-        match judged {
+        match result {
             Ok(_) => format!("the owner writes {current}"),
             Err(refusal) => format!("the owner refuses {current}: {}", refusal.text),
         }
@@ -327,11 +327,11 @@ impl World {
     }
 
     /// Delivers a reply. The service matches it to its request by ticket.
-    pub(super) fn hear(&mut self, index: usize) -> Vec<String> {
+    pub(super) fn deliver_reply(&mut self, index: usize) -> Vec<String> {
         let answer = self.answers[index].clone();
         let name = &answer.node;
         let node = self.node(name);
-        if !node.is_on || (node.life, node.ticket) != (answer.life, answer.ticket) {
+        if !node.is_on || (node.incarnation, node.ticket) != (answer.incarnation, answer.ticket) {
             return Vec::new();
         }
         let steps = node.steward.answered(&answer.question, answer.entry);
@@ -350,8 +350,8 @@ impl World {
     /// Executes an operator's command.
     pub(super) fn command(&mut self, verb: Verb) -> Result<(), String> {
         let seen = self.seen();
-        let judged = self.owner.judge(verb, &seen);
-        judged.map(drop).map_err(|refusal| refusal.text)
+        let result = self.owner.apply_change(verb, &seen);
+        result.map(drop).map_err(|refusal| refusal.text)
     }
 
     /// Recovers the log from a node's database, as an operator would.
@@ -359,7 +359,7 @@ impl World {
     pub(super) fn recover(&mut self, name: &str) {
         use quorum_core::database::{Effect, What};
         self.owner.durable = self.nodes[name].database.clone();
-        self.owner.succeed();
+        self.owner.fail_over();
         let recovered_ms = self.owner.durable.views().cluster.disk_since.recovered_ms + 1;
         let key = "cluster/disk_recovered_ms".parse().expect("a key");
         let at = "cluster/disk_since".parse().expect("a key");
@@ -410,13 +410,13 @@ impl World {
     pub(super) fn isolate(&mut self, name: &str) {
         let node = self.node(name);
         if node.reach == Reach::Member {
-            node.reach = Reach::Unheard;
+            node.reach = Reach::Unreachable;
         }
     }
 
     pub(super) fn expire(&mut self, name: &str) {
         let node = self.node(name);
-        if node.reach == Reach::Unheard {
+        if node.reach == Reach::Unreachable {
             node.reach = Reach::Expired;
         }
     }
@@ -433,7 +433,7 @@ impl World {
     pub(super) fn restart_service(&mut self, name: &str) {
         let node = self.node(name);
         node.steward = Steward::default();
-        node.life += 1;
+        node.incarnation += 1;
     }
 
     pub(super) fn give_up(&mut self, name: &str) {
@@ -443,18 +443,18 @@ impl World {
     /// Fails one resource and restarts it on the same node.
     pub(super) fn restart_resource(&mut self, name: &str, index: usize) {
         if self.resources[index].copies[name].role == Role::Primary {
-            self.resources[index].part(name);
+            self.resources[index].detach(name);
             self.resources[index].copy(name).wants_promotion = self.nodes[name].runs.is_some();
         }
     }
 
-    pub(super) fn take_power(&mut self, name: &str) {
+    pub(super) fn power_off(&mut self, name: &str) {
         self.restart_service(name);
         self.isolate(name);
         let node = self.node(name);
         (node.is_on, node.runs, node.stopped, node.failed) = (false, None, None, None);
         for resource in &mut self.resources {
-            resource.part(name);
+            resource.detach(name);
             resource.copy(name).wants_promotion = false;
         }
     }
@@ -467,7 +467,7 @@ impl World {
 
     /// Powers a node off and gives it empty disks.
     pub(super) fn replace_disks(&mut self, name: &str) {
-        self.take_power(name);
+        self.power_off(name);
         for resource in &mut self.resources {
             *resource.copy(name) = Copy::empty();
         }
@@ -476,7 +476,7 @@ impl World {
     /// Returns whether an operator has accepted a loss that has not happened yet.
     fn is_loss_pending(&self) -> bool {
         let record = self.group().and_then(|group| group.copies.as_ref());
-        record.is_some_and(|record| record.accepted != self.forgiven)
+        record.is_some_and(|record| record.accepted != self.applied_loss)
     }
 
     /// Checks the durable record against the copies.
@@ -507,7 +507,7 @@ impl World {
             }
             self.flush();
             while !self.answers.is_empty() {
-                round.extend(self.hear(0));
+                round.extend(self.deliver_reply(0));
                 self.answers.remove(0);
             }
             let was_behind = self.nodes.values().any(|node| {
@@ -536,7 +536,7 @@ impl World {
     }
 
     /// Returns whether the group is running and every copy is current.
-    pub(super) fn is_well(&self) -> bool {
+    pub(super) fn is_healthy(&self) -> bool {
         self.group().is_some_and(|group| {
             let current = group.copies.as_ref().map(|record| record.current.len());
             group.node().is_some_and(|on| self.is_primary(on)) && current == Some(self.nodes.len())
@@ -548,13 +548,13 @@ impl World {
         let state = state_of(&self.owner.durable, &self.seen(), self.owner.clock, GROUP);
         let state = state.map_or("is gone".into(), |state| state.to_string());
         let record = self.group().and_then(|group| group.copies.as_ref());
-        let record = record.map_or("no record".into(), |one| set(&one.current));
+        let record = record.map_or("no record".into(), |one| format_set(&one.current));
         format!("{GROUP} {state}; current: {record}")
     }
 }
 
 /// Formats names as `{a,b}`.
-pub(super) fn set<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+pub(super) fn format_set<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let names: BTreeSet<&str> = names.into_iter().map(String::as_str).collect();
     format!("{{{}}}", Vec::from_iter(names).join(","))
 }

@@ -43,7 +43,7 @@ fn violations(mode: Mode, nodes: usize, faults: u8, guards: Guards) -> Vec<Strin
 }
 
 #[test]
-fn two_contenders_hold_in_both_modes() {
+fn two_contenders_are_safe_in_both_modes() {
     for mode in [Mode::Persistent, Mode::Spc2] {
         for faults in [0, 1] {
             let found = violations(mode, 2, faults, Guards::ALL_ON);
@@ -53,7 +53,7 @@ fn two_contenders_hold_in_both_modes() {
 }
 
 #[test]
-fn three_contenders_hold_to_some_depth() {
+fn three_contenders_are_safe_to_a_limited_depth() {
     for mode in [Mode::Persistent, Mode::Spc2] {
         let found = violations(mode, 3, 1, Guards::ALL_ON);
         assert!(found.is_empty(), "{mode:?}: {found:?}");

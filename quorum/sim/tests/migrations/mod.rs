@@ -11,12 +11,14 @@ fn number(name: &str) -> Option<usize> {
 
 /// Runs the given worlds, and checks that they cover successful migrations, failed ones and resumed
 /// guests.
-fn play(numbers: impl Iterator<Item = u64>, live: fn(u64, Guards, bool) -> Report) {
+fn run_worlds(numbers: impl Iterator<Item = u64>, simulate: fn(u64, Guards, bool) -> Report) {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for number in numbers {
-        let report = live(number, Guards::default(), false);
+        let report = simulate(number, Guards::default(), false);
         if !report.violations.is_empty() {
-            let timeline = live(number, Guards::default(), true).timeline.join("\n");
+            let timeline = simulate(number, Guards::default(), true)
+                .timeline
+                .join("\n");
             let faults: Vec<_> = report
                 .counts
                 .keys()
@@ -43,10 +45,10 @@ fn play(numbers: impl Iterator<Item = u64>, live: fn(u64, Guards, bool) -> Repor
 #[test]
 fn one_fault_during_a_migration_leaves_one_guest() {
     let all = lives()..lives() + lives_with_guests();
-    play(all.step_by(number("STEP").unwrap_or(29)), one_fault);
+    run_worlds(all.step_by(number("STEP").unwrap_or(29)), one_fault);
 }
 
 #[test]
 fn a_guest_that_is_moved_again_and_again_never_runs_twice() {
-    play((0..).take(number("SEEDS").unwrap_or(12)), run_with_guests);
+    run_worlds((0..).take(number("SEEDS").unwrap_or(12)), run_with_guests);
 }

@@ -35,7 +35,7 @@ fn writes_that_do_not_wait_for_a_lost_copy_are_noticed() {
 
 #[test]
 #[expect(clippy::print_stdout, reason = "the figures of a long search")]
-fn a_database_loses_no_write_to_failing_starts_rollbacks_and_changes_of_the_owner() {
+fn database_keeps_writes_across_failed_starts_rollbacks_and_new_owners() {
     let seeds = std::env::var("SEEDS").map_or(7, |seeds| seeds.parse().expect("a number"));
     let run =
         |seed| quorum_sim::cluster::run_with_database(seed).unwrap_or_else(|why| panic!("{why}"));

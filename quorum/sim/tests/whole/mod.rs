@@ -6,9 +6,9 @@ use quorum_sim::cluster::script::Script;
 use std::error::Error;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-struct Whole(Script);
+struct ClusterRunner(Script);
 
-impl Runner for Whole {
+impl Runner for ClusterRunner {
     type Command = Command;
 
     fn run(&mut self, command: &Command, context: &Context) -> Result<String, Box<dyn Error>> {
@@ -18,11 +18,11 @@ impl Runner for Whole {
 
 /// Runs a cluster script with `guards` and returns its output. A panic in a machine counts as a
 /// failure.
-pub(crate) fn of_cluster(guards: Guards, text: &str) -> Result<String, String> {
+pub(crate) fn run_cluster_script(guards: Guards, text: &str) -> Result<String, String> {
     let script = Script::with(guards);
-    let tells = move || goldenscript::generate(&mut Whole(script), text);
-    match catch_unwind(AssertUnwindSafe(tells)) {
-        Ok(told) => told.map_err(|error| error.to_string()),
+    let run = move || goldenscript::generate(&mut ClusterRunner(script), text);
+    match catch_unwind(AssertUnwindSafe(run)) {
+        Ok(output) => output.map_err(|error| error.to_string()),
         Err(_) => Err("a machine has stopped".into()),
     }
 }

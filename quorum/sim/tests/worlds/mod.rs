@@ -6,12 +6,12 @@ use quorum_sim::script::Together;
 use std::error::Error;
 use std::path::Path;
 
-struct Told {
+struct WorldRunner {
     guards: Guards,
     world: Option<Together>,
 }
 
-impl Runner for Told {
+impl Runner for WorldRunner {
     type Command = Command;
 
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
@@ -25,19 +25,19 @@ impl Runner for Told {
 }
 
 /// Reads a script.
-pub(crate) fn text(folder: &str, script: &str) -> String {
+pub(crate) fn text(directory: &str, script: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("testscripts")
-        .join(folder)
+        .join(directory)
         .join(script);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 /// Runs the script with `guards` and returns its output or error.
 pub(crate) fn outcome(guards: Guards, text: &str) -> Result<String, String> {
-    let mut told = Told {
+    let mut runner = WorldRunner {
         guards,
         world: None,
     };
-    goldenscript::generate(&mut told, text).map_err(|error| error.to_string())
+    goldenscript::generate(&mut runner, text).map_err(|error| error.to_string())
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 const GROUPS: u32 = 0x1 | 0x10 | 0x100;
 
 /// How long to wait for the remaining messages of a change, which arrives as several.
-const TOGETHER: Duration = Duration::from_millis(20);
+const COALESCE_DELAY: Duration = Duration::from_millis(20);
 
 /// A subscription to interface and address changes.
 #[derive(Debug)]
@@ -34,20 +34,20 @@ impl Changes {
         if !matches!(poll(&mut waited_for, timeout), Ok(1..)) {
             return false;
         }
-        std::thread::sleep(TOGETHER);
-        self.forget()
+        std::thread::sleep(COALESCE_DELAY);
+        self.drain()
     }
 
     /// Discards pending notifications, and returns whether there were any. Callers read the new
     /// state from the host.
-    pub(super) fn forget(&self) -> bool {
+    pub(super) fn drain(&self) -> bool {
         let mut message = [0; 4096];
-        let mut was_one = false;
+        let mut changed = false;
         loop {
             match recv(self.0.as_raw_fd(), &mut message, MsgFlags::empty()) {
                 // Lost notifications also indicate a change.
-                Ok(_) | Err(Errno::ENOBUFS) => was_one = true,
-                Err(_) => return was_one,
+                Ok(_) | Err(Errno::ENOBUFS) => changed = true,
+                Err(_) => return changed,
             }
         }
     }
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::print_stderr, reason = "whoever runs the tests has to know")]
-    fn a_change_is_heard_and_silence_is_none() {
+    fn a_link_change_is_reported_exactly_once() {
         // The new namespace affects only this thread.
         let test = std::thread::spawn(|| {
             if let Err(why) = unshare(CloneFlags::CLONE_NEWNET) {

@@ -3,9 +3,9 @@
 
 use super::guardian::Guardian;
 use super::host::Interface;
-use super::neighbours::ANSWER_WITHIN;
+use super::neighbours::PROBE_TIMEOUT;
 use super::network::Network;
-use super::{bring, netlink, trouble};
+use super::{address_error, netlink, probe_and_add};
 use crate::kinds::{Outcome, Trouble};
 use std::fs;
 use std::net::IpAddr;
@@ -13,16 +13,16 @@ use std::sync::{Mutex, PoisonError};
 
 /// Serializes changes to `promote_secondaries`: several addresses can be hidden concurrently, and
 /// each restores the previous setting.
-static KEEPING: Mutex<()> = Mutex::new(());
+static PROMOTE_LOCK: Mutex<()> = Mutex::new(());
 
 /// An externally added address and, while it is hidden, its interface and network.
-pub(in crate::kinds) struct Foreign {
+pub(in crate::kinds) struct ForeignAddress {
     address: IpAddr,
     hidden: Option<(String, Network)>,
     guardian: Option<Guardian>,
 }
 
-impl Foreign {
+impl ForeignAddress {
     pub(in crate::kinds) const fn new(address: IpAddr) -> Self {
         Self {
             address,
@@ -33,7 +33,7 @@ impl Foreign {
 
     /// Checks that the address is not on this host yet. The loopback interface is ignored, because
     /// an address there serves another purpose.
-    pub(in crate::kinds) fn is_free(&self) -> Outcome {
+    pub(in crate::kinds) fn check_free(&self) -> Outcome {
         let interfaces = Interface::all()?;
         let mut outside = interfaces.iter().filter(|known| !known.is_loopback());
         match outside.find(|known| known.find(self.address).is_some()) {
@@ -50,10 +50,12 @@ impl Foreign {
         self.guardian = None;
         for interface in &Interface::all()? {
             if let Some(network) = interface.find(self.address) {
-                let removed =
-                    keeping_others(interface, || netlink::remove(interface.index(), network));
-                removed
-                    .map_err(|error| trouble(interface, "be removed from", self.address, &error))?;
+                let removed = with_promote_secondaries(interface, || {
+                    netlink::remove(interface.index(), network)
+                });
+                removed.map_err(|error| {
+                    address_error(interface, "be removed from", self.address, &error)
+                })?;
                 self.hidden = Some((interface.name.clone(), network));
             }
         }
@@ -76,16 +78,16 @@ impl Foreign {
         }
         let add = || netlink::add(interface.index(), *network);
         let mut quietly = |_: &str| {};
-        let (wire, lost) = bring(
+        let (wire, lost) = probe_and_add(
             interface,
             self.address,
-            ANSWER_WITHIN,
+            PROBE_TIMEOUT,
             &[],
             &mut quietly,
             add,
         )?;
         let guardian = Guardian::announce(wire, lost);
-        let of = |error| trouble(interface, "be announced on", self.address, &error);
+        let of = |error| address_error(interface, "be announced on", self.address, &error);
         self.guardian = Some(guardian.map_err(of)?);
         self.hidden = None;
         Ok(())
@@ -95,8 +97,8 @@ impl Foreign {
 /// Runs `remove` with `promote_secondaries` enabled. Otherwise, removing the primary address of an
 /// IPv4 network also removes the secondary ones. Adding those back afterwards could restore one
 /// that is being removed concurrently.
-fn keeping_others<T>(interface: &Interface, remove: impl FnOnce() -> T) -> T {
-    let _alone = KEEPING.lock().unwrap_or_else(PoisonError::into_inner);
+fn with_promote_secondaries<T>(interface: &Interface, remove: impl FnOnce() -> T) -> T {
+    let _guard = PROMOTE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     let setting = format!(
         "/proc/sys/net/ipv4/conf/{}/promote_secondaries",
         interface.name

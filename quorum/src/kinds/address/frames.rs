@@ -27,7 +27,7 @@ const ROUTER: u8 = 0x80;
 
 /// Builds a probe for `address`. The source address is unspecified, so neighbours cache nothing
 /// about the sender.
-pub(super) fn question(own: Mac, address: IpAddr) -> Vec<u8> {
+pub(super) fn probe_frame(own: Mac, address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => {
             let packet = arp(own, REQUEST, Ipv4Addr::UNSPECIFIED, [0; 6], address);
@@ -110,26 +110,26 @@ pub(super) fn filter(address: IpAddr) -> Vec<SockFilter> {
     const NEXT_HEADER: u32 = 14 + 6;
     const KIND: u32 = 14 + 40;
     const TARGET: u32 = KIND + 8;
-    let looks: Vec<Look> = match address {
-        IpAddr::V4(address) => vec![Look::word(ARP_SENDER, &[address.to_bits(), 0])],
+    let conditions: Vec<Condition> = match address {
+        IpAddr::V4(address) => vec![Condition::word(ARP_SENDER, &[address.to_bits(), 0])],
         IpAddr::V6(address) => {
             let bits = address.to_bits();
             let words = [96, 64, 32, 0].map(|shift| low_bits(bits >> shift));
             let target = (TARGET..).step_by(4).zip(words);
             let kinds = [SOLICITATION, ADVERTISEMENT].map(u32::from);
-            let mut looks = vec![
-                Look::byte(NEXT_HEADER, &[ICMPV6.into()]),
-                Look::byte(KIND, &kinds),
+            let mut conditions = vec![
+                Condition::byte(NEXT_HEADER, &[ICMPV6.into()]),
+                Condition::byte(KIND, &kinds),
             ];
-            looks.extend(target.map(|(at, word)| Look::word(at, &[word])));
-            looks
+            conditions.extend(target.map(|(at, word)| Condition::word(at, &[word])));
+            conditions
         }
     };
-    program(&looks)
+    program(&conditions)
 }
 
 /// Returns a filter that drops every frame.
-pub(super) fn silence() -> Vec<SockFilter> {
+pub(super) fn drop_all_filter() -> Vec<SockFilter> {
     let code = u16::try_from(libc::BPF_RET | libc::BPF_K).unwrap_or(u16::MAX);
     vec![SockFilter::new(code, 0, 0, 0)]
 }
@@ -139,13 +139,13 @@ fn low_bits(bits: u128) -> u32 {
 }
 
 /// A field of a frame and its accepted values.
-struct Look {
+struct Condition {
     size: u32,
     at: u32,
     wanted: Vec<u32>,
 }
 
-impl Look {
+impl Condition {
     fn word(at: u32, wanted: &[u32]) -> Self {
         Self::new(libc::BPF_W, at, wanted)
     }
@@ -161,7 +161,7 @@ impl Look {
 }
 
 /// Compiles a BPF program that accepts a frame only if all conditions hold.
-fn program(looks: &[Look]) -> Vec<SockFilter> {
+fn program(conditions: &[Condition]) -> Vec<SockFilter> {
     const ALL: u32 = u32::MAX;
     let instruction = |code: u32, equal: usize, other: usize, value| {
         let short = |value: usize| u8::try_from(value).unwrap_or(u8::MAX);
@@ -172,16 +172,16 @@ fn program(looks: &[Look]) -> Vec<SockFilter> {
         instruction(libc::BPF_RET | libc::BPF_K, 0, 0, 0),
         instruction(libc::BPF_RET | libc::BPF_K, 0, 0, ALL),
     ];
-    for look in looks.iter().rev() {
+    for condition in conditions.iter().rev() {
         let refused = backwards.len() - 1;
         let jump = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
-        for (behind, wanted) in look.wanted.iter().rev().enumerate() {
+        for (behind, wanted) in condition.wanted.iter().rev().enumerate() {
             // A mismatch on the last value rejects the frame; earlier ones fall through.
             let other = if behind == 0 { refused } else { 0 };
             backwards.push(instruction(jump, behind, other, *wanted));
         }
-        let load = libc::BPF_LD | libc::BPF_ABS | look.size;
-        backwards.push(instruction(load, 0, 0, look.at));
+        let load = libc::BPF_LD | libc::BPF_ABS | condition.size;
+        backwards.push(instruction(load, 0, 0, condition.at));
     }
     backwards.reverse();
     backwards
@@ -320,7 +320,7 @@ fn named_mac(mut options: &[u8]) -> Option<Mac> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Claim, Mac, announcements, claim, question};
+    use super::{Claim, Mac, announcements, claim, probe_frame};
     use std::net::IpAddr;
 
     const OWN: Mac = [2, 0, 0, 0, 0, 1];
@@ -335,15 +335,15 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_those_of_the_standards() {
+    fn frames_match_the_standards() {
         assert_eq!(
-            hex(&question(OWN, address("10.0.0.50"))),
+            hex(&probe_frame(OWN, address("10.0.0.50"))),
             "ffffffffffff0200000000010806\
              0001080006040001020000000001000000000000000000000a000032"
         );
         // The checksum was computed by another program.
         assert_eq!(
-            hex(&question(OWN, address("fd00::1:2:50"))),
+            hex(&probe_frame(OWN, address("fd00::1:2:50"))),
             "3333ff02005002000000000186dd6000000000183aff0000000000000000\
              0000000000000000ff0200000000000000000001ff02005087007d0200000000\
              fd000000000000000000000100020050"
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_an_address_or_wants_it_is_named() {
+    fn claim_identifies_the_holder_or_prober() {
         let of = |mac, has_it| Some(Claim { mac, has_it });
         for text in ["10.0.0.50", "fd00::50"] {
             let wanted = address(text);
@@ -369,13 +369,13 @@ mod tests {
                 );
                 assert_eq!(claim(&frame, OWN, wanted), of(OTHER, true), "{text}");
             }
-            let probe = question(OTHER, wanted);
+            let probe = probe_frame(OTHER, wanted);
             assert_eq!(claim(&probe, OWN, wanted), of(OTHER, false), "{text}");
         }
     }
 
     #[test]
-    fn frames_of_any_length_and_content_are_read() {
+    fn truncated_and_corrupt_frames_do_not_panic() {
         for text in ["10.0.0.50", "fd00::50"] {
             let wanted = address(text);
             for frame in announcements(OTHER, OTHER, wanted, true) {

@@ -5,10 +5,10 @@
 //! address that they did not add. The monitor also removes the address when the group must freeze,
 //! but first records that in the note.
 
-use super::contest::{Contest, Say};
+use super::conflict::{ConflictDetector, Outgoing};
 use super::frames::Mac;
 use super::host::Interface;
-use super::neighbours::{Wire, is_one_of};
+use super::neighbours::{NeighbourSocket, is_one_of};
 use super::{Changes, Network, netlink};
 use crate::host::now;
 use crate::kinds::note::{Note, Stage};
@@ -30,7 +30,7 @@ const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 pub(super) const LATE: &str = "late";
 
 /// The address to guard, and what is needed to restore it.
-pub(super) struct Post {
+pub(super) struct GuardedAddress {
     pub(super) address: IpAddr,
     /// The interface's name.
     pub(super) on: String,
@@ -39,25 +39,25 @@ pub(super) struct Post {
     /// Records whether the address should currently be on this host.
     pub(super) note: Note,
     /// The machines that the cluster has lost.
-    pub(super) silent: Vec<IpAddr>,
+    pub(super) lost_nodes: Vec<IpAddr>,
 }
 
 /// Guards an address until dropped. Nothing is sent or changed after the drop.
 pub(super) struct Guardian {
     shared: Arc<Shared>,
     /// Closing this pipe wakes the thread.
-    _life: PipeWriter,
+    _stop_pipe: PipeWriter,
 }
 
 struct Shared {
     /// `None` if the guardian only announces.
-    post: Option<Post>,
+    guarded: Option<GuardedAddress>,
     state: Mutex<State>,
 }
 
 struct State {
-    is_over: bool,
-    contest: Contest,
+    is_stopped: bool,
+    detector: ConflictDetector,
     /// When the address was recently restored.
     removed_at: Vec<Instant>,
     /// Why this host gave up the address.
@@ -67,34 +67,35 @@ struct State {
 impl Guardian {
     /// Repeats, for a while, the announcement that was just sent on `wire`. `lost` is a machine
     /// that the cluster has lost and that still claims the address.
-    pub(super) fn announce(wire: Option<Wire>, lost: Option<Mac>) -> io::Result<Self> {
+    pub(super) fn announce(wire: Option<NeighbourSocket>, lost: Option<Mac>) -> io::Result<Self> {
         Self::start(None, wire, lost, None)
     }
 
     /// Keeps the address on this host, and calls `ring` if it has to be given up.
     pub(super) fn keep(
-        post: Post,
-        wire: Option<Wire>,
+        guarded: GuardedAddress,
+        wire: Option<NeighbourSocket>,
         lost: Option<Mac>,
         ring: Option<Ring>,
     ) -> io::Result<Self> {
-        Self::start(Some(post), wire, lost, ring)
+        Self::start(Some(guarded), wire, lost, ring)
     }
 
     fn start(
-        post: Option<Post>,
-        wire: Option<Wire>,
+        guarded: Option<GuardedAddress>,
+        wire: Option<NeighbourSocket>,
         lost: Option<Mac>,
         ring: Option<Ring>,
     ) -> io::Result<Self> {
-        let changes = post.as_ref().map(|_| Changes::listen()).transpose()?;
-        wire.as_ref().map_or(Ok(()), Wire::listen)?;
-        let (end, life) = pipe()?;
+        let changes = guarded.as_ref().map(|_| Changes::listen()).transpose()?;
+        wire.as_ref()
+            .map_or(Ok(()), NeighbourSocket::set_nonblocking)?;
+        let (end, stop_pipe) = pipe()?;
         let shared = Arc::new(Shared {
-            post,
+            guarded,
             state: Mutex::new(State {
-                is_over: false,
-                contest: Contest::new(now(), lost),
+                is_stopped: false,
+                detector: ConflictDetector::new(now(), lost),
                 removed_at: Vec::new(),
                 lost: None,
             }),
@@ -111,28 +112,28 @@ impl Guardian {
             .spawn(move || watch.run())?;
         Ok(Self {
             shared,
-            _life: life,
+            _stop_pipe: stop_pipe,
         })
     }
 
     /// Checks that the address is present, and restores it if not.
-    pub(super) fn look(&self) -> Outcome {
+    pub(super) fn check(&self) -> Outcome {
         let mut state = self.shared.lock();
         if let Some(why) = &state.lost {
             return Err(Trouble(why.clone()));
         }
-        let post = self.shared.post.as_ref();
-        post.map_or(Ok(()), |post| post.put_back(&mut state).map(drop))
+        let guarded = self.shared.guarded.as_ref();
+        guarded.map_or(Ok(()), |guarded| guarded.put_back(&mut state).map(drop))
     }
 
     /// Returns a warning for the operator about an address conflict, if any.
     pub(super) fn remark(&self) -> Option<String> {
-        let address = self.shared.post.as_ref()?.address;
-        let contest = &self.shared.lock().contest;
-        if let Some(mac) = contest.lost() {
+        let address = self.shared.guarded.as_ref()?.address;
+        let detector = &self.shared.lock().detector;
+        if let Some(mac) = detector.lost() {
             return Some(taken_from(address, mac));
         }
-        let mac = words(contest.rival(now())?);
+        let mac = format_mac(detector.rival(now())?);
         Some(format!(
             "{mac} answers for {address} as well, so clients may be led there: take the address away there, or choose another"
         ))
@@ -141,7 +142,7 @@ impl Guardian {
 
 impl Drop for Guardian {
     fn drop(&mut self) {
-        self.shared.lock().is_over = true;
+        self.shared.lock().is_stopped = true;
     }
 }
 
@@ -154,7 +155,7 @@ impl Shared {
 /// The state of the guardian's thread.
 struct Watch {
     shared: Arc<Shared>,
-    wire: Option<Wire>,
+    wire: Option<NeighbourSocket>,
     changes: Option<Changes>,
     end: PipeReader,
     ring: Option<Ring>,
@@ -163,38 +164,38 @@ struct Watch {
 impl Watch {
     fn run(mut self) {
         loop {
-            let due = self.shared.lock().contest.due();
+            let due = self.shared.lock().detector.due();
             if !self.wait(due) {
                 return;
             }
             let shared = Arc::clone(&self.shared);
             let mut state = shared.lock();
-            if state.is_over || state.lost.is_some() {
+            if state.is_stopped || state.lost.is_some() {
                 return;
             }
-            let has_changed = self.changes.as_ref().is_some_and(Changes::forget);
-            if let Some(post) = shared.post.as_ref().filter(|_| has_changed) {
+            let has_changed = self.changes.as_ref().is_some_and(Changes::drain);
+            if let Some(guarded) = shared.guarded.as_ref().filter(|_| has_changed) {
                 // If the address cannot be restored, the next check reports that.
-                let is_back = post.put_back(&mut state) == Ok(true);
-                self.follow(post, is_back);
+                let is_back = guarded.put_back(&mut state) == Ok(true);
+                self.follow(guarded, is_back);
             }
-            let had_rival = state.contest.rival(now()).is_some();
-            let holder = self.hear(&mut state, has_changed);
-            if !had_rival && state.contest.rival(now()).is_some() {
+            let had_rival = state.detector.rival(now()).is_some();
+            let holder = self.receive_claims(&mut state, has_changed);
+            if !had_rival && state.detector.rival(now()).is_some() {
                 // Report the new conflict.
                 self.ring();
             }
-            while let Some(say) = state.contest.act(now()) {
-                let said = self.wire.as_ref().map(|wire| match say {
-                    Say::Here => wire.announce(),
-                    Say::Who => wire.question(),
+            while let Some(packet) = state.detector.act(now()) {
+                let sent = self.wire.as_ref().map(|wire| match packet {
+                    Outgoing::Announcement => wire.announce(),
+                    Outgoing::Probe => wire.send_probe(),
                 });
                 // Ignore send errors; the next attempt may succeed.
-                let _lost = said;
+                let _lost = sent;
             }
             drop(state);
             if let Some(mac) = holder {
-                self.has_holder(mac);
+                self.handle_prior_holder(mac);
             }
         }
     }
@@ -225,14 +226,16 @@ impl Watch {
     }
 
     /// Reopens the socket if the interface was recreated under the same name.
-    fn follow(&mut self, post: &Post, is_back: bool) {
+    fn follow(&mut self, guarded: &GuardedAddress, is_back: bool) {
         let interfaces = Interface::all().unwrap_or_default();
-        let Some(interface) = interfaces.iter().find(|known| known.name == post.on) else {
+        let Some(interface) = interfaces.iter().find(|known| known.name == guarded.on) else {
             return;
         };
         if self.wire.as_ref().map(|wire| wire.index) != Some(interface.index()) {
-            self.wire = Wire::open(interface, post.address).ok().flatten();
-            let _heard_or_not = self.wire.as_ref().map(Wire::listen);
+            self.wire = NeighbourSocket::open(interface, guarded.address)
+                .ok()
+                .flatten();
+            let _ignored = self.wire.as_ref().map(NeighbourSocket::set_nonblocking);
         }
         if is_back && let Some(wire) = &self.wire {
             // Neighbours that asked while the address was missing got no reply.
@@ -243,11 +246,11 @@ impl Watch {
     /// Processes pending claims, and returns the neighbour that held the address before this host.
     /// Claims from before a local change may date from when the address was missing, so they only
     /// trigger a new probe.
-    fn hear(&self, state: &mut State, has_changed: bool) -> Option<Mac> {
+    fn receive_claims(&self, state: &mut State, has_changed: bool) -> Option<Mac> {
         let wire = self.wire.as_ref().filter(|_| self.changes.is_some())?;
         if has_changed {
             while wire.next_holder().is_some() {
-                state.contest.has_ignored(now());
+                state.detector.handle_ignored_claim(now());
             }
         }
         let mut own = None;
@@ -258,7 +261,7 @@ impl Watch {
                 let macs = interfaces.iter().filter_map(Interface::mac);
                 macs.collect::<Vec<Mac>>()
             });
-            if !own.contains(&mac) && state.contest.hear(now(), mac) {
+            if !own.contains(&mac) && state.detector.handle_claim(now(), mac) {
                 return Some(mac);
             }
         }
@@ -267,25 +270,26 @@ impl Watch {
 
     /// Handles a neighbour that held the address first. A machine that the cluster has lost is
     /// overridden by announcements; any other keeps the address.
-    fn has_holder(&self, mac: Mac) {
-        let Some(post) = &self.shared.post else {
+    fn handle_prior_holder(&self, mac: Mac) {
+        let Some(guarded) = &self.shared.guarded else {
             return;
         };
         let interfaces = Interface::all().unwrap_or_default();
-        let interface = interfaces.iter().find(|known| known.name == post.on);
-        let is_lost = interface
-            .is_some_and(|known| is_one_of(known, mac, &post.silent).is_ok_and(|is_lost| is_lost));
+        let interface = interfaces.iter().find(|known| known.name == guarded.on);
+        let is_lost = interface.is_some_and(|known| {
+            is_one_of(known, mac, &guarded.lost_nodes).is_ok_and(|is_lost| is_lost)
+        });
         let mut state = self.shared.lock();
-        if state.is_over {
+        if state.is_stopped {
             return;
         }
         if is_lost {
-            return state.contest.is_lost(now(), mac);
+            return state.detector.mark_lost(now(), mac);
         }
-        state.lost = Some(in_use(post.address, mac, &post.on).0);
+        state.lost = Some(in_use(guarded.address, mac, &guarded.on).0);
         // Record that there is nothing to clean up.
-        let _noted = post.note.put(Stage::Looks, LATE);
-        let _gone = post.remove();
+        let _noted = guarded.note.put(Stage::Inspecting, LATE);
+        let _gone = guarded.remove();
         // Correct our earlier announcements.
         let _lost = self.wire.as_ref().map(|wire| wire.announce_for(mac));
         drop(state);
@@ -299,7 +303,7 @@ impl Watch {
     }
 }
 
-impl Post {
+impl GuardedAddress {
     /// Restores the address if it is missing but should be present. Returns whether it was
     /// restored.
     fn put_back(&self, state: &mut State) -> Result<bool, Trouble> {
@@ -313,13 +317,14 @@ impl Post {
         };
         let at = now();
         state.removed_at.retain(|one| at < *one + REMOVED_WITHIN);
-        let may_be_here = || self.note.stage() == Some(Stage::Acts);
+        let may_be_here = || self.note.stage() == Some(Stage::Applied);
         if !may_be_here() || state.removed_at.len() >= REMOVED_MAX {
             return Err(Trouble(format!("somebody has taken {address} off {on}")));
         }
         state.removed_at.push(at);
         let added = add(interface, address, self.network);
-        added.map_err(|error| super::trouble(interface, "be put back on", address, &error))?;
+        added
+            .map_err(|error| super::address_error(interface, "be put back on", address, &error))?;
         if !may_be_here() {
             // The group has just been frozen.
             self.remove()?;
@@ -351,12 +356,12 @@ pub(super) fn add(
 pub(super) fn in_use(address: IpAddr, mac: Mac, on: &str) -> Trouble {
     Trouble(format!(
         "{address} is in use: {} answers for it on {on}. Take it away there, or choose another",
-        words(mac)
+        format_mac(mac)
     ))
 }
 
 /// Formats a MAC as `02:00:00:00:00:01`.
-fn words(mac: Mac) -> String {
+fn format_mac(mac: Mac) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 
@@ -364,6 +369,6 @@ fn words(mac: Mac) -> String {
 pub(super) fn taken_from(address: IpAddr, mac: Mac) -> String {
     format!(
         "taken from {}, a machine that the cluster has lost and whose kernel still answered for {address}: switch it off",
-        words(mac)
+        format_mac(mac)
     )
 }

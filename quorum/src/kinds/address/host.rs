@@ -2,7 +2,7 @@
 
 use super::frames::Mac;
 use super::infiniband::Ports;
-use super::{FOLDER, Network, netlink};
+use super::{NOTES_DIRECTORY, Network, netlink};
 use crate::kinds::{Trouble, note};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
@@ -48,7 +48,7 @@ impl Interface {
             if let (Some(interface), Some(address), Some(mask)) = (found, address, mask) {
                 interface.addresses.push(Network {
                     address,
-                    prefix: ones(mask),
+                    prefix: prefix_length(mask),
                 });
             }
         }
@@ -108,7 +108,7 @@ impl Interface {
 
     /// Returns the smallest network configured on this interface that contains `address`.
     pub(super) fn network_of(&self, address: IpAddr) -> Option<Network> {
-        let networks = self.networks().filter(|known| known.has(address));
+        let networks = self.networks().filter(|known| known.contains(address));
         networks.max_by_key(|known| known.prefix)
     }
 
@@ -131,7 +131,7 @@ pub(super) fn networks_by_routes() -> Vec<(usize, Network)> {
     // A route that was added for a group's address disappears with that address.
     let own = routes
         .into_iter()
-        .filter(|route| !route.speaks_from.is_some_and(is_brought));
+        .filter(|route| !route.source.is_some_and(is_group_address));
     let networks = own.map(|route| (route.interface, route.network));
     networks
         .filter(|(_, network)| !network.is_single() && !is_everywhere(*network))
@@ -139,8 +139,8 @@ pub(super) fn networks_by_routes() -> Vec<(usize, Network)> {
 }
 
 /// Returns whether a group added this address to the host.
-pub(super) fn is_brought(address: IpAddr) -> bool {
-    note::who_brought(FOLDER, &address.to_string()).is_some()
+pub(super) fn is_group_address(address: IpAddr) -> bool {
+    note::find_owner(NOTES_DIRECTORY, &address.to_string()).is_some()
 }
 
 fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
@@ -148,7 +148,7 @@ fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
     four.or_else(|| address.as_sockaddr_in6().map(|six| six.ip().into()))
 }
 
-fn ones(mask: IpAddr) -> u8 {
+fn prefix_length(mask: IpAddr) -> u8 {
     let ones = match mask {
         IpAddr::V4(mask) => mask.to_bits().count_ones(),
         IpAddr::V6(mask) => mask.to_bits().count_ones(),

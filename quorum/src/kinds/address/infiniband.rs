@@ -14,7 +14,7 @@ type Port = [u8; 20];
 #[derive(Clone, Copy)]
 pub(super) struct Ports {
     own: Port,
-    everybody: Port,
+    broadcast: Port,
 }
 
 impl Ports {
@@ -26,7 +26,7 @@ impl Ports {
         };
         Some(Self {
             own: read("address")?,
-            everybody: read("broadcast")?,
+            broadcast: read("broadcast")?,
         })
     }
 
@@ -35,7 +35,7 @@ impl Ports {
         match address {
             IpAddr::V4(address) => vec![
                 self.arp(REQUEST, [0; 20], address),
-                self.arp(REPLY, self.everybody, address),
+                self.arp(REPLY, self.broadcast, address),
             ],
             IpAddr::V6(address) => {
                 let mut message = advertisement(address, is_router);
@@ -50,7 +50,7 @@ impl Ports {
     }
 
     fn arp(self, operation: u16, target: Port, address: Ipv4Addr) -> Vec<u8> {
-        let mut frame = header(self.everybody, ARP);
+        let mut frame = header(self.broadcast, ARP);
         // InfiniBand and IPv4, with addresses of 20 and 4 bytes.
         frame.extend([0, 32, 8, 0, 20, 4]);
         frame.extend(operation.to_be_bytes());
@@ -64,7 +64,7 @@ impl Ports {
     /// Maps an IPv6 multicast group to its link-layer address, with the scope and partition of the
     /// broadcast group.
     fn group(self, to: Ipv6Addr) -> Port {
-        let mut group = self.everybody;
+        let mut group = self.broadcast;
         group[6..8].copy_from_slice(&[0x60, 0x1b]);
         group[10..].copy_from_slice(&to.octets()[6..]);
         group
@@ -88,12 +88,12 @@ mod tests {
     use super::{Ports, port};
 
     #[test]
-    fn announcements_are_those_of_the_standards() {
+    fn announcements_match_the_standards() {
         let own = format!("80:00:02:08:fe{}", ":01".repeat(15));
         let everybody = "00:ff:ff:ff:ff:12:40:1b:ff:ff:00:00:00:00:00:00:ff:ff:ff:ff";
         let wire = Ports {
             own: port(&own).expect("20 bytes"),
-            everybody: port(everybody).expect("20 bytes"),
+            broadcast: port(everybody).expect("20 bytes"),
         };
         let hex = |frame: &Vec<u8>| -> String {
             frame.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -24,7 +24,7 @@
 //! Existing addresses are never touched.
 
 mod changes;
-mod contest;
+mod conflict;
 mod foreign;
 mod frames;
 mod guardian;
@@ -38,11 +38,11 @@ mod on_host;
 use super::note::{self, Note, Stage};
 use super::{Kind, Outcome, Place, Ring, Trouble};
 pub(crate) use changes::Changes;
-pub(super) use foreign::Foreign;
+pub(super) use foreign::ForeignAddress;
 use frames::Mac;
-use guardian::{Guardian, LATE, Post, in_use, taken_from};
+use guardian::{GuardedAddress, Guardian, LATE, in_use, taken_from};
 use host::{Interface, networks_by_routes};
-use neighbours::{ANSWER_WITHIN, Wire, is_one_of};
+use neighbours::{NeighbourSocket, PROBE_TIMEOUT, is_one_of};
 use network::Network;
 pub(crate) use on_host::{OnHost, on_host};
 use std::io;
@@ -50,10 +50,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 /// The directory for the notes about addresses.
-const FOLDER: &str = "addresses";
+const NOTES_DIRECTORY: &str = "addresses";
 
 /// The probe timeout if a neighbour replied late the last time.
-const LATE_ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const LONG_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Creates a resource for the address in the parameter `address`.
 ///
@@ -104,7 +104,7 @@ impl Address {
             return Err(Trouble(why));
         }
         Ok(Self {
-            note: Note::of_many(FOLDER, &wanted.address.to_string(), &place),
+            note: Note::per_resource(NOTES_DIRECTORY, &wanted.address.to_string(), &place),
             wanted,
             interface,
             silent: place.silent,
@@ -152,7 +152,7 @@ impl Address {
         });
         let fitting = by_routes
             .clone()
-            .filter(|(_, network)| network.has(address));
+            .filter(|(_, network)| network.contains(address));
         let best = fitting.max_by_key(better);
         best.map(|(interface, _network)| interface).ok_or_else(|| {
             let all = by_routes.map(|(known, network)| format!("{network} on {}", known.name));
@@ -172,8 +172,8 @@ impl Address {
     fn take(
         &mut self,
         within: Duration,
-        say: &mut dyn FnMut(&str),
-    ) -> Result<(Post, Option<Wire>, Option<Mac>), Trouble> {
+        report: &mut dyn FnMut(&str),
+    ) -> Result<(GuardedAddress, Option<NeighbourSocket>, Option<Mac>), Trouble> {
         self.guardian = None;
         let address = self.wanted.address;
         let interfaces = Interface::all()?;
@@ -186,35 +186,35 @@ impl Address {
             };
             if !found.is_single() || !self.note.has_acted() {
                 self.is_unfit = true;
-                return Err(self.belongs_to(known));
+                return Err(self.already_present_error(known));
             }
             // The network has moved, or the operator has specified another interface.
             if known.name != interface.name {
-                let of = |error| trouble(known, "be removed from", address, &error);
+                let of = |error| address_error(known, "be removed from", address, &error);
                 netlink::remove(known.index(), found).map_err(of)?;
             }
         }
-        let network = self.network_behind(interface)?;
+        let network = self.unrouted_network(interface)?;
         let note = self.note.clone();
         let add = || {
-            note.put(Stage::Acts, &interface.name)
+            note.put(Stage::Applied, &interface.name)
                 .map_err(io::Error::other)?;
             guardian::add(interface, address, network)
         };
-        let brought = bring(interface, address, within, &self.silent, say, add);
-        if brought.is_err() && self.note.stage() == Some(Stage::Acts) {
-            self.note.put(Stage::Looks, "")?;
+        let brought = probe_and_add(interface, address, within, &self.silent, report, add);
+        if brought.is_err() && self.note.stage() == Some(Stage::Applied) {
+            self.note.put(Stage::Inspecting, "")?;
         }
         let (wire, lost) = brought?;
-        let post = Post {
+        let guarded = GuardedAddress {
             address,
             on: interface.name.clone(),
             network,
             note,
-            silent: self.silent.clone(),
+            lost_nodes: self.silent.clone(),
         };
         self.last_on = Some(interface.name.clone());
-        Ok((post, wire, lost))
+        Ok((guarded, wire, lost))
     }
 
     /// Stores the guardian that keeps, or only announces, the address from now on.
@@ -226,13 +226,14 @@ impl Address {
     }
 
     /// Returns the address's network if the host has no route to it, so that one must be added.
-    fn network_behind(&self, interface: &Interface) -> Result<Option<Network>, Trouble> {
+    fn unrouted_network(&self, interface: &Interface) -> Result<Option<Network>, Trouble> {
         let (network, address) = (self.wanted, self.wanted.address);
         if network.is_single() || interface.network_of(address).is_some() {
             return Ok(None);
         }
-        let is_here =
-            |(index, known): &(usize, Network)| *index == interface.index() && known.has(address);
+        let is_here = |(index, known): &(usize, Network)| {
+            *index == interface.index() && known.contains(address)
+        };
         if networks_by_routes().iter().any(is_here) {
             return Ok(None);
         }
@@ -247,9 +248,9 @@ impl Address {
     }
 
     /// Returns the error for an address that is already on `interface`.
-    fn belongs_to(&self, interface: &Interface) -> Trouble {
+    fn already_present_error(&self, interface: &Interface) -> Trouble {
         let (address, name) = (self.wanted.address, &interface.name);
-        if let Some(noted) = note::who_brought(FOLDER, &address.to_string()) {
+        if let Some(noted) = note::find_owner(NOTES_DIRECTORY, &address.to_string()) {
             let resource = noted.owner.splitn(3, '/').last().unwrap_or_default();
             let resource = resource.replace('/', ".");
             return Trouble(format!(
@@ -263,17 +264,17 @@ impl Address {
     }
 
     /// Removes the address if a start added it.
-    fn give_back(&mut self) -> Outcome {
+    fn release(&mut self) -> Outcome {
         // Stop the announcements before removing the address.
         self.guardian = None;
-        if self.note.has_only_looked() {
+        if self.note.has_only_inspected() {
             return Ok(());
         }
         remove(self.wanted.address, Network::is_single)
     }
 }
 
-fn trouble(interface: &Interface, what: &str, address: IpAddr, error: &io::Error) -> Trouble {
+fn address_error(interface: &Interface, what: &str, address: IpAddr, error: &io::Error) -> Trouble {
     Trouble(format!(
         "{address} cannot {what} {}: {error}",
         interface.name
@@ -283,41 +284,41 @@ fn trouble(interface: &Interface, what: &str, address: IpAddr, error: &io::Error
 /// Probes whether the address is free, adds it and announces it. A reply from one of the `silent`
 /// (lost) machines is not a conflict, and its MAC is returned. The returned socket has been
 /// receiving claims since the first probe.
-fn bring(
+fn probe_and_add(
     interface: &Interface,
     address: IpAddr,
     within: Duration,
     silent: &[IpAddr],
-    say: &mut dyn FnMut(&str),
+    report: &mut dyn FnMut(&str),
     add: impl FnOnce() -> io::Result<()>,
-) -> Result<(Option<Wire>, Option<Mac>), Trouble> {
-    let cannot = |what: &str, error: &io::Error| trouble(interface, what, address, error);
+) -> Result<(Option<NeighbourSocket>, Option<Mac>), Trouble> {
+    let cannot = |what: &str, error: &io::Error| address_error(interface, what, address, error);
     let asked = |error| cannot("be asked for on", &error);
-    let wire = Wire::open(interface, address).map_err(asked)?;
-    let holder = wire.as_ref().map(|wire| wire.ask(within));
+    let wire = NeighbourSocket::open(interface, address).map_err(asked)?;
+    let holder = wire.as_ref().map(|wire| wire.probe(within));
     let holder = holder.transpose().map_err(asked)?.flatten();
     if let Some(mac) = holder {
         if !is_one_of(interface, mac, silent).map_err(asked)? {
             return Err(in_use(address, mac, &interface.name));
         }
-        say(&taken_from(address, mac));
+        report(&taken_from(address, mac));
     }
-    let announce = || wire.as_ref().map_or(Ok(()), Wire::announce);
+    let announce = || wire.as_ref().map_or(Ok(()), NeighbourSocket::announce);
     if let Err(error) = add().and_then(|()| announce()) {
         // Roll back, because after a failed restore no caller knows of a partly added address.
-        let _as_far_as_it_goes = remove(address, |_| true);
+        let _best_effort = remove(address, |_| true);
         return Err(cannot("be brought to", &error));
     }
     Ok((wire, holder))
 }
 
 /// Removes `address` from each interface on which it satisfies the predicate.
-fn remove(address: IpAddr, is_meant: impl Fn(Network) -> bool) -> Outcome {
+fn remove(address: IpAddr, predicate: impl Fn(Network) -> bool) -> Outcome {
     for interface in &Interface::all()? {
-        let found = interface.find(address).filter(|found| is_meant(*found));
+        let found = interface.find(address).filter(|found| predicate(*found));
         if let Some(found) = found {
             netlink::remove(interface.index(), found)
-                .map_err(|error| trouble(interface, "be removed from", address, &error))?;
+                .map_err(|error| address_error(interface, "be removed from", address, &error))?;
         }
     }
     Ok(())
@@ -329,21 +330,21 @@ impl Kind for Address {
         self.choose(&Interface::all()?).map(drop)
     }
 
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let was_late = self.note.detail() == LATE;
         let within = if was_late {
-            LATE_ANSWER_WITHIN
+            LONG_PROBE_TIMEOUT
         } else {
-            ANSWER_WITHIN
+            PROBE_TIMEOUT
         };
         self.note.begin()?;
-        let (post, wire, lost) = self.take(within, say)?;
-        self.guard(Guardian::keep(post, wire, lost, self.ring.clone()))
+        let (guarded, wire, lost) = self.take(within, report)?;
+        self.guard(Guardian::keep(guarded, wire, lost, self.ring.clone()))
     }
 
     fn check(&mut self, _thorough: bool) -> Outcome {
         if let Some(guardian) = &self.guardian {
-            guardian.look()?;
+            guardian.check()?;
         }
         let address = self.wanted.address;
         let interfaces = Interface::all()?;
@@ -372,26 +373,26 @@ impl Kind for Address {
         self.is_unfit
     }
 
-    fn stop(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
+    fn stop(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
         self.clear()
     }
 
     fn silence(&mut self) -> Outcome {
-        if !self.note.has_only_looked() {
+        if !self.note.has_only_inspected() {
             // Keep the guardian from restoring the address. Remove it even if the note fails.
             let _noted = self.note.put(Stage::Hidden, "");
         }
-        self.give_back()
+        self.release()
     }
 
     fn restore(&mut self) -> Outcome {
         // Only announce: the worker guards the address, and resumes after this call.
-        let (_post, wire, lost) = self.take(ANSWER_WITHIN, &mut |_| {})?;
+        let (_post, wire, lost) = self.take(PROBE_TIMEOUT, &mut |_| {})?;
         self.guard(Guardian::announce(wire, lost))
     }
 
     fn clear(&mut self) -> Outcome {
-        self.give_back()?;
+        self.release()?;
         if self.note.detail() != LATE {
             self.note.remove();
         }

@@ -1,6 +1,8 @@
 //! Sends probes and announcements for an address to the other hosts on a link.
 
-use super::frames::{ARP, Claim, IPV6, Mac, announcements, claim, filter, question, silence};
+use super::frames::{
+    ARP, Claim, IPV6, Mac, announcements, claim, drop_all_filter, filter, probe_frame,
+};
 use super::host::Interface;
 use super::infiniband::Ports;
 use nix::errno::Errno;
@@ -14,35 +16,35 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
 /// How long neighbours have to reply to a probe.
-pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(50);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Number of probes within the timeout, since a frame can be lost.
-const QUESTIONS: u32 = 2;
+const PROBES: u32 = 2;
 
 /// Receive buffer size in bytes, larger than an Ethernet frame. Any excess is irrelevant.
 const FRAME_MAX: usize = 2048;
 
 /// The interface's link-layer address. On InfiniBand there are announcements, but no probes.
-enum Own {
+enum LocalAddress {
     Ethernet(Mac),
     InfiniBand(Ports),
 }
 
 /// A packet socket for the frames about one address on one interface.
-pub(super) struct Wire {
+pub(super) struct NeighbourSocket {
     socket: Socket,
-    own: Own,
+    own: LocalAddress,
     address: IpAddr,
     /// The interface's name and index.
     name: String,
     pub(super) index: usize,
 }
 
-impl Wire {
+impl NeighbourSocket {
     /// Opens the socket and starts receiving. Returns `None` for an interface without neighbours.
     pub(super) fn open(interface: &Interface, address: IpAddr) -> io::Result<Option<Self>> {
-        let ethernet = interface.mac().map(Own::Ethernet);
-        let own = ethernet.or_else(|| interface.infiniband().map(Own::InfiniBand));
+        let ethernet = interface.mac().map(LocalAddress::Ethernet);
+        let own = ethernet.or_else(|| interface.infiniband().map(LocalAddress::InfiniBand));
         let Some(own) = own else {
             return Ok(None);
         };
@@ -50,11 +52,11 @@ impl Wire {
         let protocol = Protocol::from(i32::from(protocol.to_be()));
         let domain = Domain::from(libc::AF_PACKET);
         let socket = Socket::new(domain, Type::RAW, Some(protocol))?;
-        let heard = match own {
-            Own::Ethernet(_) => filter(address),
-            Own::InfiniBand(_) => silence(),
+        let program = match own {
+            LocalAddress::Ethernet(_) => filter(address),
+            LocalAddress::InfiniBand(_) => drop_all_filter(),
         };
-        socket.attach_filter(&heard)?;
+        socket.attach_filter(&program)?;
         bind(socket.as_raw_fd(), interface.link())?;
         Ok(Some(Self {
             socket,
@@ -66,13 +68,13 @@ impl Wire {
     }
 
     /// Probes, and returns the neighbour that has the address or is about to take it.
-    pub(super) fn ask(&self, within: Duration) -> io::Result<Option<Mac>> {
-        if matches!(self.own, Own::InfiniBand(_)) {
+    pub(super) fn probe(&self, within: Duration) -> io::Result<Option<Mac>> {
+        if matches!(self.own, LocalAddress::InfiniBand(_)) {
             return Ok(None);
         }
-        for _ in 0..QUESTIONS {
-            self.question()?;
-            let until = Instant::now() + within / QUESTIONS;
+        for _ in 0..PROBES {
+            self.send_probe()?;
+            let until = Instant::now() + within / PROBES;
             loop {
                 let left = until.saturating_duration_since(Instant::now());
                 if left.is_zero() {
@@ -89,15 +91,17 @@ impl Wire {
     }
 
     /// Sends one probe without waiting for a reply.
-    pub(super) fn question(&self) -> io::Result<()> {
+    pub(super) fn send_probe(&self) -> io::Result<()> {
         match self.own {
-            Own::Ethernet(own) => self.socket.send(&question(own, self.address)).map(drop),
-            Own::InfiniBand(_) => Ok(()),
+            LocalAddress::Ethernet(own) => {
+                self.socket.send(&probe_frame(own, self.address)).map(drop)
+            }
+            LocalAddress::InfiniBand(_) => Ok(()),
         }
     }
 
     /// Makes the socket non-blocking.
-    pub(super) fn listen(&self) -> io::Result<()> {
+    pub(super) fn set_nonblocking(&self) -> io::Result<()> {
         self.socket.set_nonblocking(true)
     }
 
@@ -114,18 +118,18 @@ impl Wire {
     /// Announces that this host has the address.
     pub(super) fn announce(&self) -> io::Result<()> {
         self.send(&match self.own {
-            Own::Ethernet(own) => announcements(own, own, self.address, self.is_router()),
-            Own::InfiniBand(own) => own.announcements(self.address, self.is_router()),
+            LocalAddress::Ethernet(own) => announcements(own, own, self.address, self.is_router()),
+            LocalAddress::InfiniBand(own) => own.announcements(self.address, self.is_router()),
         })
     }
 
     /// Announces that `holder` has the address.
     pub(super) fn announce_for(&self, holder: Mac) -> io::Result<()> {
         match self.own {
-            Own::Ethernet(own) => {
+            LocalAddress::Ethernet(own) => {
                 self.send(&announcements(own, holder, self.address, self.is_router()))
             }
-            Own::InfiniBand(_) => Ok(()),
+            LocalAddress::InfiniBand(_) => Ok(()),
         }
     }
 
@@ -152,11 +156,11 @@ impl Wire {
         // Until it was bound, the socket received from every interface.
         let is_here = from.is_some_and(|from| from.ifindex() == self.index);
         let frame = frame.get(..length).unwrap_or_default();
-        let said = match self.own {
-            Own::Ethernet(own) => claim(frame, own, self.address),
-            Own::InfiniBand(_) => None,
+        let parsed = match self.own {
+            LocalAddress::Ethernet(own) => claim(frame, own, self.address),
+            LocalAddress::InfiniBand(_) => None,
         };
-        Ok(Some(said.filter(|_| is_here)))
+        Ok(Some(parsed.filter(|_| is_here)))
     }
 }
 
@@ -164,8 +168,8 @@ impl Wire {
 /// on all its interfaces, whichever one has the address.
 pub(super) fn is_one_of(interface: &Interface, mac: Mac, machines: &[IpAddr]) -> io::Result<bool> {
     for address in machines {
-        let wire = Wire::open(interface, *address)?;
-        let holder = wire.map(|wire| wire.ask(2 * ANSWER_WITHIN)).transpose()?;
+        let wire = NeighbourSocket::open(interface, *address)?;
+        let holder = wire.map(|wire| wire.probe(2 * PROBE_TIMEOUT)).transpose()?;
         if holder.flatten() == Some(mac) {
             return Ok(true);
         }
@@ -173,7 +177,7 @@ pub(super) fn is_one_of(interface: &Interface, mac: Mac, machines: &[IpAddr]) ->
     Ok(false)
 }
 
-impl AsFd for Wire {
+impl AsFd for NeighbourSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }

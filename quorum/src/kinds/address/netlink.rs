@@ -13,10 +13,10 @@ use std::time::Duration;
 const NO_DETECTION: u8 = 2;
 
 /// A safety timeout. The kernel normally replies within the same system call.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum size of one multi-message reply from the kernel, in bytes.
-const DUMPED_AT_ONCE: usize = 32 << 10;
+const DUMP_BUFFER_BYTES: usize = 32 << 10;
 
 #[repr(C)]
 #[derive(Clone, Copy, Pod, Zeroable)]
@@ -83,7 +83,7 @@ pub(super) fn add(interface: usize, network: Network) -> io::Result<()> {
         attribute(&mut body, libc::IFA_CACHEINFO, bytes_of(&lifetimes));
     }
     let flags = libc::NLM_F_CREATE | libc::NLM_F_EXCL;
-    match ask(libc::RTM_NEWADDR, flags, &body) {
+    match request(libc::RTM_NEWADDR, flags, &body) {
         Err(error) if error.raw_os_error() == Some(libc::EEXIST) => Ok(()),
         outcome => outcome,
     }
@@ -92,7 +92,7 @@ pub(super) fn add(interface: usize, network: Network) -> io::Result<()> {
 /// Removes an address. Succeeds if it is already gone.
 pub(super) fn remove(interface: usize, network: Network) -> io::Result<()> {
     let gone = [libc::EADDRNOTAVAIL, libc::ENODEV].map(Some);
-    match ask(libc::RTM_DELADDR, 0, &body(interface, network)?) {
+    match request(libc::RTM_DELADDR, 0, &body(interface, network)?) {
         Err(error) if gone.contains(&error.raw_os_error()) => Ok(()),
         outcome => outcome,
     }
@@ -118,7 +118,7 @@ pub(super) fn add_route(interface: usize, network: Network) -> io::Result<()> {
     attribute(&mut body, libc::RTA_OIF, bytes_of(&number(interface)?));
     // Another group's address can have such a route too.
     let flags = libc::NLM_F_CREATE | libc::NLM_F_APPEND;
-    match ask(libc::RTM_NEWROUTE, flags, &body) {
+    match request(libc::RTM_NEWROUTE, flags, &body) {
         Err(error) if error.raw_os_error() == Some(libc::EEXIST) => Ok(()),
         outcome => outcome,
     }
@@ -130,7 +130,7 @@ pub(super) struct OnLink {
     pub(super) interface: usize,
     pub(super) network: Network,
     /// The route's preferred source address, if any.
-    pub(super) speaks_from: Option<IpAddr>,
+    pub(super) source: Option<IpAddr>,
 }
 
 /// Returns the on-link unicast routes of the main table.
@@ -144,16 +144,16 @@ pub(super) fn on_link() -> io::Result<Vec<OnLink>> {
         libc::NLM_F_DUMP,
         bytes_of(&message),
     )?;
-    let mut answer = vec![0; DUMPED_AT_ONCE];
+    let mut reply = vec![0; DUMP_BUFFER_BYTES];
     loop {
-        let length = socket.read(&mut answer)?;
-        let mut rest = answer.get(..length).unwrap_or_default();
-        while let Some((kind, body, next)) = message_in(rest) {
+        let length = socket.read(&mut reply)?;
+        let mut rest = reply.get(..length).unwrap_or_default();
+        while let Some((kind, body, next)) = split_message(rest) {
             rest = next;
             match i32::from(kind) {
                 libc::NLMSG_DONE => return Ok(found),
                 libc::NLMSG_ERROR => return Err(Errno::EBADMSG.into()),
-                _ if kind == libc::RTM_NEWROUTE => found.extend(route_in(body)),
+                _ if kind == libc::RTM_NEWROUTE => found.extend(parse_route(body)),
                 _ => {}
             }
         }
@@ -161,7 +161,7 @@ pub(super) fn on_link() -> io::Result<Vec<OnLink>> {
 }
 
 /// Splits off the first message, and returns its type, its body and the remaining bytes.
-fn message_in(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
+fn split_message(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let (header, _) = bytes.split_at_checked(size_of::<Header>())?;
     let header: Header = pod_read_unaligned(header);
     let length = usize::try_from(header.length).ok()?;
@@ -170,18 +170,18 @@ fn message_in(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     Some((header.kind, body, next))
 }
 
-fn route_in(body: &[u8]) -> Option<OnLink> {
+fn parse_route(body: &[u8]) -> Option<OnLink> {
     let (message, mut rest) = body.split_at_checked(size_of::<RouteMessage>())?;
     let message: RouteMessage = pod_read_unaligned(message);
     if message.table != libc::RT_TABLE_MAIN || message.kind != libc::RTN_UNICAST {
         return None;
     }
-    let (mut to, mut interface, mut speaks_from) = (None, None, None);
-    while let Some((kind, value, next)) = attribute_in(rest) {
+    let (mut to, mut interface, mut source) = (None, None, None);
+    while let Some((kind, value, next)) = split_attribute(rest) {
         rest = next;
         match kind {
-            libc::RTA_DST => to = address_in(value),
-            libc::RTA_PREFSRC => speaks_from = address_in(value),
+            libc::RTA_DST => to = parse_address(value),
+            libc::RTA_PREFSRC => source = parse_address(value),
             libc::RTA_OIF => interface = value.get(..4).map(pod_read_unaligned::<u32>),
             // Skip gateway and multipath routes.
             libc::RTA_GATEWAY | libc::RTA_VIA | libc::RTA_MULTIPATH => return None,
@@ -194,12 +194,12 @@ fn route_in(body: &[u8]) -> Option<OnLink> {
             address: to?,
             prefix: message.destination_prefix,
         },
-        speaks_from,
+        source,
     })
 }
 
 /// Splits off the first attribute, and returns its type, its value and the remaining bytes.
-fn attribute_in(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
+fn split_attribute(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let (header, _) = bytes.split_at_checked(size_of::<AttributeHeader>())?;
     let header: AttributeHeader = pod_read_unaligned(header);
     let length = usize::from(header.length);
@@ -208,7 +208,7 @@ fn attribute_in(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     Some((header.kind, value, next))
 }
 
-fn address_in(value: &[u8]) -> Option<IpAddr> {
+fn parse_address(value: &[u8]) -> Option<IpAddr> {
     let four = || Some(IpAddr::from(<[u8; 4]>::try_from(value).ok()?));
     four().or_else(|| Some(IpAddr::from(<[u8; 16]>::try_from(value).ok()?)))
 }
@@ -240,15 +240,15 @@ fn attribute(body: &mut Vec<u8>, kind: u16, value: &[u8]) {
 }
 
 /// Sends one request and waits for the kernel's acknowledgement.
-fn ask(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
+fn request(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
     let mut socket = open()?;
     send(&mut socket, kind, flags | libc::NLM_F_ACK, body)?;
-    let mut answer = [0; 4096];
-    let length = socket.read(&mut answer)?;
-    let (_header, told) = answer[..length]
+    let mut reply = [0; 4096];
+    let length = socket.read(&mut reply)?;
+    let (_header, payload) = reply[..length]
         .split_at_checked(size_of::<Header>())
         .ok_or(Errno::EBADMSG)?;
-    let errno = told.first_chunk::<4>().ok_or(Errno::EBADMSG)?;
+    let errno = payload.first_chunk::<4>().ok_or(Errno::EBADMSG)?;
     match pod_read_unaligned::<i32>(errno) {
         0 => Ok(()),
         errno => Err(io::Error::from_raw_os_error(errno.saturating_neg())),
@@ -259,7 +259,7 @@ fn open() -> io::Result<Socket> {
     let domain = Domain::from(libc::AF_NETLINK);
     let protocol = Protocol::from(libc::NETLINK_ROUTE);
     let socket = Socket::new(domain, Type::RAW, Some(protocol))?;
-    socket.set_read_timeout(Some(ANSWER_WITHIN))?;
+    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
     Ok(socket)
 }
 
@@ -295,19 +295,22 @@ fn number(number: usize) -> io::Result<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::{attribute_in, message_in, on_link, route_in};
+    use super::{on_link, parse_route, split_attribute, split_message};
 
     #[test]
-    fn the_kernels_routes_are_read_and_broken_ones_too() {
+    fn routes_are_parsed_and_malformed_input_does_not_panic() {
         for route in on_link().unwrap() {
             assert!(route.interface > 0 && route.network.prefix <= 128);
         }
         let bytes: Vec<u8> = (0..64).map(|byte: u8| byte.wrapping_mul(7)).collect();
         for length in 0..bytes.len() {
-            let _any = (message_in(&bytes[..length]), route_in(&bytes[..length]));
+            let _any = (
+                split_message(&bytes[..length]),
+                parse_route(&bytes[..length]),
+            );
         }
         for length in 0..4 {
-            assert_eq!(attribute_in(&[length, 0, 1, 0, 9, 9]), None);
+            assert_eq!(split_attribute(&[length, 0, 1, 0, 9, 9]), None);
         }
     }
 }

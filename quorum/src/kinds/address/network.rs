@@ -34,12 +34,12 @@ impl Network {
     }
 
     /// Returns whether the network contains `address`.
-    pub(super) fn has(self, address: IpAddr) -> bool {
+    pub(super) fn contains(self, address: IpAddr) -> bool {
         Prefix::of(self.address, self.prefix).has(address)
     }
 
     /// Returns whether the address can be assigned to a host.
-    fn is_for_a_host(self) -> bool {
+    fn is_host_address(self) -> bool {
         let address = self.address;
         if address.is_loopback() || address.is_multicast() || address.is_unspecified() {
             return false;
@@ -72,7 +72,7 @@ impl FromStr for Network {
             .filter(|prefix| (1..=longest).contains(prefix));
         let prefix = prefix.ok_or_else(|| wrong("its network's prefix has another length"))?;
         let network = Self { address, prefix };
-        if !network.is_for_a_host() {
+        if !network.is_host_address() {
             return Err(wrong("no single host can have it; type one of a host"));
         }
         Ok(network)
@@ -91,10 +91,10 @@ mod tests {
     use super::Network;
 
     #[test]
-    fn a_network_has_its_addresses() {
+    fn network_contains_only_its_addresses() {
         let network: Network = "10.0.1.50/23".parse().unwrap();
         assert_eq!(network.to_string(), "10.0.0.0/23");
-        let has = |address: &str| network.has(address.parse().unwrap());
+        let has = |address: &str| network.contains(address.parse().unwrap());
         assert!(has("10.0.0.1") && has("10.0.1.254"));
         assert!(!has("10.0.2.1") && !has("::10.0.0.1"));
         let network: Network = "fd00::1:2:3:4/64".parse().unwrap();
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_host_can_have_is_refused() {
+    fn invalid_host_addresses_are_rejected() {
         let wrong = [
             "10.0.0.50",
             "10.0.0.50/33",

@@ -1,6 +1,6 @@
 //! Lists this host's configured addresses, for displaying its networks.
 
-use super::host::{Interface, is_brought, networks_by_routes};
+use super::host::{Interface, is_group_address, networks_by_routes};
 use super::network::Network;
 use crate::kinds::Trouble;
 use quorum_core::views::Prefix;
@@ -39,8 +39,8 @@ pub(crate) fn on_host() -> Result<Vec<OnHost>, Trouble> {
             let mut here = routes
                 .iter()
                 .filter(|(index, _)| *index == interface.index());
-            let network = here.find(|(_, network)| network.has(address));
-            let network = network.filter(|_| !is_brought(address));
+            let network = here.find(|(_, network)| network.contains(address));
+            let network = network.filter(|_| !is_group_address(address));
             networks.push(network.map_or(*alone, |(_, network)| Network {
                 address,
                 prefix: network.prefix,

@@ -1,7 +1,7 @@
 //! Finds the kernel driver or helper program that mounts a file system on this node.
 
 use super::super::Trouble;
-use super::super::errand::PROGRAMS;
+use super::super::subprocess::SEARCH_PATH;
 use std::fs::read_to_string;
 use std::path::Path;
 
@@ -45,7 +45,7 @@ impl Driver {
     pub(super) fn of(found: &str) -> Result<Self, Trouble> {
         let known = DRIVERS.iter().find(|(content, _)| *content == found);
         let drivers = known.map_or(&[][..], |(_, drivers)| drivers);
-        let mut here = drivers.iter().filter(|driver| driver.is_here());
+        let mut here = drivers.iter().filter(|driver| driver.is_available());
         here.next().copied().ok_or_else(|| {
             let in_kernel = drivers.iter().filter(|driver| !driver.is_program);
             let names: Vec<&str> = in_kernel.map(|driver| driver.name).collect();
@@ -80,7 +80,7 @@ impl Driver {
     }
 
     /// Returns whether the driver is installed, loaded, or listed as a kernel module.
-    fn is_here(self) -> bool {
+    fn is_available(self) -> bool {
         if self.is_program {
             return is_installed(&format!("mount.{}", self.name));
         }
@@ -91,13 +91,13 @@ impl Driver {
         let can_be_loaded = || {
             // Without a module list we cannot know; the kernel will decide at mount time.
             let file = format!("/{}.ko", self.name);
-            read_to_string(&modules).map_or(self.is_usual(), |list| list.contains(&file))
+            read_to_string(&modules).map_or(self.is_only_choice(), |list| list.contains(&file))
         };
-        version_in(&release) >= self.since && (is_loaded || can_be_loaded())
+        parse_kernel_version(&release) >= self.since && (is_loaded || can_be_loaded())
     }
 
     /// Returns whether this is the only driver for its file system.
-    fn is_usual(self) -> bool {
+    fn is_only_choice(self) -> bool {
         let mut alone = DRIVERS.iter().filter(|(_, drivers)| drivers.len() == 1);
         alone.any(|(_, drivers)| drivers[0] == self)
     }
@@ -111,15 +111,15 @@ impl Driver {
 }
 
 /// Parses the major and minor version of a release such as `6.12.48+deb13-amd64`.
-fn version_in(release: &str) -> (u32, u32) {
+fn parse_kernel_version(release: &str) -> (u32, u32) {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     let mut number = || numbers.next()?.parse().ok();
     (number().unwrap_or(0), number().unwrap_or(0))
 }
 
 fn is_installed(program: &str) -> bool {
-    let mut folders = PROGRAMS.split(':');
-    folders.any(|folder| Path::new(folder).join(program).exists())
+    let mut directories = SEARCH_PATH.split(':');
+    directories.any(|directory| Path::new(directory).join(program).exists())
 }
 
 /// Returns the first supported file system among the detected contents.
@@ -130,12 +130,12 @@ pub(super) fn known_among(found: &[&'static str]) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Driver, version_in};
+    use super::{Driver, parse_kernel_version};
 
     #[test]
-    fn what_mounts_a_file_system_is_looked_up_for_this_node() {
-        assert_eq!(version_in("6.12.48+deb13-amd64\n"), (6, 12));
-        assert_eq!(version_in(""), (0, 0));
+    fn driver_is_selected_for_the_running_kernel() {
+        assert_eq!(parse_kernel_version("6.12.48+deb13-amd64\n"), (6, 12));
+        assert_eq!(parse_kernel_version(""), (0, 0));
         let known = std::fs::read_to_string("/proc/filesystems").unwrap();
         if known.contains("\text4\n") {
             let driver = Driver::of("an ext2, ext3 or ext4 file system").unwrap();

@@ -20,8 +20,8 @@
 mod tests;
 
 use super::super::{Outcome, Trouble};
-use super::key::{Assignment, Kin};
-use super::opened::{Opened, is_same_port, unfenced, words};
+use super::key::{Assignment, Relation};
+use super::opened::{OpenDisk, cannot_fence_error, describe_answer, is_same_port};
 use scsi::disk::{Path, UsageKind};
 use scsi::reservation::{
     Answer, Key, PersistentState, RegisterOptions, Reservation, ReservationType, Support, Verb,
@@ -42,7 +42,7 @@ const ATTENTIONS_MAX: u32 = 8;
 pub(super) struct Fence {
     disk: String,
     assignment: Assignment,
-    bound: Duration,
+    timeout: Duration,
 }
 
 /// The next action that the disk's state requires.
@@ -57,26 +57,26 @@ enum Step {
 impl Fence {
     /// Creates a fence for `disk`, or for its parent if it is a partition. `timeout` applies to
     /// each command.
-    pub(super) fn new(disk: String, assignment: Assignment, bound: Duration) -> Self {
+    pub(super) fn new(disk: String, assignment: Assignment, timeout: Duration) -> Self {
         Self {
             disk,
             assignment,
-            bound,
+            timeout,
         }
     }
 
     /// Takes the disk for this assignment. `report` receives warnings for the operator.
-    pub(super) fn take(&self, say: &mut dyn FnMut(&str)) -> Outcome {
+    pub(super) fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
         let mut opened = self.open()?;
-        let can = opened.capabilities()?;
-        let outlasts = can.aptpl_capable != Support::No;
-        if !outlasts {
-            say(&format!(
+        let capabilities = opened.capabilities()?;
+        let aptpl = capabilities.aptpl_capable != Support::No;
+        if !aptpl {
+            report(&format!(
                 "{} forgets its reservations when it loses power: until it is taken again it refuses nobody then",
                 self.disk
             ));
         }
-        self.go_on(&mut opened, outlasts, say)
+        self.converge(&mut opened, aptpl, report)
     }
 
     /// Checks that we still hold the disk, and repairs its registrations. Succeeds if the disk does
@@ -88,24 +88,27 @@ impl Fence {
         let Ok(state) = opened.state() else {
             return Ok(());
         };
-        self.is_ours(&state)?;
-        let can = opened.capabilities();
-        let outlasts = can.is_ok_and(|can| can.aptpl_capable != Support::No);
-        if self.is_alone_on_all_paths(&mut opened, &state, outlasts) {
+        self.check_held(&state)?;
+        let capabilities = opened.capabilities();
+        let aptpl =
+            capabilities.is_ok_and(|capabilities| capabilities.aptpl_capable != Support::No);
+        if self.is_exclusive_on_all_paths(&mut opened, &state, aptpl) {
             return Ok(());
         }
         // The next read shows the result.
-        let _tried = self.go_on(&mut opened, outlasts, &mut |_| {});
-        opened.state().map_or(Ok(()), |state| self.is_ours(&state))
+        let _tried = self.converge(&mut opened, aptpl, &mut |_| {});
+        opened
+            .state()
+            .map_or(Ok(()), |state| self.check_held(&state))
     }
 
     /// Returns whether only our key is registered and every path may write. A re-established
     /// session can be a new nexus, which is rejected even though the key is present.
-    fn is_alone_on_all_paths(
+    fn is_exclusive_on_all_paths(
         &self,
-        opened: &mut Opened,
+        opened: &mut OpenDisk,
         state: &PersistentState,
-        outlasts: bool,
+        aptpl: bool,
     ) -> bool {
         let key = self.assignment.key();
         let mut ours = state.registrations.iter();
@@ -114,18 +117,18 @@ impl Fence {
         }
         let paths = &mut opened.disk.paths;
         let one_for_all = paths.iter().any(|path| {
-            let can = path.reservations.capabilities();
-            can.host_registration || can.registers_several
+            let capabilities = path.reservations.capabilities();
+            capabilities.host_registration || capabilities.registers_several
         });
         if one_for_all {
             return true;
         }
-        let bound = self.bound;
+        let timeout = self.timeout;
         let may_write = |path: &mut Path| {
             let Some(own) = &path.nexus else {
                 // The nexus is unknown, so ask the disk. Registering a nexus's current key changes
                 // nothing.
-                let answer = register(path, key, &[Some(key)], outlasts, bound);
+                let answer = register(path, key, &[Some(key)], aptpl, timeout);
                 return !matches!(answer, Answer::Conflict { .. });
             };
             let mut theirs = state.registrations.iter().map(|entry| entry.nexus.as_ref());
@@ -135,14 +138,14 @@ impl Fence {
     }
 
     /// Checks that we still hold the disk, without changing anything.
-    pub(super) fn look(&self) -> Outcome {
+    pub(super) fn verify(&self) -> Outcome {
         let state = self.open()?.state()?;
-        self.is_ours(&state)
+        self.check_held(&state)
     }
 
     /// Removes the reservation and key, unless another file system on the same disk is mounted on
     /// this node.
-    pub(super) fn give_back(&self) -> Outcome {
+    pub(super) fn release(&self) -> Outcome {
         let mut opened = self.open()?;
         let mut usages = opened.disk.usages.iter();
         if usages.any(|usage| matches!(usage.kind, UsageKind::Mounted { .. })) {
@@ -170,11 +173,11 @@ impl Fence {
         )))
     }
 
-    fn open(&self) -> Result<Opened, Trouble> {
-        Opened::open(&self.disk, self.bound)
+    fn open(&self) -> Result<OpenDisk, Trouble> {
+        OpenDisk::open(&self.disk, self.timeout)
     }
 
-    fn is_ours(&self, state: &PersistentState) -> Outcome {
+    fn check_held(&self, state: &PersistentState) -> Outcome {
         let key = self.assignment.key();
         match state.reservation {
             Some(held) if held.key == Some(key) && held.kind == KIND => Ok(()),
@@ -193,14 +196,19 @@ impl Fence {
     }
 
     /// Drives the disk from its current state to being held only by this assignment.
-    fn go_on(&self, opened: &mut Opened, outlasts: bool, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn converge(
+        &self,
+        opened: &mut OpenDisk,
+        aptpl: bool,
+        report: &mut dyn FnMut(&str),
+    ) -> Outcome {
         let key = self.assignment.key();
         let mut registered = false;
         for _ in 0..STEPS_MAX {
             let state = opened.state()?;
             let step = self.next(&state)?;
             if !registered || !state.has_key(key) {
-                self.register(opened, &state, outlasts, say)?;
+                self.register(opened, &state, aptpl, report)?;
                 registered = true;
                 continue;
             }
@@ -217,8 +225,13 @@ impl Fence {
             };
             let answer = opened.send(&verb);
             if matches!(answer, Answer::Refused(_) | Answer::Unsupported) {
-                let why = format!("{}: {}: {}", self.disk, verb.name(), words(&answer));
-                return Err(unfenced(&why));
+                let why = format!(
+                    "{}: {}: {}",
+                    self.disk,
+                    verb.name(),
+                    describe_answer(&answer)
+                );
+                return Err(cannot_fence_error(&why));
             }
         }
         Err(Trouble(format!(
@@ -232,11 +245,11 @@ impl Fence {
         let key = self.assignment.key();
         let holds = state.is_held_by(key);
         for entry in &state.registrations {
-            match self.assignment.kin(entry.key) {
-                Kin::Same | Kin::Earlier => {}
+            match self.assignment.relation(entry.key) {
+                Relation::Same | Relation::Earlier => {}
                 // As the holder, we remove foreign keys that were registered later.
-                Kin::Stranger if holds => {}
-                Kin::Later | Kin::Stranger => {
+                Relation::Foreign if holds => {}
+                Relation::Later | Relation::Foreign => {
                     return Err(Trouble(format!(
                         "{} is in use by {}{}",
                         self.disk,
@@ -264,10 +277,10 @@ impl Fence {
     /// its writes.
     fn register(
         &self,
-        opened: &mut Opened,
+        opened: &mut OpenDisk,
         state: &PersistentState,
-        outlasts: bool,
-        say: &mut dyn FnMut(&str),
+        aptpl: bool,
+        report: &mut dyn FnMut(&str),
     ) -> Outcome {
         let key = self.assignment.key();
         let known = state.registrations.iter().map(|entry| entry.key);
@@ -275,15 +288,15 @@ impl Fence {
         let mut guesses = vec![None, Some(key)];
         guesses.extend(
             known
-                .filter(|other| self.assignment.kin(*other) == Kin::Earlier)
+                .filter(|other| self.assignment.relation(*other) == Relation::Earlier)
                 .map(Some),
         );
         guesses.dedup();
         let mut failed = Vec::new();
         for path in &mut opened.disk.paths {
-            let answer = register(path, key, &guesses, outlasts, self.bound);
+            let answer = register(path, key, &guesses, aptpl, self.timeout);
             if !matches!(answer, Answer::Done(_)) {
-                failed.push(format!("{}: {}", path.name, words(&answer)));
+                failed.push(format!("{}: {}", path.name, describe_answer(&answer)));
             }
         }
         if failed.len() == opened.disk.paths.len() {
@@ -294,7 +307,7 @@ impl Fence {
             )));
         }
         for path in failed {
-            say(&format!("without this path to the disk: {path}"));
+            report(&format!("without this path to the disk: {path}"));
         }
         Ok(())
     }
@@ -304,8 +317,8 @@ fn register(
     path: &mut Path,
     key: Key,
     guesses: &[Option<Key>],
-    outlasts: bool,
-    bound: Duration,
+    aptpl: bool,
+    timeout: Duration,
 ) -> Answer {
     let mut answer = Answer::Conflict { holder: None };
     for existing in guesses {
@@ -313,12 +326,12 @@ fn register(
             existing: *existing,
             new: Some(key),
             options: RegisterOptions {
-                aptpl: outlasts,
+                aptpl,
                 ..RegisterOptions::default()
             },
         };
         for _ in 0..ATTENTIONS_MAX {
-            answer = path.reservations.perform(&verb, bound).answer;
+            answer = path.reservations.perform(&verb, timeout).answer;
             if !matches!(answer, Answer::Attention(_)) {
                 break;
             }

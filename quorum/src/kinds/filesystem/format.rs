@@ -14,9 +14,9 @@ use std::thread::sleep;
 use std::time::Duration;
 
 /// Interval between checks of whether mkfs has finished.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between progress reports.
-const TOLD_AGAIN: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of bytes read from the standard error of mkfs.
 const TEXT_MAX: u64 = 4096;
 
@@ -30,7 +30,7 @@ pub(super) enum Format {
 }
 
 /// The properties of a file system type.
-struct About {
+struct FormatInfo {
     format: Format,
     word: &'static str,
     /// The description that [`content`] uses.
@@ -40,29 +40,29 @@ struct About {
     package: &'static str,
 }
 
-const FORMATS: [About; 4] = [
-    About {
+const FORMATS: [FormatInfo; 4] = [
+    FormatInfo {
         format: Format::Ext4,
         word: "ext4",
         content: "an ext2, ext3 or ext4 file system",
         make: &["mkfs.ext4", "-q", "-F"],
         package: "e2fsprogs",
     },
-    About {
+    FormatInfo {
         format: Format::Xfs,
         word: "xfs",
         content: "an XFS file system",
         make: &["mkfs.xfs", "-q"],
         package: "xfsprogs",
     },
-    About {
+    FormatInfo {
         format: Format::Btrfs,
         word: "btrfs",
         content: "a btrfs file system",
         make: &["mkfs.btrfs", "-q"],
         package: "btrfs-progs",
     },
-    About {
+    FormatInfo {
         format: Format::Ntfs,
         word: "ntfs",
         content: "an NTFS file system",
@@ -80,7 +80,7 @@ impl Format {
         })
     }
 
-    fn about(self) -> &'static About {
+    fn info(self) -> &'static FormatInfo {
         let Some(about) = FORMATS.iter().find(|about| about.format == self) else {
             unreachable!("every format is in the table")
         };
@@ -88,18 +88,18 @@ impl Format {
     }
 
     /// Returns the driver for this format, or an error if this node has none.
-    pub(super) fn is_usable(self) -> Result<Driver, Trouble> {
-        Driver::of(self.about().content)
+    pub(super) fn require_driver(self) -> Result<Driver, Trouble> {
+        Driver::of(self.info().content)
     }
 
     /// Formats the device, which must be empty.
-    fn make(self, device: &Path, say: &mut dyn FnMut(&str)) -> Result<(), Trouble> {
-        let About {
+    fn make(self, device: &Path, report: &mut dyn FnMut(&str)) -> Result<(), Trouble> {
+        let FormatInfo {
             make,
             package,
             word,
             ..
-        } = self.about();
+        } = self.info();
         let (program, arguments) = (make[0], &make[1..]);
         let failed = |error: io::Error| {
             let next = if error.kind() == io::ErrorKind::NotFound {
@@ -112,43 +112,43 @@ impl Format {
         let mut command = Command::new(program);
         command.args(arguments).arg(device).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        let mut making = command.stderr(Stdio::piped()).spawn().map_err(failed)?;
+        let mut child = command.stderr(Stdio::piped()).spawn().map_err(failed)?;
         // A large disk takes minutes, so report progress to show that the worker is alive.
-        let mut next_word = now();
+        let mut next_report = now();
         let ended = loop {
-            if let Some(ended) = making.try_wait().map_err(failed)? {
+            if let Some(ended) = child.try_wait().map_err(failed)? {
                 break ended;
             }
-            if now() >= next_word {
-                say(&format!("makes {word} on {}", device.display()));
-                next_word = now() + TOLD_AGAIN;
+            if now() >= next_report {
+                report(&format!("makes {word} on {}", device.display()));
+                next_report = now() + PROGRESS_INTERVAL;
             }
-            sleep(LOOK_AGAIN);
+            sleep(POLL_INTERVAL);
         };
         if ended.success() {
-            say("");
+            report("");
             return Ok(());
         }
-        let mut said = String::new();
-        let errors = making.stderr.take().map(|errors| errors.take(TEXT_MAX));
-        let _as_far_as_it_goes = errors.map(|mut errors| errors.read_to_string(&mut said));
+        let mut stderr = String::new();
+        let errors = child.stderr.take().map(|errors| errors.take(TEXT_MAX));
+        let _best_effort = errors.map(|mut errors| errors.read_to_string(&mut stderr));
         Err(Trouble(format!(
             "{program} {}: {ended}: {}",
             device.display(),
-            said.trim()
+            stderr.trim()
         )))
     }
 }
 
 /// Returns the driver for the file system on `device`. An empty device is first formatted with
 /// `format`.
-pub(super) fn ready(
+pub(super) fn ensure_formatted(
     device: &Path,
     format: Option<Format>,
-    say: &mut dyn FnMut(&str),
+    report: &mut dyn FnMut(&str),
 ) -> Result<Driver, Trouble> {
     let name = device.display();
-    let mut found = on(device)?;
+    let mut found = detect_contents(device)?;
     if found.is_empty() {
         let Some(format) = format else {
             return Err(Trouble(format!(
@@ -156,9 +156,9 @@ pub(super) fn ready(
             )));
         };
         // Do not create a file system that this node cannot mount.
-        format.is_usable()?;
-        format.make(device, say)?;
-        found = on(device)?;
+        format.require_driver()?;
+        format.make(device, report)?;
+        found = detect_contents(device)?;
     }
     let content = driver::known_among(&found).ok_or_else(|| {
         Trouble(format!(
@@ -166,7 +166,7 @@ pub(super) fn ready(
             found.join(" and ")
         ))
     })?;
-    match format.map(Format::about) {
+    match format.map(Format::info) {
         Some(about) if about.content != content => Err(Trouble(format!(
             "{name} carries {content}, not {}: is it the right disk? Nothing was changed",
             about.word
@@ -175,7 +175,7 @@ pub(super) fn ready(
     }
 }
 
-fn on(device: &Path) -> Result<Vec<&'static str>, Trouble> {
+fn detect_contents(device: &Path) -> Result<Vec<&'static str>, Trouble> {
     read_ends(device)
         .map(|(head, tail, bytes)| content::found(&head, &tail, bytes))
         .map_err(|error| Trouble(format!("{} cannot be read: {error}", device.display())))

@@ -5,14 +5,14 @@ use super::super::{Outcome, Place, Trouble};
 use super::fence::Fence;
 use super::key::Assignment;
 use super::quorum_disk::QuorumDisk;
-use super::settings::{Room, Settings};
+use super::settings::{Location, Settings};
 use std::time::Duration;
 
 pub(super) enum Guard {
     Fence(Fence),
     Owner(QuorumDisk),
     /// The operator set `fence=none`.
-    Nobody,
+    Unfenced,
 }
 
 impl Guard {
@@ -22,11 +22,11 @@ impl Guard {
         settings: &Settings,
         command_max: Duration,
     ) -> Result<Self, Trouble> {
-        if settings.room == Room::QuorumDisk {
+        if settings.location == Location::QuorumDisk {
             return QuorumDisk::find(command_max).map(Self::Owner);
         }
         let Some(disk) = &settings.fence else {
-            return Ok(Self::Nobody);
+            return Ok(Self::Unfenced);
         };
         let Place {
             cluster,
@@ -46,11 +46,11 @@ impl Guard {
     }
 
     /// Takes the disk for this assignment.
-    pub(super) fn take(&self, say: &mut dyn FnMut(&str)) -> Outcome {
+    pub(super) fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
         match self {
-            Self::Fence(fence) => fence.take(say),
-            Self::Owner(disk) => disk.look(),
-            Self::Nobody => Ok(()),
+            Self::Fence(fence) => fence.take(report),
+            Self::Owner(disk) => disk.verify(),
+            Self::Unfenced => Ok(()),
         }
     }
 
@@ -58,25 +58,25 @@ impl Guard {
     pub(super) fn keep(&self) -> Outcome {
         match self {
             Self::Fence(fence) => fence.keep(),
-            Self::Owner(disk) => disk.look_if_it_answers(),
-            Self::Nobody => Ok(()),
+            Self::Owner(disk) => disk.verify_if_responsive(),
+            Self::Unfenced => Ok(()),
         }
     }
 
     /// Checks that we still hold the disk, without changing anything.
-    pub(super) fn look(&self) -> Outcome {
+    pub(super) fn verify(&self) -> Outcome {
         match self {
-            Self::Fence(fence) => fence.look(),
-            Self::Owner(disk) => disk.look(),
-            Self::Nobody => Ok(()),
+            Self::Fence(fence) => fence.verify(),
+            Self::Owner(disk) => disk.verify(),
+            Self::Unfenced => Ok(()),
         }
     }
 
     /// Releases the disk once the group no longer uses it.
-    pub(super) fn give_back(&self) -> Outcome {
+    pub(super) fn release(&self) -> Outcome {
         match self {
-            Self::Fence(fence) => fence.give_back(),
-            Self::Owner(_) | Self::Nobody => Ok(()),
+            Self::Fence(fence) => fence.release(),
+            Self::Owner(_) | Self::Unfenced => Ok(()),
         }
     }
 }

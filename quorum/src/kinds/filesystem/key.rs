@@ -28,20 +28,20 @@ pub(super) struct Assignment {
 
 /// How a key relates to an assignment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kin {
+pub(super) enum Relation {
     Same,
     Earlier,
     Later,
-    Stranger,
+    Foreign,
 }
 
 /// The kind of registrant that a key belongs to.
-enum Whose {
-    Group(Kin),
+enum KeyOwner {
+    Group(Relation),
     OtherGroup,
     /// The arbiter of the node with this number.
     Arbiter(u8),
-    Nobody,
+    Unknown,
 }
 
 impl Assignment {
@@ -75,31 +75,31 @@ impl Assignment {
 
     /// Compares `key` with this assignment. Indexes wrap after 2^32 transactions, so this uses
     /// serial number arithmetic.
-    pub(super) fn kin(self, key: Key) -> Kin {
+    pub(super) fn relation(self, key: Key) -> Relation {
         match Self::decode(key).filter(|other| other.tag == self.tag) {
-            None => Kin::Stranger,
-            Some(other) if other.place == self.place => Kin::Same,
-            Some(other) if other.place.wrapping_sub(self.place) > u32::MAX / 2 => Kin::Earlier,
-            Some(_) => Kin::Later,
+            None => Relation::Foreign,
+            Some(other) if other.place == self.place => Relation::Same,
+            Some(other) if other.place.wrapping_sub(self.place) > u32::MAX / 2 => Relation::Earlier,
+            Some(_) => Relation::Later,
         }
     }
 
-    fn whose(self, key: Key) -> Whose {
+    fn key_owner(self, key: Key) -> KeyOwner {
         match (Self::decode(key), KeyParts::decode(key)) {
-            (Some(other), _) if other.tag == self.tag => Whose::Group(self.kin(key)),
-            (Some(_), _) => Whose::OtherGroup,
-            (None, Some(arbiter)) => Whose::Arbiter(arbiter.node.0),
-            (None, None) => Whose::Nobody,
+            (Some(other), _) if other.tag == self.tag => KeyOwner::Group(self.relation(key)),
+            (Some(_), _) => KeyOwner::OtherGroup,
+            (None, Some(arbiter)) => KeyOwner::Arbiter(arbiter.node.0),
+            (None, None) => KeyOwner::Unknown,
         }
     }
 
     /// Returns advice for the operator about a conflicting key.
     pub(super) fn advice(self, key: Key) -> &'static str {
-        match self.whose(key) {
-            Whose::Group(_) => "",
-            Whose::OtherGroup => ": a disk belongs to one group",
-            Whose::Arbiter(_) => ": name another disk",
-            Whose::Nobody => {
+        match self.key_owner(key) {
+            KeyOwner::Group(_) => "",
+            KeyOwner::OtherGroup => ": a disk belongs to one group",
+            KeyOwner::Arbiter(_) => ": name another disk",
+            KeyOwner::Unknown => {
                 ": if nothing uses the disk there any more, `qctl disk pr clear` removes the key"
             }
         }
@@ -108,15 +108,15 @@ impl Assignment {
     /// Describes a key's owner for the operator, with the registering port if the disk reports it.
     pub(super) fn name(self, key: Key, state: &PersistentState) -> String {
         let place = Self::decode(key).map_or(0, |other| other.place);
-        let whose = match self.whose(key) {
-            Whose::Group(Kin::Same) => "this assignment's".to_owned(),
-            Whose::Group(Kin::Earlier) => format!("that of the earlier assignment {place}"),
-            Whose::Group(Kin::Later | Kin::Stranger) => {
+        let whose = match self.key_owner(key) {
+            KeyOwner::Group(Relation::Same) => "this assignment's".to_owned(),
+            KeyOwner::Group(Relation::Earlier) => format!("that of the earlier assignment {place}"),
+            KeyOwner::Group(Relation::Later | Relation::Foreign) => {
                 format!("that of the later assignment {place}")
             }
-            Whose::OtherGroup => "another group's".to_owned(),
-            Whose::Arbiter(node) => format!("that of node {node}, whose quorum disk this is"),
-            Whose::Nobody => "a stranger's".to_owned(),
+            KeyOwner::OtherGroup => "another group's".to_owned(),
+            KeyOwner::Arbiter(node) => format!("that of node {node}, whose quorum disk this is"),
+            KeyOwner::Unknown => "a stranger's".to_owned(),
         };
         let has_key = |entry: &&Registration| entry.key == key;
         let nexus = state.registrations.iter().find(has_key);
@@ -133,7 +133,7 @@ fn low_bits(value: u64) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Assignment, Kin};
+    use super::{Assignment, Relation};
     use quorum_core::ids::{Epoch, Position};
     use scsi::reservation::Key;
 
@@ -143,18 +143,18 @@ mod tests {
     }
 
     #[test]
-    fn of_two_assignments_of_a_group_the_later_one_is_known_by_its_key() {
+    fn keys_order_the_assignments_of_a_group() {
         let seven = at("web", 1, 7);
-        assert_eq!(seven.kin(at("web", 1, 7).key()), Kin::Same);
-        assert_eq!(seven.kin(at("web", 2, 8).key()), Kin::Later);
-        assert_eq!(seven.kin(at("web", 1, 6).key()), Kin::Earlier);
+        assert_eq!(seven.relation(at("web", 1, 7).key()), Relation::Same);
+        assert_eq!(seven.relation(at("web", 2, 8).key()), Relation::Later);
+        assert_eq!(seven.relation(at("web", 1, 6).key()), Relation::Earlier);
         let (last, first) = (at("web", 9, u64::from(u32::MAX)), at("web", 9, 1 << 32));
-        assert_eq!(last.kin(first.key()), Kin::Later);
-        assert_eq!(first.kin(last.key()), Kin::Earlier);
+        assert_eq!(last.relation(first.key()), Relation::Later);
+        assert_eq!(first.relation(last.key()), Relation::Earlier);
     }
 
     #[test]
-    fn other_groups_other_clusters_and_arbiters_are_strangers() {
+    fn keys_of_other_groups_clusters_and_arbiters_are_foreign() {
         let web = at("web", 1, 7);
         let position = Position {
             epoch: Epoch(1),
@@ -167,7 +167,7 @@ mod tests {
             Key::new(0xb2).unwrap(),
         ];
         for stranger in strangers {
-            assert_eq!(web.kin(stranger), Kin::Stranger, "{stranger}");
+            assert_eq!(web.relation(stranger), Relation::Foreign, "{stranger}");
         }
     }
 }

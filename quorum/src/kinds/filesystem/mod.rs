@@ -24,19 +24,19 @@
 //! * a disk that something else uses on this host is not changed, and its users are not killed;
 //! * a disk with any content is never formatted.
 
-mod brought;
 mod driver;
 mod fence;
 mod format;
 mod guard;
 mod key;
-mod leave;
+mod managed;
 mod mount;
 mod opened;
 mod options;
 mod quorum_disk;
 mod reserved;
 mod settings;
+mod unmount;
 mod users;
 
 pub(super) use reserved::{Reserved, Support};
@@ -44,22 +44,22 @@ pub(super) use reserved::{Reserved, Support};
 use super::note::{self, Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
 use crate::block::mounts::Mount;
-use brought::Brought;
 use guard::Guard;
+use managed::ManagedMounts;
 use mount::State;
 use quorum_disk::QuorumDisk;
-use settings::{Room, Settings};
+use settings::{Location, Settings};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 /// Timeout of one disk command. Only this resource's worker waits for it.
-const COMMAND_MAX: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one disk command for which the monitor waits.
-const COMMAND_OF_MONITOR_MAX: Duration = Duration::from_millis(800);
+const MONITOR_COMMAND_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The directory for the notes about file systems.
-const FOLDER: &str = "mounts";
+const NOTES_DIRECTORY: &str = "mounts";
 
 struct FileSystem {
     place: Place,
@@ -76,7 +76,7 @@ struct FileSystem {
 /// Fails if the parameters are invalid.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let settings = Settings::new(&place)?;
-    let note = Note::of_one(FOLDER, &settings.at.to_string_lossy(), &place);
+    let note = Note::exclusive(NOTES_DIRECTORY, &settings.at.to_string_lossy(), &place);
     Ok(Box::new(FileSystem {
         place,
         settings,
@@ -98,15 +98,15 @@ impl FileSystem {
     }
 
     /// Checks, from the kernel's tables alone, that this node could mount the file system.
-    fn is_usable(&self) -> Outcome {
+    fn check_usable(&self) -> Outcome {
         if let Some(format) = self.settings.format {
-            format.is_usable()?;
+            format.require_driver()?;
         }
         let (disk, table) = (&self.settings.disk, mount::table()?);
         let mut mounts = table.iter();
         let there = mounts.find(|mount| mount.is_of(disk) == Some(true));
         let is_ours =
-            || self.note.stage().is_some() || Brought::of(&self.place).has_disk(&table, disk);
+            || self.note.stage().is_some() || ManagedMounts::of(&self.place).has_disk(&table, disk);
         match there {
             Some(mount) if !is_ours() => Err(Trouble(format!(
                 "{} is mounted on {} here, and not by this group",
@@ -119,40 +119,41 @@ impl FileSystem {
 
     /// Checks that nothing else on this host uses the disk. Other resources of the same group may
     /// share it.
-    fn is_free(&self, settings: &Settings) -> Outcome {
-        if Brought::of(&self.place).has_disk(&mount::table()?, &settings.disk) {
+    fn check_free(&self, settings: &Settings) -> Outcome {
+        if ManagedMounts::of(&self.place).has_disk(&mount::table()?, &settings.disk) {
             return Ok(());
         }
-        mount::free(&settings.disk)
+        mount::check_unclaimed(&settings.disk)
     }
 
-    fn noted(&self, stage: Stage, mount: Option<&Mount>) -> Outcome {
+    fn write_note(&self, stage: Stage, mount: Option<&Mount>) -> Outcome {
         let fence = self.settings.fence.as_deref();
-        self.note.put(stage, &brought::detail(mount, fence))
+        self.note.put(stage, &managed::detail(mount, fence))
     }
 
     /// Releases the fence, unless another resource of the group needs it.
-    fn give_back(&self, guard: &Guard) -> Outcome {
+    fn release_fence(&self, guard: &Guard) -> Outcome {
         // Update the note first, so that the last of two concurrent stops sees no other user.
-        self.note.put(Stage::Looks, &brought::detail(None, None))?;
+        self.note
+            .put(Stage::Inspecting, &managed::detail(None, None))?;
         let fence = self.settings.fence.as_deref();
-        if fence.is_some_and(|fence| Brought::of(&self.place).needs_fence(fence)) {
+        if fence.is_some_and(|fence| ManagedMounts::of(&self.place).needs_fence(fence)) {
             return Ok(());
         }
-        guard.give_back()
+        guard.release()
     }
 
     /// Mounts the file system, and records the mount ID in the note.
-    fn mount(&self, settings: &Settings, say: &mut dyn FnMut(&str), guard: &Guard) -> Outcome {
-        let driver = format::ready(&settings.disk, settings.format, say)?;
+    fn mount(&self, settings: &Settings, report: &mut dyn FnMut(&str), guard: &Guard) -> Outcome {
+        let driver = format::ensure_formatted(&settings.disk, settings.format, report)?;
         // Formatting may have taken a long time.
-        guard.look()?;
-        self.is_free(settings)?;
-        self.noted(Stage::Acts, None)?;
+        guard.verify()?;
+        self.check_free(settings)?;
+        self.write_note(Stage::Applied, None)?;
         let mounted = mount::mount(settings, driver, &self.place);
         match mount::state(&mount::table()?, settings, &self.note) {
-            State::Mounted(mount) => self.noted(Stage::Acts, Some(&mount))?,
-            State::Another(_) | State::Nothing => self.noted(Stage::Looks, None)?,
+            State::Mounted(mount) => self.write_note(Stage::Applied, Some(&mount))?,
+            State::Another(_) | State::Nothing => self.write_note(Stage::Inspecting, None)?,
         }
         mounted
     }
@@ -161,19 +162,19 @@ impl FileSystem {
 impl Kind for FileSystem {
     fn fits(&mut self) -> Outcome {
         let disk = &self.settings.disk;
-        match self.settings.room {
+        match self.settings.location {
             // The partition is looked up only once this node owns the disk.
-            Room::QuorumDisk => QuorumDisk::find(COMMAND_MAX).map(drop),
-            Room::Disk if disk.exists() => self.is_usable(),
-            Room::Disk => Err(Trouble(format!(
+            Location::QuorumDisk => QuorumDisk::find(COMMAND_TIMEOUT).map(drop),
+            Location::Disk if disk.exists() => self.check_usable(),
+            Location::Disk => Err(Trouble(format!(
                 "this node does not see {}: `qctl disk list` tells what it sees",
                 disk.display()
             ))),
         }
     }
 
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        let (guard, settings) = self.look_up(COMMAND_MAX)?;
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        let (guard, settings) = self.look_up(COMMAND_TIMEOUT)?;
         if let Guard::Owner(disk) = &guard {
             disk.partition()?;
         }
@@ -191,19 +192,19 @@ impl Kind for FileSystem {
             }
         }
         // Otherwise two resources could both find the disk empty and format it.
-        let _alone = alone_with(&settings)?;
-        self.is_free(&settings)?;
+        let _lock = lock_device(&settings)?;
+        self.check_free(&settings)?;
         // From here on, `clear` cleans up after a failure.
-        self.noted(Stage::Looks, None)?;
-        guard.take(say)?;
-        self.mount(&settings, say, &guard)?;
+        self.write_note(Stage::Inspecting, None)?;
+        guard.take(report)?;
+        self.mount(&settings, report, &guard)?;
         // Another file system of this group on the same disk may just have stopped and released the
         // fence without seeing this one.
-        guard.look().or_else(|_| guard.take(say))
+        guard.verify().or_else(|_| guard.take(report))
     }
 
     fn check(&mut self, thorough: bool) -> Outcome {
-        let (guard, settings) = self.look_up(COMMAND_MAX)?;
+        let (guard, settings) = self.look_up(COMMAND_TIMEOUT)?;
         let at = &settings.at;
         let at_name = at.display();
         let wants_writes = !settings.options.is_read_only();
@@ -227,7 +228,7 @@ impl Kind for FileSystem {
         }
         // Check the fence before writing anything.
         guard.keep()?;
-        if wants_writes && !mount::takes_writes(at) {
+        if wants_writes && !mount::is_writable(at) {
             return read_only();
         }
         // Reread the counters, because some disks reject some of this check's commands.
@@ -240,32 +241,32 @@ impl Kind for FileSystem {
         }
     }
 
-    fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         if !self.note.has_acted() {
             return Ok(());
         }
-        let (guard, settings) = self.look_up(COMMAND_MAX)?;
-        leave::unmount(&settings, &self.place, &self.note, say)?;
-        self.give_back(&guard)?;
+        let (guard, settings) = self.look_up(COMMAND_TIMEOUT)?;
+        unmount::unmount(&settings, &self.place, &self.note, report)?;
+        self.release_fence(&guard)?;
         self.note.remove();
         Ok(())
     }
 
     /// Verifies the fence, since the disk may have been lost while the group was frozen.
     fn restore(&mut self) -> Outcome {
-        Guard::new(&self.place, &self.settings, COMMAND_OF_MONITOR_MAX)?.look()
+        Guard::new(&self.place, &self.settings, MONITOR_COMMAND_TIMEOUT)?.verify()
     }
 
     fn clear(&mut self) -> Outcome {
         let Some(stage) = self.note.stage() else {
             return Ok(());
         };
-        let (guard, settings) = self.look_up(COMMAND_MAX)?;
-        if stage != Stage::Looks {
-            leave::unmount_by_force(&settings, &self.place, &self.note)?;
+        let (guard, settings) = self.look_up(COMMAND_TIMEOUT)?;
+        if stage != Stage::Inspecting {
+            unmount::unmount_by_force(&settings, &self.place, &self.note)?;
         }
         // A leftover reservation is harmless, because the next assignment removes it.
-        let _left_to_the_next = self.give_back(&guard);
+        let _best_effort = self.release_fence(&guard);
         self.note.remove();
         Ok(())
     }
@@ -273,11 +274,11 @@ impl Kind for FileSystem {
 
 /// Locks the device against other starts on this host until the returned file is dropped. Blocks
 /// while another start holds the lock.
-fn alone_with(settings: &Settings) -> Result<File, Trouble> {
+fn lock_device(settings: &Settings) -> Result<File, Trouble> {
     let disk = &settings.disk;
     let of = |error| Trouble(format!("{}: {error}", disk.display()));
     let number = fs::metadata(disk).map_err(of)?.rdev();
-    let lock = note::lock(FOLDER, &format!("{number:x}")).map_err(of)?;
+    let lock = note::lock(NOTES_DIRECTORY, &format!("{number:x}")).map_err(of)?;
     lock.lock().map_err(of)?;
     Ok(lock)
 }

@@ -1,7 +1,7 @@
 //! Mounts a file system whose device is otherwise unused.
 
-use super::super::errand::{Errand, Heard};
 use super::super::note::Note;
+use super::super::subprocess::{Subprocess, TimeoutAction};
 use super::super::{Outcome, Place, Trouble};
 use super::driver::Driver;
 use super::settings::Settings;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Number of checks of a busy device, since an exiting process may still be closing its files.
-const LOOKS: u32 = 20;
+const BUSY_CHECKS: u32 = 20;
 
 /// Effectively unlimited: the caller enforces the start timeout.
 const MOUNT_MAX: Duration = Duration::from_hours(24);
@@ -44,7 +44,7 @@ pub(super) fn state(table: &Table, settings: &Settings, note: &Note) -> State {
 }
 
 /// Finds our mount at the mount point, even if another file system hides it.
-pub(super) fn below_all<'a>(
+pub(super) fn find_own_mount<'a>(
     table: &'a Table,
     settings: &Settings,
     note: &Note,
@@ -77,7 +77,7 @@ pub(super) fn resolved(at: &Path) -> PathBuf {
 
 /// Tests for writability by creating an unnamed file, which leaves no trace. Older kernels still
 /// list a file system as writable when it rejects all writes after an error.
-pub(super) fn takes_writes(at: &Path) -> bool {
+pub(super) fn is_writable(at: &Path) -> bool {
     let mut nameless = fs::OpenOptions::new();
     nameless.write(true).custom_flags(libc::O_TMPFILE);
     let refused = nameless.open(at).err().and_then(|why| why.raw_os_error());
@@ -103,8 +103,8 @@ pub(super) fn errors(disk: &Path) -> Vec<String> {
 }
 
 /// Checks that nothing on this host has claimed the device, in any mount namespace.
-pub(super) fn free(disk: &Path) -> Outcome {
-    match in_use::claimed(disk, LOOKS) {
+pub(super) fn check_unclaimed(disk: &Path) -> Outcome {
+    match in_use::claimed(disk, BUSY_CHECKS) {
         Ok(None) => Ok(()),
         Ok(Some(by)) => Err(Trouble(by)),
         Err(error) => Err(Trouble(format!("{}: {error}", disk.display()))),
@@ -123,22 +123,22 @@ pub(super) fn mount(settings: &Settings, driver: Driver, place: &Place) -> Outco
         )));
     }
     let options = settings.options.text();
-    let mut words = vec!["-t".as_ref(), driver.name.as_ref()];
+    let mut arguments = vec!["-t".as_ref(), driver.name.as_ref()];
     if !settings.options.is_read_only() {
         // Otherwise a write-protected disk would be mounted read-only instead of failing.
-        words.push("-w".as_ref());
+        arguments.push("-w".as_ref());
     }
     if !options.is_empty() {
-        words.extend([OsStr::new("-o"), options.as_ref()]);
+        arguments.extend([OsStr::new("-o"), options.as_ref()]);
     }
-    words.extend([disk.as_os_str(), at.as_os_str()]);
-    let Err(refused) = run("mount", &words, place) else {
+    arguments.extend([disk.as_os_str(), at.as_os_str()]);
+    let Err(refused) = run("mount", &arguments, place) else {
         return Ok(());
     };
     let repaired = driver.repair().is_some_and(|[program, option]| {
         run(program, &[option.as_ref(), disk.as_os_str()], place).is_ok()
     });
-    if repaired && run("mount", &words, place).is_ok() {
+    if repaired && run("mount", &arguments, place).is_ok() {
         return Ok(());
     }
     Err(Trouble(format!(
@@ -149,17 +149,19 @@ pub(super) fn mount(settings: &Settings, driver: Driver, place: &Place) -> Outco
 }
 
 /// Runs a program that prints nothing on success. Returns its error message on failure.
-fn run(program: &str, words: &[&OsStr], place: &Place) -> Result<(), String> {
-    let mut errand = Errand::new(program.as_ref(), place, MOUNT_MAX);
-    errand.command().args(words);
-    let ended = errand.run(&mut |_| Ok(Heard::Words)).map_err(|why| why.0)?;
+fn run(program: &str, arguments: &[&OsStr], place: &Place) -> Result<(), String> {
+    let mut subprocess = Subprocess::new(program.as_ref(), place, MOUNT_MAX);
+    subprocess.command().args(arguments);
+    let ended = subprocess
+        .run(&mut |_| Ok(TimeoutAction::Keep))
+        .map_err(|why| why.0)?;
     if ended.status == 0 {
         return Ok(());
     }
     let mut lines = ended.errors.lines().map(str::trim);
-    let said = lines.find(|line| !line.is_empty());
+    let message = lines.find(|line| !line.is_empty());
     // For example "mount: /srv/web: wrong fs type, bad option, …".
-    let said = said.map(|line| line.rsplit_once(": ").map_or(line, |(_, why)| why));
-    let said = said.map(|line| line.trim_end_matches('.').to_owned());
-    Err(said.unwrap_or_else(|| format!("{program} ended with status {}", ended.status)))
+    let message = message.map(|line| line.rsplit_once(": ").map_or(line, |(_, why)| why));
+    let message = message.map(|line| line.trim_end_matches('.').to_owned());
+    Err(message.unwrap_or_else(|| format!("{program} ended with status {}", ended.status)))
 }

@@ -10,18 +10,18 @@ use scsi::wire::transport_id::TransportId;
 use std::time::Duration;
 
 /// An open disk and the path currently in use.
-pub(super) struct Opened {
+pub(super) struct OpenDisk {
     pub(super) disk: Disk,
-    at: usize,
-    bound: Duration,
+    current_path: usize,
+    timeout: Duration,
 }
 
-impl Opened {
+impl OpenDisk {
     /// Opens the disk `name`, or its parent if it is a partition. `timeout` applies to each
     /// command.
-    pub(super) fn open(name: &str, bound: Duration) -> Result<Self, Trouble> {
+    pub(super) fn open(name: &str, timeout: Duration) -> Result<Self, Trouble> {
         let options = Options {
-            bound,
+            bound: timeout,
             ..Options::default()
         };
         let opened = match scsi::disk::open(name, &options) {
@@ -42,28 +42,32 @@ impl Opened {
                 OpenError::NotADisk { .. } | OpenError::NoReservations { .. }
             );
             if is_unable {
-                unfenced(&error)
+                cannot_fence_error(&error)
             } else {
                 Trouble(error.to_string())
             }
         })?;
-        Ok(Self { disk, at: 0, bound })
+        Ok(Self {
+            disk,
+            current_path: 0,
+            timeout,
+        })
     }
 
     /// Sends a command on the current path. If it fails, the next command, which reads the result,
     /// uses another path.
     pub(super) fn send(&mut self, verb: &Verb) -> Answer {
         let count = self.disk.paths.len();
-        let path = &mut self.disk.paths[self.at % count];
-        let answer = path.reservations.perform(verb, self.bound).answer;
+        let path = &mut self.disk.paths[self.current_path % count];
+        let answer = path.reservations.perform(verb, self.timeout).answer;
         if !matches!(answer, Answer::Done(_) | Answer::Attention(_)) {
-            self.at += 1;
+            self.current_path += 1;
         }
         answer
     }
 
     /// Tries a query on each path until one responds.
-    fn ask(&mut self, verb: &Verb) -> Result<Reply, Trouble> {
+    fn query(&mut self, verb: &Verb) -> Result<Reply, Trouble> {
         let mut answer = self.send(verb);
         for _ in 1..self.disk.paths.len() {
             if matches!(answer, Answer::Done(_)) {
@@ -76,29 +80,31 @@ impl Opened {
             return Ok(reply);
         }
         if matches!(answer, Answer::Unsupported) {
-            return Err(unfenced(&format!("{name} has no persistent reservations")));
+            return Err(cannot_fence_error(&format!(
+                "{name} has no persistent reservations"
+            )));
         }
         Err(Trouble(format!(
             "{name} does not tell who has it: {}",
-            words(&answer)
+            describe_answer(&answer)
         )))
     }
 
     pub(super) fn state(&mut self) -> Result<PersistentState, Trouble> {
-        match self.ask(&Verb::ReadState)? {
+        match self.query(&Verb::ReadState)? {
             Reply::State(state) => Ok(state),
-            Reply::Good | Reply::Capabilities(_) => Err(self.confused()),
+            Reply::Good | Reply::Capabilities(_) => Err(self.unexpected_reply_error()),
         }
     }
 
     pub(super) fn capabilities(&mut self) -> Result<Capabilities, Trouble> {
-        let can = match self.ask(&Verb::ReadCapabilities)? {
+        let can = match self.query(&Verb::ReadCapabilities)? {
             Reply::Capabilities(can) => can,
-            Reply::Good | Reply::State(_) => return Err(self.confused()),
+            Reply::Good | Reply::State(_) => return Err(self.unexpected_reply_error()),
         };
         if can.persistent == Support::No {
             let why = format!("{} has no persistent reservations", self.disk.name);
-            return Err(unfenced(&why));
+            return Err(cannot_fence_error(&why));
         }
         Ok(can)
     }
@@ -113,7 +119,7 @@ impl Opened {
         self.capabilities().map(|_| true)
     }
 
-    fn confused(&self) -> Trouble {
+    fn unexpected_reply_error(&self) -> Trouble {
         Trouble(format!("{} answers what it was not asked", self.disk.name))
     }
 
@@ -131,7 +137,7 @@ impl Opened {
         };
         for path in &mut self.disk.paths {
             // The next read shows what is left.
-            let _looked_at = path.reservations.perform(&verb, self.bound);
+            let _ignored = path.reservations.perform(&verb, self.timeout);
         }
     }
 }
@@ -163,13 +169,13 @@ pub(super) fn is_same_port(own: &NexusId, theirs: &NexusId) -> bool {
 }
 
 /// Returns the error, with advice, for a disk that cannot be fenced.
-pub(super) fn unfenced(why: &dyn std::fmt::Display) -> Trouble {
+pub(super) fn cannot_fence_error(why: &dyn std::fmt::Display) -> Trouble {
     Trouble(format!(
         "{why}: nothing would keep a node that has lost the group from writing to it. fence=none does without, at that price"
     ))
 }
 
-pub(super) fn words(answer: &Answer) -> String {
+pub(super) fn describe_answer(answer: &Answer) -> String {
     match answer {
         Answer::Done(_) => "done".to_owned(),
         Answer::Conflict { .. } => "reservation conflict".to_owned(),
@@ -199,7 +205,7 @@ mod tests {
     use scsi::wire::transport_id::TransportId;
 
     #[test]
-    fn a_registration_without_a_session_is_known_by_the_initiators_name() {
+    fn registration_without_a_session_matches_by_initiator_name() {
         let nexus = |name: &str, session: Option<u8>, port| NexusId::Scsi {
             initiator: TransportId::Iscsi {
                 name: name.to_owned(),

@@ -25,7 +25,7 @@ const REFUSED: [(&[&str], &str); 3] = [
 impl MountOptions {
     /// Parses comma-separated mount(8) options.
     pub(super) fn parse(text: &str) -> Result<Self, Trouble> {
-        let options = parted(text);
+        let options = split_options(text);
         for option in &options {
             let refused = REFUSED
                 .iter()
@@ -50,7 +50,7 @@ impl MountOptions {
 }
 
 /// Splits at commas outside quotes, as mount(8) does.
-fn parted(text: &str) -> Vec<String> {
+fn split_options(text: &str) -> Vec<String> {
     let mut is_quoted = false;
     let is_end = |c: char| {
         is_quoted ^= c == '"';
@@ -72,7 +72,7 @@ mod tests {
     use super::MountOptions;
 
     #[test]
-    fn options_are_those_of_mount() {
+    fn mount_options_are_parsed_and_unsafe_ones_rejected() {
         let text = r#"defaults, noatime,_netdev,x-systemd.mount-timeout=9,context="a,b",ro,user"#;
         let options = MountOptions::parse(text).unwrap();
         assert_eq!(options.text(), text.replace(", ", ","));
@@ -83,8 +83,8 @@ mod tests {
             ("rw,bind", "anew"),
             ("offset=512", "files"),
         ] {
-            let said = MountOptions::parse(refused).unwrap_err().0;
-            assert!(said.contains(why), "{said}");
+            let message = MountOptions::parse(refused).unwrap_err().0;
+            assert!(message.contains(why), "{message}");
         }
     }
 }

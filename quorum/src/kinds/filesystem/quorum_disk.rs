@@ -3,7 +3,7 @@
 //! checks that this node holds the disk.
 
 use super::super::{Outcome, Trouble};
-use super::opened::{Opened, is_same_port};
+use super::opened::{OpenDisk, is_same_port};
 use crate::block::partitions;
 use crate::host::node_files::Places;
 use scsi::disk::Path as Nexus;
@@ -14,12 +14,12 @@ use std::time::Duration;
 /// The quorum disk of this host's cluster.
 pub(super) struct QuorumDisk {
     name: String,
-    bound: Duration,
+    timeout: Duration,
 }
 
 impl QuorumDisk {
     /// Looks up the quorum disk. `timeout` applies to each command.
-    pub(super) fn find(bound: Duration) -> Result<Self, Trouble> {
+    pub(super) fn find(timeout: Duration) -> Result<Self, Trouble> {
         let name = crate::host::host_files()
             .map_or_else(Places::of_host, |folder| Places::under(&folder))
             .quorum_disk()
@@ -30,7 +30,7 @@ impl QuorumDisk {
                 "the quorum disk {name} is reached past the kernel, which could mount nothing on it: name another disk"
             )));
         }
-        Ok(Self { name, bound })
+        Ok(Self { name, timeout })
     }
 
     /// Returns the partition after the log.
@@ -48,22 +48,22 @@ impl QuorumDisk {
     }
 
     /// Checks that this node holds the disk.
-    pub(super) fn look(&self) -> Outcome {
-        let mut opened = Opened::open(&self.name, self.bound)?;
+    pub(super) fn verify(&self) -> Outcome {
+        let mut opened = OpenDisk::open(&self.name, self.timeout)?;
         let state = opened.state()?;
-        self.is_ours(&opened.disk.paths, &state)
+        self.check_held(&opened.disk.paths, &state)
     }
 
     /// Like `verify`, but succeeds if the disk does not respond.
-    pub(super) fn look_if_it_answers(&self) -> Outcome {
-        let Ok(mut opened) = Opened::open(&self.name, self.bound) else {
+    pub(super) fn verify_if_responsive(&self) -> Outcome {
+        let Ok(mut opened) = OpenDisk::open(&self.name, self.timeout) else {
             return Ok(());
         };
         let state = opened.state();
-        state.map_or(Ok(()), |state| self.is_ours(&opened.disk.paths, &state))
+        state.map_or(Ok(()), |state| self.check_held(&opened.disk.paths, &state))
     }
 
-    fn is_ours(&self, paths: &[Nexus], state: &PersistentState) -> Outcome {
+    fn check_held(&self, paths: &[Nexus], state: &PersistentState) -> Outcome {
         let holder = state.reservation.and_then(|held| held.key);
         let mut holding = state
             .registrations

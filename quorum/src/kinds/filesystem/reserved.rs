@@ -4,7 +4,7 @@
 use super::super::{Outcome, Place, Trouble};
 use super::fence::Fence;
 use super::key::Assignment;
-use super::opened::Opened;
+use super::opened::OpenDisk;
 use scsi::disk::{OpenError, Options};
 use std::time::Duration;
 
@@ -38,13 +38,13 @@ impl Reserved {
     }
 
     /// Queries whether the device can be reserved. Fails if it does not respond.
-    pub(in crate::kinds) fn support(device: &str, bound: Duration) -> Result<Support, Trouble> {
+    pub(in crate::kinds) fn support(device: &str, timeout: Duration) -> Result<Support, Trouble> {
         let options = Options {
-            bound,
+            bound: timeout,
             ..Options::default()
         };
         match scsi::disk::open(device, &options).map(drop) {
-            Ok(()) if Opened::open(device, bound)?.has_reservations()? => Ok(Support::Disk),
+            Ok(()) if OpenDisk::open(device, timeout)?.has_reservations()? => Ok(Support::Disk),
             Ok(()) | Err(OpenError::NotADisk { .. } | OpenError::NoReservations { .. }) => {
                 Ok(Support::None)
             }
@@ -54,13 +54,13 @@ impl Reserved {
     }
 
     /// The world-wide name of a disk, or of the disk that a partition is on.
-    pub(in crate::kinds) fn wwid(disk: &str, bound: Duration) -> Option<String> {
-        Opened::open(disk, bound).ok()?.disk.identity.wwid
+    pub(in crate::kinds) fn wwid(disk: &str, timeout: Duration) -> Option<String> {
+        OpenDisk::open(disk, timeout).ok()?.disk.identity.wwid
     }
 
     /// Takes the disk, and aborts the writes of earlier assignments.
-    pub(in crate::kinds) fn take(&self, say: &mut dyn FnMut(&str)) -> Outcome {
-        self.0.take(say)
+    pub(in crate::kinds) fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
+        self.0.take(report)
     }
 
     /// Checks that we still hold the disk, if it responds, and registers new paths.
@@ -69,12 +69,12 @@ impl Reserved {
     }
 
     /// Checks that we still hold the disk, without changing anything.
-    pub(in crate::kinds) fn look(&self) -> Outcome {
-        self.0.look()
+    pub(in crate::kinds) fn verify(&self) -> Outcome {
+        self.0.verify()
     }
 
     /// Removes the reservation and the key.
-    pub(in crate::kinds) fn give_back(&self) -> Outcome {
-        self.0.give_back()
+    pub(in crate::kinds) fn release(&self) -> Outcome {
+        self.0.release()
     }
 }

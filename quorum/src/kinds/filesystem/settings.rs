@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 /// The validated parameters.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
-    pub(super) room: Room,
+    pub(super) location: Location,
     /// The device as the operator named it. On the quorum disk it is looked up on demand.
     pub(super) disk: PathBuf,
     pub(super) at: PathBuf,
@@ -21,7 +21,7 @@ pub(super) struct Settings {
 
 /// Where the file system is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Room {
+pub(super) enum Location {
     /// On a disk or partition of its own.
     Disk,
     /// After the log on the quorum disk.
@@ -37,7 +37,7 @@ impl Settings {
             .keys()
             .find(|name| !PARAMETERS.contains(&name.as_str()))
         {
-            return wrong(&format!(
+            return invalid(&format!(
                 "a file system has no parameter {other:?}; there are {}",
                 PARAMETERS.join(", ")
             ));
@@ -49,19 +49,19 @@ impl Settings {
                 .filter(|value| !value.is_empty())
         };
         let Some(disk) = given("disk") else {
-            return wrong("which disk? say disk=/dev/disk/by-id/…");
+            return invalid("which disk? say disk=/dev/disk/by-id/…");
         };
         let Some(at) = given("at") else {
-            return wrong("where is it to be mounted? say at=/srv/NAME");
+            return invalid("where is it to be mounted? say at=/srv/NAME");
         };
-        let room = if disk == Resource::QUORUM_DISK {
-            Room::QuorumDisk
+        let location = if disk == Resource::QUORUM_DISK {
+            Location::QuorumDisk
         } else {
-            Room::Disk
+            Location::Disk
         };
         let fence = match given("fence") {
-            Some(_) if room == Room::QuorumDisk => {
-                return wrong(
+            Some(_) if location == Location::QuorumDisk => {
+                return invalid(
                     "the quorum disk refuses every node but its owner by itself: leave fence= out",
                 );
             }
@@ -70,11 +70,11 @@ impl Settings {
             Some(other) => Some(other.to_owned()),
         };
         Ok(Self {
-            disk: match room {
-                Room::Disk => check_disk(disk)?,
-                Room::QuorumDisk => PathBuf::new(),
+            disk: match location {
+                Location::Disk => check_disk(disk)?,
+                Location::QuorumDisk => PathBuf::new(),
             },
-            room,
+            location,
             at: check_directory(at)?,
             format: given("format").map(Format::parse).transpose()?,
             options: MountOptions::parse(given("options").unwrap_or_default())?,
@@ -83,24 +83,24 @@ impl Settings {
     }
 }
 
-fn wrong<T>(why: &str) -> Result<T, Trouble> {
+fn invalid<T>(why: &str) -> Result<T, Trouble> {
     Err(Trouble(why.to_owned()))
 }
 
 /// Prefixes of device names that depend on the order in which the kernel finds disks.
-const PASSING_NAMES: [&str; 6] = ["sd", "vd", "xvd", "hd", "nvme", "dm-"];
+const UNSTABLE_PREFIXES: [&str; 6] = ["sd", "vd", "xvd", "hd", "nvme", "dm-"];
 
 fn check_disk(disk: &str) -> Result<PathBuf, Trouble> {
     let Some(name) = disk.strip_prefix("/dev/") else {
-        return wrong(&format!(
+        return invalid(&format!(
             "{disk:?} is no device: say disk=/dev/disk/by-id/…, or disk=quorum for the room on the quorum disk"
         ));
     };
-    if PASSING_NAMES
+    if UNSTABLE_PREFIXES
         .iter()
-        .any(|passing| name.starts_with(passing))
+        .any(|prefix| name.starts_with(prefix))
     {
-        return wrong(&format!(
+        return invalid(&format!(
             "{disk} is another disk on the next node, or after the next boot: take its name in /dev/disk/by-id"
         ));
     }
@@ -111,7 +111,7 @@ fn check_directory(at: &str) -> Result<PathBuf, Trouble> {
     let path = Path::new(at);
     let plain = |part| matches!(part, Component::RootDir | Component::Normal(_));
     if !path.is_absolute() || !path.components().all(plain) || path.parent().is_none() {
-        return wrong(&format!(
+        return invalid(&format!(
             "{at:?} is no place for a file system: say a directory from the root on, as at=/srv/web"
         ));
     }
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_before_a_host_is_looked_at() {
+    fn invalid_parameters_are_rejected_without_inspecting_the_host() {
         let disk = ("disk", "/dev/disk/by-id/wwn-0x5");
         for (parameters, why) in [
             (vec![], "which disk?"),
@@ -155,13 +155,13 @@ mod tests {
                 "by itself",
             ),
         ] {
-            let said = settings(&parameters).unwrap_err();
-            assert!(said.contains(why), "{parameters:?}: {said}");
+            let message = settings(&parameters).unwrap_err();
+            assert!(message.contains(why), "{parameters:?}: {message}");
         }
     }
 
     #[test]
-    fn the_disk_itself_is_fenced_unless_another_is_named_or_none() {
+    fn fence_defaults_to_the_disk_itself() {
         let with = |fence| {
             let disk = ("disk", "/dev/disk/by-id/wwn-0x5");
             let settings = settings(&[disk, ("at", "/srv//web/"), ("fence", fence)]).unwrap();

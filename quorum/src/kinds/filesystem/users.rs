@@ -13,11 +13,11 @@ pub(super) fn users(mounts: &BTreeSet<u64>) -> Vec<Pid> {
     let uses = |process: &u32| {
         let process = Path::new("/proc").join(process.to_string());
         let single = ["cwd", "root", "exe"].map(|name| process.join(name));
-        let open = ["fd", "map_files"].map(|folder| links_in(&process.join(folder)));
+        let open = ["fd", "map_files"].map(|directory| links_in(&process.join(directory)));
         let mut links = single.into_iter().chain(open.into_iter().flatten());
         links.any(|link| mount_of(&link).is_some_and(|mount| mounts.contains(&mount)))
     };
-    found(uses)
+    matching_processes(uses)
 }
 
 /// Returns whether the process has SIGKILL pending, as happens when a thread is stuck in the
@@ -27,13 +27,13 @@ pub(super) fn is_killed(process: Pid) -> bool {
     let mut threads = read_dir(threads).into_iter().flatten().flatten();
     threads.any(|thread| {
         let status = read_to_string(thread.path().join("status"));
-        status.is_ok_and(|status| awaits_kill(&status))
+        status.is_ok_and(|status| has_pending_kill(&status))
     })
 }
 
 /// Returns whether a thread's `status` file shows a pending SIGKILL. The lowest bit of each mask is
 /// signal 1.
-fn awaits_kill(status: &str) -> bool {
+fn has_pending_kill(status: &str) -> bool {
     let kill = 1_u64 << (Signal::SIGKILL as u32 - 1);
     let pending = status.lines().filter_map(|line| {
         let signals = line
@@ -44,17 +44,17 @@ fn awaits_kill(status: &str) -> bool {
     pending.fold(0, |all, signals| all | signals) & kill != 0
 }
 
-fn found(is_meant: impl Fn(&u32) -> bool) -> Vec<Pid> {
+fn matching_processes(predicate: impl Fn(&u32) -> bool) -> Vec<Pid> {
     let own = std::process::id();
     let others = pids().into_iter().filter(|pid| *pid != own && *pid != 1);
-    let meant = others.filter(|pid| is_meant(pid));
-    meant
+    let matching = others.filter(|pid| predicate(pid));
+    matching
         .filter_map(|pid| Some(Pid::from_raw(i32::try_from(pid).ok()?)))
         .collect()
 }
 
-fn links_in(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = read_dir(folder).into_iter().flatten().flatten();
+fn links_in(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = read_dir(directory).into_iter().flatten().flatten();
     entries.map(|entry| entry.path())
 }
 
@@ -62,6 +62,6 @@ fn links_in(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 /// that may be down.
 fn mount_of(link: &Path) -> Option<u64> {
     let found = statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::MNT_ID).ok()?;
-    let is_told = found.stx_mask & StatxFlags::MNT_ID.bits() != 0;
-    is_told.then_some(found.stx_mnt_id)
+    let is_reported = found.stx_mask & StatxFlags::MNT_ID.bits() != 0;
+    is_reported.then_some(found.stx_mnt_id)
 }

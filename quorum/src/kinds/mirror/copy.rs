@@ -12,7 +12,8 @@ use super::settings::Settings;
 use super::state::{self, Disk, State};
 use super::volume::{self, Content};
 use crate::kinds::standby::{
-    Peer, Progress, Promotion, Sight, Site, Source, Stand, Standby, files, folder,
+    CopyObservation, Peer, Progress, Promotion, Site, Source, Stand, Standby, files,
+    shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_core::copies::{Data, Lineage, Link};
@@ -23,7 +24,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// A primary that DRBD has disconnected tries again after this time.
-const CONNECT_AGAIN: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// `fence-peer` exits within this time of getting its reply, unless it was killed.
 const RESUMED_WITHIN: Duration = Duration::from_secs(10);
 /// Writes that are suspended for this long make the group unhealthy.
@@ -37,7 +38,7 @@ const FORMER_PEER: &str = "its former peer";
 
 pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
     Ok(Box::new(MirrorCopy {
-        device: Device::new(&Settings::new(&place)?, folder(&place)?),
+        device: Device::new(&Settings::new(&place)?, shared_directory(&place)?),
         failed: notes.join("failed"),
         seed: notes.join("seed"),
         filled: notes.join("filled"),
@@ -135,14 +136,14 @@ impl MirrorCopy {
 
     /// Writes new metadata that marks the volume as empty. The volume must have no content, unless
     /// it holds a mirror and `is_given_up` is set.
-    fn empty(&self, is_given_up: bool) -> Outcome {
+    fn reset_metadata(&self, is_given_up: bool) -> Outcome {
         self.device.down()?;
         let volume = &self.device.settings.volume;
         if !(is_given_up && volume::content(volume)? == Content::Mirror) {
-            volume::is_empty(volume)?;
+            volume::check_empty(volume)?;
         }
         self.device.meta(&["create-md"])?;
-        files::forget(&self.failed)
+        files::remove_durably(&self.failed)
     }
 
     /// Gives new metadata a generation of its own, which makes this copy the source of a full
@@ -181,7 +182,7 @@ impl MirrorCopy {
         self.resizing.as_ref().is_some_and(|one| !one.is_finished())
     }
 
-    fn examine(&mut self, site: &Site, state: &State, sight: &mut Sight) {
+    fn examine(&mut self, site: &Site, state: &State, sight: &mut CopyObservation) {
         sight.faults.extend(state::helper_fault());
         let since = self.waits_since.take().unwrap_or_else(Instant::now);
         self.waits_since = state.is_suspended.then_some(since);
@@ -249,7 +250,7 @@ impl MirrorCopy {
 }
 
 impl Standby for MirrorCopy {
-    fn look(&mut self, site: &Site) -> Result<Sight, Trouble> {
+    fn inspect(&mut self, site: &Site) -> Result<CopyObservation, Trouble> {
         let state = self.attached(site)?;
         let data = match state.disk {
             _ if self.failed.exists() => Data::Failed,
@@ -266,7 +267,7 @@ impl Standby for MirrorCopy {
             (false, true) => Stand::Standby,
             (false, false) => Stand::Apart,
         };
-        let mut sight = Sight::new(data, stand);
+        let mut sight = CopyObservation::new(data, stand);
         // If the connection broke after a promotion's log entry, the promotion waits for another
         // entry.
         let is_held = self.device.is_leading() && !self.device.is_alone() && !state.is_in_sync;
@@ -321,10 +322,10 @@ impl Standby for MirrorCopy {
     fn create(&mut self, site: &Site, progress: &mut Progress<'_>) -> Outcome {
         progress("creates the mirror", None)?;
         if !self.seed.exists() {
-            volume::is_empty(&self.device.settings.volume)?;
-            files::keep(&self.seed, "")?;
+            volume::check_empty(&self.device.settings.volume)?;
+            files::put_durably(&self.seed, "")?;
         }
-        self.empty(true)?;
+        self.reset_metadata(true)?;
         self.begin_generation(site)
     }
 
@@ -335,11 +336,11 @@ impl Standby for MirrorCopy {
         if is_void || self.device.state()?.disk == Disk::Detached {
             self.device.down()?;
             if is_void || volume::content(&self.device.settings.volume)? != Content::Mirror {
-                self.empty(is_void)?;
-                files::forget(&self.seed)?;
+                self.reset_metadata(is_void)?;
+                files::remove_durably(&self.seed)?;
             }
             if is_superseded {
-                files::keep(&self.filled, "")?;
+                files::put_durably(&self.filled, "")?;
             }
             self.up(site)?;
         }
@@ -353,7 +354,7 @@ impl Standby for MirrorCopy {
 
     fn part(&mut self, _: &Site) -> Outcome {
         self.device.resign()?;
-        self.device.cut()?;
+        self.device.force_disconnect()?;
         if self.device.demote().is_ok() {
             return Ok(());
         }
@@ -365,7 +366,7 @@ impl Standby for MirrorCopy {
         self.device.set_alone(nodes.is_empty())?;
         // DRBD would wait for its own timeout.
         if nodes.is_empty() && !self.linked(site).is_some_and(|peer| peer.is_present) {
-            self.device.cut()?;
+            self.device.force_disconnect()?;
         }
         Ok(())
     }
@@ -373,17 +374,17 @@ impl Standby for MirrorCopy {
     fn prepare(&mut self, site: &Site, promotion: &Promotion<'_>) -> Outcome {
         if promotion.is_restored {
             // The bitmap does not know what the restore has changed.
-            self.empty(true)?;
+            self.reset_metadata(true)?;
             self.begin_generation(site)?;
         } else if promotion.is_forced && self.failed.exists() {
             self.device.down()?;
-            files::forget(&self.failed)?;
+            files::remove_durably(&self.failed)?;
             self.up(site)?;
         }
-        files::forget(&self.seed)?;
+        files::remove_durably(&self.seed)?;
         // `from` names the source only until that node is renamed.
         if self.device.settings.from.is_some() {
-            files::keep(&self.filled, "")?;
+            files::put_durably(&self.filled, "")?;
         }
         self.device.lead()?;
         self.device.set_alone(promotion.awaited.is_empty())
@@ -409,11 +410,11 @@ impl Standby for MirrorCopy {
         // even if the peer is absent.
         if is_overdue && state.has_network || !self.device.is_linked_to(peer) {
             self.suspended_since = None;
-            self.device.cut()?;
+            self.device.force_disconnect()?;
         }
         let is_due = self
             .connected_at
-            .is_none_or(|at| at.elapsed() > CONNECT_AGAIN);
+            .is_none_or(|at| at.elapsed() > RECONNECT_DELAY);
         if is_due && !self.device.state()?.has_network {
             self.connected_at = Some(Instant::now());
             self.device.connect(me, peer, false, site.has_level_three)?;

@@ -38,19 +38,19 @@ const DETACHED_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(super) struct Device {
     pub(super) settings: Settings,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Device {
     pub(super) fn new(settings: &Settings, folder: &Path) -> Self {
         Self {
             settings: settings.clone(),
-            folder: folder.to_owned(),
+            directory: folder.to_owned(),
         }
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     /// Returns whether the cluster has configured this minor since the last boot.
@@ -63,23 +63,23 @@ impl Device {
         Ok(state::of(self.settings.minor)?.unwrap_or_default())
     }
 
-    fn setup(&self, words: &[&str]) -> Outcome {
-        tool::quick(tool::command("drbdsetup").args(words)).map(drop)
+    fn setup(&self, arguments: &[&str]) -> Outcome {
+        tool::quick(tool::command("drbdsetup").args(arguments)).map(drop)
     }
 
-    fn of_minor(&self, verb: &str, more: &[&str]) -> Outcome {
+    fn setup_minor(&self, verb: &str, more: &[&str]) -> Outcome {
         let minor = self.settings.minor.to_string();
         self.setup(&[&[verb, &minor], more].concat())
     }
 
     /// Changes the metadata of a volume that is not attached.
-    pub(super) fn meta(&self, words: &[&str]) -> Outcome {
+    pub(super) fn meta(&self, arguments: &[&str]) -> Outcome {
         let mut command = tool::command("drbdmeta");
         command.args(["--force", &self.settings.minor.to_string(), "v08"]);
         command
             .arg(&self.settings.volume)
             .arg("internal")
-            .args(words);
+            .args(arguments);
         // The bitmap of a large volume takes minutes to write.
         tool::run(&mut command, &mut |_| Ok(())).map(drop)
     }
@@ -89,7 +89,7 @@ impl Device {
         let Settings { name, minor, .. } = &self.settings;
         let config = self.file("drbd.conf");
         files::put(&config, &self.config(me, failed)?)?;
-        files::make_folder(Path::new(REGISTRY))?;
+        files::create_directory(Path::new(REGISTRY))?;
         for link in self.registrations() {
             files::remove(&link)?;
             std::os::unix::fs::symlink(&config, &link).map_err(files::at(&link))?;
@@ -101,14 +101,14 @@ impl Device {
         self.meta(&["apply-al"])?;
         let volume = self.settings.volume.to_string_lossy();
         let disks = [&volume, &volume, "internal"];
-        self.of_minor("attach", &[&disks[..], &DISK_OPTIONS].concat())?;
+        self.setup_minor("attach", &[&disks[..], &DISK_OPTIONS].concat())?;
         self.note_size();
         Ok(())
     }
 
     /// Makes DRBD record the metadata's location for [`Self::find_metadata`].
     pub(super) fn note_size(&self) {
-        let _has_no_folder_for_it = self.of_minor("check-resize", &[]);
+        let _best_effort = self.setup_minor("check-resize", &[]);
     }
 
     /// Moves the metadata to the end of a detached volume that has grown.
@@ -118,7 +118,8 @@ impl Device {
 
     /// Grows the device to the space available on both volumes.
     pub(super) fn resize(&self) -> Outcome {
-        self.of_minor("resize", &[]).inspect(|()| self.note_size())
+        self.setup_minor("resize", &[])
+            .inspect(|()| self.note_size())
     }
 
     /// Returns the generation identifiers of an attached device, oldest first, without their role
@@ -145,7 +146,7 @@ impl Device {
     /// `drbdadm` reads only the handlers here, but accepts no resource without two hosts. It
     /// recognises this host by its address; the other address is never used.
     fn config(&self, me: IpAddr, failed: &Path) -> Result<String, Trouble> {
-        let (folder, failed) = (self.folder.to_string_lossy(), failed.to_string_lossy());
+        let (folder, failed) = (self.directory.to_string_lossy(), failed.to_string_lossy());
         if !is_plain(&folder) || !is_plain(&failed) {
             let why = format!("DRBD's handlers cannot name the files in {folder}");
             return Err(Trouble(why));
@@ -178,7 +179,7 @@ resource {name} {{
     /// Removes the device. Its data stays.
     pub(super) fn down(&self) -> Outcome {
         if state::of(self.settings.minor)?.is_some() {
-            self.cut()?;
+            self.force_disconnect()?;
             self.setup(&["down", &self.settings.name])?;
         }
         for link in self.registrations() {
@@ -209,15 +210,15 @@ resource {name} {{
     ) -> Outcome {
         let (me, peer) = (self.endpoint(me), self.endpoint(peer));
         files::put(&self.file("link"), &format!("{me} {peer}"))?;
-        let mut words = vec!["connect", &self.settings.name, &me, &peer];
-        words.extend(NET_OPTIONS);
-        words.extend(can_verify.then_some("--verify-alg=crc32c"));
-        words.extend(is_standby.then_some("--discard-my-data"));
-        self.setup(&words)
+        let mut arguments = vec!["connect", &self.settings.name, &me, &peer];
+        arguments.extend(NET_OPTIONS);
+        arguments.extend(can_verify.then_some("--verify-alg=crc32c"));
+        arguments.extend(is_standby.then_some("--discard-my-data"));
+        self.setup(&arguments)
     }
 
     /// Drops the connection as a cut cable would.
-    pub(super) fn cut(&self) -> Outcome {
+    pub(super) fn force_disconnect(&self) -> Outcome {
         let link = files::read(&self.file("link")).unwrap_or_default();
         let Some((me, peer)) = link.split_once(' ') else {
             return Ok(());
@@ -263,13 +264,13 @@ resource {name} {{
     }
 
     pub(super) fn promote(&self, is_forced: bool) -> Outcome {
-        self.of_minor("primary", is_forced.then_some("--force").as_slice())
+        self.setup_minor("primary", is_forced.then_some("--force").as_slice())
     }
 
     /// Makes the device secondary. Fails while it is open.
     pub(super) fn demote(&self) -> Outcome {
         if self.is_ours() && self.state()?.is_primary {
-            self.of_minor("secondary", &[])?;
+            self.setup_minor("secondary", &[])?;
         }
         self.resign()
     }
@@ -278,7 +279,7 @@ resource {name} {{
     /// success for a suspended write that has already reached the local disk.
     pub(super) fn fail_io(&self) -> Outcome {
         if self.state()?.disk != Disk::Detached {
-            self.of_minor("detach", &["--force"])?;
+            self.setup_minor("detach", &["--force"])?;
         }
         // While the disk is still failing, `resume-io` would write a new generation to it.
         let began = Instant::now();
@@ -289,7 +290,7 @@ resource {name} {{
             std::thread::sleep(Duration::from_millis(20));
         }
         if self.state()?.is_suspended {
-            self.of_minor("resume-io", &[])?;
+            self.setup_minor("resume-io", &[])?;
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ pub(super) use copy::standby;
 pub(super) use volume::survey;
 pub use volume::{Existing, existing};
 
-use super::standby::{folder, gate};
+use super::standby::{gate, shared_directory};
 use super::{Kind, Outcome, Place, Trouble};
 use device::Device;
 use settings::Settings;
@@ -52,22 +52,23 @@ struct Mirror {
 
 impl Mirror {
     fn device(&self) -> Result<Device, Trouble> {
-        Ok(Device::new(&self.settings, folder(&self.place)?))
+        Ok(Device::new(&self.settings, shared_directory(&self.place)?))
     }
 }
 
 impl Kind for Mirror {
     fn fits(&mut self) -> Outcome {
-        volume::is_usable(&self.settings)
+        volume::check_usable(&self.settings)
     }
 
-    fn start(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
+    fn start(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
         let device = self.device()?;
         let is_outdated = device.state()?.disk == Disk::Outdated;
-        let promoted = device.promote(is_outdated && gate::is_forced(folder(&self.place)?));
+        let promoted =
+            device.promote(is_outdated && gate::is_forced(shared_directory(&self.place)?));
         // Nothing above the mirror has started, so nothing was written.
         if promoted.is_err() {
-            gate::note_unstarted(folder(&self.place)?)?;
+            gate::note_unstarted(shared_directory(&self.place)?)?;
         }
         promoted
     }
@@ -85,7 +86,7 @@ impl Kind for Mirror {
         Ok(())
     }
 
-    fn stop(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
+    fn stop(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
         let (device, began) = (self.device()?, Instant::now());
         loop {
             match device.demote() {

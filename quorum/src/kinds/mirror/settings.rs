@@ -7,7 +7,7 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 /// Prefixes of device names that depend on the order in which the kernel finds disks.
-const PASSING_NAMES: [&str; 7] = ["sd", "vd", "xvd", "hd", "nvme", "dm-", "drbd"];
+const UNSTABLE_PREFIXES: [&str; 7] = ["sd", "vd", "xvd", "hd", "nvme", "dm-", "drbd"];
 /// The port of minor 0.
 const FIRST_PORT: u16 = 7700;
 const MINOR_MAX: u16 = 9999;
@@ -36,8 +36,8 @@ impl Settings {
         let Some(below) = volume.strip_prefix("/dev/").filter(|_| is_plain(volume)) else {
             return wrong(format!("{volume:?} is not a device such as /dev/vg0/db"));
         };
-        let is_passing = |name: &&str| below.starts_with(name) && !below.contains('/');
-        if PASSING_NAMES.iter().any(is_passing) {
+        let is_unstable = |name: &&str| below.starts_with(name) && !below.contains('/');
+        if UNSTABLE_PREFIXES.iter().any(is_unstable) {
             return wrong(format!(
                 "{volume} can be another disk after the next boot: use a logical volume, or a name in \
                  /dev/disk/by-partlabel"
@@ -100,8 +100,8 @@ mod tests {
             ("volume=/dev/vg/db minor=1 resource=a;b", "the name of"),
             ("volume=/dev/vg/db minor=1 size=1", "no parameter"),
         ] {
-            let said = settings(words).unwrap_err();
-            assert!(said.contains(why), "{words}: {said}");
+            let message = settings(words).unwrap_err();
+            assert!(message.contains(why), "{words}: {message}");
         }
         assert_eq!(
             settings("volume=/dev/vdata/db minor=100").unwrap().port,

@@ -64,7 +64,7 @@ pub(super) fn bytes(volume: &Path) -> Option<u64> {
     File::open(volume).ok()?.seek(SeekFrom::End(0)).ok()
 }
 
-fn is_unused(volume: &Path) -> Outcome {
+fn check_unused(volume: &Path) -> Outcome {
     match in_use::claimed(volume, 1).map_err(files::at(volume))? {
         Some(by) => Err(Trouble(format!("{} is in use: {by}", volume.display()))),
         None => Ok(()),
@@ -72,9 +72,9 @@ fn is_unused(volume: &Path) -> Outcome {
 }
 
 /// Refuses a volume that is in use or holds anything.
-pub(super) fn is_empty(volume: &Path) -> Outcome {
+pub(super) fn check_empty(volume: &Path) -> Outcome {
     let name = volume.display();
-    is_unused(volume)?;
+    check_unused(volume)?;
     match content(volume)? {
         Content::Nothing => Ok(()),
         Content::Mirror => Err(Trouble(format!(
@@ -88,7 +88,7 @@ pub(super) fn is_empty(volume: &Path) -> Outcome {
 }
 
 /// Checks that this node has the DRBD tools and the volume.
-pub(super) fn is_usable(settings: &Settings) -> Outcome {
+pub(super) fn check_usable(settings: &Settings) -> Outcome {
     let need = |file: &str| Need {
         file: file.to_owned(),
         from: "the package drbd-utils".to_owned(),
@@ -111,7 +111,7 @@ pub(super) fn is_usable(settings: &Settings) -> Outcome {
 
 pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     let settings = Settings::new(place)?;
-    is_usable(&settings)?;
+    check_usable(&settings)?;
     let Settings {
         name,
         minor,
@@ -141,12 +141,12 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     }
     let is_source = settings.from.as_ref().map(|from| *from == place.node);
     match (is_source, content(volume)?) {
-        (Some(_), Content::Mirror) => is_unused(volume)?,
+        (Some(_), Content::Mirror) => check_unused(volume)?,
         (Some(true), Content::Nothing | Content::Other(_)) => {
             let why = format!("{} holds no data of an earlier mirror", volume.display());
             return Err(Trouble(why));
         }
-        (Some(false) | None, _) => is_empty(volume)?,
+        (Some(false) | None, _) => check_empty(volume)?,
     }
     if state.is_some() {
         let why = format!("/dev/drbd{minor} exists already: choose another minor");

@@ -2,9 +2,9 @@
 
 use super::meta_data::{self, duration};
 use crate::kinds::description::Description;
-use crate::kinds::errand::{Ended, Errand, Heard, Sign, last_line};
 use crate::kinds::handed_on::{HandedOn, by_resource};
-use crate::kinds::standby::{files, take_choice};
+use crate::kinds::standby::{files, take_standbys_flag};
+use crate::kinds::subprocess::{Activity, Ended, Subprocess, TimeoutAction, last_line};
 use crate::kinds::{Outcome, Place, Trouble};
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -13,13 +13,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Default timeout of an action, as in Pacemaker.
-pub(super) const TIME: Duration = Duration::from_secs(20);
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The feature set of Pacemaker 2.1. Agents check it to learn what Pacemaker's tools support.
 const FEATURE_SET: &str = "3.16.2";
 
 /// The state directory of agents. On Debian, systemd creates it at boot.
-const NOTES: &str = "/run/resource-agents";
+const STATE_DIRECTORY: &str = "/run/resource-agents";
 
 /// Maximum size of an agent's metadata, in bytes.
 const META_DATA_MAX: usize = 1 << 20;
@@ -45,7 +45,7 @@ struct OwnParameters {
 
 /// The result of an agent's action.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct ActionResult {
     action: &'static str,
     pub(super) status: i32,
     reason: Option<String>,
@@ -68,7 +68,7 @@ impl Agent {
                 "\"{kind}\" cannot be the name of an agent"
             )));
         }
-        let has_standbys = take_choice(&mut place.parameters);
+        let has_standbys = take_standbys_flag(&mut place.parameters);
         if has_standbys && (provider, name) == ("heartbeat", "pgsql") {
             let why =
                 "this agent needs Pacemaker to replicate. The type postgresql does that without it";
@@ -103,7 +103,7 @@ impl Agent {
     }
 
     /// Checks that the agent is installed.
-    pub(super) fn is_here(&self) -> Outcome {
+    pub(super) fn check_installed(&self) -> Outcome {
         let program = self.program();
         if program.is_file() {
             return Ok(());
@@ -120,7 +120,7 @@ impl Agent {
     pub(super) fn description(&mut self) -> Result<&Description, Trouble> {
         let description = match self.description.take() {
             Some(known) => known,
-            None => self.ask_description()?,
+            None => self.load_description()?,
         };
         Ok(self.description.insert(description))
     }
@@ -137,9 +137,9 @@ impl Agent {
     pub(super) fn act(
         &mut self,
         action: &'static str,
-        say: &mut dyn FnMut(&str),
-    ) -> Result<Answer, Trouble> {
-        self.ask(action, &[], say)
+        report: &mut dyn FnMut(&str),
+    ) -> Result<ActionResult, Trouble> {
+        self.invoke(action, &[], report)
     }
 
     /// Notifies a standby which node has been promoted. Agents need not implement this action.
@@ -151,7 +151,8 @@ impl Agent {
             ("OCF_RESKEY_CRM_meta_notify_master_uname", primary),
             ("OCF_RESKEY_CRM_meta_notify_promoted_uname", primary),
         ];
-        self.ask("notify", &environment, &mut |_still| {}).map(drop)
+        self.invoke("notify", &environment, &mut |_progress| {})
+            .map(drop)
     }
 
     /// For an agent with standbys, records for the service whether the local instance is the
@@ -161,7 +162,7 @@ impl Agent {
             .place
             .folder
             .as_ref()
-            .map(|folder| folder.join("promoted"))
+            .map(|directory| directory.join("promoted"))
         {
             Some(note) if is_promoted => files::put(&note, ""),
             Some(note) => files::remove(&note),
@@ -170,37 +171,37 @@ impl Agent {
     }
 
     /// Runs a recurring `monitor` action.
-    pub(super) fn monitor(&mut self, thorough: bool) -> Result<Answer, Trouble> {
+    pub(super) fn monitor(&mut self, thorough: bool) -> Result<ActionResult, Trouble> {
         let level = if thorough { self.own.check_level } else { 0 };
         let level = level.to_string();
         let environment = [
             ("OCF_CHECK_LEVEL", level.as_str()),
             ("OCF_RESKEY_CRM_meta_interval", "10000"),
         ];
-        self.ask("monitor", &environment, &mut |_still| {})
+        self.invoke("monitor", &environment, &mut |_progress| {})
     }
 
     /// Checks whether a resource that should be stopped is active. Agents are more lenient in a
     /// probe than in a recurring check.
-    pub(super) fn probe(&mut self) -> Result<Answer, Trouble> {
+    pub(super) fn probe(&mut self) -> Result<ActionResult, Trouble> {
         let environment = [("OCF_RESKEY_CRM_meta_interval", "0")];
-        self.ask("monitor", &environment, &mut |_still| {})
+        self.invoke("monitor", &environment, &mut |_progress| {})
     }
 
-    fn ask(
+    fn invoke(
         &mut self,
         action: &'static str,
         environment: &[(&str, &str)],
-        say: &mut dyn FnMut(&str),
-    ) -> Result<Answer, Trouble> {
-        let notes = make_notes_folder();
+        report: &mut dyn FnMut(&str),
+    ) -> Result<ActionResult, Trouble> {
+        let notes = create_state_directory();
         let advised = self.description()?.times.get(action).copied();
         let own = self.own.times.get(action).copied();
-        let within = own.or(advised).unwrap_or(TIME);
-        let mut errand = self.errand(within);
+        let within = own.or(advised).unwrap_or(DEFAULT_TIMEOUT);
+        let mut subprocess = self.subprocess(within);
         let milliseconds = within.as_millis().to_string();
         let instance = format!("{}.{}", self.place.group, self.place.resource);
-        let command = errand.command();
+        let command = subprocess.command();
         command
             .arg(action)
             .env("HA_RSCTMP", notes)
@@ -214,11 +215,15 @@ impl Agent {
         if self.own.is_promotable {
             command.envs(ONE_INSTANCE);
         }
-        if let Some(folder) = &self.place.folder {
-            let tools = folder.join("tools");
-            let path = format!("{}:{}", tools.display(), crate::kinds::errand::PROGRAMS);
+        if let Some(directory) = &self.place.folder {
+            let tools = directory.join("tools");
+            let path = format!(
+                "{}:{}",
+                tools.display(),
+                crate::kinds::subprocess::SEARCH_PATH
+            );
             command
-                .env("QCTL_FOLDER", folder)
+                .env("QCTL_FOLDER", directory)
                 .env("HA_SBIN_DIR", tools)
                 .env("PATH", path);
             command
@@ -228,39 +233,39 @@ impl Agent {
         for (name, value) in &self.place.parameters {
             command.env(format!("OCF_RESKEY_{name}"), value);
         }
-        let Ended { status, errors } = errand.run(&mut |sign| {
-            if let Sign::Works(span) = sign {
+        let Ended { status, errors } = subprocess.run(&mut |activity| {
+            if let Activity::StillRunning(span) = activity {
                 let (span, within) = (span.as_secs(), within.as_secs());
-                say(&format!(
+                report(&format!(
                     "{action} has taken {span} s, and may take {within} s"
                 ));
             }
-            Ok(Heard::Words)
+            Ok(TimeoutAction::Keep)
         })?;
-        Ok(Answer {
+        Ok(ActionResult {
             action,
             status,
             reason: reason(&errors),
         })
     }
 
-    fn ask_description(&self) -> Result<Description, Trouble> {
-        self.is_here()?;
+    fn load_description(&self) -> Result<Description, Trouble> {
+        self.check_installed()?;
         let program = self.program();
-        let mut errand = self.errand(TIME);
-        errand.command().arg("meta-data");
+        let mut subprocess = self.subprocess(DEFAULT_TIMEOUT);
+        subprocess.command().arg("meta-data");
         let mut text = Vec::new();
         let of = |why: String| Trouble(format!("{}: {why}", program.display()));
-        let ended = errand.run(&mut |sign| {
-            if let Sign::Words(words) = sign {
-                text.extend_from_slice(words);
+        let ended = subprocess.run(&mut |activity| {
+            if let Activity::Output(bytes) = activity {
+                text.extend_from_slice(bytes);
             }
             if text.len() > META_DATA_MAX {
                 return Err(of(format!(
                     "its meta-data has more than {META_DATA_MAX} bytes"
                 )));
             }
-            Ok(Heard::Words)
+            Ok(TimeoutAction::Keep)
         })?;
         if ended.status != 0 {
             let why = reason(&ended.errors).unwrap_or_else(|| format!("status {}", ended.status));
@@ -269,22 +274,22 @@ impl Agent {
         meta_data::parse(&String::from_utf8_lossy(&text)).map_err(|Trouble(why)| of(why))
     }
 
-    fn errand(&self, within: Duration) -> Errand {
-        let mut errand = Errand::new(self.program().as_os_str(), &self.place, within);
-        errand
+    fn subprocess(&self, within: Duration) -> Subprocess {
+        let mut subprocess = Subprocess::new(self.program().as_os_str(), &self.place, within);
+        subprocess
             .command()
             .env("OCF_ROOT", &self.root)
             .env("OCF_RA_VERSION_MAJOR", "1")
             .env("OCF_RA_VERSION_MINOR", "1")
             .env("OCF_RESOURCE_PROVIDER", &self.provider)
             .env("OCF_RESOURCE_TYPE", &self.name)
-            .env("OCF_EXIT_REASON_PREFIX", REASON);
-        errand
+            .env("OCF_EXIT_REASON_PREFIX", EXIT_REASON_PREFIX);
+        subprocess
     }
 
     pub(super) fn program(&self) -> PathBuf {
-        let folder = self.root.join("resource.d").join(&self.provider);
-        folder.join(&self.name)
+        let directory = self.root.join("resource.d").join(&self.provider);
+        directory.join(&self.name)
     }
 }
 
@@ -304,7 +309,7 @@ const ONE_INSTANCE: [(&str, &str); 10] = [
 ];
 
 /// The prefix of an agent's human-readable exit reason.
-const REASON: &str = "ocf-exit-reason:";
+const EXIT_REASON_PREFIX: &str = "ocf-exit-reason:";
 
 /// Extracts why an agent failed: its last exit reason, or else its last error, or else its last
 /// line.
@@ -313,20 +318,20 @@ fn reason(errors: &str) -> Option<String> {
         let mut lines = errors.lines().rev();
         lines.find_map(|line| Some(line.split_once(mark)?.1.trim()))
     };
-    let found = behind(REASON).or_else(|| behind("ERROR: "));
+    let found = behind(EXIT_REASON_PREFIX).or_else(|| behind("ERROR: "));
     found.or_else(|| last_line(errors)).map(str::to_owned)
 }
 
 /// Creates and returns the state directory of agents. It is missing on a host without systemd, and
 /// no agent creates it.
-fn make_notes_folder() -> PathBuf {
-    let confined = crate::host::host_files().map(|folder| folder.join("run/resource-agents"));
-    let folder = confined.unwrap_or_else(|| NOTES.into());
+fn create_state_directory() -> PathBuf {
+    let confined = crate::host::host_files().map(|directory| directory.join("run/resource-agents"));
+    let directory = confined.unwrap_or_else(|| STATE_DIRECTORY.into());
     // If this fails, an agent that needs the directory reports it.
-    if fs::create_dir(&folder).is_ok() {
-        let _as_it_is = fs::set_permissions(&folder, Permissions::from_mode(0o1755));
+    if fs::create_dir(&directory).is_ok() {
+        let _best_effort = fs::set_permissions(&directory, Permissions::from_mode(0o1755));
     }
-    folder
+    directory
 }
 
 impl OwnParameters {
@@ -360,7 +365,7 @@ impl OwnParameters {
     }
 }
 
-impl Answer {
+impl ActionResult {
     pub(super) const DONE: i32 = 0;
     pub(super) const NOT_INSTALLED: i32 = 5;
     pub(super) const NOT_RUNNING: i32 = 7;
@@ -369,7 +374,7 @@ impl Answer {
     pub(super) const DEGRADED_PROMOTED: i32 = 191;
 
     /// Returns whether the failure is permanent on this node.
-    pub(super) const fn is_about_this_node(&self) -> bool {
+    pub(super) const fn is_permanent_failure(&self) -> bool {
         matches!(self.status, 2..=6)
     }
 
@@ -378,11 +383,11 @@ impl Answer {
         if self.status == Self::DONE {
             return Ok(());
         }
-        Err(self.trouble())
+        Err(self.to_error())
     }
 
     /// Returns an error with the meaning of the status and the agent's reason.
-    pub(super) fn trouble(&self) -> Trouble {
+    pub(super) fn to_error(&self) -> Trouble {
         let status = self.status;
         let meaning = match status {
             2 => "its parameters do not fit this node".to_owned(),
@@ -410,7 +415,7 @@ mod tests {
     use super::reason;
 
     #[test]
-    fn the_reason_for_people_comes_first() {
+    fn exit_reason_takes_precedence_over_other_output() {
         let errors = "a\nocf-exit-reason:no file x\nDec 18 ERROR: stopping\nusage\n\n";
         assert_eq!(reason(errors).as_deref(), Some("no file x"));
         assert_eq!(reason("Dec 18 ERROR: no\nusage\n").as_deref(), Some("no"));

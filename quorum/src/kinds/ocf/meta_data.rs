@@ -28,7 +28,7 @@ pub(super) fn parse(text: &str) -> Result<Description, Trouble> {
     }
     Ok(Description {
         about: line_of(root, "shortdesc"),
-        parameters: below(root, "parameters", "parameter")
+        parameters: list_items(root, "parameters", "parameter")
             .filter_map(parameter)
             .collect(),
         times: times(root),
@@ -54,18 +54,18 @@ fn parameter(node: Node<'_, '_>) -> Option<Parameter> {
 /// applies.
 fn times(root: Node<'_, '_>) -> BTreeMap<String, Duration> {
     let mut times = BTreeMap::new();
-    for action in below(root, "actions", "action") {
+    for action in list_items(root, "actions", "action") {
         let Some(name) = action.attribute("name") else {
             continue;
         };
         let time = action.attribute("timeout").and_then(duration);
         let known = times.entry(name.to_owned()).or_insert(Duration::ZERO);
-        *known = time.unwrap_or(super::agent::TIME).max(*known);
+        *known = time.unwrap_or(super::agent::DEFAULT_TIMEOUT).max(*known);
     }
     times
 }
 
-fn below<'a, 'input: 'a>(
+fn list_items<'a, 'input: 'a>(
     root: Node<'a, 'input>,
     above: &'static str,
     name: &'static str,
@@ -126,7 +126,7 @@ mod tests {
 </resource-agent>"#;
 
     #[test]
-    fn an_agent_is_described_in_its_own_words() {
+    fn metadata_provides_summary_timeouts_and_parameters() {
         let description = parse(AGENT).unwrap();
         assert_eq!(description.about, "A web server");
         let seconds = |action: &str| description.times[action].as_secs();
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_description_is_refused() {
+    fn invalid_metadata_is_rejected() {
         for text in ["", "usage: web {start|stop}", "<a/>", "<resource-agent>"] {
             assert!(parse(text).is_err(), "{text}");
         }

@@ -24,12 +24,12 @@ mod standby;
 
 pub(super) use standby::standby;
 
-use super::address::Foreign;
+use super::address::ForeignAddress;
 use super::description::Description;
 use super::handed_on::HandedOn;
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
-use agent::{Agent, Answer};
+use agent::{ActionResult, Agent};
 use std::path::Path;
 
 /// Where Debian and others install agents.
@@ -52,10 +52,10 @@ pub fn new_below(root: &Path, place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let of = place.clone();
     let agent = Agent::new(root, place)?;
     Ok(Box::new(Ocf {
-        note: Note::of_many("agents", &agent.program().to_string_lossy(), &of),
+        note: Note::per_resource("agents", &agent.program().to_string_lossy(), &of),
         address: address(&agent),
         agent,
-        lacks_something: false,
+        lacks_prerequisite: false,
         handed_on: None,
     }))
 }
@@ -72,7 +72,7 @@ pub fn describe(kind: &str) -> Result<Description, Trouble> {
 }
 
 /// Returns the IP address that the agent adds, which responds without any process.
-fn address(agent: &Agent) -> Option<Foreign> {
+fn address(agent: &Agent) -> Option<ForeignAddress> {
     let parameters = [
         ("IPaddr2", "ip"),
         ("IPaddr", "ip"),
@@ -83,7 +83,7 @@ fn address(agent: &Agent) -> Option<Foreign> {
         .filter_map(|(name, parameter)| agent.parameter_of(name, parameter));
     let value = values.next()?;
     let (address, _prefix) = value.split_once('/').unwrap_or((value, ""));
-    address.parse().ok().map(Foreign::new)
+    address.parse().ok().map(ForeignAddress::new)
 }
 
 /// Validates the parameters against the agent's metadata. Accepts any if the agent is not installed
@@ -93,7 +93,7 @@ fn address(agent: &Agent) -> Option<Foreign> {
 /// Returns an error that quotes the agent's description of its parameters.
 pub fn check(place: Place) -> Outcome {
     let mut agent = Agent::new(Path::new(ROOT), place)?;
-    if agent.is_here().is_err() {
+    if agent.check_installed().is_err() {
         return Ok(());
     }
     agent.check_parameters()
@@ -103,31 +103,31 @@ struct Ocf {
     agent: Agent,
     /// Records what starting the resource has changed on this host.
     note: Note,
-    address: Option<Foreign>,
+    address: Option<ForeignAddress>,
     /// Whether the last start showed that this node lacks a prerequisite.
-    lacks_something: bool,
+    lacks_prerequisite: bool,
     handed_on: Option<HandedOn>,
 }
 
 impl Ocf {
-    fn promote(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        say("it runs, and is being promoted");
-        self.agent.act("promote", say)?.done()?;
-        say("");
-        let answer = self.agent.monitor(false)?;
-        match answer.status {
-            Answer::PROMOTED | Answer::DEGRADED_PROMOTED => Ok(()),
-            _ => Err(answer.trouble()),
+    fn promote(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        report("it runs, and is being promoted");
+        self.agent.act("promote", report)?.done()?;
+        report("");
+        let result = self.agent.monitor(false)?;
+        match result.status {
+            ActionResult::PROMOTED | ActionResult::DEGRADED_PROMOTED => Ok(()),
+            _ => Err(result.to_error()),
         }
     }
 
-    fn end(&mut self, say: &mut dyn FnMut(&str)) -> Result<Answer, Trouble> {
+    fn demote_and_stop(&mut self, report: &mut dyn FnMut(&str)) -> Result<ActionResult, Trouble> {
         if self.agent.is_promotable() {
-            say("it is being demoted");
+            report("it is being demoted");
             // Stop the resource even if the demotion fails.
-            let _stopped_next = self.agent.act("demote", say);
+            let _stopped_next = self.agent.act("demote", report);
         }
-        let stopped = self.agent.act("stop", say)?;
+        let stopped = self.agent.act("stop", report)?;
         self.agent.note_promoted(false)?;
         Ok(stopped)
     }
@@ -140,40 +140,40 @@ impl Kind for Ocf {
         self.agent.check_parameters()
     }
 
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         self.note.begin()?;
         let checked = self.agent.check_parameters();
-        self.lacks_something = checked.is_err();
+        self.lacks_prerequisite = checked.is_err();
         checked?;
         if let Some(address) = self.address.as_ref().filter(|_| !self.note.has_acted()) {
             // An agent would treat an existing address as its own, and remove it later.
-            address.is_free()?;
+            address.check_free()?;
         }
-        self.note.put(Stage::Acts, "")?;
+        self.note.put(Stage::Applied, "")?;
         self.handed_on = self.agent.handed_on();
         self.agent.note_promoted(true)?;
-        let answer = self.agent.act("start", say)?;
-        self.lacks_something = answer.is_about_this_node();
+        let result = self.agent.act("start", report)?;
+        self.lacks_prerequisite = result.is_permanent_failure();
         if !self.agent.is_promotable() {
-            return answer.done();
+            return result.done();
         }
         // The status shows if the instance is already promoted.
-        if answer.status != Answer::PROMOTED {
-            answer.done()?;
-            self.promote(say)?;
+        if result.status != ActionResult::PROMOTED {
+            result.done()?;
+            self.promote(report)?;
         }
         Ok(())
     }
 
     fn check(&mut self, thorough: bool) -> Outcome {
-        let answer = self.agent.monitor(thorough)?;
-        match answer.status {
-            Answer::PROMOTED | Answer::DEGRADED_PROMOTED => Ok(()),
-            Answer::DONE | Answer::DEGRADED if self.agent.is_promotable() => {
+        let result = self.agent.monitor(thorough)?;
+        match result.status {
+            ActionResult::PROMOTED | ActionResult::DEGRADED_PROMOTED => Ok(()),
+            ActionResult::DONE | ActionResult::DEGRADED if self.agent.is_promotable() => {
                 Err(Trouble("it runs, but is not promoted any more".to_owned()))
             }
-            Answer::DONE | Answer::DEGRADED => Ok(()),
-            _ => Err(answer.trouble()),
+            ActionResult::DONE | ActionResult::DEGRADED => Ok(()),
+            _ => Err(result.to_error()),
         }
     }
 
@@ -182,35 +182,35 @@ impl Kind for Ocf {
     }
 
     fn cannot_run_here(&self) -> bool {
-        self.lacks_something
+        self.lacks_prerequisite
     }
 
-    fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        self.end(say)?.done()?;
+    fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        self.demote_and_stop(report)?.done()?;
         self.note.remove();
         Ok(())
     }
 
     fn silence(&mut self) -> Outcome {
         let address = self.address.as_mut();
-        let brought = address.filter(|_| !self.note.has_only_looked());
-        brought.map_or(Ok(()), Foreign::hide)
+        let brought = address.filter(|_| !self.note.has_only_inspected());
+        brought.map_or(Ok(()), ForeignAddress::hide)
     }
 
     fn restore(&mut self) -> Outcome {
-        self.address.as_mut().map_or(Ok(()), Foreign::show)
+        self.address.as_mut().map_or(Ok(()), ForeignAddress::show)
     }
 
     /// Runs the agent's `stop` action, which cleans up after dead processes.
     fn clear(&mut self) -> Outcome {
         // An agent that is not installed cannot have started anything.
-        if self.agent.is_here().is_ok() && !self.note.has_only_looked() {
-            let stopped = self.end(&mut |_still| {})?;
-            let is_off = stopped.status == Answer::DONE
-                || [Answer::NOT_RUNNING, Answer::NOT_INSTALLED]
+        if self.agent.check_installed().is_ok() && !self.note.has_only_inspected() {
+            let stopped = self.demote_and_stop(&mut |_progress| {})?;
+            let is_off = stopped.status == ActionResult::DONE
+                || [ActionResult::NOT_RUNNING, ActionResult::NOT_INSTALLED]
                     .contains(&self.agent.probe()?.status);
             if !is_off {
-                return Err(stopped.trouble());
+                return Err(stopped.to_error());
             }
         }
         self.note.remove();

@@ -12,9 +12,9 @@
 //! | `attribute.NAME` | what the agent has stored with those programs |
 
 use super::ROOT;
-use super::agent::{Agent, Answer};
+use super::agent::{ActionResult, Agent};
 use crate::kinds::standby::{
-    Progress, Sight, Site, Source, Stand, Standby, awaited, files, folder,
+    CopyObservation, Progress, Site, Source, Stand, Standby, awaited, files, shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_core::copies::{Data, Link};
@@ -28,10 +28,10 @@ const TOOLS: [&str; 4] = ["crm_attribute", "crm_master", "crm_mon", "cibadmin"];
 const MONITOR_EVERY: Duration = Duration::from_secs(5);
 
 pub(in crate::kinds) fn standby(place: Place, notes: &Path) -> Result<Box<dyn Standby>, Trouble> {
-    let folder = folder(&place)?.to_owned();
+    let folder = shared_directory(&place)?.to_owned();
     // Programs cannot be run from /run on most hosts.
     let tools = notes.join("tools");
-    files::make_folder(&tools)?;
+    files::create_directory(&tools)?;
     for name in TOOLS {
         let tool = tools.join(name);
         files::put(&tool, include_str!("tools.sh"))?;
@@ -42,27 +42,28 @@ pub(in crate::kinds) fn standby(place: Place, notes: &Path) -> Result<Box<dyn St
     }
     Ok(Box::new(Instance {
         agent: Agent::new(Path::new(ROOT), place)?,
-        folder,
+        directory: folder,
         monitored: None,
     }))
 }
 
 struct Instance {
     agent: Agent,
-    folder: PathBuf,
+    directory: PathBuf,
     /// When the instance was last checked, and whether it was running.
     monitored: Option<(Instant, bool)>,
 }
 
 impl Instance {
-    fn runs(&mut self) -> Result<bool, Trouble> {
+    fn is_running(&mut self) -> Result<bool, Trouble> {
         if let Some((_, runs)) = self
             .monitored
             .filter(|(at, _)| at.elapsed() < MONITOR_EVERY)
         {
             return Ok(runs);
         }
-        let runs = [Answer::DONE, Answer::DEGRADED].contains(&self.agent.monitor(false)?.status);
+        let runs = [ActionResult::DONE, ActionResult::DEGRADED]
+            .contains(&self.agent.monitor(false)?.status);
         self.monitored = Some((Instant::now(), runs));
         if !runs {
             self.stop()?;
@@ -71,29 +72,29 @@ impl Instance {
     }
 
     fn stop(&mut self) -> Outcome {
-        if self.agent.probe()?.status == Answer::PROMOTED {
-            self.agent.act("demote", &mut |_still| {})?;
+        if self.agent.probe()?.status == ActionResult::PROMOTED {
+            self.agent.act("demote", &mut |_progress| {})?;
         }
-        self.agent.act("stop", &mut |_still| {})?.done()?;
+        self.agent.act("stop", &mut |_progress| {})?.done()?;
         self.monitored = None;
-        files::remove(&self.folder.join("primary"))
+        files::remove(&self.directory.join("primary"))
     }
 }
 
 impl Standby for Instance {
-    fn look(&mut self, site: &Site) -> Result<Sight, Trouble> {
-        if !self.folder.join("promoted").exists() {
-            let runs = self.folder.join("primary").exists() && self.runs()?;
-            let score = files::read(&self.folder.join("attribute.score"));
+    fn inspect(&mut self, site: &Site) -> Result<CopyObservation, Trouble> {
+        if !self.directory.join("promoted").exists() {
+            let runs = self.directory.join("primary").exists() && self.is_running()?;
+            let score = files::read(&self.directory.join("attribute.score"));
             let is_unfit = runs && score.is_some_and(|score| score.starts_with('-'));
             let data = if is_unfit { Data::Partial } else { Data::Whole };
-            return Ok(Sight::new(
+            return Ok(CopyObservation::new(
                 data,
                 if runs { Stand::Standby } else { Stand::Apart },
             ));
         }
-        let (awaited, _) = awaited::read(&self.folder);
-        let mut sight = Sight::new(Data::Whole, Stand::Primary);
+        let (awaited, _) = awaited::read(&self.directory);
+        let mut sight = CopyObservation::new(Data::Whole, Stand::Primary);
         sight
             .links
             .extend(awaited.iter().map(|node| (node.clone(), Link::Lost)));
@@ -114,12 +115,12 @@ impl Standby for Instance {
 
     fn follow(&mut self, _: &Site, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome {
         let primary = source.peer.address(None)?.to_string();
-        files::put(&self.folder.join("primary"), &primary)?;
+        files::put(&self.directory.join("primary"), &primary)?;
         progress("starts as a standby", None)?;
         let started = self
             .agent
             .act("start", &mut |text| drop(progress(text, None)));
-        let started = started.and_then(Answer::done);
+        let started = started.and_then(ActionResult::done);
         let followed = started.and_then(|()| self.agent.notify_promotion(&source.peer.name));
         self.monitored = None;
         if followed.is_err() {
@@ -130,13 +131,13 @@ impl Standby for Instance {
 
     /// Stops a standby. A primary that has lost its group is stopped by its monitor.
     fn part(&mut self, _: &Site) -> Outcome {
-        match self.folder.join("primary").exists() {
+        match self.directory.join("primary").exists() {
             true => self.stop(),
             false => Ok(()),
         }
     }
 
     fn wait_for(&mut self, _: &Site, nodes: &BTreeSet<String>) -> Outcome {
-        awaited::note(&self.folder, nodes, true)
+        awaited::note(&self.directory, nodes, true)
     }
 }

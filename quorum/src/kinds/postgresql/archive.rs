@@ -7,7 +7,7 @@
 use super::copy::DatabaseCopy;
 use super::history::Control;
 use crate::kinds::Outcome;
-use crate::kinds::standby::{Sight, Site, Stand, files};
+use crate::kinds::standby::{CopyObservation, Site, Stand, files};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
@@ -35,21 +35,21 @@ fn text<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
 }
 
 impl DatabaseCopy {
-    fn kept_log(&self) -> PathBuf {
-        let mut folder = self.server.settings.data.clone().into_os_string();
-        folder.push(".unarchived");
-        folder.into()
+    fn unarchived_directory(&self) -> PathBuf {
+        let mut directory = self.server.settings.data.clone().into_os_string();
+        directory.push(".unarchived");
+        directory.into()
     }
 
-    fn listed(&self, note: &str) -> BTreeSet<String> {
+    fn read_file_list(&self, note: &str) -> BTreeSet<String> {
         names(&files::read(&self.notes.join(note)).unwrap_or_default())
     }
 
-    fn list(&self, note: &str, all: &BTreeSet<String>) -> Outcome {
+    fn write_file_list(&self, note: &str, all: &BTreeSet<String>) -> Outcome {
         match all.is_empty() {
-            _ if self.listed(note) == *all => Ok(()),
-            true => files::forget(&self.notes.join(note)),
-            false => files::keep(&self.notes.join(note), &text(all)),
+            _ if self.read_file_list(note) == *all => Ok(()),
+            true => files::remove_durably(&self.notes.join(note)),
+            false => files::put_durably(&self.notes.join(note), &text(all)),
         }
     }
 
@@ -79,23 +79,23 @@ impl DatabaseCopy {
         if waiting.is_empty() {
             return Ok(());
         }
-        let folder = self.kept_log();
-        let _may_exist = fs::DirBuilder::new().mode(0o700).create(&folder);
-        for name in waiting.iter().filter(|_| !folder.is_symlink()) {
+        let directory = self.unarchived_directory();
+        let _may_exist = fs::DirBuilder::new().mode(0o700).create(&directory);
+        for name in waiting.iter().filter(|_| !directory.is_symlink()) {
             let file = self.server.file(&format!("pg_wal/{name}"));
             // Copy the files that recovery still needs. A hard link would change when the file is
             // recycled.
             let is_needed = sizes
                 .segment_named(name)
                 .is_none_or(|(_, first)| first + sizes.segment > redo);
-            let kept = folder.join(name);
+            let kept = directory.join(name);
             // A rename fails if the data directory is a mount point.
             if kept.exists() || !file.exists() || !is_needed && fs::rename(&file, &kept).is_ok() {
                 continue;
             }
             self.copy_log(&file, &kept).map_err(files::at(&kept))?;
         }
-        self.list(UNARCHIVED, &(&self.listed(UNARCHIVED) | &waiting))?;
+        self.write_file_list(UNARCHIVED, &(&self.read_file_list(UNARCHIVED) | &waiting))?;
         for name in &waiting {
             let (ready, done) = (
                 self.status_file(name, "ready"),
@@ -120,7 +120,7 @@ impl DatabaseCopy {
 
     /// On the primary, queues the files that other nodes list. On every node, forgets the files
     /// that the primary has queued.
-    pub(super) fn hand_over_log(&self, site: &Site, sight: &mut Sight) {
+    pub(super) fn hand_over_log(&self, site: &Site, sight: &mut CopyObservation) {
         let of_peers = |fact: &str| -> BTreeSet<String> {
             let facts = site
                 .peers
@@ -128,33 +128,36 @@ impl DatabaseCopy {
                 .filter_map(|peer| peer.fact(&self.resource, fact));
             facts.flat_map(names).collect()
         };
-        let mut own = self.listed(UNARCHIVED);
+        let mut own = self.read_file_list(UNARCHIVED);
         let (mut queued, mut lacking) = (of_peers(QUEUED), of_peers(LACKING));
         if sight.stand == Stand::Primary {
             let wanted = &own | &of_peers(UNARCHIVED);
-            let before = self.listed(QUEUED);
+            let before = self.read_file_list(QUEUED);
             let is_queued = |name: &String| before.contains(name) || self.queue(name);
             (queued, lacking) = wanted.into_iter().partition(is_queued);
             // A node that is offline may still list a file, which must not be archived twice.
             let is_kept = |name: &&String| self.server.file(&format!("pg_wal/{name}")).exists();
             let remembered = before.iter().filter(is_kept).chain(&queued).cloned();
-            let _is_tried_again = self.list(QUEUED, &remembered.collect());
+            let _is_tried_again = self.write_file_list(QUEUED, &remembered.collect());
             sight.facts.set(QUEUED, text(&queued));
             sight.facts.set(LACKING, text(&lacking));
         }
-        let folder = self.kept_log();
-        for name in own.intersection(&queued).filter(|_| !folder.is_symlink()) {
-            let _was_not_kept = fs::remove_file(folder.join(name));
+        let directory = self.unarchived_directory();
+        for name in own
+            .intersection(&queued)
+            .filter(|_| !directory.is_symlink())
+        {
+            let _was_not_kept = fs::remove_file(directory.join(name));
         }
         own.retain(|name| !queued.contains(name) && !lacking.contains(name));
-        let _is_tried_again = self.list(UNARCHIVED, &own);
+        let _is_tried_again = self.write_file_list(UNARCHIVED, &own);
         sight
             .facts
             .set(UNARCHIVED, text(own.iter().take(LISTED_MAX)));
-        if own.is_empty() && folder.exists() && fs::remove_dir(&folder).is_err() {
-            let folder = folder.display();
+        if own.is_empty() && directory.exists() && fs::remove_dir(&directory).is_err() {
+            let directory = directory.display();
             sight.warnings.push(format!(
-                "{folder} has log that was never archived: archive those files, and delete them"
+                "{directory} has log that was never archived: archive those files, and delete them"
             ));
         }
     }

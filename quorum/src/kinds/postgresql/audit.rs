@@ -7,7 +7,7 @@ use super::links::QUERY_MAX;
 use super::server::{AUTO, Running};
 use super::slots::FAILOVER;
 use super::{role, wal};
-use crate::kinds::standby::{Facts, Sight, Site, Stand, files, gate};
+use crate::kinds::standby::{CopyObservation, Facts, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ const UNSAFE_ROLES: &str = "SELECT DISTINCT setting \
     FROM pg_db_role_setting, unnest(setconfig) AS setting \
     WHERE setting ~* '^synchronous_commit=(off|local|false|no|0)$';";
 /// Settings that differ between nodes for good reasons.
-const OF_ONE_NODE: [&str; 6] = [
+const PER_NODE_SETTINGS: [&str; 6] = [
     "data_directory",
     "hba_file",
     "ident_file",
@@ -48,17 +48,17 @@ pub(super) struct Audit {
     warnings: Vec<String>,
     facts: Facts,
     /// The files turn `synchronous_commit` off.
-    is_unawaited: bool,
+    has_async_commit: bool,
 }
 
 impl DatabaseCopy {
     /// Reloads the configuration, and waits until this condition is true.
     pub(super) fn reload(&mut self, site: &Site, running: &Running, condition: &str) -> Outcome {
         let _has_ended = kill(running.pid, Signal::SIGHUP);
-        let (sql, mut began, mut is_mended) =
+        let (sql, mut began, mut is_repaired) =
             (format!("SELECT {condition};"), Instant::now(), false);
-        while self.ask(running, &sql)? != ["t"] {
-            if began.elapsed() > RELOADED_WITHIN && !std::mem::replace(&mut is_mended, true) {
+        while self.query(running, &sql)? != ["t"] {
+            if began.elapsed() > RELOADED_WITHIN && !std::mem::replace(&mut is_repaired, true) {
                 self.replace_broken_files(site, running)?;
                 let _has_ended = kill(running.pid, Signal::SIGHUP);
                 began = Instant::now();
@@ -75,7 +75,7 @@ impl DatabaseCopy {
     /// Falls back to the last good configuration, because one error makes the server ignore all its
     /// files.
     fn replace_broken_files(&mut self, site: &Site, running: &Running) -> Outcome {
-        let rows = self.ask(running, REJECTED)?;
+        let rows = self.query(running, REJECTED)?;
         let places = rows.iter().filter_map(|row| row.split_once('|'));
         let (altered, others): (Vec<_>, Vec<_>) =
             places.partition(|(_, file)| file.ends_with(AUTO));
@@ -86,7 +86,7 @@ impl DatabaseCopy {
         let setup = self.setup(site);
         setup.disable_altered(&altered)?;
         if let Some((line, file)) = others.first() {
-            if !self.server.folder.join("good.conf").exists() {
+            if !self.server.directory.join("good.conf").exists() {
                 let readable = self.server.config_in(&self.server.settings.config());
                 setup.set("good.conf", Some(&readable.text()))?;
             }
@@ -103,12 +103,12 @@ impl DatabaseCopy {
         site: &Site,
         running: &Running,
     ) -> Result<(bool, Option<String>), Trouble> {
-        let (folder, config) = (self.server.folder.clone(), self.server.config());
+        let (folder, config) = (self.server.directory.clone(), self.server.config());
         let before = files::read(&folder.join("pg_hba.conf"));
-        let mut wrong = self.setup(site).their_rules(&config);
+        let mut wrong = self.setup(site).administrator_rules(&config);
         if let Ok(rules) = wrong.clone() {
             self.setup(site).admit(&rules)?;
-            match self.ask(running, WRONG_RULES)?.pop() {
+            match self.query(running, WRONG_RULES)?.pop() {
                 Some(why) => {
                     let file = self.setup(site).hba(&config);
                     wrong = Err(Trouble(format!("{} has an error: {why}", file.display())));
@@ -126,7 +126,7 @@ impl DatabaseCopy {
 
     /// Offers the primary's `ALTER SYSTEM` to the standbys. The offer outlasts the primary's stop,
     /// so a change just before a move is not lost.
-    pub(super) fn offer_altered(&mut self, site: &Site, sight: &mut Sight) {
+    pub(super) fn offer_altered(&mut self, site: &Site, sight: &mut CopyObservation) {
         let is_elsewhere = site.holder.as_ref() != Some(&site.me.name);
         self.altered
             .take_if(|text| is_elsewhere || text.len() > ALTERED_MAX);
@@ -149,7 +149,7 @@ impl DatabaseCopy {
     }
 
     /// Adds the findings of the last audit to `sight`, after auditing again if that is due.
-    pub(super) fn audit(&mut self, site: &Site, running: &Running, sight: &mut Sight) {
+    pub(super) fn audit(&mut self, site: &Site, running: &Running, sight: &mut CopyObservation) {
         match self.take_altered(site) {
             Ok(true) => drop(kill(running.pid, Signal::SIGHUP)),
             Ok(false) => {}
@@ -187,21 +187,24 @@ impl DatabaseCopy {
             .extend(wrong.map(|why| format!("{why}. The last good rules stay in force")));
         let config = self.server.config();
         let setup = self.setup(site);
-        let own = digests(&theirs, &setup.their_rules(&config).unwrap_or_default());
+        let own = digests(
+            &theirs,
+            &setup.administrator_rules(&config).unwrap_or_default(),
+        );
         if stand == Stand::Primary {
             audit.facts.set("settings", own);
-            let sizes = self.known(Some(running))?.control.sizes;
+            let sizes = self.cached_control(Some(running))?.control.sizes;
             let oldest = wal::beginning(&self.server.file("pg_wal"), sizes);
             audit.facts.set("log_from", oldest.unwrap_or(0).to_string());
-            has_changed |= self.keep_slots(site, running)?;
+            has_changed |= self.reconcile_slots(site, running)?;
             audit.warnings.extend(self.slot_shortage(site));
             audit.facts.set(FAILOVER, self.failover_slots(running)?);
-            self.examine_promise(running, &config, audit)?;
+            self.examine_durability(running, &config, audit)?;
             // A change to the files cleared the fault, but the server may not have reloaded them.
-            has_changed |= self.audit.is_unawaited && !audit.is_unawaited;
-            let folder = self.server.folder.clone();
+            has_changed |= self.audit.has_async_commit && !audit.has_async_commit;
+            let folder = self.server.directory.clone();
             if gate::has_run(&folder) {
-                self.with(running, |session, _| role::repair(session, &folder))?;
+                self.with_session(running, |session, _| role::repair(session, &folder))?;
             }
         } else if let Some(primary) = site.primary() {
             audit.warnings.extend(self.lacking_slots(site, running)?);
@@ -224,7 +227,7 @@ impl DatabaseCopy {
                 "a database {why} is not supported: move those files into the data directory"
             ));
         }
-        let pending = self.ask(running, PENDING)?.join(", ");
+        let pending = self.query(running, PENDING)?.join(", ");
         if !pending.is_empty() {
             let group = &site.group;
             audit.warnings.push(format!(
@@ -243,12 +246,12 @@ impl DatabaseCopy {
         theirs: &Config,
         audit: &mut Audit,
     ) -> Result<bool, Trouble> {
-        let mut place = files::read(&self.server.folder.join("broken"));
+        let mut place = files::read(&self.server.directory.join("broken"));
         if place.is_some() && theirs.is_sound && self.server.check_config().is_ok() {
             return self.setup(site).set("broken", None);
         }
         if place.is_none() {
-            let rows = self.ask(running, REJECTED)?;
+            let rows = self.query(running, REJECTED)?;
             let first = rows.first().and_then(|row| row.split_once('|'));
             place = first.map(|(line, file)| format!("line {line} of {file}"));
         }
@@ -258,7 +261,7 @@ impl DatabaseCopy {
             )),
             None if theirs.is_sound => {
                 let text = theirs.text();
-                if files::read(&self.server.folder.join("good.conf")).as_ref() != Some(&text) {
+                if files::read(&self.server.directory.join("good.conf")).as_ref() != Some(&text) {
                     // A reload skips a wrong value, but a start does not.
                     match self.server.check_config() {
                         Ok(()) => self.setup(site).set("good.conf", Some(&text)).map(drop)?,
@@ -272,7 +275,7 @@ impl DatabaseCopy {
     }
 
     /// Reports settings with which an acknowledged commit can be lost.
-    fn examine_promise(
+    fn examine_durability(
         &mut self,
         running: &Running,
         config: &Config,
@@ -285,7 +288,7 @@ impl DatabaseCopy {
         };
         let off = ["off", "false", "no", "0", "local"];
         let unawaited = is_one_of("synchronous_commit", &off);
-        audit.is_unawaited = unawaited.is_some();
+        audit.has_async_commit = unawaited.is_some();
         audit
             .faults
             .extend(unawaited.map(|line| format!("with {line}, a failover loses commits")));
@@ -298,7 +301,7 @@ impl DatabaseCopy {
                 .warnings
                 .push(format!("with {line}, a loss of power can lose commits"));
         }
-        if let Some(line) = self.ask(running, UNSAFE_ROLES)?.pop() {
+        if let Some(line) = self.query(running, UNSAFE_ROLES)?.pop() {
             audit.warnings.push(format!(
                 "a role or a database has {line}, so a failover can lose its commits"
             ));
@@ -333,7 +336,7 @@ fn digests(config: &Config, rules: &str) -> String {
     let lines = config
         .lines
         .iter()
-        .filter(|line| !OF_ONE_NODE.contains(&&*line.name));
+        .filter(|line| !PER_NODE_SETTINGS.contains(&&*line.name));
     let mut values: BTreeMap<&str, String> =
         lines.map(|line| (&*line.name, line.value())).collect();
     let rules = rules.lines().filter_map(|line| line.split('#').next());

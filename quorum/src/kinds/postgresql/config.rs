@@ -134,8 +134,8 @@ impl Config {
     }
 }
 
-fn files_in(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+fn files_in(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let is_read = |name: &str| name.ends_with(".conf") && !name.starts_with('.');
     let entries = entries.filter(|entry| is_read(&entry.file_name().to_string_lossy()));
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();

@@ -3,7 +3,7 @@
 use super::audit::Audit;
 use super::following::Following;
 use super::history::{self, Control};
-use super::links::{Links, QUERY_MAX, STRANGER, Waiting};
+use super::links::{FOREIGN_STANDBY, Links, QUERY_MAX, Waiting};
 use super::primary::STANDBY_STOP_MAX;
 use super::refill::{self, Refill};
 use super::server::{Purpose, Running, Server};
@@ -13,7 +13,7 @@ use super::setup::Setup;
 use super::slots;
 use super::wal::Point;
 use crate::kinds::standby::{
-    Progress, Promotion, Sight, Site, Source, Stand, Standby, Survey, folder,
+    CopyObservation, Progress, Promotion, Site, Source, Stand, Standby, Survey, shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
 use nix::unistd::Pid;
@@ -24,11 +24,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Timeout for cleanly stopping a server that the cluster did not start.
-const STRANGER_STOP_MAX: Duration = Duration::from_secs(30);
+const FOREIGN_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
     Ok(Box::new(DatabaseCopy {
-        server: Server::new(&Settings::new(&place)?, folder(&place)?)?,
+        server: Server::new(&Settings::new(&place)?, shared_directory(&place)?)?,
         resource: place.resource,
         partial: notes.join("partial"),
         notes,
@@ -46,7 +46,7 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     settings.programs()?;
     let server = Server::new(&settings, Path::new("/"))?;
     if let Some(running) = server.running() {
-        return Err(stranger(&server, &running));
+        return Err(foreign_server_error(&server, &running));
     }
     if refill::entries(&settings.data)?.is_empty() {
         return Ok(Survey::default());
@@ -80,7 +80,7 @@ pub(super) fn unsupported_layout(server: &Server) -> Result<Option<&'static str>
     Ok(is_linked.then_some("whose pg_wal is a link"))
 }
 
-fn stranger(server: &Server, running: &Running) -> Trouble {
+fn foreign_server_error(server: &Server, running: &Running) -> Trouble {
     Trouble(format!(
         "process {} runs in {}, and the cluster has not started it: systemctl disable --now postgresql",
         running.pid,
@@ -89,7 +89,7 @@ fn stranger(server: &Server, running: &Running) -> Trouble {
 }
 
 /// Cached information about the data directory.
-pub(super) struct Known {
+pub(super) struct ControlCache {
     /// The cache key: the running server's PID, or else the control file's inode and change time.
     version: Result<Pid, (u64, i64, i64)>,
     pub(super) control: Control,
@@ -105,7 +105,7 @@ pub(super) struct DatabaseCopy {
     /// The open session, with the PID of its server.
     pub(super) session: Option<(Pid, Session)>,
     pub(super) links: Links,
-    known: Option<Known>,
+    known: Option<ControlCache>,
     pub(super) following: Following,
     pub(super) audit: Audit,
     /// The `ALTER SYSTEM` settings at the last check of this node's primary.
@@ -136,7 +136,7 @@ impl DatabaseCopy {
     }
 
     /// Runs `act` with a session, which is reused unless `act` fails.
-    pub(super) fn with<T>(
+    pub(super) fn with_session<T>(
         &mut self,
         running: &Running,
         act: impl FnOnce(&mut Session, &mut Links) -> Result<T, Trouble>,
@@ -153,12 +153,15 @@ impl DatabaseCopy {
         Ok(done)
     }
 
-    pub(super) fn ask(&mut self, running: &Running, sql: &str) -> Result<Vec<String>, Trouble> {
-        self.with(running, |session, _| session.ask(sql, QUERY_MAX))
+    pub(super) fn query(&mut self, running: &Running, sql: &str) -> Result<Vec<String>, Trouble> {
+        self.with_session(running, |session, _| session.query(sql, QUERY_MAX))
     }
 
     /// Returns the cached control file, rereading it only if the data may have been replaced.
-    pub(super) fn known(&mut self, running: Option<&Running>) -> Result<&mut Known, Trouble> {
+    pub(super) fn cached_control(
+        &mut self,
+        running: Option<&Running>,
+    ) -> Result<&mut ControlCache, Trouble> {
         let version = running.map(|running| running.pid).ok_or_else(|| {
             let file = self.server.file("global/pg_control").metadata();
             file.map_or((0, 0, 0), |file| {
@@ -167,7 +170,7 @@ impl DatabaseCopy {
         });
         let known = match self.known.take().filter(|known| known.version == version) {
             Some(known) => known,
-            None => Known {
+            None => ControlCache {
                 version,
                 control: Control::read(&self.server)?,
                 end: None,
@@ -183,7 +186,7 @@ impl DatabaseCopy {
         running: Option<&Running>,
         replayed: Option<u64>,
     ) -> Result<(Control, Point), Trouble> {
-        let known = self.known(running)?;
+        let known = self.cached_control(running)?;
         let (control, before) = (known.control.clone(), known.end);
         let end = match (before, running) {
             (Some(end), None) => end,
@@ -200,14 +203,14 @@ impl DatabaseCopy {
         Ok((control, end))
     }
 
-    fn look_at_data(&mut self, site: &Site) -> Sight {
+    fn inspect_data(&mut self, site: &Site) -> CopyObservation {
         self.session = None;
-        self.server.end_displaced_standby();
-        self.notice_end();
+        self.server.stop_displaced_standby();
+        self.record_early_exit();
         if self.partial.exists() && self.refill().is_replaced() {
-            let _is_tried_again = self.refill().forget_mixture();
+            let _is_tried_again = self.refill().forget_partial_copy();
         }
-        let mut sight = Sight::new(self.data(), Stand::Apart);
+        let mut sight = CopyObservation::new(self.data(), Stand::Apart);
         sight.flaw = self.following.ended.clone();
         if sight.data != Data::Whole {
             return sight;
@@ -245,7 +248,7 @@ impl DatabaseCopy {
         });
         let mut nodes: BTreeSet<u8> = peers.map(|peer| peer.number).collect();
         if is_strict && nodes.is_empty() {
-            nodes.insert(STRANGER);
+            nodes.insert(FOREIGN_STANDBY);
         }
         Waiting {
             nodes,
@@ -256,16 +259,16 @@ impl DatabaseCopy {
 }
 
 impl Standby for DatabaseCopy {
-    fn look(&mut self, site: &Site) -> Result<Sight, Trouble> {
+    fn inspect(&mut self, site: &Site) -> Result<CopyObservation, Trouble> {
         let mut sight = match self.server.running() {
-            None => self.look_at_data(site),
+            None => self.inspect_data(site),
             Some(running) if self.server.is_noted(&running, Purpose::PRIMARY) => {
-                self.look_at_primary(site, &running)?
+                self.inspect_primary(site, &running)?
             }
             Some(running) if self.server.is_noted(&running, Purpose::STANDBY) => {
-                self.look_at_standby(site, &running)?
+                self.inspect_standby(site, &running)?
             }
-            Some(running) => return Err(stranger(&self.server, &running)),
+            Some(running) => return Err(foreign_server_error(&self.server, &running)),
         };
         self.hand_over_log(site, &mut sight);
         self.offer_altered(site, &mut sight);
@@ -285,8 +288,10 @@ impl Standby for DatabaseCopy {
             let mut notes = [Purpose::PRIMARY, Purpose::STANDBY].into_iter();
             notes.any(|note| self.server.is_noted(one, note))
         };
-        let stranger = running.filter(|one| is_wanted && !is_ours(one));
-        stranger.map_or(Ok(()), |one| self.server.end(&one, STRANGER_STOP_MAX))
+        let foreign = running.filter(|one| is_wanted && !is_ours(one));
+        foreign.map_or(Ok(()), |one| {
+            self.server.shut_down(&one, FOREIGN_STOP_TIMEOUT)
+        })
     }
 
     fn create(&mut self, _: &Site, progress: &mut Progress<'_>) -> Outcome {
@@ -294,19 +299,19 @@ impl Standby for DatabaseCopy {
     }
 
     fn follow(&mut self, site: &Site, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome {
-        self.make_fit(site, source, progress)?;
+        self.align_with_primary(site, source, progress)?;
         self.attach(site, source)
     }
 
     fn continue_with(&mut self, site: &Site, source: &Source<'_>) -> Outcome {
-        self.server.has_room()?;
+        self.server.check_free_space()?;
         self.retire_as_primary(source)?;
         self.attach(site, source)
     }
 
     /// Detaches a standby. A primary that has lost its group is stopped by its monitor.
     fn part(&mut self, site: &Site) -> Outcome {
-        self.following.tries_in_vain = 0;
+        self.following.failed_attempts = 0;
         self.detach(site)
     }
 
@@ -351,7 +356,7 @@ impl Standby for DatabaseCopy {
         if self.data() == Data::Whole {
             self.setup(site).write_altered(None, None)?;
             if self.server.running().is_none() {
-                self.drop_slots(slots::is_of_standby)?;
+                self.drop_slots(slots::is_standby_slot)?;
             }
         }
         Ok(())

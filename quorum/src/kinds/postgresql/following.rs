@@ -12,8 +12,8 @@ use super::leading::UNOPENED;
 use super::links::{self, Waiting};
 use super::refill::{self, COPIED, PROGRESS_WITHIN};
 use super::server::{Process, Purpose, ROLE, Running};
-use super::slots::is_of_standby;
-use crate::kinds::standby::{Peer, Progress, Sight, Site, Source, Stand, files, tool};
+use super::slots::is_standby_slot;
+use crate::kinds::standby::{CopyObservation, Peer, Progress, Site, Source, Stand, files, tool};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::copies::{Data, Lineage};
 use std::time::{Duration, Instant};
@@ -46,36 +46,41 @@ pub(super) struct Following {
     pub(super) ended: Option<String>,
     /// How often the standby was attached and received nothing, although its settings were
     /// accepted.
-    pub(super) tries_in_vain: u32,
+    pub(super) failed_attempts: u32,
     /// The WAL receiver's PID at the last check.
     receiver: Option<String>,
     streamed_at: Option<Instant>,
     /// The indicators of replay progress, and when they last changed.
-    moved: Option<(String, Instant)>,
+    last_progress: Option<(String, Instant)>,
     /// After a failed copy: the password of that primary, the pause, its end, and the reason.
-    rest: Option<(String, Duration, Instant, String)>,
+    backoff: Option<(String, Duration, Instant, String)>,
 }
 
 impl Following {
     /// Returns how long the progress indicators have been unchanged.
-    fn stands_for(&mut self, signs: String) -> Duration {
-        let same = self.moved.take().filter(|(before, _)| *before == signs);
-        let (_, since) = self.moved.insert(same.unwrap_or((signs, Instant::now())));
+    fn stalled_for(&mut self, indicators: String) -> Duration {
+        let same = self
+            .last_progress
+            .take()
+            .filter(|(before, _)| *before == indicators);
+        let (_, since) = self
+            .last_progress
+            .insert(same.unwrap_or((indicators, Instant::now())));
         since.elapsed()
     }
 }
 
 impl DatabaseCopy {
-    pub(super) fn look_at_standby(
+    pub(super) fn inspect_standby(
         &mut self,
         site: &Site,
         running: &Running,
-    ) -> Result<Sight, Trouble> {
+    ) -> Result<CopyObservation, Trouble> {
         if !running.is_ready {
-            return self.look_at_recovery(running);
+            return self.inspect_recovery(running);
         }
-        files::forget(&self.partial)?;
-        let row = self.ask(running, STATE)?.concat();
+        files::remove_durably(&self.partial)?;
+        let row = self.query(running, STATE)?.concat();
         let [replayed, state, is_attached, receiver] = row.split('|').collect::<Vec<_>>()[..]
         else {
             return Err(Trouble("PostgreSQL's answer is malformed".into()));
@@ -93,17 +98,17 @@ impl DatabaseCopy {
         let before = following.receiver.replace(receiver.to_owned());
         if !receiver.is_empty() && before.as_deref() == Some(receiver) {
             following.streamed_at = Some(Instant::now());
-            (following.tries_in_vain, following.process) = (0, None);
+            (following.failed_attempts, following.process) = (0, None);
         }
         let is_behind = replayed.parse().is_ok_and(|at: u64| at < end.position);
-        let stands_for = following.stands_for(format!("{replayed} {is_behind}"));
+        let stalled_for = following.stalled_for(format!("{replayed} {is_behind}"));
         let silent_for = following
             .streamed_at
             .get_or_insert_with(Instant::now)
             .elapsed();
         let mut is_attached = is_attached == "t";
-        if is_attached && stands_for.min(silent_for) > STREAMS_WITHIN {
-            following.tries_in_vain += 1;
+        if is_attached && stalled_for.min(silent_for) > STREAMS_WITHIN {
+            following.failed_attempts += 1;
             self.detach(site)?;
             is_attached = false;
         }
@@ -112,12 +117,12 @@ impl DatabaseCopy {
         } else {
             Stand::Apart
         };
-        let mut sight = Sight::new(self.data(), stand);
+        let mut sight = CopyObservation::new(self.data(), stand);
         if site.is_confirmed && !receiver.is_empty() {
             self.setup(site)
                 .set(VOUCHED, Some(&running.pid.to_string()))?;
         }
-        if !receiver.is_empty() && self.birth(running).is_none() {
+        if !receiver.is_empty() && self.startup_settings(running).is_none() {
             self.take_history(site)?;
         }
         sight.is_vouched = self.is_vouched(running);
@@ -125,7 +130,7 @@ impl DatabaseCopy {
         sight.timeline = Some(end.timeline);
         if is_paused {
             sight.flaw = Some("its replay is paused: SELECT pg_wal_replay_resume()".into());
-        } else if is_behind && stands_for > PROGRESS_WITHIN {
+        } else if is_behind && stalled_for > PROGRESS_WITHIN {
             sight.flaw = Some("its replay stands still, perhaps because of a long query".into());
         }
         if is_attached {
@@ -150,24 +155,24 @@ impl DatabaseCopy {
     }
 
     /// Inspects a standby that does not accept queries yet.
-    fn look_at_recovery(&mut self, running: &Running) -> Result<Sight, Trouble> {
-        if self.following.stands_for(running.progress()) > PROGRESS_WITHIN {
-            self.following.tries_in_vain += 1;
+    fn inspect_recovery(&mut self, running: &Running) -> Result<CopyObservation, Trouble> {
+        if self.following.stalled_for(running.progress()) > PROGRESS_WITHIN {
+            self.following.failed_attempts += 1;
             self.stop_standby()?;
             return Err(Trouble("PostgreSQL does not finish its recovery".into()));
         }
-        Ok(Sight::new(self.data(), Stand::Standby))
+        Ok(CopyObservation::new(self.data(), Stand::Standby))
     }
 
     /// Records that the server exited before it streamed, if it did.
-    pub(super) fn notice_end(&mut self) {
-        let ended = self.following.process.as_ref().map(Process::lives);
+    pub(super) fn record_early_exit(&mut self) {
+        let ended = self.following.process.as_ref().map(Process::check_alive);
         let Some(Err(Trouble(why))) = ended else {
             return;
         };
         // Another copy would fix neither rejected settings nor the failure of a fresh copy.
         let has_read_data = self.server.file("postmaster.opts").exists();
-        self.following.tries_in_vain += u32::from(has_read_data && !self.is_new_copy());
+        self.following.failed_attempts += u32::from(has_read_data && !self.is_new_copy());
         (self.following.process, self.following.ended) = (None, Some(why));
     }
 
@@ -180,8 +185,8 @@ impl DatabaseCopy {
     }
 
     /// Returns the configuration digest and the limits with which this standby process started.
-    fn birth(&self, running: &Running) -> Option<(String, String)> {
-        let note = files::read(&self.server.folder.join(DETACHABLE))?;
+    fn startup_settings(&self, running: &Running) -> Option<(String, String)> {
+        let note = files::read(&self.server.directory.join(DETACHABLE))?;
         let [pid, settings, limits] = note.split('|').collect::<Vec<_>>()[..] else {
             return None;
         };
@@ -192,7 +197,8 @@ impl DatabaseCopy {
     fn has_other_limits(&self, running: &Running) -> bool {
         Control::read(&self.server).is_ok_and(|control| {
             let limits = format!("{:?}", control.limits);
-            self.birth(running).is_none_or(|(_, then)| then != limits)
+            self.startup_settings(running)
+                .is_none_or(|(_, then)| then != limits)
         })
     }
 
@@ -209,8 +215,8 @@ impl DatabaseCopy {
     }
 
     /// Returns whether this standby can change its primary, or be promoted, without a restart.
-    pub(super) fn can_stay(&self, running: &Running) -> bool {
-        running.is_ready && self.birth(running).is_some() && !running.is_outdated()
+    pub(super) fn can_keep_running(&self, running: &Running) -> bool {
+        running.is_ready && self.startup_settings(running).is_some() && !running.is_outdated()
     }
 
     /// Disconnects the standby, and keeps it running if possible.
@@ -218,7 +224,7 @@ impl DatabaseCopy {
         let Some(running) = self.standby() else {
             return Ok(());
         };
-        if running.is_ready && self.birth(&running).is_some() {
+        if running.is_ready && self.startup_settings(&running).is_some() {
             let setup = self.setup(site);
             let written = (setup.set("source", None)).and_then(|_| setup.write(&setup.waiting()));
             if written
@@ -233,7 +239,7 @@ impl DatabaseCopy {
 
     /// Returns the connection string for the primary, and writes the password to a file.
     fn connection(&self, site: &Site, source: &Source<'_>) -> Result<String, Trouble> {
-        let passwords = self.server.folder.join("pgpass");
+        let passwords = self.server.directory.join("pgpass");
         let line = format!("*:*:*:{ROLE}:{}\n", source.key);
         files::put_for(&passwords, &line, self.server.uid())?;
         let port = source.peer.fact(&self.resource, "port");
@@ -247,7 +253,7 @@ impl DatabaseCopy {
         ))
     }
 
-    fn ask_primary(
+    fn query_primary(
         &self,
         to: &str,
         sql: &str,
@@ -272,7 +278,7 @@ impl DatabaseCopy {
             return Ok(());
         }
         let (control, end) = self.extent(None, None)?;
-        if control.is_of_primary(&self.server) {
+        if control.last_ran_as_primary(&self.server) {
             let own = control.lineage(&self.server, end);
             let shared = source.lineage.and_then(|theirs| own.shared_with(theirs));
             self.keep_unarchived(&control, shared.unwrap_or(0))?;
@@ -282,17 +288,17 @@ impl DatabaseCopy {
     }
 
     /// Makes the data's history a prefix of the primary's, by a rewind or a new copy if necessary.
-    pub(super) fn make_fit(
+    pub(super) fn align_with_primary(
         &mut self,
         site: &Site,
         source: &Source<'_>,
         progress: &mut Progress<'_>,
     ) -> Outcome {
         self.refill().tidy()?;
-        self.server.has_room()?;
+        self.server.check_free_space()?;
         let to = self.connection(site, source)?;
         // A WAL sender responds even when all other connections are in use.
-        let theirs = self.ask_primary(
+        let theirs = self.query_primary(
             &format!("{to} replication=true"),
             "IDENTIFY_SYSTEM",
             progress,
@@ -322,11 +328,12 @@ impl DatabaseCopy {
             self.retire_as_primary(source)?;
             self.take_altered(site)?;
         }
-        let tries = self.following.tries_in_vain;
+        let tries = self.following.failed_attempts;
         // Data that ends before the primary's oldest WAL needs a full copy.
         let log_from = source.peer.fact(&self.resource, "log_from");
         let log_from = log_from.and_then(|text| text.parse().ok()).unwrap_or(0);
-        let own = own.filter(|own| !source.anew && !is_other(own) && own.position >= log_from);
+        let own = own
+            .filter(|own| !source.may_have_diverged && !is_other(own) && own.position >= log_from);
         // Data from before starts had names is compared by timelines.
         let has_names = |theirs: &&Lineage| {
             let is_named = |own: &Lineage| own.starts != [(Lineage::FIRST, 0)];
@@ -336,11 +343,11 @@ impl DatabaseCopy {
         let theirs = source.lineage.filter(has_names);
         let shared = own.as_ref().zip(theirs);
         let shared = shared.and_then(|(own, theirs)| own.shared_with(theirs));
-        let is_beginning = own.as_ref().is_some_and(|own| match theirs {
+        let is_prefix = own.as_ref().is_some_and(|own| match theirs {
             Some(_) => shared == Some(own.position),
             None => !is_whole,
         });
-        if is_beginning && tries == 0 {
+        if is_prefix && tries == 0 {
             return Ok(());
         }
         self.stop_standby()?;
@@ -356,9 +363,9 @@ impl DatabaseCopy {
             // Until its first checkpoint the primary's control file names the old timeline.
             let sql = "SELECT timeline_id FROM pg_control_checkpoint()";
             // A primary without a free connection can only be copied.
-            let found = self.ask_primary(&to, sql, progress);
-            if found.inspect_err(|_| self.following.tries_in_vain += 1)? != timeline {
-                self.ask_primary(&to, "CHECKPOINT", progress)?;
+            let found = self.query_primary(&to, sql, progress);
+            if found.inspect_err(|_| self.following.failed_attempts += 1)? != timeline {
+                self.query_primary(&to, "CHECKPOINT", progress)?;
             }
             self.configure_standby(site, source.peer, None)?;
             self.refill().share_lost_and_found();
@@ -368,23 +375,28 @@ impl DatabaseCopy {
                     .drop_log_after(timeline.parse().unwrap_or(u32::MAX));
             }
         }
-        self.copy_anew(&to, source, progress)
+        self.copy_with_backoff(&to, source, progress)
     }
 
-    fn copy_anew(&mut self, to: &str, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome {
-        let rest = self.following.rest.clone();
-        let rest = rest.filter(|(key, ..)| key == source.key);
-        let pause = match rest {
+    fn copy_with_backoff(
+        &mut self,
+        to: &str,
+        source: &Source<'_>,
+        progress: &mut Progress<'_>,
+    ) -> Outcome {
+        let backoff = self.following.backoff.clone();
+        let backoff = backoff.filter(|(key, ..)| key == source.key);
+        let pause = match backoff {
             Some((.., until, why)) if Instant::now() < until => return Err(Trouble(why)),
             Some((_, pause, ..)) => COPY_PAUSES[1].min(pause * 2),
             None => COPY_PAUSES[0],
         };
         let copied = self.refill().copy(to, progress);
-        self.following.rest = copied
+        self.following.backoff = copied
             .clone()
             .err()
             .map(|Trouble(why)| (source.key.to_owned(), pause, Instant::now() + pause, why));
-        copied.inspect(|()| self.following.tries_in_vain = 0)
+        copied.inspect(|()| self.following.failed_attempts = 0)
     }
 
     fn configure_standby(&self, site: &Site, primary: &Peer, to: Option<&str>) -> Outcome {
@@ -400,7 +412,7 @@ impl DatabaseCopy {
         // If the standby is promoted by hand, its commits wait for a standby that never connects.
         setup.write(&Waiting::for_all([primary.number].into()))?;
         setup
-            .admit(&setup.their_rules(&self.server.config())?)
+            .admit(&setup.administrator_rules(&self.server.config())?)
             .map(drop)
     }
 
@@ -413,16 +425,17 @@ impl DatabaseCopy {
             Some(lineage) => history::write(&self.server, timeline, lineage)?,
             None => history::forget(&self.server)?,
         }
-        files::forget(&self.notes.join(UNOPENED))?;
+        files::remove_durably(&self.notes.join(UNOPENED))?;
         self.take_altered(site)?;
         // A standby picks up changed settings whenever the primary starts again.
-        let is_as_born = |one: &Running| {
-            self.birth(one)
+        let has_startup_settings = |one: &Running| {
+            self.startup_settings(one)
                 .is_some_and(|(then, _)| then == self.digest(site))
                 && !(one.has_raised_limits() && self.has_other_limits(one))
         };
         let must_restart = self.standby().is_some_and(|one| {
-            !self.can_stay(&one) || !is_as_born(&one) && self.server.check_config().is_ok()
+            !self.can_keep_running(&one)
+                || !has_startup_settings(&one) && self.server.check_config().is_ok()
         });
         if must_restart {
             self.stop_standby()?;
@@ -433,7 +446,11 @@ impl DatabaseCopy {
         }
         self.configure_standby(site, source.peer, Some(&self.connection(site, source)?))?;
         let following = &mut self.following;
-        (following.streamed_at, following.moved, following.ended) = (None, None, None);
+        (
+            following.streamed_at,
+            following.last_progress,
+            following.ended,
+        ) = (None, None, None);
         if let Some(running) = running {
             return self.reload(site, &running, "current_setting('primary_conninfo') <> ''");
         }
@@ -448,13 +465,13 @@ impl DatabaseCopy {
             return Ok(());
         };
         let slots = refill::entries(&self.server.file("pg_replslot"))?;
-        let has_slots = !slots.iter().all(|slot| is_of_standby(slot));
-        let is_clean = self.known(None)?.control.state == "shut down";
+        let has_slots = !slots.iter().all(|slot| is_standby_slot(slot));
+        let is_clean = self.cached_control(None)?.control.state == "shut down";
         if !is_clean || has_slots || !self.unarchived().is_empty() {
             return Ok(());
         }
-        self.server.has_room()?;
-        self.drop_slots(is_of_standby)?;
+        self.server.check_free_space()?;
+        self.drop_slots(is_standby_slot)?;
         self.setup(site).set("broken", None)?;
         self.configure_standby(site, primary, None)?;
         self.start_standby(site)?;
@@ -466,13 +483,13 @@ impl DatabaseCopy {
     }
 
     fn start_standby(&mut self, site: &Site) -> Outcome {
-        let limits = self.known(None)?.control.limits.clone();
+        let limits = self.cached_control(None)?.control.limits.clone();
         let process = self.server.start(Purpose::Standby, Purpose::STANDBY)?;
-        let birth = format!("{}|{}|{limits:?}", process.pid, self.digest(site));
-        self.setup(site).set(DETACHABLE, Some(&birth))?;
+        let startup_note = format!("{}|{}|{limits:?}", process.pid, self.digest(site));
+        self.setup(site).set(DETACHABLE, Some(&startup_note))?;
         let process = self.following.process.insert(process);
         while self.server.running().is_none() {
-            process.lives()?;
+            process.check_alive()?;
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(())

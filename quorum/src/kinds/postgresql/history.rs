@@ -88,14 +88,14 @@ impl Control {
     }
 
     /// Returns whether the data last ran as a primary, and can start as one without a promotion.
-    pub(super) fn is_of_primary(&self, server: &Server) -> bool {
+    pub(super) fn last_ran_as_primary(&self, server: &Server) -> bool {
         let is_standby = ["shut down in recovery", "in archive recovery"].contains(&&*self.state);
         !is_standby && !server.file("backup_label").exists()
     }
 
     /// Returns the end of the WAL. `reached` is a point that the WAL is known to contain.
     pub(super) fn end(&self, server: &Server, reached: Option<Point>) -> Point {
-        let is_fixed = reached.is_none() && self.is_of_primary(server);
+        let is_fixed = reached.is_none() && self.last_ran_as_primary(server);
         let highest = if is_fixed {
             self.known.timeline
         } else {
@@ -145,12 +145,12 @@ pub(super) fn read(server: &Server) -> Option<(u32, Lineage)> {
 }
 
 pub(super) fn write(server: &Server, timeline: u32, lineage: &Lineage) -> Outcome {
-    server.keep(&server.file(STARTS), &format!("{timeline}\n{lineage}\n"))
+    server.write_durably(&server.file(STARTS), &format!("{timeline}\n{lineage}\n"))
 }
 
 /// Removes the list, before a program that does not record its starts writes to the data.
 pub(super) fn forget(server: &Server) -> Outcome {
-    files::forget(&server.file(STARTS))
+    files::remove_durably(&server.file(STARTS))
 }
 
 /// Returns whether the data was replaced with a backup, and perhaps recovered by hand.
@@ -161,7 +161,7 @@ pub(super) fn is_backup(server: &Server) -> bool {
 
 /// The cluster removes `backup_label.old` while one of its own servers runs.
 fn is_recovered_by_hand(server: &Server) -> bool {
-    let is_foreign = |options: String| !options.contains(&*server.folder.to_string_lossy());
+    let is_foreign = |options: String| !options.contains(&*server.directory.to_string_lossy());
     server.file("backup_label.old").exists()
         && (server.read(&server.file("postmaster.opts"))).is_some_and(is_foreign)
 }
@@ -171,7 +171,7 @@ mod tests {
     use super::fork_from;
 
     #[test]
-    fn a_history_file_says_where_each_earlier_timeline_was_left() {
+    fn history_file_gives_the_fork_point_of_each_ancestor() {
         let history = "1\t0/3000158\tno recovery target specified\n\n3\t1/A0\tbefore 2026\n";
         let forks = [1, 2, 3].map(|timeline| fork_from(history, timeline));
         assert_eq!(forks, [0x300_0158, 0, 0x1_0000_00a0]);

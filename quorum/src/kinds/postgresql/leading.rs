@@ -8,7 +8,7 @@ use super::links::Waiting;
 use super::primary::Plan;
 use super::server::{Purpose, Running};
 use super::slots::SYNCHRONIZED;
-use crate::kinds::standby::{Promotion, Sight, Site, Stand, files, gate};
+use crate::kinds::standby::{CopyObservation, Promotion, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
 use quorum_core::copies::{Lineage, Link};
@@ -51,7 +51,7 @@ impl DatabaseCopy {
         let must_bind = listed.is_some_and(|list| has_floating_address(&list, &site.me.addresses));
         if self
             .standby()
-            .is_some_and(|one| must_bind || !self.can_stay(&one))
+            .is_some_and(|one| must_bind || !self.can_keep_running(&one))
         {
             self.stop_standby()?;
         }
@@ -65,11 +65,11 @@ impl DatabaseCopy {
                 .get("restore_command")
                 .is_some_and(|one| !one.is_empty())
         {
-            server.keep(&server.file("recovery.signal"), "")?;
+            server.write_durably(&server.file("recovery.signal"), "")?;
         }
         let purpose = if server.file("recovery.signal").exists() {
             Purpose::Restore
-        } else if standby.is_none() && control.is_of_primary(server) {
+        } else if standby.is_none() && control.last_ran_as_primary(server) {
             Purpose::Primary
         } else {
             Purpose::Standby
@@ -93,7 +93,7 @@ impl DatabaseCopy {
         setup.admit("")?;
         self.links = super::links::Links::default();
         self.set_waiting(site, &Self::waiting(site, promotion.awaited, None))?;
-        files::keep(&self.notes.join(UNOPENED), "")?;
+        files::put_durably(&self.notes.join(UNOPENED), "")?;
         history::write(&self.server, 0, &lineage)?;
         self.following = super::following::Following::default();
         let end = end.position;
@@ -104,7 +104,7 @@ impl DatabaseCopy {
             end,
             has_successor,
         }
-        .write(&self.server.folder)
+        .write(&self.server.directory)
     }
 
     /// Makes commits wait for these standbys, in a running server too.
@@ -123,7 +123,7 @@ impl DatabaseCopy {
         // Clients wait for a closed primary, and its opening reloads it anyway.
         if is_unchanged
             && self.server.is_noted(&running, Purpose::PRIMARY)
-            && self.ask(&running, &format!("SELECT {is_in_force};"))? == ["t"]
+            && self.query(&running, &format!("SELECT {is_in_force};"))? == ["t"]
         {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl DatabaseCopy {
     pub(super) fn open_primary(&mut self, site: &Site) -> Outcome {
         let ended = || Trouble("PostgreSQL has ended before it opened".into());
         let running = self.server.running().ok_or_else(ended)?;
-        files::forget(&self.notes.join(UNOPENED))?;
+        files::remove_durably(&self.notes.join(UNOPENED))?;
         let setup = self.setup(site);
         setup.set("closed", None)?;
         setup.write(&setup.waiting())?;
@@ -142,14 +142,14 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    pub(super) fn look_at_primary(
+    pub(super) fn inspect_primary(
         &mut self,
         site: &Site,
         running: &Running,
-    ) -> Result<Sight, Trouble> {
-        let mut sight = Sight::new(self.data(), Stand::Primary);
+    ) -> Result<CopyObservation, Trouble> {
+        let mut sight = CopyObservation::new(self.data(), Stand::Primary);
         let is_closed = self.setup(site).is_closed();
-        if is_closed && !gate::has_run(&self.server.folder) {
+        if is_closed && !gate::has_run(&self.server.directory) {
             return Ok(sight);
         }
         self.altered = Some(self.setup(site).altered());
@@ -158,20 +158,20 @@ impl DatabaseCopy {
         }
         // The worker has set the password of this start, so no standby connects by itself.
         if is_closed && self.setup(site).set("closed", Some("to clients"))? {
-            self.keep_slots(site, running)?;
+            self.reconcile_slots(site, running)?;
             self.setup(site).admit("")?;
             let _has_ended = kill(running.pid, Signal::SIGHUP);
         }
-        let control = &self.known(Some(running))?.control;
+        let control = &self.cached_control(Some(running))?.control;
         let (identity, sizes) = (control.identity, control.sizes);
         let written = self.setup(site).waiting();
-        let found = self.with(running, |session, links| {
-            links.look(session, &written, sizes, is_closed)
+        let found = self.with_session(running, |session, links| {
+            links.inspect(session, &written, sizes, is_closed)
         })?;
         if !is_closed && found.values().any(|standing| standing.link == Link::Lost) {
             // A crash of the primary ends its senders too, and must not make its standbys stale.
             std::thread::sleep(CRASH_SHOWS_WITHIN);
-            self.ask(running, "SELECT;")?;
+            self.query(running, "SELECT;")?;
         }
         for (number, standing) in found {
             let peer = site.peers.iter().find(|peer| peer.number == number);
@@ -187,9 +187,9 @@ impl DatabaseCopy {
             let fault = "commits wait for a standby, because the group is strict";
             sight.faults.push(fault.into());
         }
-        let note = |name| files::read(&self.server.folder.join(name));
+        let note = |name| files::read(&self.server.directory.join(name));
         sight.is_vouched = note(VOUCHED).is_some_and(|note| note == VOUCHED_START);
-        if !gate::has_run(&self.server.folder) {
+        if !gate::has_run(&self.server.directory) {
             // An older qctl started the server, so any list of starts in its data is out of date.
             history::forget(&self.server)?;
         } else if let Some((timeline, listed)) = history::read(&self.server) {

@@ -26,7 +26,7 @@ const QUERY: &str = "SELECT current_setting('synchronous_standby_names'), \
     WHERE usename = 'qctl_replication' AND application_name ~ '^qctl_[0-9]+$' \
     AND pid IN (SELECT pid FROM pg_stat_activity WHERE datname IS NULL);";
 /// The placeholder node number for an awaited standby that does not belong to the cluster.
-pub(super) const STRANGER: u8 = 0;
+pub(super) const FOREIGN_STANDBY: u8 = 0;
 const CHECKPOINTER: &str = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer' \
     AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay');";
 
@@ -72,7 +72,7 @@ impl Waiting {
         format!("synchronous_standby_names = '{}'{remark}\n", self.setting())
     }
 
-    pub(super) fn of_line(line: &str) -> Self {
+    pub(super) fn from_line(line: &str) -> Self {
         let acks = line
             .split_once("ANY ")
             .and_then(|(_, rest)| rest.split(' ').next());
@@ -115,7 +115,7 @@ struct Sender {
 
 /// The result of one status query.
 #[derive(Debug)]
-struct Queried {
+struct QueryResult {
     setting: String,
     /// The end of the last record.
     inserted: u64,
@@ -125,7 +125,7 @@ struct Queried {
 
 /// The status of one standby.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Standing {
+pub(super) struct StandbyStatus {
     pub(super) link: Link,
     /// The replay position, and its lag behind the primary in bytes.
     pub(super) replayed: Option<(u64, u64)>,
@@ -154,31 +154,31 @@ impl Links {
 
     /// Queries the status of each standby. A closed primary has had its setting since before its
     /// first commit.
-    pub(super) fn look(
+    pub(super) fn inspect(
         &mut self,
         session: &mut Session,
         written: &Waiting,
         sizes: Sizes,
         is_closed: bool,
-    ) -> Result<BTreeMap<u8, Standing>, Trouble> {
+    ) -> Result<BTreeMap<u8, StandbyStatus>, Trouble> {
         if is_closed {
             self.first.get_or_insert_default();
         }
         let is_pending = self.first.is_some() && self.mark.is_none() && !written.nodes.is_empty();
         let has_reloaded =
-            is_closed || is_pending && is_asleep(&session.ask(CHECKPOINTER, QUERY_MAX)?);
-        let found = parse(&session.ask(QUERY, QUERY_MAX)?);
+            is_closed || is_pending && is_asleep(&session.query(CHECKPOINTER, QUERY_MAX)?);
+        let found = parse(&session.query(QUERY, QUERY_MAX)?);
         let mut found = found.ok_or_else(|| Trouble("PostgreSQL's answer is malformed".into()))?;
         found.inserted = sizes.before_header(found.inserted);
-        Ok(self.judge(&found, written, has_reloaded))
+        Ok(self.evaluate(&found, written, has_reloaded))
     }
 
-    fn judge(
+    fn evaluate(
         &mut self,
-        found: &Queried,
+        found: &QueryResult,
         written: &Waiting,
         has_reloaded: bool,
-    ) -> BTreeMap<u8, Standing> {
+    ) -> BTreeMap<u8, StandbyStatus> {
         if self.pending <= found.flushed {
             self.settled = self.settled.max(self.pending);
             self.pending = found.inserted;
@@ -194,7 +194,7 @@ impl Links {
             // setting is in force.
             awaited.extend(nodes_in(&found.setting));
             if awaited.is_empty() {
-                awaited.insert(STRANGER);
+                awaited.insert(FOREIGN_STANDBY);
             }
         } else if let Some(first) = &self.first {
             // A sender reads the configuration before it reads the next reply.
@@ -230,7 +230,7 @@ impl Links {
             };
             let replayed = sender.map(|one| one.replayed).filter(|at| *at > 0);
             let replayed = replayed.map(|at| (at, found.flushed.saturating_sub(at)));
-            (*node, Standing { link, replayed })
+            (*node, StandbyStatus { link, replayed })
         };
         nodes.map(standing).collect()
     }
@@ -247,7 +247,7 @@ fn is_asleep(rows: &[String]) -> bool {
     })
 }
 
-fn parse(rows: &[String]) -> Option<Queried> {
+fn parse(rows: &[String]) -> Option<QueryResult> {
     let (head, rows) = rows.split_first()?;
     let (head, flushed) = head.rsplit_once('|')?;
     let (setting, inserted) = head.rsplit_once('|')?;
@@ -272,7 +272,7 @@ fn parse(rows: &[String]) -> Option<Queried> {
             .and_modify(|one| *one = Sender::default())
             .or_insert(sender);
     }
-    Some(Queried {
+    Some(QueryResult {
         setting: setting.to_owned(),
         inserted: inserted.parse().ok()?,
         flushed: flushed.parse().ok()?,
@@ -289,37 +289,37 @@ mod tests {
     const NEW: &str = "FIRST 1 (qctl_2)|900|900";
     const LEVEL: &str = "qctl_2|streaming|sync|900|900|x";
 
-    fn judge(links: &mut Links, written: &[u8], has_reloaded: bool, rows: &[&str]) -> Vec<Link> {
+    fn evaluate(links: &mut Links, written: &[u8], has_reloaded: bool, rows: &[&str]) -> Vec<Link> {
         let rows: Vec<String> = rows.iter().map(|row| (*row).to_owned()).collect();
         let written = Waiting::for_all(written.iter().copied().collect());
-        let links = links.judge(&parse(&rows).unwrap(), &written, has_reloaded);
+        let links = links.evaluate(&parse(&rows).unwrap(), &written, has_reloaded);
         links.into_values().map(|one| one.link).collect()
     }
 
     #[test]
-    fn a_standby_is_current_only_behind_a_mark_from_after_the_reload() {
+    fn standby_is_current_only_past_a_mark_taken_after_the_reload() {
         let links = &mut Links::default();
         let behind = "qctl_2|streaming|sync|800|800|x";
         let paused = "qctl_2|streaming|sync|900|800|x";
         let catching_up = "qctl_2|catchup|async|1|1|x";
-        assert_eq!(judge(links, &[], false, &[OLD, catching_up]), [Apart]);
-        assert_eq!(judge(links, &[], false, &[OLD, LEVEL]), [Ready]);
+        assert_eq!(evaluate(links, &[], false, &[OLD, catching_up]), [Apart]);
+        assert_eq!(evaluate(links, &[], false, &[OLD, LEVEL]), [Ready]);
         links.reset();
-        assert_eq!(judge(links, &[2], true, &[NEW, LEVEL]), [Awaited]);
-        assert_eq!(judge(links, &[2], false, &[NEW, LEVEL]), [Awaited]);
-        assert_eq!(judge(links, &[2], true, &[NEW, behind]), [Awaited]);
-        assert_eq!(judge(links, &[2], true, &[NEW, paused]), [Awaited]);
-        assert_eq!(judge(links, &[2], false, &[NEW, LEVEL]), [Current]);
-        assert_eq!(judge(links, &[2], false, &[NEW, LEVEL, LEVEL]), [Lost]);
-        assert_eq!(judge(links, &[2], false, &[NEW]), [Lost]);
+        assert_eq!(evaluate(links, &[2], true, &[NEW, LEVEL]), [Awaited]);
+        assert_eq!(evaluate(links, &[2], false, &[NEW, LEVEL]), [Awaited]);
+        assert_eq!(evaluate(links, &[2], true, &[NEW, behind]), [Awaited]);
+        assert_eq!(evaluate(links, &[2], true, &[NEW, paused]), [Awaited]);
+        assert_eq!(evaluate(links, &[2], false, &[NEW, LEVEL]), [Current]);
+        assert_eq!(evaluate(links, &[2], false, &[NEW, LEVEL, LEVEL]), [Lost]);
+        assert_eq!(evaluate(links, &[2], false, &[NEW]), [Lost]);
     }
 
     #[test]
     fn a_setting_that_is_not_in_force_holds_writes_until_it_is() {
         let links = &mut Links::default();
-        assert_eq!(judge(links, &[], true, &[NEW]), [Lost]);
-        assert_eq!(judge(links, &[2], true, &[OLD, LEVEL]), [Lost]);
-        assert_eq!(judge(links, &[], true, &["ANY 1 (*)|900|900"]), [Lost]);
+        assert_eq!(evaluate(links, &[], true, &[NEW]), [Lost]);
+        assert_eq!(evaluate(links, &[2], true, &[OLD, LEVEL]), [Lost]);
+        assert_eq!(evaluate(links, &[], true, &["ANY 1 (*)|900|900"]), [Lost]);
     }
 
     #[test]
@@ -328,31 +328,32 @@ mod tests {
         let head = "FIRST 2 (qctl_2, qctl_3)|9|9";
         let (two, three) = ("qctl_2|streaming|sync|9|9|x", "qctl_3|streaming|sync|9|9|x");
         let (later_two, later_three) = (two.replace('x', "y"), three.replace('x', "y"));
-        let mut look = |two: &str, three: &str| judge(links, &[2, 3], true, &[head, two, three]);
-        assert_eq!(look(two, three), [Awaited, Awaited]);
-        assert_eq!(look(two, &later_three), [Awaited, Awaited]);
-        assert_eq!(look(&later_two, &later_three), [Current, Current]);
+        let mut check =
+            |two: &str, three: &str| evaluate(links, &[2, 3], true, &[head, two, three]);
+        assert_eq!(check(two, three), [Awaited, Awaited]);
+        assert_eq!(check(two, &later_three), [Awaited, Awaited]);
+        assert_eq!(check(&later_two, &later_three), [Current, Current]);
     }
 
     #[test]
     fn the_settled_position_is_never_inside_a_record() {
         let links = &mut Links::default();
         let settled = ["|50|50", "|90|70", "|120|100", "|120|120"].map(|head| {
-            judge(links, &[], false, &[head]);
+            evaluate(links, &[], false, &[head]);
             links.settled
         });
         assert_eq!(settled, [50, 50, 90, 120]);
     }
 
     #[test]
-    fn what_commits_wait_for_is_read_back_from_its_line() {
+    fn awaited_standbys_round_trip_through_the_config_line() {
         for (acks, is_strict) in [(None, false), (Some(1), false), (Some(1), true)] {
             let waiting = Waiting {
                 nodes: [2, 13].into(),
                 acks,
                 is_strict,
             };
-            assert_eq!(Waiting::of_line(waiting.line().trim_end()), waiting);
+            assert_eq!(Waiting::from_line(waiting.line().trim_end()), waiting);
         }
     }
 }

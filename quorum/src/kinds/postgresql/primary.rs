@@ -5,8 +5,8 @@ use super::role;
 use super::server::{Process, Purpose, ROLE, Running, Server};
 use super::session::Session;
 use super::settings::Settings;
-use crate::keeper::{Cgroup, below, children};
-use crate::kinds::standby::{files, folder, gate};
+use crate::keeper::{Cgroup, children, descendants};
+use crate::kinds::standby::{files, gate, shared_directory};
 use crate::kinds::{Kind, Outcome, Place, Ring, Trouble};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -16,7 +16,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(3);
 /// A recovery that makes progress is reported this often, which keeps the start from timing out.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// The time limit of a query by the worker.
@@ -50,15 +50,15 @@ pub(super) struct Plan {
 impl Plan {
     const PURPOSES: [Purpose; 3] = [Purpose::Primary, Purpose::Restore, Purpose::Standby];
 
-    pub(super) fn write(self, folder: &Path) -> Outcome {
+    pub(super) fn write(self, directory: &Path) -> Outcome {
         files::put(
-            &folder.join("plan"),
+            &directory.join("plan"),
             &format!("{:?} {} {}", self.purpose, self.end, self.has_successor),
         )
     }
 
-    fn read(folder: &Path) -> Option<Self> {
-        let text = files::read(&folder.join("plan"))?;
+    fn read(directory: &Path) -> Option<Self> {
+        let text = files::read(&directory.join("plan"))?;
         let [name, end, has_successor] = text.split(' ').collect::<Vec<_>>()[..] else {
             return None;
         };
@@ -87,14 +87,14 @@ impl Primary {
     }
 
     fn server(&self) -> Result<Server, Trouble> {
-        Server::new(&self.settings, folder(&self.place)?)
+        Server::new(&self.settings, shared_directory(&self.place)?)
     }
 
     /// Lets the standbys replicate and rewind, with the password of this start.
     fn admit_standbys(&self, session: &mut Session) -> Outcome {
-        let key = gate::key(folder(&self.place)?, &self.place.assignment);
+        let key = gate::key(shared_directory(&self.place)?, &self.place.assignment);
         let key = key.ok_or_else(|| Trouble("the password of its standbys is missing".into()))?;
-        role::grant(session, folder(&self.place)?, &key, QUERY_MAX)
+        role::grant(session, shared_directory(&self.place)?, &key, QUERY_MAX)
     }
 
     /// Triggers an immediate check of the resource when process `pid` exits.
@@ -128,14 +128,14 @@ fn own_cgroup() -> Option<Cgroup> {
 /// group.
 fn adopt(server: &Server, standby: &Running) -> Option<()> {
     let cgroup = own_cgroup()?;
-    cgroup.take_in(standby.pid).ok()?;
+    cgroup.add_process(standby.pid).ok()?;
     // New children of the postmaster inherit the cgroup; move the existing ones.
-    for pid in below(standby.pid) {
-        let _has_ended = cgroup.take_in(pid);
+    for pid in descendants(standby.pid) {
+        let _has_ended = cgroup.add_process(pid);
     }
     let (from, to) = (Purpose::STANDBY, Purpose::PRIMARY);
-    files::put(&server.folder.join(to), &standby.pid.to_string()).ok()?;
-    files::remove(&server.folder.join(from)).ok()
+    files::put(&server.directory.join(to), &standby.pid.to_string()).ok()?;
+    files::remove(&server.directory.join(from)).ok()
 }
 
 /// Waits until the server is a primary, and promotes it when it has replayed everything. `process`
@@ -145,15 +145,15 @@ fn recover(
     process: Option<&Process>,
     mut session: Option<Session>,
     plan: Plan,
-    say: &mut dyn FnMut(&str),
+    report: &mut dyn FnMut(&str),
 ) -> Result<Option<Session>, Trouble> {
-    let (mut reported, mut signs) = (Instant::now(), String::new());
+    let (mut reported, mut indicators) = (Instant::now(), String::new());
     let mut is_promoted = false;
     loop {
         let running = server.running();
         match process {
-            Some(process) => process.lives()?,
-            None if running.is_none() => return Err(ended()),
+            Some(process) => process.check_alive()?,
+            None if running.is_none() => return Err(exited_error()),
             None => {}
         }
         let running = running.filter(|one| server.is_noted(one, Purpose::PRIMARY));
@@ -163,40 +163,40 @@ fn recover(
         {
             session
                 .insert(Session::open(server, running)?)
-                .ask(END_SESSIONS, QUERY_MAX)?;
+                .query(END_SESSIONS, QUERY_MAX)?;
         }
         let mut state = String::new();
         if let Some(open) = &mut session {
-            state = open.ask(RECOVERY, QUERY_MAX)?.concat();
+            state = open.query(RECOVERY, QUERY_MAX)?.concat();
             match state.as_str() {
                 "primary" => return Ok(session),
                 "paused" => return Ok(None),
                 _ => {}
             }
             if !is_promoted && state.parse().is_ok_and(|at: u64| at >= plan.end) {
-                open.ask("SELECT pg_promote(false);", QUERY_MAX)?;
+                open.query("SELECT pg_promote(false);", QUERY_MAX)?;
                 is_promoted = true;
             }
         }
         if let Some(running) = running.filter(|_| reported.elapsed() > REPORT_EVERY) {
             reported = Instant::now();
             let now = running.progress() + &state;
-            if std::mem::replace(&mut signs, now) != signs {
-                say("replays its log");
+            if std::mem::replace(&mut indicators, now) != indicators {
+                report("replays its log");
             }
         }
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Does as much of a stop as possible while clients still work.
 fn prepare_stop(server: &Server, running: &Running) -> Outcome {
     let mut session = Session::open(server, running)?;
-    session.ask("CHECKPOINT;", QUERY_MAX)?;
-    server.has_room()?;
-    session.ask(NEW_SEGMENT, QUERY_MAX)?;
+    session.query("CHECKPOINT;", QUERY_MAX)?;
+    server.check_free_space()?;
+    session.query(NEW_SEGMENT, QUERY_MAX)?;
     // The second checkpoint writes what has changed during the first.
-    session.ask(
+    session.query(
         "CHECKPOINT; SELECT pg_current_wal_flush_lsn() AS flushed \\gset",
         QUERY_MAX,
     )?;
@@ -205,8 +205,8 @@ fn prepare_stop(server: &Server, running: &Running) -> Outcome {
          WHERE usename = '{ROLE}' AND sync_state <> 'async' AND replay_lsn < :'flushed';"
     );
     let began = Instant::now();
-    while session.ask(&sql, QUERY_MAX)? != ["0"] && began.elapsed() < CATCH_UP_MAX {
-        std::thread::sleep(LOOK_AGAIN);
+    while session.query(&sql, QUERY_MAX)? != ["0"] && began.elapsed() < CATCH_UP_MAX {
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -219,7 +219,7 @@ fn is_full(server: &Server, running: &Running) -> bool {
     limit.is_some_and(|limit| children(running.pid).len() as u64 >= limit)
 }
 
-fn ended() -> Trouble {
+fn exited_error() -> Trouble {
     Trouble("PostgreSQL has ended; its log has the reason".into())
 }
 
@@ -233,10 +233,10 @@ impl Kind for Primary {
         self.ring = Some(ring);
     }
 
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let server = self.server()?;
         let unprepared = || Trouble("the service of this node is older than its worker".into());
-        let plan = Plan::read(&server.folder).ok_or_else(unprepared)?;
+        let plan = Plan::read(&server.directory).ok_or_else(unprepared)?;
         let standby = server.running();
         let standby = standby.filter(|one| server.is_noted(one, Purpose::STANDBY));
         let mut session = None;
@@ -244,8 +244,8 @@ impl Kind for Primary {
             // Connect while the kernel moves the processes.
             let mut early = Session::open(&server, &standby)?;
             if adopt(&server, &standby).is_some() {
-                early.ask(END_SESSIONS, QUERY_MAX)?;
-                session = recover(&server, None, Some(early), plan, say)?;
+                early.query(END_SESSIONS, QUERY_MAX)?;
+                session = recover(&server, None, Some(early), plan, report)?;
             }
         }
         // Replay pauses if a limit is too low, and each restart raises the limits as needed.
@@ -254,35 +254,35 @@ impl Kind for Primary {
                 server.stop(Purpose::STANDBY, STANDBY_STOP_MAX)?;
                 server.stop(Purpose::PRIMARY, STANDBY_STOP_MAX)?;
                 let process = server.start(plan.purpose, Purpose::PRIMARY)?;
-                session = recover(&server, Some(&process), None, plan, say)?;
+                session = recover(&server, Some(&process), None, plan, report)?;
             }
         }
         let paused = || Trouble("its replay pauses again and again; its log has the reason".into());
         let mut session = session.ok_or_else(paused)?;
-        self.watch(server.running().ok_or_else(ended)?.pid);
-        session.ask(END_SESSIONS, QUERY_MAX)?;
+        self.watch(server.running().ok_or_else(exited_error)?.pid);
+        session.query(END_SESSIONS, QUERY_MAX)?;
         self.admit_standbys(&mut session)?;
-        let segment = session.ask("SELECT pg_walfile_name(pg_current_wal_lsn());", QUERY_MAX)?;
+        let segment = session.query("SELECT pg_walfile_name(pg_current_wal_lsn());", QUERY_MAX)?;
         let timeline = segment.first().and_then(|name| name.get(..8));
         let timeline = timeline.and_then(|text| u32::from_str_radix(text, 16).ok());
         let unnamed = || Trouble("the name of its start is missing from its data".into());
         let (timeline, (_, lineage)) = timeline.zip(history::read(&server)).ok_or_else(unnamed)?;
         history::write(&server, timeline, &lineage)?;
-        say("waits until its start is recorded");
-        gate::await_opening(&server.folder, &|| {
-            server.running().map(drop).ok_or_else(ended)
+        report("waits until its start is recorded");
+        gate::await_opening(&server.directory, &|| {
+            server.running().map(drop).ok_or_else(exited_error)
         })
     }
 
     /// Clients need not wait through more restarts of a primary while a standby is ready.
     fn cannot_run_here(&self) -> bool {
-        let plan = folder(&self.place).ok().and_then(Plan::read);
+        let plan = shared_directory(&self.place).ok().and_then(Plan::read);
         plan.is_some_and(|plan| plan.purpose == Purpose::Primary && plan.has_successor)
     }
 
     fn check(&mut self, thorough: bool) -> Outcome {
         let server = self.server()?;
-        let running = server.running().ok_or_else(ended)?;
+        let running = server.running().ok_or_else(exited_error)?;
         if !server.is_noted(&running, Purpose::PRIMARY) {
             return Err(Trouble("somebody else has restarted PostgreSQL".into()));
         }
@@ -291,7 +291,7 @@ impl Kind for Primary {
         }
         let began = Instant::now();
         let mut session = Session::open(&server, &running)?;
-        match session.ask("SELECT pg_is_in_recovery();", QUERY_MAX) {
+        match session.query("SELECT pg_is_in_recovery();", QUERY_MAX) {
             Ok(rows) if rows == ["f"] => Ok(()),
             Ok(_) => Err(Trouble("PostgreSQL is no longer the primary".into())),
             Err(why) if began.elapsed() >= QUERY_MAX => Err(why),
@@ -301,14 +301,14 @@ impl Kind for Primary {
         }
     }
 
-    fn stop(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
+    fn stop(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
         let server = self.server()?;
         let running = server.running();
         let Some(running) = running.filter(|one| server.is_noted(one, Purpose::PRIMARY)) else {
             return Ok(());
         };
         let _only_saves_time = prepare_stop(&server, &running);
-        server.end(&running, Duration::MAX)?;
-        gate::await_finish(&server.folder)
+        server.shut_down(&running, Duration::MAX)?;
+        gate::await_finish(&server.directory)
     }
 }

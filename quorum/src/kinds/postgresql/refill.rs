@@ -92,7 +92,7 @@ impl Refill<'_> {
         let inside = all.filter(|file| file.starts_with(self.data()));
         let read = |file: &PathBuf| Some((file.clone(), self.server.read(file)?));
         let own: BTreeMap<PathBuf, String> = inside.filter_map(read).collect();
-        files::keep(&note, &serde_json::to_string(&own).unwrap_or_default())
+        files::put_durably(&note, &serde_json::to_string(&own).unwrap_or_default())
     }
 
     pub(super) fn restore_own_files(&self) -> Outcome {
@@ -101,13 +101,13 @@ impl Refill<'_> {
         let own: BTreeMap<PathBuf, String> = own.unwrap_or_default();
         for (file, text) in own {
             if self.server.read(&file).as_ref() != Some(&text) {
-                let folder = file.parent().unwrap_or(&file);
-                let made = self.server.as_user(|| fs::create_dir_all(folder));
-                made.map_err(files::at(folder))?;
-                self.server.keep(&file, &text)?;
+                let directory = file.parent().unwrap_or(&file);
+                let made = self.server.as_user(|| fs::create_dir_all(directory));
+                made.map_err(files::at(directory))?;
+                self.server.write_durably(&file, &text)?;
             }
         }
-        files::forget(&note)
+        files::remove_durably(&note)
     }
 
     /// Returns whether the directory holds a backup that the cluster did not make.
@@ -118,9 +118,9 @@ impl Refill<'_> {
     }
 
     /// Removes the notes of an unfinished copy that has been replaced with other data.
-    pub(super) fn forget_mixture(&self) -> Outcome {
-        files::forget(&self.partial.with_file_name("own_files"))?;
-        files::forget(self.partial)
+    pub(super) fn forget_partial_copy(&self) -> Outcome {
+        files::remove_durably(&self.partial.with_file_name("own_files"))?;
+        files::remove_durably(self.partial)
     }
 
     /// Gives `lost+found` to the server's user, because its tools must read every directory.
@@ -138,7 +138,7 @@ impl Refill<'_> {
             let mut watch = |_: &str| progress("creates the database", None);
             tool::run(command.arg(staging), &mut watch).map(drop)
         })?;
-        files::forget(self.partial)
+        files::remove_durably(self.partial)
     }
 
     /// Copies the whole database of the primary. The note stays until the copy is consistent.
@@ -159,7 +159,7 @@ impl Refill<'_> {
             let mut watch = |line: &str| progress("copies the database", thousandths(line));
             tool::run(command.arg(staging), &mut watch).map(drop)
         })?;
-        files::keep(self.partial, COPIED)
+        files::put_durably(self.partial, COPIED)
     }
 
     fn replace(&self, make: impl FnOnce(&Path) -> Outcome) -> Outcome {
@@ -168,17 +168,17 @@ impl Refill<'_> {
         if !is_ours && !entries(data)?.is_empty() {
             return Err(no_database(data));
         }
-        files::make_folder(data)?;
+        files::create_directory(data)?;
         chown(data, Some(self.server.uid()), Some(self.server.gid())).map_err(files::at(data))?;
         fs::set_permissions(data, Permissions::from_mode(0o700)).map_err(files::at(data))?;
         self.tidy()?;
         make(&staging).inspect_err(|_| drop(self.tidy()))?;
         self.save_own_files()?;
-        files::keep(self.partial, "")?;
-        files::forget(&self.server.file("backup_label"))?;
+        files::put_durably(self.partial, "")?;
+        files::remove_durably(&self.server.file("backup_label"))?;
         for old in entries(data)? {
-            let is_folder = old.symlink_metadata().is_ok_and(|old| old.is_dir());
-            let removed = match is_folder {
+            let is_directory = old.symlink_metadata().is_ok_and(|old| old.is_dir());
+            let removed = match is_directory {
                 true => fs::remove_dir_all(&old),
                 false => fs::remove_file(&old),
             };
@@ -239,7 +239,7 @@ impl Refill<'_> {
             return Ok(());
         }
         self.save_own_files()?;
-        files::keep(self.partial, "")?;
+        files::put_durably(self.partial, "")?;
         rewind(progress, "--progress")?;
         self.restore_own_files()
     }
@@ -254,7 +254,7 @@ impl Refill<'_> {
                 .segment_named(&name)
                 .is_some_and(|(own, _)| own > timeline)
             {
-                self.server.as_user(|| files::forget(&file))?;
+                self.server.as_user(|| files::remove_durably(&file))?;
             }
         }
         Ok(())
@@ -269,20 +269,20 @@ impl Refill<'_> {
         let sql = format!("SELECT pg_last_wal_replay_lsn() - '0/0' >= {end};");
         while moved.1.elapsed() < PROGRESS_WITHIN {
             std::thread::sleep(Duration::from_millis(20));
-            process.lives()?;
+            process.check_alive()?;
             let Some(running) = self.server.running() else {
                 continue;
             };
             progress("replays its log", None)?;
-            let signs = running.progress();
-            if signs != moved.0 {
-                moved = (signs, Instant::now());
+            let indicators = running.progress();
+            if indicators != moved.0 {
+                moved = (indicators, Instant::now());
             }
             if session.is_none() && running.is_ready {
                 session = Some(Session::open(self.server, &running)?);
             }
             if let Some(session) = &mut session
-                && session.ask(&sql, QUERY_MAX)? == ["t"]
+                && session.query(&sql, QUERY_MAX)? == ["t"]
             {
                 return Ok(());
             }

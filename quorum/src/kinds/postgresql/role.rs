@@ -26,7 +26,12 @@ const UNLOGGED: &str = "SET log_statement = none; SET log_min_error_statement = 
     SET pgaudit.log = none;";
 
 /// Creates or resets the role, with this password.
-pub(super) fn grant(session: &mut Session, folder: &Path, key: &str, within: Duration) -> Outcome {
+pub(super) fn grant(
+    session: &mut Session,
+    directory: &Path,
+    key: &str,
+    within: Duration,
+) -> Outcome {
     let functions = FUNCTIONS.join(", ");
     let sql = format!(
         "{UNLOGGED} SET password_encryption = 'scram-sha-256';
@@ -43,17 +48,17 @@ pub(super) fn grant(session: &mut Session, folder: &Path, key: &str, within: Dur
          COMMIT;",
         within.as_millis() / 2
     );
-    session.ask(&sql, within)?;
+    session.query(&sql, within)?;
     let sum = checksum(session, within)?;
-    files::put(&folder.join(NOTE), &format!("{key} {sum}"))
+    files::put(&directory.join(NOTE), &format!("{key} {sum}"))
 }
 
 /// Resets the role if it has changed since [`grant`].
-pub(super) fn repair(session: &mut Session, folder: &Path) -> Outcome {
-    let note = files::read(&folder.join(NOTE)).unwrap_or_default();
+pub(super) fn repair(session: &mut Session, directory: &Path) -> Outcome {
+    let note = files::read(&directory.join(NOTE)).unwrap_or_default();
     match note.split_once(' ') {
         Some((key, sum)) if sum != checksum(session, QUERY_MAX)? => {
-            grant(session, folder, key, QUERY_MAX)
+            grant(session, directory, key, QUERY_MAX)
         }
         Some(_) | None => Ok(()),
     }
@@ -66,5 +71,5 @@ fn checksum(session: &mut Session, within: Duration) -> Result<String, Trouble> 
          pg_has_role(oid, 'pg_checkpoint', 'USAGE'), {})) FROM pg_authid WHERE rolname = '{ROLE}';",
         rights.join(", ")
     );
-    Ok(session.ask(&sql, within)?.concat())
+    Ok(session.query(&sql, within)?.concat())
 }

@@ -3,7 +3,7 @@
 use super::config::Config;
 use super::history::Control;
 use super::settings::Settings;
-use crate::keeper::{Own, below, children};
+use crate::keeper::{Own, children, descendants};
 use crate::kinds::standby::{files, tool};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
@@ -27,10 +27,10 @@ const CLIENTS_WITHIN: Duration = Duration::from_millis(200);
 /// How long the archiver may keep running once the rest of the server has stopped.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(1);
 /// Minimum free space in bytes: two WAL segments.
-const ROOM_MIN: u64 = 32 << 20;
+const FREE_BYTES_MIN: u64 = 32 << 20;
 /// Options that override the administrator's configuration on a standby. A standby follows the
 /// latest timeline, so it must not find foreign ones in an archive.
-const OF_STANDBYS: [&str; 13] = [
+const STANDBY_OPTIONS: [&str; 13] = [
     "--recovery_target=",
     "--recovery_target_lsn=",
     "--recovery_target_name=",
@@ -78,28 +78,28 @@ pub(super) struct Running {
 impl Running {
     /// Returns the server's processes whose titles contain `word`.
     fn titled(&self, word: &str) -> Vec<Pid> {
-        let has_it = |pid: &Pid| of_process(*pid, "cmdline").contains(word);
+        let has_it = |pid: &Pid| read_proc_file(*pid, "cmdline").contains(word);
         children(self.pid).into_iter().filter(has_it).collect()
     }
 
     /// Returns a text that changes while recovery makes progress, and not while it waits.
     pub(super) fn progress(&self) -> String {
-        let mut signs = String::new();
+        let mut indicators = String::new();
         for pid in [self.titled(" startup"), self.titled(" checkpointer")].concat() {
-            let counts = of_process(pid, "io");
-            signs.extend(counts.lines().filter(|line| line.contains("_bytes")));
+            let counts = read_proc_file(pid, "io");
+            indicators.extend(counts.lines().filter(|line| line.contains("_bytes")));
             let files = std::fs::read_dir(format!("/proc/{pid}/fd"));
             let files = files.into_iter().flatten().flatten();
             let files = files.filter_map(|file| std::fs::read_link(file.path()).ok());
             let log = files.filter(|file| file.parent().is_some_and(|of| of.ends_with("pg_wal")));
-            signs.extend(log.map(|file| file.display().to_string()));
+            indicators.extend(log.map(|file| file.display().to_string()));
         }
-        signs
+        indicators
     }
 
     /// Returns whether the server was started with higher limits than the configured ones.
     pub(super) fn has_raised_limits(&self) -> bool {
-        of_process(self.pid, "cmdline").contains("\0--max_")
+        read_proc_file(self.pid, "cmdline").contains("\0--max_")
     }
 
     /// Returns whether the server's executable has been replaced since it started.
@@ -109,7 +109,7 @@ impl Running {
     }
 }
 
-fn of_process(pid: Pid, file: &str) -> String {
+fn read_proc_file(pid: Pid, file: &str) -> String {
     files::read(Path::new(&format!("/proc/{pid}/{file}"))).unwrap_or_default()
 }
 
@@ -121,7 +121,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn lives(&self) -> Outcome {
+    pub(super) fn check_alive(&self) -> Outcome {
         self.ended.get().map_or(Ok(()), |status| {
             Err(Trouble(format!(
                 "PostgreSQL has ended ({status}); its log has the reason: journalctl -u qctl -u qctl-groups"
@@ -133,7 +133,7 @@ impl Process {
 #[derive(Debug)]
 pub(super) struct Server {
     pub(super) settings: Settings,
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     account: User,
 }
 
@@ -141,7 +141,7 @@ impl Server {
     pub(super) fn new(settings: &Settings, folder: &Path) -> Result<Self, Trouble> {
         Ok(Self {
             settings: settings.clone(),
-            folder: folder.to_owned(),
+            directory: folder.to_owned(),
             account: settings.account()?,
         })
     }
@@ -174,11 +174,11 @@ impl Server {
     }
 
     /// Writes a file in the data directory durably, with the same permissions as the other files.
-    pub(super) fn keep(&self, file: &Path, text: &str) -> Outcome {
+    pub(super) fn write_durably(&self, file: &Path, text: &str) -> Outcome {
         let folder = self.settings.data.metadata().map_err(files::at(file))?;
         let is_key = text.contains("PRIVATE KEY");
         let mode = folder.permissions().mode() & if is_key { 0o600 } else { 0o640 };
-        self.as_user(|| files::keep_even_if_full(file, text, mode))
+        self.as_user(|| files::put_durably_even_if_full(file, text, mode))
     }
 
     /// Reads the administrator's configuration, including `ALTER SYSTEM` settings.
@@ -202,11 +202,11 @@ impl Server {
         tool::quick(&mut command).map(drop).map_err(refused)
     }
 
-    pub(super) fn has_room(&self) -> Outcome {
+    pub(super) fn check_free_space(&self) -> Outcome {
         let data = &self.settings.data;
         let disk = nix::sys::statvfs::statvfs(data).ok();
         let free = disk.map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size()));
-        match free.is_some_and(|free| free < ROOM_MIN) {
+        match free.is_some_and(|free| free < FREE_BYTES_MIN) {
             true => Err(Trouble(format!("the disk of {} is full", data.display()))),
             false => Ok(()),
         }
@@ -264,7 +264,7 @@ impl Server {
 
     /// Returns whether the cluster started this server and recorded its PID in `file`.
     pub(super) fn is_noted(&self, running: &Running, file: &str) -> bool {
-        files::read(&self.folder.join(file)) == Some(running.pid.to_string())
+        files::read(&self.directory.join(file)) == Some(running.pid.to_string())
     }
 
     /// Starts the server and records its PID in `note`, without waiting for it to be ready.
@@ -280,7 +280,7 @@ impl Server {
             ("config_file", "postgresql.conf"),
             ("hba_file", "pg_hba.conf"),
         ] {
-            command.arg(format!("--{name}={}", self.folder.join(file).display()));
+            command.arg(format!("--{name}={}", self.directory.join(file).display()));
         }
         // A server that restarts automatically would open without a record, and never fail over.
         command.args(["--wal_log_hints=on", "--restart_after_crash=off"]);
@@ -291,14 +291,14 @@ impl Server {
         command.envs(stale.map(|pid| ("PG_GRANDPARENT_PID", pid.to_string())));
         files::remove(&self.file("promote"))?;
         match purpose {
-            Purpose::Primary => files::forget(&self.file("standby.signal"))?,
+            Purpose::Primary => files::remove_durably(&self.file("standby.signal"))?,
             Purpose::Restore => {
-                files::forget(&self.file("standby.signal"))?;
+                files::remove_durably(&self.file("standby.signal"))?;
                 command.args(["--recovery_target_action=promote", "--hot_standby=off"]);
             }
             Purpose::Standby | Purpose::Replay => {
                 self.stand_by()?;
-                command.args(OF_STANDBYS);
+                command.args(STANDBY_OPTIONS);
                 command.args(self.lacking_limits(&Control::read(self)?));
             }
         }
@@ -315,27 +315,27 @@ impl Server {
             let status = child.wait();
             end.get_or_init(|| status.map_or_else(|why| why.to_string(), |it| it.to_string()));
         });
-        files::put(&self.folder.join(note), &pid.to_string())?;
+        files::put(&self.directory.join(note), &pid.to_string())?;
         Ok(Process { pid, ended })
     }
 
     /// Marks the data directory so that every later start is as a standby.
     pub(super) fn stand_by(&self) -> Outcome {
         if !self.file("standby.signal").exists() {
-            self.keep(&self.file("standby.signal"), "")?;
+            self.write_durably(&self.file("standby.signal"), "")?;
         }
-        files::forget(&self.file("recovery.signal"))
+        files::remove_durably(&self.file("recovery.signal"))
     }
 
     /// Terminates a standby whose data directory was moved or emptied. It would otherwise keep
     /// acknowledging commits.
-    pub(super) fn end_displaced_standby(&self) {
-        let noted = files::read(&self.folder.join(Purpose::STANDBY));
+    pub(super) fn stop_displaced_standby(&self) {
+        let noted = files::read(&self.directory.join(Purpose::STANDBY));
         let Some(pid) = noted.and_then(|pid| pid.parse().ok()).map(Pid::from_raw) else {
             return;
         };
-        let options = of_process(pid, "cmdline");
-        let own = format!("--config_file={}/", self.folder.display());
+        let options = read_proc_file(pid, "cmdline");
+        let own = format!("--config_file={}/", self.directory.display());
         if options.contains(&own) && self.running().is_none_or(|one| one.pid != pid) {
             let _has_ended = kill(pid, Signal::SIGQUIT);
         }
@@ -344,23 +344,23 @@ impl Server {
     /// Stops the server whose PID is recorded in `note`.
     pub(super) fn stop(&self, note: &str, within: Duration) -> Outcome {
         let ours = self.running().filter(|one| self.is_noted(one, note));
-        ours.map_or(Ok(()), |running| self.end(&running, within))
+        ours.map_or(Ok(()), |running| self.shut_down(&running, within))
     }
 
     /// Stops the server cleanly, or immediately once `within` has passed. Waits only for the
     /// standbys, not for the archive or other replication clients.
-    pub(super) fn end(&self, running: &Running, within: Duration) -> Outcome {
+    pub(super) fn shut_down(&self, running: &Running, within: Duration) -> Outcome {
         let runs = || self.running().is_some_and(|now| now.pid == running.pid);
         let _has_ended = kill(running.pid, Signal::SIGINT);
         let (began, mut done_at) = (Instant::now(), None);
-        let mut next_look = began + CLIENTS_WITHIN;
+        let mut next_check = began + CLIENTS_WITHIN;
         let is_over = |at: Option<Instant>| at.is_some_and(|at| at.elapsed() > ARCHIVED_WITHIN);
         while runs() && began.elapsed() < within && !is_over(done_at) {
             std::thread::sleep(Duration::from_millis(2));
-            if Instant::now() < next_look || done_at.is_some() {
+            if Instant::now() < next_check || done_at.is_some() {
                 continue;
             }
-            next_look = Instant::now() + CLIENTS_WITHIN;
+            next_check = Instant::now() + CLIENTS_WITHIN;
             let own = running.titled(&format!("walsender {ROLE} "));
             for sender in running.titled("walsender ") {
                 if !own.contains(&sender) {
@@ -373,7 +373,7 @@ impl Server {
             }
         }
         if runs() {
-            let others = below(running.pid);
+            let others = descendants(running.pid);
             let _has_ended = kill(running.pid, Signal::SIGQUIT);
             for pid in others {
                 let _has_ended = kill(pid, Signal::SIGKILL);

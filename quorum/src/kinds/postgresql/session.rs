@@ -60,7 +60,7 @@ impl Session {
 
     /// Runs `sql` and returns the rows, with `|` between columns. The session is unusable after an
     /// error.
-    pub(super) fn ask(&mut self, sql: &str, within: Duration) -> Result<Vec<String>, Trouble> {
+    pub(super) fn query(&mut self, sql: &str, within: Duration) -> Result<Vec<String>, Trouble> {
         // If psql has exited, its error message is read below.
         let _has_ended = writeln!(self.input, "{sql}\n\\echo '{END}'");
         let mut rows = Vec::new();

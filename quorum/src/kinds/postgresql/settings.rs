@@ -61,7 +61,7 @@ impl Settings {
         let own = self.data.join("postgresql.conf");
         let below = self.data.strip_prefix("/var/lib/postgresql").ok();
         let debians = below.map(|below| Path::new("/etc/postgresql").join(below));
-        let debians = debians.map(|folder| folder.join("postgresql.conf"));
+        let debians = debians.map(|directory| directory.join("postgresql.conf"));
         let debians = debians.filter(|file| file.exists());
         self.config.clone().or(debians).unwrap_or(own)
     }
@@ -85,14 +85,14 @@ impl Settings {
                 format!("/usr/pgsql-{version}/bin"),
             ]
         });
-        let folders: Vec<PathBuf> = match &self.programs {
+        let directories: Vec<PathBuf> = match &self.programs {
             Some(named) => vec![named.clone()],
             None => usual
                 .chain(["/usr/bin".into()])
                 .map(PathBuf::from)
                 .collect(),
         };
-        let found = folders
+        let found = directories
             .into_iter()
             .find(|one| one.join("postgres").exists());
         found.ok_or_else(|| {

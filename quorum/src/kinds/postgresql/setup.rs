@@ -51,12 +51,12 @@ fn assignment(line: &str) -> Option<Line> {
 
 impl Setup<'_> {
     fn note(&self, name: &str) -> Option<String> {
-        files::read(&self.server.folder.join(name))
+        files::read(&self.server.directory.join(name))
     }
 
     /// Sets or removes a note. Returns whether it changed.
     pub(super) fn set(&self, name: &str, text: Option<&str>) -> Result<bool, Trouble> {
-        let path = self.server.folder.join(name);
+        let path = self.server.directory.join(name);
         match text {
             _ if self.note(name).as_deref() == text => Ok(false),
             Some(text) => files::put_for(&path, text, self.server.uid()).map(|()| true),
@@ -71,7 +71,7 @@ impl Setup<'_> {
     /// Returns the standbys that commits wait for in the generated configuration.
     pub(super) fn waiting(&self) -> Waiting {
         let text = self.note("postgresql.conf").unwrap_or_default();
-        Waiting::of_line(text.lines().next_back().unwrap_or_default())
+        Waiting::from_line(text.lines().next_back().unwrap_or_default())
     }
 
     /// The port of the server, if the administrator's configuration does not choose it.
@@ -100,10 +100,10 @@ impl Setup<'_> {
 
     /// Writes the configuration. Returns whether it changed.
     pub(super) fn write(&self, waiting: &Waiting) -> Result<bool, Trouble> {
-        let (settings, folder) = (&self.server.settings, &self.server.folder);
+        let (settings, directory) = (&self.server.settings, &self.server.directory);
         let path = |path: &Path| quoted(&path.to_string_lossy());
         let theirs = settings.config();
-        let included = self.note("broken").map(|_| folder.join("good.conf"));
+        let included = self.note("broken").map(|_| directory.join("good.conf"));
         let mut text = format!(
             "# Written by qctl. The included file can change the settings above it.
 listen_addresses = '*'
@@ -121,7 +121,7 @@ primary_slot_name = ''
             path(&theirs.with_file_name("pg_ident.conf")),
             path(included.as_ref().unwrap_or(&theirs)),
             path(&settings.data),
-            path(&folder.join("pg_hba.conf")),
+            path(&directory.join("pg_hba.conf")),
         );
         text.extend(self.fixed_port().map(|port| format!("port = {port}\n")));
         text.extend(self.note("source"));
@@ -153,7 +153,7 @@ primary_slot_name = ''
     /// changed.
     pub(super) fn write_altered(
         &self,
-        primarys: Option<&str>,
+        primary_settings: Option<&str>,
         waiting: Option<&Waiting>,
     ) -> Result<bool, Trouble> {
         let path = self.server.file(AUTO);
@@ -167,7 +167,7 @@ primary_slot_name = ''
         let wanted = waiting.filter(|_| self.site.has_level_three);
         let mut wanted = wanted.map(|waiting| format!("{SYNCHRONOUS} = '{}'\n", waiting.setting()));
         let mut text = String::new();
-        for written in primarys.unwrap_or(&before).lines() {
+        for written in primary_settings.unwrap_or(&before).lines() {
             match assignment(written) {
                 Some(line) if line.name == SYNCHRONOUS => text.extend(wanted.take()),
                 Some(line) if ARCHIVING.contains(&&*line.name) => {
@@ -183,7 +183,7 @@ primary_slot_name = ''
         if text == before {
             return Ok(false);
         }
-        self.server.keep(&path, &text).map(|()| true)
+        self.server.write_durably(&path, &text).map(|()| true)
     }
 
     /// Turns these lines of `postgresql.auto.conf` into comments.
@@ -197,18 +197,18 @@ primary_slot_name = ''
             false => format!("{line}\n"),
         };
         let text: String = (1..).zip(text.lines()).map(line).collect();
-        self.server.keep(&path, &text)
+        self.server.write_durably(&path, &text)
     }
 
     /// Returns the administrator's access rules, with file names made absolute.
-    pub(super) fn their_rules(&self, config: &Config) -> Result<String, Trouble> {
+    pub(super) fn administrator_rules(&self, config: &Config) -> Result<String, Trouble> {
         let file = self.hba(config);
         let missing = || Trouble(format!("{} cannot be read", file.display()));
         // Version 0.1.2 read the file as root, so its groups may have one that only root can read.
         let as_root = || files::read(&file).filter(|_| self.site.keeps_earlier_defaults);
         let rules = self.server.read(&file).or_else(as_root);
         let rules = rules.ok_or_else(missing)?;
-        Ok(anchored(&rules, file.parent().unwrap_or(&file)))
+        Ok(with_absolute_paths(&rules, file.parent().unwrap_or(&file)))
     }
 
     /// Writes the cluster's access rules, followed by `theirs` unless the server is closed. Returns
@@ -231,7 +231,7 @@ primary_slot_name = ''
 }
 
 /// Resolves every relative file name in `pg_hba.conf` rules against `directory`.
-fn anchored(rules: &str, folder: &Path) -> String {
+fn with_absolute_paths(rules: &str, directory: &Path) -> String {
     let mut text = String::new();
     for line in rules.lines() {
         let first = line.split_whitespace().next().unwrap_or_default();
@@ -246,7 +246,7 @@ fn anchored(rules: &str, folder: &Path) -> String {
             let first = rest.chars().next().map_or(0, char::len_utf8);
             let (word, after) = rest.split_at(end.unwrap_or(rest.len()).max(first));
             words += usize::from(end != Some(0));
-            let whole = |name: &str| folder.join(name.replace('"', "")).display().to_string();
+            let whole = |name: &str| directory.join(name.replace('"', "")).display().to_string();
             text += &match word.strip_prefix('@').filter(|name| !name.is_empty()) {
                 Some(name) => format!("@\"{}\"", whole(name)),
                 None if is_include && words == 2 && end != Some(0) => {
@@ -263,11 +263,11 @@ fn anchored(rules: &str, folder: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::anchored;
+    use super::with_absolute_paths;
     use std::path::Path;
 
     #[test]
-    fn files_that_rules_name_are_found_beside_the_administrators_file() {
+    fn relative_paths_in_rules_resolve_next_to_the_hba_file() {
         for (rule, wanted) in [
             (
                 "host a,@dbs @/u all trust # @no",
@@ -276,7 +276,10 @@ mod tests {
             (" include_dir  hba.d", " include_dir  \"/etc/pg/hba.d\""),
             ("local \"@a b\" x@y peer", "local \"@a b\" x@y peer"),
         ] {
-            assert_eq!(anchored(rule, Path::new("/etc/pg")), format!("{wanted}\n"));
+            assert_eq!(
+                with_absolute_paths(rule, Path::new("/etc/pg")),
+                format!("{wanted}\n")
+            );
         }
     }
 }

@@ -36,7 +36,7 @@ fn counted_standbys(site: &Site) -> BTreeSet<u8> {
 }
 
 /// Returns whether this entry of `pg_replslot` belongs to one of the cluster's standbys.
-pub(super) fn is_of_standby(slot: &Path) -> bool {
+pub(super) fn is_standby_slot(slot: &Path) -> bool {
     let name = slot.file_name().unwrap_or_default();
     !nodes_in(&name.to_string_lossy()).is_empty()
 }
@@ -44,7 +44,7 @@ pub(super) fn is_of_standby(slot: &Path) -> bool {
 impl DatabaseCopy {
     /// Returns the space-separated names of the failover slots that would survive a promotion.
     pub(super) fn failover_slots(&mut self, running: &Running) -> Result<String, Trouble> {
-        let rows = self.ask(running, SLOTS)?;
+        let rows = self.query(running, SLOTS)?;
         let names = rows
             .iter()
             .filter_map(|row| row.strip_suffix("|true")?.split('|').next());
@@ -74,8 +74,12 @@ impl DatabaseCopy {
     }
 
     /// Creates and drops the slots of a primary's standbys. Returns whether the notes have changed.
-    pub(super) fn keep_slots(&mut self, site: &Site, running: &Running) -> Result<bool, Trouble> {
-        let rows = self.ask(running, SLOTS)?;
+    pub(super) fn reconcile_slots(
+        &mut self,
+        site: &Site,
+        running: &Running,
+    ) -> Result<bool, Trouble> {
+        let rows = self.query(running, SLOTS)?;
         let has_failover_slots = rows.iter().any(|row| row.ends_with("|true"));
         let [active, idle, unused] = ["active", "idle", "unused"].map(|state| -> BTreeSet<u8> {
             let rows = rows.iter().filter_map(|row| row.split_once('|'));
@@ -93,7 +97,7 @@ impl DatabaseCopy {
                 "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
                  WHERE slot_name = '{slot}' AND NOT active;"
             );
-            self.ask(running, &sql)?;
+            self.query(running, &sql)?;
         }
         let kept = &active | &(&(&idle | &unused) - &dropped);
         let mut names = Vec::new();
@@ -106,7 +110,7 @@ impl DatabaseCopy {
                  FROM pg_replication_slots HAVING bool_or(slot_name = '{slot}') \
                  OR count(*) < current_setting('max_replication_slots')::int;"
             );
-            if kept.contains(&node) || !self.ask(running, &sql)?.is_empty() {
+            if kept.contains(&node) || !self.query(running, &sql)?.is_empty() {
                 names.push(slot);
             }
         }
@@ -117,7 +121,7 @@ impl DatabaseCopy {
 
     /// Returns a warning if `reconcile_slots` could not create a slot that a standby needs.
     pub(super) fn slot_shortage(&self, site: &Site) -> Option<String> {
-        let note = |name| files::read(&self.server.folder.join(name));
+        let note = |name| files::read(&self.server.directory.join(name));
         let mut needed = counted_standbys(site);
         if note(SYNCHRONIZED).is_some() {
             needed.extend(self.setup(site).waiting().awaited());
@@ -145,7 +149,7 @@ impl DatabaseCopy {
         let is_known = site
             .primary()
             .is_some_and(|one| one.fact(&self.resource, "slots").is_some());
-        let source = files::read(&self.server.folder.join("source")).filter(|_| is_known);
+        let source = files::read(&self.server.directory.join("source")).filter(|_| is_known);
         let Some(connection) = source.as_ref().and_then(|text| text.lines().next()) else {
             return Ok(false);
         };
@@ -155,11 +159,15 @@ impl DatabaseCopy {
 
     /// Drops the selected slots of a stopped primary. Without clients they would retain its log.
     pub(super) fn drop_slots(&self, selects: fn(&Path) -> bool) -> Outcome {
-        let folder = self.server.file("pg_replslot");
+        let directory = self.server.file("pg_replslot");
         self.server.as_user(|| {
-            for slot in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
+            for slot in std::fs::read_dir(&directory)
+                .into_iter()
+                .flatten()
+                .flatten()
+            {
                 if selects(&slot.path()) {
-                    std::fs::remove_dir_all(slot.path()).map_err(files::at(&folder))?;
+                    std::fs::remove_dir_all(slot.path()).map_err(files::at(&directory))?;
                 }
             }
             Ok(())

@@ -68,14 +68,14 @@ pub(super) struct Point {
 /// Returns the end of the last complete record after `from`, on a timeline no higher than
 /// `highest`. `is_record` means that a record is known to begin at `from`.
 pub(super) fn end(
-    folder: &Path,
+    directory: &Path,
     sizes: Sizes,
     from: Point,
     is_record: bool,
     highest: u32,
 ) -> Point {
     let mut segments: BTreeMap<(u64, u32), PathBuf> = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let named = sizes.segment_named(&entry.file_name().to_string_lossy());
         if let Some((timeline, position)) = named.filter(|(timeline, _)| *timeline <= highest) {
             segments.insert((position, timeline), entry.path());
@@ -106,8 +106,8 @@ pub(super) fn end(
 }
 
 /// Returns the first position of the oldest segment in `directory`.
-pub(super) fn beginning(folder: &Path, sizes: Sizes) -> Option<u64> {
-    let entries = std::fs::read_dir(folder).ok()?.flatten();
+pub(super) fn beginning(directory: &Path, sizes: Sizes) -> Option<u64> {
+    let entries = std::fs::read_dir(directory).ok()?.flatten();
     let named = entries.filter_map(|one| sizes.segment_named(&one.file_name().to_string_lossy()));
     named.map(|(_, position)| position).min()
 }
@@ -285,16 +285,16 @@ mod tests {
 
     #[test]
     fn the_log_ends_before_the_first_damaged_record() {
-        let folder = std::env::temp_dir().join(format!("qctl-wal-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let directory = std::env::temp_dir().join(format!("qctl-wal-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
         let (log, ends) = segment(&[88, 90, 150, 30]);
         let end_of = |log: &[u8]| {
-            std::fs::write(folder.join("000000020000000000000001"), log).unwrap();
+            std::fs::write(directory.join("000000020000000000000001"), log).unwrap();
             let from = Point {
                 position: 512,
                 timeline: 1,
             };
-            end(&folder, SIZES, from, true, u32::MAX).position
+            end(&directory, SIZES, from, true, u32::MAX).position
         };
         assert_eq!((end_of(&log), ends[0]), (ends[3], 640));
         for at in 0..log.len() {
@@ -313,9 +313,10 @@ mod tests {
             position,
             timeline: 2,
         };
-        let unchecked = [512, ends[0]].map(|at| end(&folder, SIZES, from(at), false, 2).position);
+        let unchecked =
+            [512, ends[0]].map(|at| end(&directory, SIZES, from(at), false, 2).position);
         assert_eq!(unchecked, [512, ends[3]]);
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
         assert_eq!(SIZES.before_header(664), 640);
     }
 }

@@ -5,11 +5,11 @@
 //! worker is frozen, so the monitor duplicates the socket and shuts it down, after which every
 //! connection is reset. To restore the port, the monitor listens on the socket again.
 
-mod answers;
+mod responder;
 
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
-use answers::Answers;
+use responder::Responder;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 use socket2::{Domain, Socket, Type};
@@ -20,7 +20,7 @@ use std::os::fd::AsRawFd;
 
 /// The directory for the notes about probes. Each note has the worker's PID, and the socket's
 /// descriptor and inode.
-const FOLDER: &str = "probes";
+const NOTES_DIRECTORY: &str = "probes";
 
 const BACKLOG: i32 = 128;
 
@@ -45,8 +45,8 @@ pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     Ok(Box::new(Probe {
         port: port.get(),
         address: address.transpose()?,
-        note: Note::of_many(FOLDER, &port.to_string(), &place),
-        answers: None,
+        note: Note::per_resource(NOTES_DIRECTORY, &port.to_string(), &place),
+        responder: None,
     }))
 }
 
@@ -55,7 +55,7 @@ struct Probe {
     address: Option<IpAddr>,
     note: Note,
     /// The responding thread, which exists only in the worker.
-    answers: Option<Answers>,
+    responder: Option<Responder>,
 }
 
 impl Probe {
@@ -82,16 +82,16 @@ impl Probe {
         let (process, inode) = (std::process::id(), rustix::fs::fstat(&socket)?.st_ino);
         let noted = format!("{process} {} {inode}", socket.as_raw_fd());
         self.note
-            .put(Stage::Acts, &noted)
+            .put(Stage::Applied, &noted)
             .map_err(io::Error::other)?;
         // If the kernel or a security policy forbids this, fail now and not when the lease expires.
-        self.borrow()?;
+        self.duplicate_socket()?;
         socket.listen(BACKLOG)?;
         Ok(socket)
     }
 
     /// Duplicates the worker's socket. Returns `None` if the worker or the socket is gone.
-    fn borrow(&self) -> io::Result<Option<Socket>> {
+    fn duplicate_socket(&self) -> io::Result<Option<Socket>> {
         let noted = self.note.detail();
         let [process, descriptor, inode] = noted.split(' ').collect::<Vec<_>>()[..] else {
             return Ok(None);
@@ -111,7 +111,7 @@ impl Probe {
         Ok((found.to_string() == inode).then(|| borrowed.into()))
     }
 
-    fn trouble(&self, what: &str, error: &io::Error) -> Trouble {
+    fn port_error(&self, what: &str, error: &io::Error) -> Trouble {
         let port = self.port;
         let next = if error.kind() == io::ErrorKind::AddrInUse {
             format!(". `ss -ltnp sport = :{port}` shows which program has it")
@@ -125,39 +125,39 @@ impl Probe {
 }
 
 impl Kind for Probe {
-    fn start(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
-        if self.answers.is_none() {
-            let answers = self.open().and_then(Answers::start);
-            self.answers = Some(answers.map_err(|error| self.trouble("opened", &error))?);
+    fn start(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
+        if self.responder.is_none() {
+            let responder = self.open().and_then(Responder::start);
+            self.responder = Some(responder.map_err(|error| self.port_error("opened", &error))?);
         }
         Ok(())
     }
 
     fn check(&mut self, _thorough: bool) -> Outcome {
-        if self.answers.as_ref().is_some_and(Answers::is_running) {
+        if self.responder.as_ref().is_some_and(Responder::is_running) {
             return Ok(());
         }
         Err(Trouble(format!("nothing answers on port {}", self.port)))
     }
 
-    fn stop(&mut self, _say: &mut dyn FnMut(&str)) -> Outcome {
-        self.answers = None;
+    fn stop(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
+        self.responder = None;
         self.clear()
     }
 
     fn silence(&mut self) -> Outcome {
-        let socket = self.borrow();
+        let socket = self.duplicate_socket();
         let closed = socket.and_then(|one| one.map_or(Ok(()), |one| one.shutdown(Shutdown::Both)));
         match closed {
             Err(error) if error.kind() != io::ErrorKind::NotConnected => {
-                Err(self.trouble("closed", &error))
+                Err(self.port_error("closed", &error))
             }
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
     fn restore(&mut self) -> Outcome {
-        let socket = self.borrow();
+        let socket = self.duplicate_socket();
         // A second shutdown leaves flags that every new connection would inherit. Only the shutdown
         // of a listener clears them.
         let open = |socket: Socket| {
@@ -166,7 +166,7 @@ impl Kind for Probe {
             socket.listen(BACKLOG)
         };
         let opened = socket.and_then(|one| one.map_or(Ok(()), open));
-        opened.map_err(|error| self.trouble("opened again", &error))
+        opened.map_err(|error| self.port_error("opened again", &error))
     }
 
     fn clear(&mut self) -> Outcome {

@@ -3,7 +3,8 @@
 
 use super::{Program, status};
 use crate::kinds::standby::{
-    Peer, Progress, Promotion, Sight, Site, Source, Stand, Standby, awaited, folder,
+    CopyObservation, Peer, Progress, Promotion, Site, Source, Stand, Standby, awaited,
+    shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_core::copies::{Data, Link};
@@ -48,31 +49,31 @@ pub(in crate::kinds) fn standby(place: Place) -> Result<Box<dyn Standby>, Troubl
 
 impl Program {
     /// Runs an action with additional input fields.
-    fn tell(
+    fn act_with_input(
         &mut self,
         action: &str,
         site: &Site,
         more: Value,
-        say: &mut dyn FnMut(&str),
+        report: &mut dyn FnMut(&str),
     ) -> Outcome {
-        self.know(site, more);
-        self.act(action, false, say)
+        self.set_extra_input(site, more);
+        self.act(action, false, report)
     }
 
-    fn know(&mut self, site: &Site, more: Value) {
+    fn set_extra_input(&mut self, site: &Site, more: Value) {
         self.more = more.as_object().cloned().unwrap_or_default();
-        let peers: Vec<Value> = site.peers.iter().map(described).collect();
+        let peers: Vec<Value> = site.peers.iter().map(peer_json).collect();
         self.more.insert("peers".into(), peers.into());
     }
 }
 
-fn described(peer: &Peer) -> Value {
+fn peer_json(peer: &Peer) -> Value {
     json!({ "node": peer.name, "addresses": peer.addresses })
 }
 
 impl Standby for Program {
-    fn look(&mut self, site: &Site) -> Result<Sight, Trouble> {
-        self.know(site, Value::Null);
+    fn inspect(&mut self, site: &Site) -> Result<CopyObservation, Trouble> {
+        self.set_extra_input(site, Value::Null);
         self.description()?;
         let answer = self.call("current", false, &mut |_progress| {})?;
         let missing = || {
@@ -81,19 +82,22 @@ impl Standby for Program {
                 self.command[0]
             ))
         };
-        let copy = self.done("current", answer)?.copy.ok_or_else(missing)?;
+        let copy = self
+            .require_success("current", answer)?
+            .copy
+            .ok_or_else(missing)?;
         let data = match copy.data {
             Content::Empty => Data::Empty,
             Content::Partial => Data::Partial,
             Content::Whole => Data::Whole,
             Content::Failed => Data::Failed,
         };
-        let mut sight = Sight::new(data, copy.role);
+        let mut sight = CopyObservation::new(data, copy.role);
         let reached = |percent: f32| (0..=1000).rfind(|part| f32::from(*part) <= percent * 10.0);
         sight.filled = copy.percent.and_then(reached);
         // The note is written before `await` and after `lost`, so it lists every copy that writes
         // may wait for.
-        let (awaited, confirmed) = awaited::read(folder(&self.place)?);
+        let (awaited, confirmed) = awaited::read(shared_directory(&self.place)?);
         let others = copy.others.keys().chain(&awaited);
         for node in others.filter(|_| copy.role == Stand::Primary) {
             let other = copy.others.get(node).copied().unwrap_or(Other::Absent);
@@ -111,43 +115,43 @@ impl Standby for Program {
     }
 
     fn create(&mut self, site: &Site, progress: &mut Progress<'_>) -> Outcome {
-        self.tell("create", site, Value::Null, &mut |text| {
+        self.act_with_input("create", site, Value::Null, &mut |text| {
             drop(progress(text, None));
         })
     }
 
     fn follow(&mut self, site: &Site, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome {
-        let more = json!({ "primary": described(source.peer), "anew": source.anew });
-        self.tell("follow", site, more, &mut |text| drop(progress(text, None)))
+        let more = json!({ "primary": peer_json(source.peer), "anew": source.may_have_diverged });
+        self.act_with_input("follow", site, more, &mut |text| drop(progress(text, None)))
     }
 
     fn part(&mut self, site: &Site) -> Outcome {
-        self.tell("demote", site, Value::Null, &mut |_progress| {})
+        self.act_with_input("demote", site, Value::Null, &mut |_progress| {})
     }
 
     fn wait_for(&mut self, site: &Site, nodes: &BTreeSet<String>) -> Outcome {
-        let folder = folder(&self.place)?.to_owned();
+        let folder = shared_directory(&self.place)?.to_owned();
         let (before, _) = awaited::read(&folder);
         awaited::note(&folder, &(&before | nodes), false)?;
         for (action, which) in [("await", nodes - &before), ("lost", &before - nodes)] {
             if !which.is_empty() {
                 let more = json!({ "nodes": which, "awaited": nodes });
-                self.tell(action, site, more, &mut |_progress| {})?;
+                self.act_with_input(action, site, more, &mut |_progress| {})?;
             }
         }
         awaited::note(&folder, nodes, true)
     }
 
     fn prepare(&mut self, _: &Site, _: &Promotion<'_>) -> Outcome {
-        awaited::note(folder(&self.place)?, &BTreeSet::new(), true)
+        awaited::note(shared_directory(&self.place)?, &BTreeSet::new(), true)
     }
 
     fn retire(&mut self, site: &Site) -> Outcome {
-        self.know(site, Value::Null);
+        self.set_extra_input(site, Value::Null);
         let answer = self.call("demote", false, &mut |_progress| {})?;
         match answer.status {
             status::UNKNOWN_ACTION => Ok(()),
-            _ => self.done("demote", answer).map(drop),
+            _ => self.require_success("demote", answer).map(drop),
         }
     }
 

@@ -9,8 +9,8 @@ use std::path::Path;
 const CHANGING: &str = "(changing)";
 
 /// Returns the values that were last passed to [`note`].
-pub(in crate::kinds) fn read(folder: &Path) -> (BTreeSet<String>, bool) {
-    let text = files::read(&folder.join("awaited")).unwrap_or_default();
+pub(in crate::kinds) fn read(directory: &Path) -> (BTreeSet<String>, bool) {
+    let text = files::read(&directory.join("awaited")).unwrap_or_default();
     let nodes = text.lines().filter(|line| *line != CHANGING);
     (
         nodes.map(str::to_owned).collect(),
@@ -19,12 +19,12 @@ pub(in crate::kinds) fn read(folder: &Path) -> (BTreeSet<String>, bool) {
 }
 
 pub(in crate::kinds) fn note(
-    folder: &Path,
+    directory: &Path,
     nodes: &BTreeSet<String>,
     is_confirmed: bool,
 ) -> Outcome {
     let first = (!is_confirmed).then_some(CHANGING);
     let lines = first.into_iter().chain(nodes.iter().map(String::as_str));
     let text: String = lines.map(|line| format!("{line}\n")).collect();
-    files::put(&folder.join("awaited"), &text)
+    files::put(&directory.join("awaited"), &text)
 }

@@ -34,13 +34,13 @@ pub(crate) fn put_for(path: &Path, text: &str, user: u32) -> Outcome {
 }
 
 /// Writes a file that survives a loss of power.
-pub(crate) fn keep(path: &Path, text: &str) -> Outcome {
+pub(crate) fn put_durably(path: &Path, text: &str) -> Outcome {
     write(path, text, None, true, PRIVATE).map_err(at(path))
 }
 
 /// Like `put_durably`, with the given mode. On a full disk the file is overwritten in place, if it
 /// does not grow.
-pub(crate) fn keep_even_if_full(path: &Path, text: &str, mode: u32) -> Outcome {
+pub(crate) fn put_durably_even_if_full(path: &Path, text: &str, mode: u32) -> Outcome {
     let written = write(path, text, None, true, mode).or_else(|error| {
         let length = path.metadata().map_or(0, |file| file.len());
         let spare = usize::try_from(length)
@@ -81,7 +81,7 @@ fn write(
     }
     fs::rename(&new, path)?;
     match path.parent().filter(|_| is_durable) {
-        Some(folder) => File::open(folder)?.sync_all(),
+        Some(directory) => File::open(directory)?.sync_all(),
         None => Ok(()),
     }
 }
@@ -95,7 +95,7 @@ pub(crate) fn remove(path: &Path) -> Outcome {
 }
 
 /// Removes a file so that a loss of power does not bring it back.
-pub(crate) fn forget(path: &Path) -> Outcome {
+pub(crate) fn remove_durably(path: &Path) -> Outcome {
     if !path.exists() {
         return Ok(());
     }
@@ -104,19 +104,19 @@ pub(crate) fn forget(path: &Path) -> Outcome {
 }
 
 /// Makes a directory's entries durable.
-pub(crate) fn sync(folder: &Path) -> Outcome {
-    let synced = File::open(folder).and_then(|folder| folder.sync_all());
-    synced.map_err(at(folder))
+pub(crate) fn sync(directory: &Path) -> Outcome {
+    let synced = File::open(directory).and_then(|directory| directory.sync_all());
+    synced.map_err(at(directory))
 }
 
 /// Creates a directory and its parents, accessible to all users regardless of the umask.
-pub(crate) fn make_folder(folder: &Path) -> Outcome {
-    if folder.is_dir() {
+pub(crate) fn create_directory(directory: &Path) -> Outcome {
+    if directory.is_dir() {
         return Ok(());
     }
-    let above = folder.parent().unwrap_or(Path::new("/"));
-    make_folder(above)?;
-    fs::create_dir_all(folder).map_err(at(folder))?;
-    fs::set_permissions(folder, Permissions::from_mode(0o755)).map_err(at(folder))?;
+    let above = directory.parent().unwrap_or(Path::new("/"));
+    create_directory(above)?;
+    fs::create_dir_all(directory).map_err(at(directory))?;
+    fs::set_permissions(directory, Permissions::from_mode(0o755)).map_err(at(directory))?;
     sync(above)
 }

@@ -13,14 +13,14 @@
 //! | `unstarted` | worker | marks that the last allowed start failed before any write |
 //! | `key` | service | an assignment, and the password of its standbys |
 
-use super::{files, folder};
+use super::{files, shared_directory};
 use crate::kinds::{Kind, Outcome, Place, Ring, Trouble};
 use quorum_core::copies::Phase;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A stop waits this long for the record of its last position.
 const FINISH_WITHIN: Duration = Duration::from_secs(2);
 
@@ -35,43 +35,49 @@ pub(crate) enum Verdict<'a> {
 
 /// The next step that the service permits for a type that starts closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Leave<'a> {
+pub(crate) enum Permission<'a> {
     Open,
     Finish,
     No(&'a str),
 }
 
 /// Returns the promotion request of the worker that runs under `assignment`.
-pub(crate) fn wish(folder: &Path, assignment: &str) -> Option<String> {
-    let wish = files::read(&folder.join("wish"))?;
-    (wish.split(' ').next() == Some(assignment)).then_some(wish)
+pub(crate) fn promotion_request(directory: &Path, assignment: &str) -> Option<String> {
+    let request = files::read(&directory.join("wish"))?;
+    (request.split(' ').next() == Some(assignment)).then_some(request)
 }
 
 /// Returns whether the request has no reply yet.
-pub(crate) fn is_open(folder: &Path, wish: &str) -> bool {
-    answer_to(folder, wish).is_none()
+pub(crate) fn is_pending(directory: &Path, request: &str) -> bool {
+    verdict_for(directory, request).is_none()
 }
 
 /// Returns whether the requesting worker supports closed starts.
-pub(crate) fn can_start_closed(folder: &Path, wish: &str) -> bool {
-    said(folder, "progress", wish).is_some()
+pub(crate) fn can_start_closed(directory: &Path, request: &str) -> bool {
+    read_value(directory, "progress", request).is_some()
 }
 
 /// Returns the worker's phase. `own` is its request, if that belongs to the current assignment.
-pub(crate) fn phase(folder: &Path, own: Option<&String>, starts_closed: bool) -> Phase {
+pub(crate) fn phase(directory: &Path, own: Option<&String>, starts_closed: bool) -> Phase {
     if !starts_closed {
-        let is_unstarted = folder.join("unstarted").exists();
+        let is_unstarted = directory.join("unstarted").exists();
         return if is_unstarted {
             Phase::Unstarted
         } else {
             Phase::Steady
         };
     }
-    let wish = own.cloned().or_else(|| files::read(&folder.join("wish")));
-    let wish = wish.unwrap_or_default();
-    let is_allowed = answer_to(folder, &wish).is_some_and(|verdict| !verdict.starts_with("no"));
-    let progress = said(folder, "progress", &wish).filter(|_| is_allowed);
-    match (progress.as_deref(), said(folder, "leave", &wish).as_deref()) {
+    let request = own
+        .cloned()
+        .or_else(|| files::read(&directory.join("wish")));
+    let request = request.unwrap_or_default();
+    let is_allowed =
+        verdict_for(directory, &request).is_some_and(|verdict| !verdict.starts_with("no"));
+    let progress = read_value(directory, "progress", &request).filter(|_| is_allowed);
+    match (
+        progress.as_deref(),
+        read_value(directory, "leave", &request).as_deref(),
+    ) {
         (Some("stopped"), Some("open")) if own.is_some() => Phase::Stopped,
         (None, _) | (_, Some("open" | "finish")) => Phase::Steady,
         (Some("running"), None) if own.is_some() => Phase::Closed,
@@ -80,100 +86,111 @@ pub(crate) fn phase(folder: &Path, own: Option<&String>, starts_closed: bool) ->
 }
 
 /// Returns whether the current worker's closed start has reached the running state.
-pub(crate) fn has_run(folder: &Path) -> bool {
-    let wish = files::read(&folder.join("wish")).unwrap_or_default();
-    said(folder, "progress", &wish).is_some_and(|progress| progress != "starting")
+pub(crate) fn has_run(directory: &Path) -> bool {
+    let request = files::read(&directory.join("wish")).unwrap_or_default();
+    read_value(directory, "progress", &request).is_some_and(|progress| progress != "starting")
 }
 
 /// Returns everything that the worker has written for the service. It changes when the worker
 /// begins to wait.
-pub(crate) fn requests(folder: &Path) -> [Option<String>; 2] {
-    ["wish", "progress"].map(|name| files::read(&folder.join(name)))
+pub(crate) fn requests(directory: &Path) -> [Option<String>; 2] {
+    ["wish", "progress"].map(|name| files::read(&directory.join(name)))
 }
 
 /// Sends a permission, or a refusal, to the waiting worker.
-pub(crate) fn leave(folder: &Path, wish: &str, leave: Leave<'_>) -> Outcome {
-    let text = match leave {
-        Leave::Open => format!("{wish}\nopen"),
-        Leave::Finish => format!("{wish}\nfinish"),
-        Leave::No(why) => format!("{wish}\nno {why}"),
+pub(crate) fn send_permission(
+    directory: &Path,
+    request: &str,
+    permission: Permission<'_>,
+) -> Outcome {
+    let text = match permission {
+        Permission::Open => format!("{request}\nopen"),
+        Permission::Finish => format!("{request}\nfinish"),
+        Permission::No(why) => format!("{request}\nno {why}"),
     };
-    files::put(&folder.join("leave"), &text)
+    files::put(&directory.join("leave"), &text)
 }
 
 /// Records the worker's progress, and returns its request.
-fn report(folder: &Path, progress: &str) -> Result<String, Trouble> {
-    let wish = files::read(&folder.join("wish")).unwrap_or_default();
-    files::put(&folder.join("progress"), &format!("{wish}\n{progress}")).map(|()| wish)
+fn record_progress(directory: &Path, progress: &str) -> Result<String, Trouble> {
+    let request = files::read(&directory.join("wish")).unwrap_or_default();
+    files::put(
+        &directory.join("progress"),
+        &format!("{request}\n{progress}"),
+    )
+    .map(|()| request)
 }
 
 /// Reports that the closed primary runs, and waits until the service has opened it. Fails if
 /// `check_alive` does.
-pub(in crate::kinds) fn await_opening(folder: &Path, lives: &dyn Fn() -> Outcome) -> Outcome {
-    let wish = report(folder, "running")?;
+pub(in crate::kinds) fn await_opening(
+    directory: &Path,
+    check_alive: &dyn Fn() -> Outcome,
+) -> Outcome {
+    let request = record_progress(directory, "running")?;
     loop {
-        if let Some(leave) = said(folder, "leave", &wish) {
-            let refusal = leave.strip_prefix("no ");
+        if let Some(permission) = read_value(directory, "leave", &request) {
+            let refusal = permission.strip_prefix("no ");
             return refusal.map_or(Ok(()), |why| Err(Trouble(why.to_owned())));
         }
-        lives()?;
-        sleep(LOOK_AGAIN);
+        check_alive()?;
+        sleep(POLL_INTERVAL);
     }
 }
 
 /// Reports that the primary has stopped, and gives the service time to record its final position.
-pub(in crate::kinds) fn await_finish(folder: &Path) -> Outcome {
-    let (wish, began) = (report(folder, "stopped")?, Instant::now());
-    while said(folder, "leave", &wish).is_some_and(|leave| leave == "open")
+pub(in crate::kinds) fn await_finish(directory: &Path) -> Outcome {
+    let (request, began) = (record_progress(directory, "stopped")?, Instant::now());
+    while read_value(directory, "leave", &request).is_some_and(|permission| permission == "open")
         && began.elapsed() < FINISH_WITHIN
     {
-        sleep(LOOK_AGAIN);
+        sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 /// Records that the start failed and certainly wrote nothing.
-pub(in crate::kinds) fn note_unstarted(folder: &Path) -> Outcome {
-    files::put(&folder.join("unstarted"), "")
+pub(in crate::kinds) fn note_unstarted(directory: &Path) -> Outcome {
+    files::put(&directory.join("unstarted"), "")
 }
 
 /// Replies to a promotion request.
-pub(crate) fn answer(folder: &Path, wish: &str, verdict: Verdict<'_>) -> Outcome {
-    files::remove(&folder.join("unstarted"))?;
+pub(crate) fn send_verdict(directory: &Path, request: &str, verdict: Verdict<'_>) -> Outcome {
+    files::remove(&directory.join("unstarted"))?;
     let text = match verdict {
-        Verdict::Yes => format!("{wish}\nyes"),
-        Verdict::Force => format!("{wish}\nforce"),
-        Verdict::No(why) => format!("{wish}\nno {why}"),
+        Verdict::Yes => format!("{request}\nyes"),
+        Verdict::Force => format!("{request}\nforce"),
+        Verdict::No(why) => format!("{request}\nno {why}"),
     };
-    files::put(&folder.join("answer"), &text)
+    files::put(&directory.join("answer"), &text)
 }
 
-fn answer_to(folder: &Path, wish: &str) -> Option<String> {
-    said(folder, "answer", wish)
+fn verdict_for(directory: &Path, request: &str) -> Option<String> {
+    read_value(directory, "answer", request)
 }
 
 /// Returns the value in `file`, if it refers to `request`.
-fn said(folder: &Path, file: &str, wish: &str) -> Option<String> {
-    let text = files::read(&folder.join(file))?;
-    let (about, said) = text.split_once('\n')?;
-    (about == wish).then(|| said.to_owned())
+fn read_value(directory: &Path, file: &str, request: &str) -> Option<String> {
+    let text = files::read(&directory.join(file))?;
+    let (about, value) = text.split_once('\n')?;
+    (about == request).then(|| value.to_owned())
 }
 
 /// Returns whether an operator forced the last allowed promotion.
-pub(crate) fn is_forced(folder: &Path) -> bool {
-    files::read(&folder.join("answer")).is_some_and(|answer| answer.ends_with("\nforce"))
+pub(crate) fn is_forced(directory: &Path) -> bool {
+    files::read(&directory.join("answer")).is_some_and(|answer| answer.ends_with("\nforce"))
 }
 
 /// The password of the standbys under this assignment.
-pub(crate) fn key(folder: &Path, assignment: &str) -> Option<String> {
-    let text = files::read(&folder.join("key"))?;
+pub(crate) fn key(directory: &Path, assignment: &str) -> Option<String> {
+    let text = files::read(&directory.join("key"))?;
     let (of, key) = text.split_once(' ')?;
     (of == assignment).then(|| key.to_owned())
 }
 
 /// Sets the password of the standbys under this assignment.
-pub(crate) fn set_key(folder: &Path, assignment: &str, key: &str) -> Outcome {
-    files::put(&folder.join("key"), &format!("{assignment} {key}"))
+pub(crate) fn set_key(directory: &Path, assignment: &str, key: &str) -> Outcome {
+    files::put(&directory.join("key"), &format!("{assignment} {key}"))
 }
 
 /// A replicated resource behind its gate.
@@ -193,21 +210,21 @@ impl Gated {
     }
 
     /// Requests the promotion and waits for the reply. The worker's own timeout limits the wait.
-    fn pass(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        let folder = folder(&self.place)?;
-        files::make_folder(folder)?;
+    fn pass(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        let directory = shared_directory(&self.place)?;
+        files::create_directory(directory)?;
         let since_boot = crate::host::now().elapsed_since_zero().as_nanos();
-        let wish = format!("{} {since_boot}", self.place.assignment);
-        files::put(&folder.join("progress"), &format!("{wish}\nstarting"))?;
-        files::put(&folder.join("wish"), &wish)?;
-        say("waits until its copy may be promoted");
+        let request = format!("{} {since_boot}", self.place.assignment);
+        files::put(&directory.join("progress"), &format!("{request}\nstarting"))?;
+        files::put(&directory.join("wish"), &request)?;
+        report("waits until its copy may be promoted");
         loop {
-            let Some(verdict) = answer_to(folder, &wish) else {
-                sleep(LOOK_AGAIN);
+            let Some(verdict) = verdict_for(directory, &request) else {
+                sleep(POLL_INTERVAL);
                 continue;
             };
             if ["yes", "force"].contains(&verdict.as_str()) {
-                say("its copy is being promoted");
+                report("its copy is being promoted");
                 return Ok(());
             }
             self.is_refused = true;
@@ -222,12 +239,13 @@ impl Kind for Gated {
         self.inner.fits()
     }
 
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        self.pass(say)?;
-        let started = self.inner.start(say);
-        let folder = folder(&self.place)?;
-        let wish = files::read(&folder.join("wish")).unwrap_or_default();
-        self.is_refused = said(folder, "leave", &wish).is_some_and(|leave| leave.starts_with("no"));
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        self.pass(report)?;
+        let started = self.inner.start(report);
+        let directory = shared_directory(&self.place)?;
+        let request = files::read(&directory.join("wish")).unwrap_or_default();
+        self.is_refused = read_value(directory, "leave", &request)
+            .is_some_and(|permission| permission.starts_with("no"));
         started
     }
 
@@ -247,8 +265,8 @@ impl Kind for Gated {
         self.is_refused || self.inner.cannot_run_here()
     }
 
-    fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        self.inner.stop(say)
+    fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        self.inner.stop(report)
     }
 
     fn silence(&mut self) -> Outcome {
@@ -261,11 +279,11 @@ impl Kind for Gated {
 
     /// Clears only after a start that passed the gate. Otherwise any state belongs to the standby.
     fn clear(&mut self) -> Outcome {
-        let folder = folder(&self.place)?;
-        let wish = files::read(&folder.join("wish")).unwrap_or_default();
-        if answer_to(folder, &wish).is_some_and(|verdict| !verdict.starts_with("no")) {
+        let directory = shared_directory(&self.place)?;
+        let request = files::read(&directory.join("wish")).unwrap_or_default();
+        if verdict_for(directory, &request).is_some_and(|verdict| !verdict.starts_with("no")) {
             self.inner.clear()?;
         }
-        files::remove(&folder.join("wish"))
+        files::remove(&directory.join("wish"))
     }
 }

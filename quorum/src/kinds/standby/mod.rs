@@ -134,7 +134,7 @@ pub(crate) struct Source<'a> {
     pub(crate) key: &'a str,
     /// An operator has accepted a loss since this copy last followed, so their histories may differ
     /// in ways that they cannot detect.
-    pub(crate) anew: bool,
+    pub(crate) may_have_diverged: bool,
     /// Nothing of this copy may be kept: the primary was restored, or an operator has asked for
     /// that.
     pub(crate) is_void: bool,
@@ -154,7 +154,7 @@ pub(crate) enum Stand {
 
 /// The observed state of this node's copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Sight {
+pub(crate) struct CopyObservation {
     pub(crate) data: Data,
     pub(crate) stand: Stand,
     /// The links to the other copies, for a primary or a copy that stays connected between two
@@ -180,7 +180,7 @@ pub(crate) struct Sight {
     pub(crate) facts: Facts,
 }
 
-impl Sight {
+impl CopyObservation {
     pub(super) fn new(data: Data, stand: Stand) -> Self {
         Self {
             data,
@@ -207,7 +207,7 @@ pub(crate) type Progress<'a> = dyn FnMut(&str, Option<u16>) -> Outcome + 'a;
 /// One copy of one resource. Every action may be repeated.
 pub(crate) trait Standby {
     /// Returns the copy's state. An error means that the state is currently unknown.
-    fn look(&mut self, site: &Site) -> Result<Sight, Trouble>;
+    fn inspect(&mut self, site: &Site) -> Result<CopyObservation, Trouble>;
 
     /// Returns whether the primary can run without admitting clients until [`Self::open`].
     fn starts_closed(&self) -> bool {
@@ -299,7 +299,7 @@ pub(crate) fn is_replicated(kind: &str, parameters: &BTreeMap<String, String>) -
 }
 
 /// Removes `standbys=yes` from a third-party type's parameters, and returns whether it was set.
-pub(super) fn take_choice(parameters: &mut BTreeMap<String, String>) -> bool {
+pub(super) fn take_standbys_flag(parameters: &mut BTreeMap<String, String>) -> bool {
     // A type may have had a parameter of this name before, with other values.
     let is_chosen = parameters
         .get(Resource::STANDBYS)
@@ -336,7 +336,7 @@ pub(crate) fn survey(place: &Place) -> Survey {
 
 /// Returns the directory that the service and a replicated resource's worker share until the next
 /// boot.
-pub(super) fn folder(place: &Place) -> Result<&Path, Trouble> {
+pub(super) fn shared_directory(place: &Place) -> Result<&Path, Trouble> {
     let missing = || Trouble("the service of this node does not keep copies: upgrade it".into());
     place.folder.as_deref().ok_or_else(missing)
 }

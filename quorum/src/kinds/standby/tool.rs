@@ -1,7 +1,7 @@
 //! Runs a DRBD or PostgreSQL tool to completion, and reports its progress.
 
 use crate::keeper::{Own, die_with_parent, unblock_signals};
-use crate::kinds::errand::{PROGRAMS, last_line};
+use crate::kinds::subprocess::{SEARCH_PATH, last_line};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
@@ -25,7 +25,10 @@ const KILLED_WITHIN: Duration = Duration::from_secs(5);
 /// A command with a plain environment, in a process group of its own.
 pub(in crate::kinds) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
-    command.env_clear().env("PATH", PROGRAMS).env("LANG", "C");
+    command
+        .env_clear()
+        .env("PATH", SEARCH_PATH)
+        .env("LANG", "C");
     command.current_dir("/").stdin(Stdio::null());
     command.process_group(0);
     unblock_signals(&mut command);

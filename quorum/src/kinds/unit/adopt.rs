@@ -4,9 +4,9 @@ use super::super::handed_on::{self, HandedOn};
 use super::super::{Outcome, Trouble};
 use super::boot;
 use super::drop_in::DropIn;
+use super::freeze::Tree;
 use super::name;
-use super::still::Tree;
-use super::systemd::{Systemd, Why};
+use super::systemd::{Systemd, SystemdError};
 use std::fs::read_to_string;
 use std::io;
 use std::path::Path;
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// The directory of the system bus. Without it, systemd can never be reached.
 const BUS: &str = "/run/dbus";
 /// How long a read-only query waits for a systemd that is restarting.
-const LOOK_MAX: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A sanity limit on the number of a service's parts.
 const PARTS_MAX: usize = 64;
 
@@ -26,9 +26,10 @@ const PARTS_MAX: usize = 64;
 /// Fails if the service exists but cannot be started, or systemd can never be reached.
 pub fn exists(unit: &str) -> Result<bool, Trouble> {
     let name = name::service(unit)?;
-    let known = Systemd::connect_for(LOOK_MAX).and_then(|systemd| is_there(&systemd, &name));
+    let known = Systemd::connect_with_timeout(QUERY_TIMEOUT)
+        .and_then(|systemd| unit_exists(&systemd, &name));
     match known {
-        Err(Why::Away(_)) if Path::new(BUS).exists() => Ok(true),
+        Err(SystemdError::Unreachable(_)) if Path::new(BUS).exists() => Ok(true),
         known => Ok(known?),
     }
 }
@@ -39,7 +40,7 @@ pub fn exists(unit: &str) -> Result<bool, Trouble> {
 /// Fails if that cannot be determined.
 pub fn is_enabled(unit: &str) -> Result<bool, Trouble> {
     let (systemd, name) = (Systemd::connect()?, name::service(unit)?);
-    Ok(is_there(&systemd, &name)? && boot::is_enabled(&systemd, &name)?)
+    Ok(unit_exists(&systemd, &name)? && boot::is_enabled(&systemd, &name)?)
 }
 
 /// Detects whether the service delegates its work to something that could not be stopped in time.
@@ -47,7 +48,7 @@ pub(crate) fn handed_on(unit: &str) -> Option<HandedOn> {
     let name = name::service(unit).ok()?;
     let known = handed_on::by_unit(&name);
     known.or_else(|| {
-        let systemd = Systemd::connect_for(LOOK_MAX).ok()?;
+        let systemd = Systemd::connect_with_timeout(QUERY_TIMEOUT).ok()?;
         let files = systemd.files(&systemd.load(&name).ok()?).ok()?;
         let texts = files.iter().filter_map(|file| read_to_string(file).ok());
         let mut commands = texts.flat_map(|text| name::commands(&text));
@@ -55,28 +56,28 @@ pub(crate) fn handed_on(unit: &str) -> Option<HandedOn> {
     })
 }
 
-fn is_there(systemd: &Systemd, name: &str) -> Result<bool, Why> {
+fn unit_exists(systemd: &Systemd, name: &str) -> Result<bool, SystemdError> {
     let unit = systemd.load(name)?;
     match systemd.load_state(&unit)?.as_str() {
         "loaded" => {}
         "not-found" => return Ok(false),
         "masked" => {
-            return Err(Why::Refused(format!(
+            return Err(SystemdError::Refused(format!(
                 "{name} is masked here: `systemctl unmask {name}` makes it usable"
             )));
         }
         other => {
-            return Err(Why::Refused(format!(
+            return Err(SystemdError::Refused(format!(
                 "{name} cannot be used ({other}): `systemctl status {name}` says why"
             )));
         }
     }
     // Reject aliases, because the cgroup is named after the unit's primary name.
-    let own = systemd.own_name(&unit)?;
+    let own = systemd.primary_name(&unit)?;
     if own == name {
         return Ok(true);
     }
-    Err(Why::Refused(format!(
+    Err(SystemdError::Refused(format!(
         "{name} is another name of {own}: say that"
     )))
 }
@@ -87,20 +88,22 @@ fn is_there(systemd: &Systemd, name: &str) -> Result<bool, Why> {
 ///
 /// # Errors
 /// Fails if the service does not exist, or another unit still starts it at boot.
-pub fn adopt(unit: &str, group: &str, say: &mut dyn FnMut(&str)) -> Outcome {
+pub fn adopt(unit: &str, group: &str, report: &mut dyn FnMut(&str)) -> Outcome {
     let name = name::service(unit)?;
-    Ok(take(&Systemd::connect()?, &name, group, say)?)
+    Ok(try_adopt(&Systemd::connect()?, &name, group, report)?)
 }
 
 /// Like `adopt`, for callers that retry when systemd does not reply.
-pub(super) fn take(
+pub(super) fn try_adopt(
     systemd: &Systemd,
     name: &str,
     group: &str,
-    say: &mut dyn FnMut(&str),
-) -> Result<(), Why> {
-    if !is_there(systemd, name)? {
-        return Err(Why::Refused(format!("there is no {name} on this node")));
+    report: &mut dyn FnMut(&str),
+) -> Result<(), SystemdError> {
+    if !unit_exists(systemd, name)? {
+        return Err(SystemdError::Refused(format!(
+            "there is no {name} on this node"
+        )));
     }
     let parts = parts_of(systemd, name)?;
     let mut is_new = false;
@@ -108,23 +111,23 @@ pub(super) fn take(
         let mut drop_in = DropIn::of_part(service, name, group);
         // Load the unit before removing the symlink through which systemd knows it.
         let loaded = systemd.load(service)?;
-        if !drop_in.knows_own() && !name::is_socket(service) {
+        if !drop_in.has_original_settings() && !name::is_socket(service) {
             if systemd.is_outdated(&loaded)? {
                 // The loaded unit may still include a deleted drop-in.
                 systemd.reload()?;
             }
-            drop_in.know_own(systemd.own(&loaded)?);
+            drop_in.set_original_settings(systemd.original_settings(&loaded)?);
         }
         // A part keeps the symlink through which its parent starts it.
-        let is_by_itself = service == name || boot::is_wanted(systemd, &loaded)?;
-        if is_by_itself && boot::disable(systemd, service)? {
+        let is_standalone = service == name || boot::is_wanted(systemd, &loaded)?;
+        if is_standalone && boot::disable(systemd, service)? {
             is_new = true;
-            say(&format!(
+            report(&format!(
                 "{service} does not start with the machine any more: the cluster starts it"
             ));
         }
         let put = drop_in.put();
-        is_new |= put.map_err(|error| Why::Refused(no_drop_in(service, &error).0))?;
+        is_new |= put.map_err(|error| SystemdError::Refused(drop_in_error(service, &error).0))?;
         is_new |= systemd.is_outdated(&loaded)?;
     }
     let whole = DropIn::new(name, group);
@@ -134,25 +137,25 @@ pub(super) fn take(
         .filter(|part| !parts.contains(part));
     for part in gone {
         let drop_in = DropIn::of_part(&part, name, group);
-        if !drop_in.is_its_own() {
-            is_new |= drop_in.take_away().unwrap_or(false);
+        if !drop_in.is_standalone() {
+            is_new |= drop_in.remove().unwrap_or(false);
         }
     }
     let noted = whole.note_parts(&parts);
-    noted.map_err(|error| Why::Refused(no_drop_in(name, &error).0))?;
+    noted.map_err(|error| SystemdError::Refused(drop_in_error(name, &error).0))?;
     // A reload rereads every unit of the machine, which is too slow for each start.
     if is_new {
         systemd.reload()?;
     }
     for service in [name].into_iter().chain(parts.iter().map(String::as_str)) {
-        boot::starts_nothing(systemd, service)?;
+        boot::check_not_started_at_boot(systemd, service)?;
     }
     Ok(())
 }
 
 /// Returns the services that are transitively part of `service`, since systemd stops them with it,
 /// and the sockets that start them.
-pub(super) fn parts_of(systemd: &Systemd, service: &str) -> Result<Vec<String>, Why> {
+pub(super) fn parts_of(systemd: &Systemd, service: &str) -> Result<Vec<String>, SystemdError> {
     let mut all = vec![service.to_owned()];
     let mut sockets = Vec::new();
     let mut next = 0;
@@ -165,7 +168,7 @@ pub(super) fn parts_of(systemd: &Systemd, service: &str) -> Result<Vec<String>, 
             if is_new
                 && all.len() <= PARTS_MAX
                 && systemd.load_state(&systemd.load(&part)?)? == "loaded"
-                && !DropIn::new(&part, "").is_its_own()
+                && !DropIn::new(&part, "").is_standalone()
             {
                 all.push(part);
             }
@@ -178,7 +181,7 @@ pub(super) fn parts_of(systemd: &Systemd, service: &str) -> Result<Vec<String>, 
 
 /// Returns the service's socket unit, if it is needed. A purely socket-activated service cannot
 /// listen on its own; others can do without their socket.
-fn socket_of(systemd: &Systemd, service: &str) -> Result<Option<String>, Why> {
+fn socket_of(systemd: &Systemd, service: &str) -> Result<Option<String>, SystemdError> {
     let socket = name::socket_of(service);
     let is_there = systemd.load_state(&systemd.load(&socket)?)? == "loaded";
     let is_needed = is_there
@@ -192,7 +195,7 @@ fn socket_of(systemd: &Systemd, service: &str) -> Result<Option<String>, Why> {
 ///
 /// # Errors
 /// Fails if the service does not stop.
-pub fn keep_off(unit: &str, say: &mut dyn FnMut(&str)) -> Outcome {
+pub fn keep_off(unit: &str, report: &mut dyn FnMut(&str)) -> Outcome {
     let name = name::service(unit)?;
     let drop_in = DropIn::new(&name, "");
     if drop_in.is_allowed() {
@@ -211,8 +214,8 @@ pub fn keep_off(unit: &str, say: &mut dyn FnMut(&str)) -> Outcome {
         if !is_up.contains(&systemd.active(&loaded)?.as_str()) {
             continue;
         }
-        say(&format!("{one} runs here without its group: it is stopped"));
-        let ended = systemd.job("StopUnit", &one, say)?;
+        report(&format!("{one} runs here without its group: it is stopped"));
+        let ended = systemd.job("StopUnit", &one, report)?;
         if ended != "done" {
             return Err(Trouble(format!("{one} did not stop ({ended})")));
         }
@@ -230,10 +233,10 @@ pub fn release(unit: &str) -> Outcome {
     let parts = DropIn::new(&name, "").parts();
     let mut has_changed = false;
     for service in [name].into_iter().chain(parts) {
-        let changed = DropIn::new(&service, "").take_away();
-        has_changed |= changed.map_err(|error| no_drop_in(&service, &error))?;
+        let changed = DropIn::new(&service, "").remove();
+        has_changed |= changed.map_err(|error| drop_in_error(&service, &error))?;
         if let Some(unit) = name::cgroup(&service) {
-            Tree::new(unit).open();
+            Tree::new(unit).allow_commands();
         }
     }
     if has_changed {
@@ -242,6 +245,6 @@ pub fn release(unit: &str) -> Outcome {
     Ok(())
 }
 
-pub(super) fn no_drop_in(name: &str, error: &io::Error) -> Trouble {
+pub(super) fn drop_in_error(name: &str, error: &io::Error) -> Trouble {
     Trouble(format!("the drop-in of {name} in /run: {error}"))
 }

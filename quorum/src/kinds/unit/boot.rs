@@ -1,7 +1,7 @@
 //! Finds and disables units that start at boot, outside the cluster's control.
 
 use super::name;
-use super::systemd::{LoadedUnit, Systemd, Why};
+use super::systemd::{LoadedUnit, Systemd, SystemdError};
 use std::fs::read_dir;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ const SYSV: &str = "/lib/systemd/systemd-sysv-install";
 const SYSV_LINKS: &str = "/etc/rc5.d";
 const SYSV_SCRIPTS: &str = "/etc/init.d/";
 
-pub(super) fn is_enabled(systemd: &Systemd, unit: &str) -> Result<bool, Why> {
+pub(super) fn is_enabled(systemd: &Systemd, unit: &str) -> Result<bool, SystemdError> {
     if let Some(script) = script_of(systemd, unit)? {
         return Ok(has_link(&script));
     }
@@ -20,13 +20,13 @@ pub(super) fn is_enabled(systemd: &Systemd, unit: &str) -> Result<bool, Why> {
 }
 
 /// Returns whether a target wants this unit directly.
-pub(super) fn is_wanted(systemd: &Systemd, unit: &LoadedUnit) -> Result<bool, Why> {
+pub(super) fn is_wanted(systemd: &Systemd, unit: &LoadedUnit) -> Result<bool, SystemdError> {
     let wanted_by = systemd.wanted_by(unit)?;
     Ok(wanted_by.iter().any(|wanting| wanting.ends_with(".target")))
 }
 
 /// Disables the unit, and returns whether it was enabled.
-pub(super) fn disable(systemd: &Systemd, unit: &str) -> Result<bool, Why> {
+pub(super) fn disable(systemd: &Systemd, unit: &str) -> Result<bool, SystemdError> {
     let Some(script) = script_of(systemd, unit)? else {
         return systemd.disable(unit);
     };
@@ -37,14 +37,14 @@ pub(super) fn disable(systemd: &Systemd, unit: &str) -> Result<bool, Why> {
     command.args(["disable", &script]).stdin(Stdio::null());
     match command.output() {
         Ok(done) if done.status.success() => Ok(true),
-        Ok(_) | Err(_) => Err(Why::Refused(format!(
+        Ok(_) | Err(_) => Err(SystemdError::Refused(format!(
             "{SYSV_SCRIPTS}{script} starts with the machine, and so beside the cluster: `update-rc.d {script} disable` first"
         ))),
     }
 }
 
 /// Returns the script in /etc/init.d from which the unit was generated.
-fn script_of(systemd: &Systemd, unit: &str) -> Result<Option<String>, Why> {
+fn script_of(systemd: &Systemd, unit: &str) -> Result<Option<String>, SystemdError> {
     let source = systemd.source(&systemd.load(unit)?)?;
     Ok(source.strip_prefix(SYSV_SCRIPTS).map(str::to_owned))
 }
@@ -56,19 +56,22 @@ fn has_link(script: &str) -> bool {
 }
 
 /// Checks that nothing starts the service at boot.
-pub(super) fn starts_nothing(systemd: &Systemd, service: &str) -> Result<(), Why> {
+pub(super) fn check_not_started_at_boot(
+    systemd: &Systemd,
+    service: &str,
+) -> Result<(), SystemdError> {
     let Some(starter) = starter(systemd, service)? else {
         return Ok(());
     };
     let beside = format!("{starter} starts {service} with the machine, and so beside the cluster");
-    Err(Why::Refused(if starter.ends_with(".target") {
+    Err(SystemdError::Refused(if starter.ends_with(".target") {
         format!("{beside}, although it is disabled: remove its link in {starter}.wants")
     } else if name::is_socket(&starter) {
         // Without `Sockets=` the service would run with no listening socket.
-        let folder = Path::new("/etc/systemd/system").join(format!("{service}.d"));
+        let directory = Path::new("/etc/systemd/system").join(format!("{service}.d"));
         format!(
             "{beside}: `systemctl disable {starter}` first, and write [Service] and Sockets={starter} into {}/socket.conf on each node",
-            folder.display()
+            directory.display()
         )
     } else {
         format!("{beside}: `systemctl disable {starter}` first")
@@ -76,19 +79,19 @@ pub(super) fn starts_nothing(systemd: &Systemd, service: &str) -> Result<(), Why
 }
 
 /// Returns the unit that pulls in `name` at boot, if any: a target, or a unit that a target wants.
-fn starter(systemd: &Systemd, name: &str) -> Result<Option<String>, Why> {
+fn starter(systemd: &Systemd, name: &str) -> Result<Option<String>, SystemdError> {
     /// A sanity limit on the number of units searched.
-    const LOOKED_AT_MAX: usize = 64;
-    let mut looked_at = vec![name.to_owned()];
+    const VISITED_MAX: usize = 64;
+    let mut visited = vec![name.to_owned()];
     let mut next = 0;
-    while let Some(unit) = looked_at.get(next).cloned() {
+    while let Some(unit) = visited.get(next).cloned() {
         next += 1;
         for wanting in systemd.wanted_by(&systemd.load(&unit)?)? {
             if wanting.ends_with(".target") {
                 return Ok(Some(if unit == name { wanting } else { unit }));
             }
-            if !looked_at.contains(&wanting) && looked_at.len() < LOOKED_AT_MAX {
-                looked_at.push(wanting);
+            if !visited.contains(&wanting) && visited.len() < VISITED_MAX {
+                visited.push(wanting);
             }
         }
     }

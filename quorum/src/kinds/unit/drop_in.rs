@@ -32,8 +32,8 @@ const FILE: &str = "zz-qctl.conf";
 const GROUP_FILE: &str = "zz-qctl-group.conf";
 
 /// systemd reads only names that end in `.conf`.
-const LEAVE: &str = "zz-qctl.may-run";
-const ENDS_BY: &str = "zz-qctl.ends-by";
+const MAY_RUN: &str = "zz-qctl.may-run";
+const KILL_SIGNAL: &str = "zz-qctl.ends-by";
 const PARTS: &str = "zz-qctl.parts";
 const SCOPES: &str = "zz-qctl.scopes";
 
@@ -45,30 +45,30 @@ pub(super) fn mark(service: &str) -> String {
 /// The drop-in of one service.
 #[derive(Clone, Debug)]
 pub(super) struct DropIn {
-    folder: PathBuf,
+    directory: PathBuf,
     text: String,
     /// The marking environment entry, which is set in the second file.
     mark: String,
-    own: Option<Own>,
+    original: Option<OriginalSettings>,
 }
 
 /// A service's own settings, which systemd no longer reports once our drop-in overrides them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Own {
+pub(super) struct OriginalSettings {
     /// Whether the service manages its own child cgroups (`Delegate=`).
-    pub(super) is_divided: bool,
+    pub(super) is_delegated: bool,
     /// The service's `OOMPolicy=`, which must be preserved because delegation changes the default.
     pub(super) oom_policy: String,
     /// Whether the service becomes inactive as soon as its commands exit.
     pub(super) is_brief: bool,
 }
 
-const DIVIDED: &str = "Delegate=";
+const DELEGATE: &str = "Delegate=";
 const OOM_POLICY: &str = "OOMPolicy=";
 
-const BRIEF: &str = "RemainAfterExit=yes\n";
+const REMAIN_AFTER_EXIT: &str = "RemainAfterExit=yes\n";
 
-impl Own {
+impl OriginalSettings {
     fn text(&self, mark: &str) -> String {
         let begins = "# Made by qctl, so that the processes stand still in a control group below that of the unit, and a shutdown leaves it to\n\
              # the group to stop them.\n\
@@ -77,12 +77,12 @@ impl Own {
              [Service]\n";
         let Self { oom_policy, .. } = self;
         // Delegate a controller that every service has, so that sibling units are unaffected.
-        let divided = if self.is_divided {
+        let divided = if self.is_delegated {
             ""
         } else {
             "Delegate=pids\n"
         };
-        let remains = if self.is_brief { BRIEF } else { "" };
+        let remains = if self.is_brief { REMAIN_AFTER_EXIT } else { "" };
         // `Restart=no` alone does not prevent the restarts that `RestartForceExitStatus=` requests.
         format!(
             "{begins}{divided}{OOM_POLICY}{oom_policy}\n{remains}RestartForceExitStatus=\nEnvironment=\"{}\"\n",
@@ -95,9 +95,9 @@ impl Own {
         let mut lines = text.lines();
         let oom_policy = lines.find_map(|line| line.strip_prefix(OOM_POLICY))?;
         Some(Self {
-            is_divided: !text.lines().any(|line| line.starts_with(DIVIDED)),
+            is_delegated: !text.lines().any(|line| line.starts_with(DELEGATE)),
             oom_policy: oom_policy.to_owned(),
-            is_brief: text.contains(BRIEF),
+            is_brief: text.contains(REMAIN_AFTER_EXIT),
         })
     }
 }
@@ -115,18 +115,18 @@ impl DropIn {
 
     fn below(units: &Path, service: &str, whole: &str, group: &str) -> Self {
         let folder = units.join(format!("{service}.d"));
-        let leave = units.join(format!("{whole}.d")).join(LEAVE);
+        let may_run = units.join(format!("{whole}.d")).join(MAY_RUN);
         // A percent sign begins a specifier.
-        let leave = leave.display().to_string().replace('%', "%%");
+        let may_run = may_run.display().to_string().replace('%', "%%");
         let head =
             format!("# Made by qctl while {service} is a resource of the group {group}.\n[Unit]\n");
         let text = if is_socket(service) {
             // Sockets start before all services, so they cannot be ordered after qctl.service.
-            format!("{head}AssertPathExists={leave}\nStartLimitIntervalSec=0\n")
+            format!("{head}AssertPathExists={may_run}\nStartLimitIntervalSec=0\n")
         } else {
             format!(
                 "{head}After=qctl.service\n\
-                 AssertPathExists={leave}\n\
+                 AssertPathExists={may_run}\n\
                  StartLimitIntervalSec=0\n\
                  [Service]\n\
                  Restart=no\n\
@@ -136,45 +136,48 @@ impl DropIn {
         };
         let group_text = read_to_string(folder.join(GROUP_FILE)).unwrap_or_default();
         Self {
-            folder,
+            directory: folder,
             text,
             mark: mark(service),
-            own: Own::parse(&group_text),
+            original: OriginalSettings::parse(&group_text),
         }
     }
 
     /// Returns whether the service's original settings are known.
-    pub(super) fn knows_own(&self) -> bool {
-        self.own.is_some()
+    pub(super) fn has_original_settings(&self) -> bool {
+        self.original.is_some()
     }
 
-    pub(super) fn know_own(&mut self, own: Own) {
-        self.own = Some(own);
+    pub(super) fn set_original_settings(&mut self, own: OriginalSettings) {
+        self.original = Some(own);
     }
 
     /// Returns whether qctl, rather than the service, manages the child cgroups.
-    pub(super) fn divides_group(&self) -> bool {
-        self.own.as_ref().is_some_and(|own| !own.is_divided)
+    pub(super) fn manages_cgroup(&self) -> bool {
+        self.original.as_ref().is_some_and(|own| !own.is_delegated)
     }
 
     /// Returns whether the service is a resource in its own right, and not part of another.
-    pub(super) fn is_its_own(&self) -> bool {
-        let leave = format!("AssertPathExists={}", self.folder.join(LEAVE).display());
-        let there = read_to_string(self.folder.join(FILE)).unwrap_or_default();
-        there.lines().any(|line| line == leave)
+    pub(super) fn is_standalone(&self) -> bool {
+        let may_run = format!(
+            "AssertPathExists={}",
+            self.directory.join(MAY_RUN).display()
+        );
+        let there = read_to_string(self.directory.join(FILE)).unwrap_or_default();
+        there.lines().any(|line| line == may_run)
     }
 
     /// Writes missing or outdated files. Returns whether anything changed.
     pub(super) fn put(&self) -> io::Result<bool> {
-        let group_text = self.own.as_ref().map(|own| own.text(&self.mark));
+        let group_text = self.original.as_ref().map(|own| own.text(&self.mark));
         let group_file = group_text.map(|text| (GROUP_FILE, text));
         let mut has_changed = false;
         for (name, text) in [(FILE, self.text.clone())].into_iter().chain(group_file) {
-            let path = self.folder.join(name);
+            let path = self.directory.join(name);
             if read_to_string(&path).is_ok_and(|there| there == text) {
                 continue;
             }
-            create_dir_all(&self.folder)?;
+            create_dir_all(&self.directory)?;
             write(path, text)?;
             has_changed = true;
         }
@@ -183,38 +186,38 @@ impl DropIn {
 
     /// Lets the service start here.
     pub(super) fn allow(&self) -> io::Result<()> {
-        create_dir_all(&self.folder)?;
-        write(self.folder.join(LEAVE), "")
+        create_dir_all(&self.directory)?;
+        write(self.directory.join(MAY_RUN), "")
     }
 
     /// Prevents further starts on this node. A running service is not affected.
     pub(super) fn forbid(&self) {
-        let _was_forbidden = remove_file(self.folder.join(LEAVE));
+        let _was_forbidden = remove_file(self.directory.join(MAY_RUN));
     }
 
     /// Returns whether the service may start on this node.
     pub(super) fn is_allowed(&self) -> bool {
-        self.folder.join(LEAVE).exists()
+        self.directory.join(MAY_RUN).exists()
     }
 
     /// Records the service's kill signal, so that the freeze thread need not query systemd.
-    pub(super) fn note_end(&self, signal: i32) -> io::Result<()> {
-        write(self.folder.join(ENDS_BY), signal.to_string())
+    pub(super) fn record_kill_signal(&self, signal: i32) -> io::Result<()> {
+        write(self.directory.join(KILL_SIGNAL), signal.to_string())
     }
 
-    pub(super) fn ends_by(&self) -> Option<i32> {
-        let text = read_to_string(self.folder.join(ENDS_BY)).ok()?;
+    pub(super) fn kill_signal(&self) -> Option<i32> {
+        let text = read_to_string(self.directory.join(KILL_SIGNAL)).ok()?;
         text.trim().parse().ok()
     }
 
     /// Records the other units that are part of this service.
     pub(super) fn note_parts(&self, parts: &[String]) -> io::Result<()> {
-        create_dir_all(&self.folder)?;
-        write(self.folder.join(PARTS), parts.join("\n"))
+        create_dir_all(&self.directory)?;
+        write(self.directory.join(PARTS), parts.join("\n"))
     }
 
     pub(super) fn parts(&self) -> Vec<String> {
-        let text = read_to_string(self.folder.join(PARTS)).unwrap_or_default();
+        let text = read_to_string(self.directory.join(PARTS)).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
 
@@ -226,15 +229,15 @@ impl DropIn {
         let lines = scopes
             .iter()
             .map(|(scope, number)| format!("{number} {scope}"));
-        create_dir_all(&self.folder)?;
+        create_dir_all(&self.directory)?;
         write(
-            self.folder.join(SCOPES),
+            self.directory.join(SCOPES),
             lines.collect::<Vec<String>>().join("\n"),
         )
     }
 
     pub(super) fn scopes(&self) -> Vec<(String, u64)> {
-        let text = read_to_string(self.folder.join(SCOPES)).unwrap_or_default();
+        let text = read_to_string(self.directory.join(SCOPES)).unwrap_or_default();
         let scopes = text.lines().filter_map(|line| {
             let (number, scope) = line.split_once(' ')?;
             Some((scope.to_owned(), number.parse().ok()?))
@@ -243,11 +246,11 @@ impl DropIn {
     }
 
     /// Removes the drop-in. Returns whether anything changed.
-    pub(super) fn take_away(&self) -> io::Result<bool> {
+    pub(super) fn remove(&self) -> io::Result<bool> {
         self.forbid();
         let mut has_changed = false;
-        for name in [FILE, GROUP_FILE, ENDS_BY, PARTS, SCOPES] {
-            match remove_file(self.folder.join(name)) {
+        for name in [FILE, GROUP_FILE, KILL_SIGNAL, PARTS, SCOPES] {
+            match remove_file(self.directory.join(name)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => {
                     removed?;
@@ -256,50 +259,50 @@ impl DropIn {
             }
         }
         // The directory may contain other drop-ins.
-        let _not_empty = remove_dir(&self.folder);
+        let _not_empty = remove_dir(&self.directory);
         Ok(has_changed)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{DropIn, Own};
+    use super::{DropIn, OriginalSettings};
 
     #[test]
-    fn the_files_are_written_once_and_leave_nothing() {
+    fn drop_ins_are_written_once_and_removed_completely() {
         let units = std::env::temp_dir().join(format!("quorum-drop-ins-{}", std::process::id()));
-        let own = |is_divided| Own {
-            is_divided,
+        let own = |is_delegated| OriginalSettings {
+            is_delegated,
             oom_policy: "stop".to_owned(),
-            is_brief: is_divided,
+            is_brief: is_delegated,
         };
         let mut one = DropIn::below(&units, "a@1.service", "a@1.service", "web");
-        one.know_own(own(false));
+        one.set_original_settings(own(false));
         assert!(one.put().unwrap());
         assert!(!one.put().unwrap(), "as it was");
         let again = DropIn::below(&units, "a@1.service", "a@1.service", "web");
-        assert_eq!(again.own, Some(own(false)));
-        assert!(again.divides_group());
+        assert_eq!(again.original, Some(own(false)));
+        assert!(again.manages_cgroup());
         one.allow().unwrap();
-        one.note_end(2).unwrap();
-        assert_eq!(again.ends_by(), Some(2));
+        one.record_kill_signal(2).unwrap();
+        assert_eq!(again.kill_signal(), Some(2));
         let parts = ["b.service".to_owned(), "c.service".to_owned()];
         one.note_parts(&parts).unwrap();
         assert_eq!(again.parts(), parts);
         one.note_scopes(&[("session-1.scope".to_owned(), 7)])
             .unwrap();
         assert_eq!(again.scopes(), [("session-1.scope".to_owned(), 7)]);
-        assert!(again.is_its_own());
+        assert!(again.is_standalone());
         let part = DropIn::below(&units, "b.service", "a@1.service", "web");
         part.put().unwrap();
-        assert!(!part.is_its_own());
-        part.take_away().unwrap();
+        assert!(!part.is_standalone());
+        part.remove().unwrap();
         assert!(units.join("a@1.service.d/zz-qctl.may-run").exists());
-        assert!(one.take_away().unwrap());
-        assert!(!one.take_away().unwrap(), "nothing there");
+        assert!(one.remove().unwrap());
+        assert!(!one.remove().unwrap(), "nothing there");
         assert_eq!(std::fs::read_dir(&units).unwrap().count(), 0);
-        one.know_own(own(true));
-        assert!(!one.divides_group(), "it does so itself");
+        one.set_original_settings(own(true));
+        assert!(!one.manages_cgroup(), "it does so itself");
         std::fs::remove_dir(units).unwrap();
     }
 }

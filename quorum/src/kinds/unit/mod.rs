@@ -26,11 +26,11 @@
 mod adopt;
 mod boot;
 mod drop_in;
+mod freeze;
 mod log;
 mod name;
 mod part;
 mod scope;
-mod still;
 mod systemd;
 mod watch;
 
@@ -42,27 +42,27 @@ use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
 use crate::host::now;
 use crate::keeper::Cgroup;
-use adopt::{no_drop_in, take};
+use adopt::{drop_in_error, try_adopt};
 use drop_in::DropIn;
-use part::{Part, number_of, silence};
+use part::{Part, scope_inode, silence};
 use std::thread::sleep;
 use std::time::Duration;
-use systemd::{Systemd, Why};
+use systemd::{Systemd, SystemdError};
 
 /// Time within which systemd creates a service's cgroup after checking that it may start.
-const BEGUN_WITHIN: Duration = Duration::from_millis(10);
+const CGROUP_CREATION_DELAY: Duration = Duration::from_millis(10);
 /// Timeout of a call to systemd. The call is then retried, and meanwhile the processes determine
 /// the service's health.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a forced stop waits for systemd, which may be hung.
-const ASKED_MAX: Duration = Duration::from_millis(500);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const FORCED_STOP_TIMEOUT: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Interval between attempts to reach an unresponsive systemd.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Number of checks after a start that search fully for scopes, which a new service may still be
 /// creating.
-const EARLY_LOOKS: u32 = 12;
+const EARLY_CHECKS: u32 = 12;
 
 struct Service {
     name: String,
@@ -73,10 +73,10 @@ struct Service {
     parts: Vec<Part>,
     systemd: Option<Systemd>,
     /// The number of checks since the start.
-    looks: u32,
+    checks: u32,
     handed_on: Option<HandedOn>,
     /// Why one of the parts failed to start.
-    lame: Option<Trouble>,
+    part_failure: Option<Trouble>,
 }
 
 /// Creates a resource for the service in the parameter `unit`.
@@ -96,53 +96,57 @@ pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     };
     let name = name::service(unit.trim())?;
     Ok(Box::new(Service {
-        note: Note::of_many("units", &name, &place),
+        note: Note::per_resource("units", &name, &place),
         name,
         group: place.group,
         parts: Vec::new(),
         systemd: None,
-        looks: 0,
+        checks: 0,
         handed_on: None,
-        lame: None,
+        part_failure: None,
     }))
 }
 
 impl Service {
     /// Calls systemd. Reconnects after an error, because the bus or systemd may have restarted.
-    fn ask<T>(&mut self, question: impl FnOnce(&Systemd) -> Result<T, Why>) -> Result<T, Why> {
+    fn call<T>(
+        &mut self,
+        request: impl FnOnce(&Systemd) -> Result<T, SystemdError>,
+    ) -> Result<T, SystemdError> {
         let systemd = match self.systemd.take() {
             Some(systemd) => systemd,
-            None => Systemd::connect_for(ANSWER_MAX)?,
+            None => Systemd::connect_with_timeout(REPLY_TIMEOUT)?,
         };
-        let answer = question(&systemd)?;
+        let reply = request(&systemd)?;
         self.systemd = Some(systemd);
-        Ok(answer)
+        Ok(reply)
     }
 
     /// Retries a call until systemd replies, since it may only be restarting.
-    fn insist<T>(
+    fn call_with_retry<T>(
         &mut self,
-        say: &mut dyn FnMut(&str),
-        mut question: impl FnMut(&Systemd, &mut dyn FnMut(&str)) -> Result<T, Why>,
+        report: &mut dyn FnMut(&str),
+        mut request: impl FnMut(&Systemd, &mut dyn FnMut(&str)) -> Result<T, SystemdError>,
     ) -> Result<T, Trouble> {
-        let mut is_told = false;
+        let mut is_reported = false;
         loop {
-            match self.ask(|systemd| question(systemd, say)) {
-                Err(Why::Away(why)) => {
+            match self.call(|systemd| request(systemd, report)) {
+                Err(SystemdError::Unreachable(why)) => {
                     // Report only once, because each report extends the timeout.
-                    if !std::mem::replace(&mut is_told, true) {
-                        say(&why);
+                    if !std::mem::replace(&mut is_reported, true) {
+                        report(&why);
                     }
-                    sleep(ASK_AGAIN);
+                    sleep(RETRY_INTERVAL);
                 }
-                answer => return Ok(answer?),
+                reply => return Ok(reply?),
             }
         }
     }
 
     /// Runs a job to completion. The job does nothing if the unit is already in the target state.
-    fn job(&mut self, method: &str, name: &str, say: &mut dyn FnMut(&str)) -> Outcome {
-        let ended = self.insist(say, |systemd, say| systemd.job(method, name, say))?;
+    fn job(&mut self, method: &str, name: &str, report: &mut dyn FnMut(&str)) -> Outcome {
+        let ended =
+            self.call_with_retry(report, |systemd, report| systemd.job(method, name, report))?;
         if ended == "done" {
             return Ok(());
         }
@@ -161,12 +165,12 @@ impl Service {
 
     /// Reloads the recorded parts. This is how a process that only silences or clears the service
     /// learns of them.
-    fn know_parts(&mut self) {
+    fn reload_parts(&mut self) {
         let mut known = std::mem::take(&mut self.parts);
         let whole = self.drop_in();
         let scopes = whole.scopes().into_iter().filter(|(scope, number)| {
             // The scope's name may have been reused.
-            number_of(scope) == Some(*number)
+            scope_inode(scope) == Some(*number)
         });
         let scopes: Vec<String> = scopes.map(|(scope, _)| scope).collect();
         let others = whole.parts().into_iter().chain(scopes);
@@ -182,7 +186,7 @@ impl Service {
 
     /// Starts the sockets, the service and the parts that it wants. systemd would skip those parts
     /// if the service is already active.
-    fn start_parts(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn start_parts(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let whole = self.name.clone();
         for place in 0..self.parts.len() {
             let socket = self.parts[place].name.clone();
@@ -190,40 +194,42 @@ impl Service {
                 continue;
             }
             let service = name::service_of(&socket);
-            let (listens, is_up) = self.insist(say, |systemd, _| {
+            let (listens, is_up) = self.call_with_retry(report, |systemd, _| {
                 let active = systemd.active(&systemd.load(&socket)?)?;
-                let doing = systemd.doing(&systemd.load(&service)?)?;
-                Ok((active == "active", doing.is_up()))
+                let state = systemd.service_state(&systemd.load(&service)?)?;
+                Ok((active == "active", state.is_up()))
             })?;
             if !listens && is_up {
                 // A running service cannot receive the listening socket.
-                self.job("StopUnit", &service, say)?;
+                self.job("StopUnit", &service, report)?;
             }
-            self.job("StartUnit", &socket, say)?;
+            self.job("StartUnit", &socket, report)?;
             self.parts[place].is_needed = true;
         }
-        say(&format!("systemd starts {whole}"));
-        self.job("StartUnit", &whole, say)?;
-        let wanted = self.insist(say, |systemd, _| systemd.wants(&systemd.load(&whole)?))?;
-        self.lame = None;
+        report(&format!("systemd starts {whole}"));
+        self.job("StartUnit", &whole, report)?;
+        let wanted =
+            self.call_with_retry(report, |systemd, _| systemd.wants(&systemd.load(&whole)?))?;
+        self.part_failure = None;
         for place in 1..self.parts.len() {
             let part = self.parts[place].name.clone();
             if self.parts[place].is_service() && wanted.contains(&part) {
-                say(&format!("systemd starts {part}"));
-                match self.job("StartUnit", &part, say) {
+                report(&format!("systemd starts {part}"));
+                match self.job("StartUnit", &part, report) {
                     // A part that has nothing to do on this node stays inactive.
                     Ok(()) => {
-                        let active =
-                            self.insist(say, |systemd, _| systemd.active(&systemd.load(&part)?))?;
+                        let active = self.call_with_retry(report, |systemd, _| {
+                            systemd.active(&systemd.load(&part)?)
+                        })?;
                         self.parts[place].is_needed = active != "inactive";
                     }
-                    Err(why) => self.lame = Some(why),
+                    Err(why) => self.part_failure = Some(why),
                 }
             }
         }
         // Tolerate a failed part if others run, such as one broken database among several.
         let runs = |part: &Part| part.is_service() && part.is_needed;
-        match &self.lame {
+        match &self.part_failure {
             Some(why) if !self.parts.iter().any(runs) => Err(why.clone()),
             Some(_) | None => Ok(()),
         }
@@ -232,12 +238,12 @@ impl Service {
     /// Forcibly stops all parts of the service on this node.
     fn clear_parts(&mut self) -> Outcome {
         self.drop_in().forbid();
-        self.know_parts();
-        self.look_for_scopes(true);
-        self.parts.iter().for_each(Part::shut);
+        self.reload_parts();
+        self.discover_scopes(true);
+        self.parts.iter().for_each(Part::block_and_freeze);
         // Queue stop jobs first. Otherwise a pending service could start when its predecessor is
         // killed, and one without processes would stay active forever.
-        let systemd = Systemd::connect_for(ASKED_MAX).ok();
+        let systemd = Systemd::connect_with_timeout(FORCED_STOP_TIMEOUT).ok();
         let systemd = systemd.as_ref();
         for part in &self.parts {
             let _killed_anyway = systemd.map(|systemd| systemd.begin_stop(&part.name));
@@ -245,18 +251,18 @@ impl Service {
         self.parts.iter().try_for_each(Part::kill)?;
         let services = || self.parts.iter().filter(|part| part.is_service());
         let is_down = |part: &Part| {
-            let doing = systemd.map(|systemd| systemd.doing(&systemd.load(&part.name)?));
-            doing.is_some_and(|doing| doing.is_ok_and(|doing| doing.is_down()))
+            let state = systemd.map(|systemd| systemd.service_state(&systemd.load(&part.name)?));
+            state.is_some_and(|state| state.is_ok_and(|state| state.is_down()))
         };
-        let until = now() + ASKED_MAX;
+        let until = now() + FORCED_STOP_TIMEOUT;
         while !services().all(is_down) {
             if systemd.is_none() || now() >= until {
                 // The leftover cgroup blocks the unit's commands until the service starts again.
                 return Ok(());
             }
-            sleep(LOOK_AGAIN);
+            sleep(POLL_INTERVAL);
         }
-        services().for_each(Part::leave_nothing);
+        services().for_each(Part::remove_cgroup);
         Ok(())
     }
 }
@@ -278,36 +284,40 @@ impl Kind for Service {
         )))
     }
 
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         self.note.begin()?;
         self.fits()?;
         let (name, group) = (self.name.clone(), self.group.clone());
-        self.insist(say, |systemd, say| take(systemd, &name, &group, say))?;
-        self.know_parts();
-        self.note.put(Stage::Acts, "")?;
+        self.call_with_retry(report, |systemd, report| {
+            try_adopt(systemd, &name, &group, report)
+        })?;
+        self.reload_parts();
+        self.note.put(Stage::Applied, "")?;
         for place in 0..self.parts.len() {
-            self.parts[place].make_room()?;
+            self.parts[place].prepare_start()?;
             let name = self.parts[place].name.clone();
             if self.parts[place].is_service() {
-                let signal =
-                    self.insist(say, |systemd, _| systemd.end_signal(&systemd.load(&name)?))?;
-                let noted = self.parts[place].drop_in.note_end(signal);
-                noted.map_err(|error| no_drop_in(&name, &error))?;
+                let signal = self.call_with_retry(report, |systemd, _| {
+                    systemd.kill_signal(&systemd.load(&name)?)
+                })?;
+                let noted = self.parts[place].drop_in.record_kill_signal(signal);
+                noted.map_err(|error| drop_in_error(&name, &error))?;
             }
         }
         let allowed = self.drop_in().allow();
-        allowed.map_err(|error| no_drop_in(&self.name, &error))?;
-        self.start_parts(say)?;
+        allowed.map_err(|error| drop_in_error(&self.name, &error))?;
+        self.start_parts(report)?;
         self.parts.iter().try_for_each(Part::gather)?;
-        (self.looks, self.handed_on) = (0, handed_on(&self.name));
-        self.look_for_scopes(true);
-        say("");
-        self.is_active()?;
+        (self.checks, self.handed_on) = (0, handed_on(&self.name));
+        self.discover_scopes(true);
+        report("");
+        self.check_active()?;
         for place in 0..self.parts.len() {
             let name = self.parts[place].name.clone();
             if self.parts[place].is_service() {
-                let slice = self.insist(say, |systemd, _| systemd.slice(&systemd.load(&name)?))?;
-                self.parts[place].settle(&slice)?;
+                let slice = self
+                    .call_with_retry(report, |systemd, _| systemd.slice(&systemd.load(&name)?))?;
+                self.parts[place].ensure_cgroup(&slice)?;
             }
         }
         Ok(())
@@ -318,30 +328,30 @@ impl Kind for Service {
             let mut has_changed = false;
             for part in self.parts.iter().filter(|part| !part.is_scope()) {
                 let put = part.drop_in.put();
-                has_changed |= put.map_err(|error| no_drop_in(&part.name, &error))?;
+                has_changed |= put.map_err(|error| drop_in_error(&part.name, &error))?;
             }
             if has_changed {
                 // An unresponsive systemd reads the files later.
-                let _next_time = self.ask(Systemd::reload);
+                let _next_time = self.call(Systemd::reload);
             }
-            self.look_for_parts()?;
+            self.discover_parts()?;
         }
         // Processes that systemd has started since are still in the unit's top-level cgroup.
         self.parts.iter().try_for_each(Part::gather)?;
-        self.looks = self.looks.saturating_add(1);
-        self.look_for_scopes(thorough || self.looks <= EARLY_LOOKS);
-        self.is_active()
+        self.checks = self.checks.saturating_add(1);
+        self.discover_scopes(thorough || self.checks <= EARLY_CHECKS);
+        self.check_active()
     }
 
     fn remark(&self) -> Option<String> {
-        let lame = self.lame.as_ref().map(Trouble::to_string);
-        lame.or_else(|| self.handed_on.as_ref().map(HandedOn::to_string))
+        let failure = self.part_failure.as_ref().map(Trouble::to_string);
+        failure.or_else(|| self.handed_on.as_ref().map(HandedOn::to_string))
     }
 
-    fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         self.drop_in().forbid();
-        self.know_parts();
-        self.parts.iter().try_for_each(Part::end_what_is_frozen)?;
+        self.reload_parts();
+        self.parts.iter().try_for_each(Part::kill_if_frozen)?;
         // Stop sockets first, since they would restart their services. systemd stops the other
         // parts with the main service, and each job waits for one of them.
         let (sockets, others): (Vec<&Part>, Vec<&Part>) =
@@ -350,42 +360,42 @@ impl Kind for Service {
         let names: Vec<String> = names.map(|part| part.name.clone()).collect();
         for name in &names {
             // A scope disappears as soon as it is empty.
-            let is_over = name::is_scope(name) && number_of(name).is_none();
+            let is_over = name::is_scope(name) && scope_inode(name).is_none();
             if !is_over {
-                say(&format!("systemd stops {name}"));
-                let stopped = self.job("StopUnit", name, say);
+                report(&format!("systemd stops {name}"));
+                let stopped = self.job("StopUnit", name, report);
                 if !name::is_scope(name) {
                     stopped?;
                 }
             }
         }
-        self.parts.iter().try_for_each(Part::has_ended)?;
+        self.parts.iter().try_for_each(Part::wait_for_exit)?;
         for name in &names {
             // Being killed should not leave the unit marked as failed.
-            let _had_not_failed = self.ask(|systemd| systemd.forget_failure(name));
+            let _had_not_failed = self.call(|systemd| systemd.reset_failed(name));
         }
         let services = self.parts.iter().filter(|part| part.is_service());
-        services.for_each(Part::leave_nothing);
+        services.for_each(Part::remove_cgroup);
         self.note.remove();
         Ok(())
     }
 
     fn silence(&mut self) -> Outcome {
-        if self.note.has_only_looked() {
+        if self.note.has_only_inspected() {
             // We did not start the service, which may be running for another purpose.
             return Ok(());
         }
         // Forbid new starts, and wait briefly for a start in progress to become visible.
         let may_have_begun = self.drop_in().is_allowed();
         self.drop_in().forbid();
-        self.know_parts();
-        if may_have_begun && self.parts.iter().any(Part::may_begin) {
-            sleep(BEGUN_WITHIN);
+        self.reload_parts();
+        if may_have_begun && self.parts.iter().any(Part::may_be_starting) {
+            sleep(CGROUP_CREATION_DELAY);
         }
         let silenced = silence(&mut self.parts);
         // Find processes that have moved into scopes since the last check. No more can follow now.
-        self.look_for_scopes(false);
-        if self.parts.iter().any(Part::is_free) {
+        self.discover_scopes(false);
+        if self.parts.iter().any(Part::needs_freezing) {
             return silenced.and(silence(&mut self.parts));
         }
         silenced
@@ -393,14 +403,14 @@ impl Kind for Service {
 
     fn restore(&mut self) -> Outcome {
         let allowed = self.drop_in().allow();
-        allowed.map_err(|error| no_drop_in(&self.name, &error))?;
-        self.know_parts();
+        allowed.map_err(|error| drop_in_error(&self.name, &error))?;
+        self.reload_parts();
         self.parts.iter_mut().for_each(Part::restore);
         Ok(())
     }
 
     fn clear(&mut self) -> Outcome {
-        if !self.note.has_only_looked() {
+        if !self.note.has_only_inspected() {
             self.clear_parts()?;
         }
         self.note.remove();

@@ -81,12 +81,12 @@ pub(super) fn cgroup(service: &str) -> Option<Cgroup> {
 
 /// Returns the path at which to create a service's cgroup. systemd removes the cgroup of a service
 /// without processes.
-pub(super) fn home(slice: &str, service: &str) -> Option<PathBuf> {
-    Some(below(Cgroup::root()?.directory(), slice).join(service))
+pub(super) fn cgroup_path(slice: &str, service: &str) -> Option<PathBuf> {
+    Some(slice_path(Cgroup::root()?.directory(), slice).join(service))
 }
 
 /// `a-b.slice` is within `a.slice`, and `-.slice` is the root.
-fn below(root: &Path, slice: &str) -> PathBuf {
+fn slice_path(root: &Path, slice: &str) -> PathBuf {
     let name = slice.strip_suffix(".slice").unwrap_or(slice);
     let mut place = root.to_owned();
     if name != "-" {
@@ -115,12 +115,12 @@ fn find(below: &Path, service: &str, depth: u32) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use super::{below, commands, find, service, socket_of};
+    use super::{commands, find, service, slice_path, socket_of};
     use std::fs::create_dir_all;
     use std::path::Path;
 
     #[test]
-    fn a_service_is_named_with_or_without_its_ending() {
+    fn service_suffix_is_optional() {
         for (text, name) in [
             ("nginx", "nginx.service"),
             ("nginx.service", "nginx.service"),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_unit_file_starts_is_taken_apart() {
+    fn exec_start_is_split_into_words() {
         let file = "[Service]\nExecStartPre=a\nExecStart=-/bin/b 'c d' \\\n  e\n";
         assert_eq!(commands(file), [["/bin/b", "c d", "e"]]);
         assert_eq!(socket_of("a@1.service"), "a@1.socket");
@@ -154,14 +154,14 @@ mod tests {
 
     #[test]
     fn slices_are_within_slices() {
-        let place = |slice| below(Path::new("/c"), slice).display().to_string();
+        let place = |slice| slice_path(Path::new("/c"), slice).display().to_string();
         assert_eq!(place("system.slice"), "/c/system.slice");
         assert_eq!(place("a-b-c.slice"), "/c/a.slice/a-b.slice/a-b-c.slice");
         assert_eq!(place("-.slice"), "/c");
     }
 
     #[test]
-    fn its_control_group_is_below_slices_and_not_in_another_unit() {
+    fn cgroup_is_found_in_slices_but_not_in_other_units() {
         let root = std::env::temp_dir().join(format!("quorum-slices-{}", std::process::id()));
         let users = root.join("user.slice/user-0.slice/user@0.service/app.slice/db@1.service");
         let own = root.join("system.slice/system-db.slice/db@1.service");

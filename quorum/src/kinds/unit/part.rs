@@ -8,8 +8,8 @@
 
 use super::super::{Outcome, Trouble};
 use super::drop_in::DropIn;
+use super::freeze::{FreezeGuard, Tree};
 use super::name;
-use super::still::{Still, Tree};
 use crate::host::now;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
@@ -18,14 +18,14 @@ use std::thread::sleep;
 use std::time::Duration;
 
 /// Timeout after which a freeze is reported as failed. It normally takes milliseconds.
-const SILENCE_MAX: Duration = Duration::from_millis(250);
+const FREEZE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Number of consecutive scans that must find everything frozen. A process that is forked during a
 /// scan can be missed once, but not twice.
-const SILENT_LOOKS: u32 = 2;
+const FROZEN_SCANS: u32 = 2;
 /// How long killed or signalled processes may take to exit.
-const END_MAX: Duration = Duration::from_secs(5);
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
-const LOOK_AGAIN_AFTER_STOP: Duration = Duration::from_millis(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) struct Part {
     pub(super) name: String,
@@ -34,7 +34,7 @@ pub(super) struct Part {
     pub(super) is_needed: bool,
     /// Whether the part had a main process when systemd was last queried.
     pub(super) had_process: bool,
-    still: Option<Still>,
+    freeze_guard: Option<FreezeGuard>,
 }
 
 impl Part {
@@ -44,7 +44,7 @@ impl Part {
             drop_in,
             is_needed: false,
             had_process: false,
-            still: None,
+            freeze_guard: None,
         }
     }
 
@@ -67,13 +67,13 @@ impl Part {
     }
 
     /// Returns whether this is a service that has no cgroup yet.
-    pub(super) fn may_begin(&self) -> bool {
+    pub(super) fn may_be_starting(&self) -> bool {
         self.is_service() && self.tree().is_none()
     }
 
     /// Returns whether the part has a cgroup that is not being kept frozen.
-    pub(super) fn is_free(&self) -> bool {
-        self.still.is_none() && self.tree().is_some()
+    pub(super) fn needs_freezing(&self) -> bool {
+        self.freeze_guard.is_none() && self.tree().is_some()
     }
 
     pub(super) fn processes(&self) -> BTreeSet<Pid> {
@@ -89,7 +89,7 @@ impl Part {
     pub(super) fn gather(&self) -> Outcome {
         // A service with delegation places its processes itself, and PID 1 starts nothing in a
         // scope.
-        let tree = self.tree().filter(|_| self.drop_in.divides_group());
+        let tree = self.tree().filter(|_| self.drop_in.manages_cgroup());
         let gathered = tree.map_or(Ok(()), |tree| tree.gather());
         gathered.map_err(|error| {
             Trouble(format!(
@@ -101,31 +101,31 @@ impl Part {
 
     /// Creates a cgroup for an active service without processes, so that systemd can be kept from
     /// running its commands.
-    pub(super) fn settle(&self, slice: &str) -> Outcome {
-        let home = name::home(slice, &self.name).filter(|_| self.tree().is_none());
+    pub(super) fn ensure_cgroup(&self, slice: &str) -> Outcome {
+        let home = name::cgroup_path(slice, &self.name).filter(|_| self.tree().is_none());
         home.map_or(Ok(()), std::fs::create_dir_all)
             .map_err(|error| Trouble(format!("{} gets no control group: {error}", self.name)))
     }
 
     /// Removes a stopped service's cgroup, unless systemd already has.
-    pub(super) fn leave_nothing(&self) {
+    pub(super) fn remove_cgroup(&self) {
         if let Some(tree) = self.tree() {
             let _not_empty = tree.remove();
         }
     }
 
     /// Removes leftovers of an earlier run that would block the next start.
-    pub(super) fn make_room(&mut self) -> Outcome {
-        self.still = None;
-        self.end_what_is_frozen()?;
+    pub(super) fn prepare_start(&mut self) -> Outcome {
+        self.freeze_guard = None;
+        self.kill_if_frozen()?;
         if let Some(tree) = self.tree() {
-            tree.open();
+            tree.allow_commands();
         }
         Ok(())
     }
 
     /// Kills the part if it is frozen, because a job would wait for it.
-    pub(super) fn end_what_is_frozen(&self) -> Outcome {
+    pub(super) fn kill_if_frozen(&self) -> Outcome {
         match self.tree() {
             Some(tree) if tree.is_frozen() => self.kill(),
             Some(_) | None => Ok(()),
@@ -133,16 +133,16 @@ impl Part {
     }
 
     /// Freezes the part, and keeps systemd from starting its commands.
-    pub(super) fn shut(&self) {
+    pub(super) fn block_and_freeze(&self) {
         if let Some(tree) = self.tree() {
-            let _gone = tree.close();
+            let _gone = tree.block_commands();
             tree.freeze();
         }
     }
 
     /// Kills all the part's processes, frozen or not.
     pub(super) fn kill(&self) -> Outcome {
-        let until = now() + END_MAX;
+        let until = now() + EXIT_TIMEOUT;
         while let Some(tree) = self.tree() {
             if tree.kill() {
                 break;
@@ -151,49 +151,49 @@ impl Part {
                 return Err(Trouble(format!(
                     "{} was killed, and processes of it are left that wait for a device: {}",
                     self.name,
-                    named(&tree)
+                    describe_processes(&tree)
                 )));
             }
-            sleep(LOOK_AGAIN);
+            sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
     /// Checks that no process is left, since a unit may be configured to stop only its main
     /// process. Waits briefly, because an init script's stop often only sends a signal.
-    pub(super) fn has_ended(&self) -> Outcome {
-        let until = now() + END_MAX;
+    pub(super) fn wait_for_exit(&self) -> Outcome {
+        let until = now() + EXIT_TIMEOUT;
         while self.has_processes() && now() < until {
-            sleep(LOOK_AGAIN_AFTER_STOP);
+            sleep(STOP_POLL_INTERVAL);
         }
         match self.tree().filter(|_| self.has_processes()) {
             None => Ok(()),
             Some(tree) => Err(Trouble(format!(
                 "{} has stopped and left processes behind: {}",
                 self.name,
-                named(&tree)
+                describe_processes(&tree)
             ))),
         }
     }
 
     /// Freezes the part and keeps it frozen.
-    fn hold(&mut self) -> Outcome {
-        let Some(tree) = self.tree().filter(|_| self.still.is_none()) else {
+    fn keep_frozen(&mut self) -> Outcome {
+        let Some(tree) = self.tree().filter(|_| self.freeze_guard.is_none()) else {
             return Ok(());
         };
-        let signal = self.drop_in.ends_by().unwrap_or(Signal::SIGTERM as i32);
-        let held = Still::hold(tree.clone(), signal);
+        let signal = self.drop_in.kill_signal().unwrap_or(Signal::SIGTERM as i32);
+        let held = FreezeGuard::hold(tree.clone(), signal);
         tree.freeze();
         let held =
             held.map_err(|error| Trouble(format!("{} cannot be kept still: {error}", self.name)))?;
-        self.still = Some(held);
+        self.freeze_guard = Some(held);
         Ok(())
     }
 
     pub(super) fn restore(&mut self) {
-        self.still = None;
+        self.freeze_guard = None;
         if let Some(tree) = self.tree() {
-            tree.open();
+            tree.allow_commands();
             tree.thaw();
         }
     }
@@ -201,8 +201,8 @@ impl Part {
 
 /// Returns the inode that distinguishes a scope from later ones of the same name, or `None` if it
 /// is gone.
-pub(super) fn number_of(scope: &str) -> Option<u64> {
-    Tree::new(name::cgroup(scope)?).number()
+pub(super) fn scope_inode(scope: &str) -> Option<u64> {
+    Tree::new(name::cgroup(scope)?).inode()
 }
 
 /// Freezes all parts, and waits until they are frozen.
@@ -210,20 +210,20 @@ pub(super) fn silence(parts: &mut [Part]) -> Outcome {
     // Start freezing every part before waiting for any, even if some fail.
     let mut held = Ok(());
     for part in parts.iter_mut() {
-        held = held.and(part.hold());
+        held = held.and(part.keep_frozen());
     }
     let trees: Vec<(&str, Tree)> = parts
         .iter()
         .filter_map(|part| Some((part.name.as_str(), part.tree()?)))
         .collect();
-    let until = now() + SILENCE_MAX;
-    let mut silent_looks = 0;
-    while silent_looks < SILENT_LOOKS {
-        let stands = trees.iter().map(|(_, tree)| tree.freeze());
-        let stands: Vec<bool> = stands.collect();
-        let moving = stands.iter().position(|stands| !stands);
-        silent_looks = if moving.is_none() {
-            silent_looks + 1
+    let until = now() + FREEZE_TIMEOUT;
+    let mut frozen_scans = 0;
+    while frozen_scans < FROZEN_SCANS {
+        let frozen = trees.iter().map(|(_, tree)| tree.freeze());
+        let frozen: Vec<bool> = frozen.collect();
+        let moving = frozen.iter().position(|frozen| !frozen);
+        frozen_scans = if moving.is_none() {
+            frozen_scans + 1
         } else {
             0
         };
@@ -232,15 +232,15 @@ pub(super) fn silence(parts: &mut [Part]) -> Outcome {
         {
             return Err(Trouble(format!(
                 "{name} does not stand still: {}",
-                named(tree)
+                describe_processes(tree)
             )));
         }
-        sleep(LOOK_AGAIN);
+        sleep(POLL_INTERVAL);
     }
     held
 }
 
-fn named(tree: &Tree) -> String {
+fn describe_processes(tree: &Tree) -> String {
     let name = |pid: &Pid| {
         let comm = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
         format!("{pid} ({})", comm.trim())

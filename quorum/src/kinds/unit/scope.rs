@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::fs::{read, read_to_string};
 
 /// Returns the scopes of the descendants of these processes.
-pub(super) fn below(own: &BTreeSet<Pid>) -> BTreeSet<String> {
-    let all = own.iter().flat_map(|pid| keeper::below(*pid));
+pub(super) fn of_descendants(own: &BTreeSet<Pid>) -> BTreeSet<String> {
+    let all = own.iter().flat_map(|pid| keeper::descendants(*pid));
     all.filter(|pid| !own.contains(pid))
         .filter_map(scope_of)
         .collect()
@@ -44,10 +44,10 @@ fn scope_of(pid: Pid) -> Option<String> {
 /// Returns the scope directly under the slices. A deeper scope belongs to another unit.
 fn scope_in(places: &str) -> Option<&str> {
     /// The scope of PID 1.
-    const FIRST: &str = "init.scope";
+    const INIT_SCOPE: &str = "init.scope";
     let path = places.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let unit = path.split('/').find(|name| !name.ends_with(".slice"))?;
-    (unit.ends_with(".scope") && unit != FIRST).then_some(unit)
+    (unit.ends_with(".scope") && unit != INIT_SCOPE).then_some(unit)
 }
 
 #[cfg(test)]

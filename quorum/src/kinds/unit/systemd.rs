@@ -6,7 +6,7 @@
 //! of the service.
 
 use super::super::Trouble;
-use super::drop_in::Own;
+use super::drop_in::OriginalSettings;
 use futures_core::Stream;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -25,23 +25,23 @@ const SUBSCRIBED: &str = "org.freedesktop.systemd1.AlreadySubscribed";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
 /// Default timeout of a call. systemd replies at once, except while it reloads its units.
-const ANSWER_MAX: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Interval at which a service's status text is polled while it starts or stops.
-const STATUS_AGAIN: Duration = Duration::from_secs(1);
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a call to systemd failed.
 #[derive(Clone, Debug)]
-pub(super) enum Why {
+pub(super) enum SystemdError {
     /// systemd refused the call with this message.
     Refused(String),
     /// systemd or the bus is restarting or hung.
-    Away(String),
+    Unreachable(String),
 }
 
-impl From<Why> for Trouble {
-    fn from(why: Why) -> Self {
-        let (Why::Refused(text) | Why::Away(text)) = why;
+impl From<SystemdError> for Trouble {
+    fn from(why: SystemdError) -> Self {
+        let (SystemdError::Refused(text) | SystemdError::Unreachable(text)) = why;
         Self(text)
     }
 }
@@ -50,7 +50,7 @@ impl From<Why> for Trouble {
 pub(super) struct Systemd {
     runtime: Runtime,
     bus: Connection,
-    answer_max: Duration,
+    reply_timeout: Duration,
 }
 
 /// A handle to a unit that systemd has loaded.
@@ -59,7 +59,7 @@ pub(super) struct LoadedUnit {
 }
 
 /// A service's state as systemd reports it.
-pub(super) struct Doing {
+pub(super) struct ServiceState {
     /// `active`, `failed`, …
     pub(super) active: String,
     /// `running`, `exited`, …
@@ -72,7 +72,7 @@ pub(super) struct Doing {
     pub(super) is_oneshot: bool,
 }
 
-impl Doing {
+impl ServiceState {
     /// Returns whether systemd considers the service active.
     pub(super) fn is_up(&self) -> bool {
         matches!(self.active.as_str(), "active" | "reloading" | "refreshing")
@@ -85,20 +85,20 @@ impl Doing {
 }
 
 impl Systemd {
-    pub(super) fn connect() -> Result<Self, Why> {
-        Self::connect_for(ANSWER_MAX)
+    pub(super) fn connect() -> Result<Self, SystemdError> {
+        Self::connect_with_timeout(REPLY_TIMEOUT)
     }
 
     /// Connects with the given timeout for each call.
-    pub(super) fn connect_for(answer_max: Duration) -> Result<Self, Why> {
+    pub(super) fn connect_with_timeout(reply_timeout: Duration) -> Result<Self, SystemdError> {
         let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime =
-            runtime.map_err(|error| Why::Away(format!("systemd is not asked: {error}")))?;
-        let bus = within(&runtime, answer_max, Connection::system())?;
+        let runtime = runtime
+            .map_err(|error| SystemdError::Unreachable(format!("systemd is not asked: {error}")))?;
+        let bus = within(&runtime, reply_timeout, Connection::system())?;
         let systemd = Self {
             runtime,
             bus,
-            answer_max,
+            reply_timeout,
         };
         // systemd signals finished jobs only to subscribers.
         systemd.within(async {
@@ -119,31 +119,31 @@ impl Systemd {
     }
 
     /// Returns the unit, loading it if necessary.
-    pub(super) fn load(&self, unit: &str) -> Result<LoadedUnit, Why> {
-        let answer = self.manage("LoadUnit", &(unit,))?;
-        let path = answer.body().deserialize().map_err(trouble)?;
+    pub(super) fn load(&self, unit: &str) -> Result<LoadedUnit, SystemdError> {
+        let reply = self.call_manager("LoadUnit", &(unit,))?;
+        let path = reply.body().deserialize().map_err(classify_error)?;
         Ok(LoadedUnit { path })
     }
 
     /// `loaded`, `not-found`, `masked`, …
-    pub(super) fn load_state(&self, unit: &LoadedUnit) -> Result<String, Why> {
+    pub(super) fn load_state(&self, unit: &LoadedUnit) -> Result<String, SystemdError> {
         self.property(unit, UNIT, "LoadState")
     }
 
     /// Returns whether the unit's files have changed since systemd read them.
-    pub(super) fn is_outdated(&self, unit: &LoadedUnit) -> Result<bool, Why> {
+    pub(super) fn is_outdated(&self, unit: &LoadedUnit) -> Result<bool, SystemdError> {
         self.property(unit, UNIT, "NeedDaemonReload")
     }
 
     /// Returns the unit's primary name, as opposed to an alias.
-    pub(super) fn own_name(&self, unit: &LoadedUnit) -> Result<String, Why> {
+    pub(super) fn primary_name(&self, unit: &LoadedUnit) -> Result<String, SystemdError> {
         self.property(unit, UNIT, "Id")
     }
 
-    pub(super) fn doing(&self, unit: &LoadedUnit) -> Result<Doing, Why> {
+    pub(super) fn service_state(&self, unit: &LoadedUnit) -> Result<ServiceState, SystemdError> {
         let main_process: u32 = self.property(unit, SERVICE, "MainPID")?;
         let kind: String = self.property(unit, SERVICE, "Type")?;
-        Ok(Doing {
+        Ok(ServiceState {
             active: self.property(unit, UNIT, "ActiveState")?,
             sub: self.property(unit, UNIT, "SubState")?,
             result: self.property(unit, SERVICE, "Result")?,
@@ -153,105 +153,108 @@ impl Systemd {
     }
 
     /// Returns the state (`active`, `failed`, …) of a unit of any type.
-    pub(super) fn active(&self, unit: &LoadedUnit) -> Result<String, Why> {
+    pub(super) fn active(&self, unit: &LoadedUnit) -> Result<String, SystemdError> {
         self.property(unit, UNIT, "ActiveState")
     }
 
     /// Returns the service's own settings. Valid only before our drop-in overrides them.
-    pub(super) fn own(&self, unit: &LoadedUnit) -> Result<Own, Why> {
+    pub(super) fn original_settings(
+        &self,
+        unit: &LoadedUnit,
+    ) -> Result<OriginalSettings, SystemdError> {
         let kind: String = self.property(unit, SERVICE, "Type")?;
         let remains: bool = self.property(unit, SERVICE, "RemainAfterExit")?;
-        Ok(Own {
-            is_divided: self.property(unit, SERVICE, "Delegate")?,
+        Ok(OriginalSettings {
+            is_delegated: self.property(unit, SERVICE, "Delegate")?,
             oom_policy: self.property(unit, SERVICE, "OOMPolicy")?,
             is_brief: kind == "oneshot" && !remains,
         })
     }
 
     /// Returns the paths of the unit file and its drop-ins.
-    pub(super) fn files(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
+    pub(super) fn files(&self, unit: &LoadedUnit) -> Result<Vec<String>, SystemdError> {
         let mut files: Vec<String> = self.property(unit, UNIT, "DropInPaths")?;
         files.insert(0, self.property(unit, UNIT, "FragmentPath")?);
         Ok(files)
     }
 
     /// Returns the file from which the unit was generated, such as an init script.
-    pub(super) fn source(&self, unit: &LoadedUnit) -> Result<String, Why> {
+    pub(super) fn source(&self, unit: &LoadedUnit) -> Result<String, SystemdError> {
         self.property(unit, UNIT, "SourcePath")
     }
 
     /// Returns the signal with which systemd stops the service.
-    pub(super) fn end_signal(&self, unit: &LoadedUnit) -> Result<i32, Why> {
+    pub(super) fn kill_signal(&self, unit: &LoadedUnit) -> Result<i32, SystemdError> {
         self.property(unit, SERVICE, "KillSignal")
     }
 
     /// Returns the service's slice.
-    pub(super) fn slice(&self, unit: &LoadedUnit) -> Result<String, Why> {
+    pub(super) fn slice(&self, unit: &LoadedUnit) -> Result<String, SystemdError> {
         self.property(unit, SERVICE, "Slice")
     }
 
     /// Returns the units that declare `PartOf=` this unit.
-    pub(super) fn parts(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
+    pub(super) fn parts(&self, unit: &LoadedUnit) -> Result<Vec<String>, SystemdError> {
         self.property(unit, UNIT, "ConsistsOf")
     }
 
     /// Returns the units that this unit pulls in.
-    pub(super) fn wants(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
+    pub(super) fn wants(&self, unit: &LoadedUnit) -> Result<Vec<String>, SystemdError> {
         self.all_of(unit, &["Wants", "Requires", "BindsTo"])
     }
 
     /// Returns when the unit's last run began, in seconds since 1970.
-    pub(super) fn began_at_s(&self, unit: &LoadedUnit) -> Result<u64, Why> {
+    pub(super) fn began_at_s(&self, unit: &LoadedUnit) -> Result<u64, SystemdError> {
         let microseconds: u64 = self.property(unit, UNIT, "InactiveExitTimestamp")?;
         Ok(microseconds / 1_000_000)
     }
 
     /// Returns the units that pull in or trigger this unit.
-    pub(super) fn wanted_by(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
+    pub(super) fn wanted_by(&self, unit: &LoadedUnit) -> Result<Vec<String>, SystemdError> {
         self.all_of(unit, &["WantedBy", "RequiredBy", "TriggeredBy"])
     }
 
-    fn all_of(&self, unit: &LoadedUnit, ways: &[&str]) -> Result<Vec<String>, Why> {
+    fn all_of(&self, unit: &LoadedUnit, relations: &[&str]) -> Result<Vec<String>, SystemdError> {
         let mut all = Vec::new();
-        for way in ways {
-            all.extend(self.property::<Vec<String>>(unit, UNIT, way)?);
+        for relation in relations {
+            all.extend(self.property::<Vec<String>>(unit, UNIT, relation)?);
         }
         Ok(all)
     }
 
     /// Returns whether the unit itself is enabled to start at boot.
-    pub(super) fn is_enabled(&self, unit: &str) -> Result<bool, Why> {
+    pub(super) fn is_enabled(&self, unit: &str) -> Result<bool, SystemdError> {
         Ok(self.file_state(unit)?.starts_with("enabled"))
     }
 
     /// Returns whether the unit is only ever started by other units.
-    pub(super) fn is_static(&self, unit: &str) -> Result<bool, Why> {
+    pub(super) fn is_static(&self, unit: &str) -> Result<bool, SystemdError> {
         Ok(self.file_state(unit)? == "static")
     }
 
-    fn file_state(&self, unit: &str) -> Result<String, Why> {
-        let answer = self.manage("GetUnitFileState", &(unit,))?;
-        answer.body().deserialize().map_err(trouble)
+    fn file_state(&self, unit: &str) -> Result<String, SystemdError> {
+        let reply = self.call_manager("GetUnitFileState", &(unit,))?;
+        reply.body().deserialize().map_err(classify_error)
     }
 
     /// Disables the unit, and returns whether it was enabled.
-    pub(super) fn disable(&self, unit: &str) -> Result<bool, Why> {
+    pub(super) fn disable(&self, unit: &str) -> Result<bool, SystemdError> {
         const ONLY_UNTIL_REBOOT: bool = false;
         let units: &[&str] = &[unit];
-        let answer = self.manage("DisableUnitFiles", &(units, ONLY_UNTIL_REBOOT))?;
+        let reply = self.call_manager("DisableUnitFiles", &(units, ONLY_UNTIL_REBOOT))?;
         let changes: Vec<(String, String, String)> =
-            answer.body().deserialize().map_err(trouble)?;
+            reply.body().deserialize().map_err(classify_error)?;
         Ok(!changes.is_empty())
     }
 
     /// Reloads all unit files.
-    pub(super) fn reload(&self) -> Result<(), Why> {
-        self.manage("Reload", &()).map(drop)
+    pub(super) fn reload(&self) -> Result<(), SystemdError> {
+        self.call_manager("Reload", &()).map(drop)
     }
 
     /// Resets the unit's failed state.
-    pub(super) fn forget_failure(&self, unit: &str) -> Result<(), Why> {
-        self.manage("ResetFailedUnit", &(unit,)).map(drop)
+    pub(super) fn reset_failed(&self, unit: &str) -> Result<(), SystemdError> {
+        self.call_manager("ResetFailedUnit", &(unit,)).map(drop)
     }
 
     /// Runs a job (`StartUnit`, `StopUnit`) within the unit's own timeouts, and returns its result:
@@ -261,8 +264,8 @@ impl Systemd {
         &self,
         method: &str,
         unit: &str,
-        say: &mut dyn FnMut(&str),
-    ) -> Result<String, Why> {
+        report: &mut dyn FnMut(&str),
+    ) -> Result<String, SystemdError> {
         let rule = MatchRule::builder()
             .msg_type(Type::Signal)
             .path(MANAGER_PATH)
@@ -275,7 +278,7 @@ impl Systemd {
         } else {
             rule
         };
-        let rule = rule.build().map_err(trouble)?;
+        let rule = rule.build().map_err(classify_error)?;
         let ended = self.within(MessageStream::for_match_rule(rule, &self.bus, None))?;
         let mut ended = pin!(ended);
         // At shutdown systemd stops the unit after its group (see `drop_in`), and the group is
@@ -285,32 +288,32 @@ impl Systemd {
         } else {
             "replace"
         };
-        let answer = self.manage(method, &(unit, mode))?;
-        let job: OwnedObjectPath = answer.body().deserialize().map_err(trouble)?;
-        let mut said = String::new();
+        let reply = self.call_manager(method, &(unit, mode))?;
+        let job: OwnedObjectPath = reply.body().deserialize().map_err(classify_error)?;
+        let mut reported = String::new();
         loop {
             let next = poll_fn(|context| ended.as_mut().poll_next(context));
             let next = self
                 .runtime
-                .block_on(async { timeout(STATUS_AGAIN, next).await });
+                .block_on(async { timeout(STATUS_INTERVAL, next).await });
             let Ok(signal) = next else {
                 let status = self.load(unit);
                 let status = status.and_then(|unit| self.property(&unit, SERVICE, "StatusText"));
                 let status: String = status.unwrap_or_default();
-                if status != said {
-                    say(&status);
-                    said = status;
+                if status != reported {
+                    report(&status);
+                    reported = status;
                 }
                 continue;
             };
             let Some(signal) = signal else {
-                return Err(Why::Away(format!(
+                return Err(SystemdError::Unreachable(format!(
                     "the connection to systemd ended while it worked on {unit}"
                 )));
             };
-            let signal = signal.map_err(trouble)?;
+            let signal = signal.map_err(classify_error)?;
             let (_, path, _, result): (u32, OwnedObjectPath, String, String) =
-                signal.body().deserialize().map_err(trouble)?;
+                signal.body().deserialize().map_err(classify_error)?;
             if path == job {
                 return Ok(result);
             }
@@ -318,26 +321,26 @@ impl Systemd {
     }
 
     /// Queues a stop job without waiting for it.
-    pub(super) fn begin_stop(&self, unit: &str) -> Result<(), Why> {
-        self.manage("StopUnit", &(unit, "replace")).map(drop)
+    pub(super) fn begin_stop(&self, unit: &str) -> Result<(), SystemdError> {
+        self.call_manager("StopUnit", &(unit, "replace")).map(drop)
     }
 
-    fn is_shutting_down(&self) -> Result<bool, Why> {
+    fn is_shutting_down(&self) -> Result<bool, SystemdError> {
         let which = (MANAGER, "SystemState");
         let call =
             self.bus
                 .call_method(Some(SYSTEMD), MANAGER_PATH, Some(PROPERTIES), "Get", &which);
-        let answer = self.within(call)?;
-        let state: OwnedVariant = answer.body().deserialize().map_err(trouble)?;
-        let state = String::try_from(state).map_err(trouble)?;
+        let reply = self.within(call)?;
+        let state: OwnedVariant = reply.body().deserialize().map_err(classify_error)?;
+        let state = String::try_from(state).map_err(classify_error)?;
         Ok(state == "stopping")
     }
 
-    fn within<T>(&self, call: impl Future<Output = zbus::Result<T>>) -> Result<T, Why> {
-        within(&self.runtime, self.answer_max, call)
+    fn within<T>(&self, call: impl Future<Output = zbus::Result<T>>) -> Result<T, SystemdError> {
+        within(&self.runtime, self.reply_timeout, call)
     }
 
-    fn manage<B>(&self, method: &str, body: &B) -> Result<Message, Why>
+    fn call_manager<B>(&self, method: &str, body: &B) -> Result<Message, SystemdError>
     where
         B: serde::Serialize + zbus::DynamicType,
     {
@@ -347,7 +350,7 @@ impl Systemd {
         self.within(call)
     }
 
-    fn property<T>(&self, unit: &LoadedUnit, interface: &str, name: &str) -> Result<T, Why>
+    fn property<T>(&self, unit: &LoadedUnit, interface: &str, name: &str) -> Result<T, SystemdError>
     where
         T: TryFrom<OwnedVariant, Error = zbus::Error>,
     {
@@ -355,29 +358,29 @@ impl Systemd {
         let call = self
             .bus
             .call_method(Some(SYSTEMD), &unit.path, Some(PROPERTIES), "Get", &which);
-        let answer = self.within(call)?;
-        let value: OwnedVariant = answer.body().deserialize().map_err(trouble)?;
-        T::try_from(value).map_err(trouble)
+        let reply = self.within(call)?;
+        let value: OwnedVariant = reply.body().deserialize().map_err(classify_error)?;
+        T::try_from(value).map_err(classify_error)
     }
 }
 
 fn within<T>(
     runtime: &Runtime,
-    answer_max: Duration,
+    reply_timeout: Duration,
     call: impl Future<Output = zbus::Result<T>>,
-) -> Result<T, Why> {
-    let answer = runtime.block_on(async { timeout(answer_max, call).await });
-    match answer {
-        Ok(answer) => answer.map_err(trouble),
-        Err(_) => Err(Why::Away(format!(
+) -> Result<T, SystemdError> {
+    let reply = runtime.block_on(async { timeout(reply_timeout, call).await });
+    match reply {
+        Ok(reply) => reply.map_err(classify_error),
+        Err(_) => Err(SystemdError::Unreachable(format!(
             "systemd does not answer within {} s",
-            answer_max.as_secs()
+            reply_timeout.as_secs()
         ))),
     }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn trouble(error: zbus::Error) -> Why {
+fn classify_error(error: zbus::Error) -> SystemdError {
     /// The D-Bus errors that mean that systemd is absent or unresponsive.
     const ABSENT: [&str; 5] = [
         "org.freedesktop.DBus.Error.Disconnected",
@@ -389,7 +392,7 @@ fn trouble(error: zbus::Error) -> Why {
     if let zbus::Error::MethodError(name, Some(words), _) = &error
         && !ABSENT.contains(&name.as_str())
     {
-        return Why::Refused(format!("systemd: {words}"));
+        return SystemdError::Refused(format!("systemd: {words}"));
     }
-    Why::Away(format!("systemd cannot be asked: {error}"))
+    SystemdError::Unreachable(format!("systemd cannot be asked: {error}"))
 }

@@ -51,18 +51,22 @@ impl Census {
     }
 
     /// Returns the names of the guests in `directory` that share this guest's name or UUID.
-    fn twins<'a>(&'a self, folder: &'a str, machine: &'a Machine) -> impl Iterator<Item = &'a str> {
+    fn duplicates<'a>(
+        &'a self,
+        directory: &'a str,
+        machine: &'a Machine,
+    ) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter_map(move |(file, (_, uuid))| {
             let name = file.file_stem()?.to_str()?;
             let is_twin = name == machine.settings.definition.name() || *uuid == machine.uuid;
-            (is_twin && file.starts_with(folder)).then_some(name)
+            (is_twin && file.starts_with(directory)).then_some(name)
         })
     }
 
     /// Describes a process of this guest that the cluster has not started.
     pub(super) fn foreign(&self, machine: &Machine) -> Option<String> {
         let name = self
-            .twins(RUNNING, machine)
+            .duplicates(RUNNING, machine)
             .find(|name| is_foreign(machine, name))?;
         let node = &machine.place.node;
         Some(format!(
@@ -72,7 +76,10 @@ impl Census {
 
     /// Describes libvirt's own definition of this guest.
     pub(super) fn defined(&self, machine: &Machine) -> Option<String> {
-        let (name, node) = (self.twins(DEFINED, machine).next()?, &machine.place.node);
+        let (name, node) = (
+            self.duplicates(DEFINED, machine).next()?,
+            &machine.place.node,
+        );
         Some(format!(
             "libvirt on {node} also defines {name}, so it can be started twice. On {node}: virsh undefine --keep-nvram {name}"
         ))
@@ -90,7 +97,7 @@ fn is_foreign(machine: &Machine, name: &str) -> bool {
     let (Some(pid), Some(status)) = (qemu.pid(), qemu.recorded()) else {
         return false;
     };
-    if machine.is_to_adopt(pid) {
+    if machine.should_adopt(pid) {
         return false;
     }
     if !status.is_ours {
@@ -98,7 +105,7 @@ fn is_foreign(machine: &Machine, name: &str) -> bool {
     }
     // A boot or a migration that libvirt finished too late leaves a paused guest, which the next
     // start destroys.
-    let times = qemu.started_at().zip(notes.let_go_at());
+    let times = qemu.started_at().zip(notes.released_at());
     let is_late = times.is_some_and(|(started, let_go)| started < let_go + LATE_MAX);
     let is_left_over = is_late && status.state != "running";
     !was_held && !is_left_over && notes.holder().is_none() && qemu.pid() == Some(pid)

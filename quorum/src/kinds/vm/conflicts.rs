@@ -125,7 +125,7 @@ fn own_images(parameters: &Parameters) -> Vec<Image> {
         .definition
         .devices("disk")
         .flat_map(storage::of_disk);
-    all.filter(|one| one.access == Access::Exclusive && !settings.is_brought(&one.name))
+    all.filter(|one| one.access == Access::Exclusive && !settings.is_provided_by_group(&one.name))
         .filter(|one| matches!(one.medium, Medium::Block | Medium::File | Medium::Volume(_)))
         .map(|one| (one.medium, one.name))
         .collect()

@@ -25,7 +25,7 @@ pub struct Definition {
     pub(super) storage: Vec<Storage>,
 }
 
-fn wrong<T>(why: impl Into<String>) -> Result<T, Trouble> {
+fn invalid<T>(why: impl Into<String>) -> Result<T, Trouble> {
     Err(Trouble(why.into()))
 }
 
@@ -43,7 +43,7 @@ impl Definition {
 
     pub(super) fn from_domain(mut domain: Element) -> Result<Self, Trouble> {
         if domain.name != "domain" || !matches!(domain.get("type"), Some("kvm" | "qemu")) {
-            return wrong("the definition is not a <domain> of the type kvm or qemu");
+            return invalid("the definition is not a <domain> of the type kvm or qemu");
         }
         domain.edit_all(&|element| {
             let is_mark = |one: &Element| one.namespace.as_deref() == Some(MARK);
@@ -53,14 +53,14 @@ impl Definition {
         check_name(name).map_err(|why| Trouble(format!("the <name> of the guest {why}")))?;
         let elements = domain.descendants();
         if elements.iter().any(|one| one.get("passwd").is_some()) {
-            return wrong(
+            return invalid(
                 "the definition has the password of a display, which would be stored in the cluster's log: remove passwd= from <graphics>",
             );
         }
         let text = domain.to_string();
         if text.len() > PART_BYTES * PARTS_MAX {
             let most = PART_BYTES * PARTS_MAX;
-            return wrong(format!(
+            return invalid(format!(
                 "the definition has more than {most} bytes without its comments and indentation"
             ));
         }
@@ -176,13 +176,13 @@ impl Definition {
         let parts = (0..PARTS_MAX).filter_map(|index| parameters.get(&part_name(index)));
         let text: String = parts.map(String::as_str).collect();
         if text.is_empty() {
-            return wrong("a guest needs a definition: qctl group create NAME --vm FILE.xml");
+            return invalid("a guest needs a definition: qctl group create NAME --vm FILE.xml");
         }
         let definition = Self::parse(&text)?;
         // The planner reads `name` and `memory` instead of the XML.
         for (name, value) in &definition.parameters()[..2] {
             if parameters.get(name) != Some(value) {
-                return wrong(format!(
+                return invalid(format!(
                     "the definition says {name}={value}, and the parameter {name} has to say the same"
                 ));
             }
@@ -274,7 +274,7 @@ fn memory(domain: &Element) -> Result<u64, Trouble> {
     };
     let mib = all.map(|all| all.div_ceil(1 << 20));
     mib.filter(|mib| (1..=1 << 30).contains(mib)).map_or_else(
-        || wrong("the definition has no <memory> that a guest can have"),
+        || invalid("the definition has no <memory> that a guest can have"),
         Ok,
     )
 }

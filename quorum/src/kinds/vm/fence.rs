@@ -23,7 +23,7 @@ const DEPTH_MAX: usize = 8;
 
 /// What keeps a second host from writing a block device.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Cover {
+pub(super) enum Protection {
     /// The device's own reservation.
     Own,
     /// The reservations of the disks that `fence` names.
@@ -70,7 +70,8 @@ impl Machine {
     /// Returns the block device for `storage`, if the guest is its only writer and the group does
     /// not provide it.
     pub(super) fn device_of(&self, storage: &Storage) -> Result<Option<String>, Trouble> {
-        if storage.access != Access::Exclusive || self.settings.is_brought(&storage.name) {
+        if storage.access != Access::Exclusive || self.settings.is_provided_by_group(&storage.name)
+        {
             return Ok(None);
         }
         Ok(match &storage.medium {
@@ -87,47 +88,47 @@ impl Machine {
         })
     }
 
-    pub(super) fn cover(&self, device: &str) -> Result<Cover, Trouble> {
+    pub(super) fn protection(&self, device: &str) -> Result<Protection, Trouble> {
         let settings = &self.settings;
         let named: Vec<PathBuf> = settings
-            .named
+            .fence_disks
             .iter()
             .filter_map(|one| in_sysfs(one))
             .collect();
-        let is_named = settings.named.iter().any(|one| one == device)
+        let is_named = settings.fence_disks.iter().any(|one| one == device)
             || in_sysfs(device).is_some_and(|device| is_on(&device, &named, DEPTH_MAX));
         if is_named {
-            return Ok(Cover::Named);
+            return Ok(Protection::Named);
         }
-        if settings.named.is_empty() && !settings.is_waived {
-            return Ok(Cover::Own);
+        if settings.fence_disks.is_empty() && !settings.is_waived {
+            return Ok(Protection::Own);
         }
         // Only the operator knows what is on a disk that is accessed from user space.
-        let is_vouched = settings.named.iter().any(|one| !one.starts_with('/'));
+        let is_vouched = settings.fence_disks.iter().any(|one| !one.starts_with('/'));
         let otherwise = if is_vouched {
-            Cover::Named
+            Protection::Named
         } else {
-            Cover::Nothing
+            Protection::Nothing
         };
         if !settings.is_strict {
             return Ok(otherwise);
         }
         Ok(match Reserved::support(device, COMMAND_MAX)? {
-            Support::Disk => Cover::Own,
+            Support::Disk => Protection::Own,
             // Other groups may use the other partitions.
             Support::Partition | Support::None if settings.is_waived || is_vouched => otherwise,
             // If the reservation fails, its error has advice.
-            Support::Partition | Support::None => Cover::Own,
+            Support::Partition | Support::None => Protection::Own,
         })
     }
 
     /// The disks that a start reserves.
     pub(super) fn disks_to_reserve(&self) -> Result<Vec<String>, Trouble> {
-        let mut disks = self.settings.named.clone();
+        let mut disks = self.settings.fence_disks.clone();
         for storage in &self.settings.definition.storage {
             if let Some(device) = self.device_of(storage)?
                 && !disks.contains(&device)
-                && self.cover(&device)? == Cover::Own
+                && self.protection(&device)? == Protection::Own
             {
                 disks.push(device);
             }
@@ -180,8 +181,8 @@ mod tests {
         let top = std::env::temp_dir().join(format!("quorum-volumes-{}", std::process::id()));
         let [partition, sda, sdb, volume] =
             ["sda/sda1", "sda", "sdb", "dm-0"].map(|one| top.join(one));
-        for folder in [&partition, &sdb, &volume.join("slaves")] {
-            create_dir_all(folder).unwrap();
+        for directory in [&partition, &sdb, &volume.join("slaves")] {
+            create_dir_all(directory).unwrap();
         }
         write(partition.join("partition"), "1").unwrap();
         symlink(&partition, volume.join("slaves/sda1")).unwrap();

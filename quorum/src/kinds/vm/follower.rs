@@ -11,7 +11,7 @@
 
 use super::Machine;
 use super::definition::Definition;
-use super::fence::{COMMAND_MAX, Claimed, Cover};
+use super::fence::{COMMAND_MAX, Claimed, Protection};
 use super::images;
 use super::notes::{Current, Holder};
 use super::rules;
@@ -74,7 +74,7 @@ pub(crate) struct Follower {
     /// Why libvirt has refused parts of that definition.
     refused: BTreeMap<String, String>,
     /// The block devices that the guest writes and whose protection is already settled.
-    covered: BTreeMap<String, Cover>,
+    covered: BTreeMap<String, Protection>,
     /// The digests of this assignment's parameters since the last change that required a restart.
     versions: Vec<String>,
     noted: Option<Current>,
@@ -83,11 +83,11 @@ pub(crate) struct Follower {
 impl Follower {
     /// Inspects the guest. `propose` gets a record as soon as there is one, because the remaining
     /// steps can be slow.
-    pub(crate) fn look(&mut self, task: &Task, propose: &dyn Fn(&Record)) -> Findings {
+    pub(crate) fn inspect(&mut self, task: &Task, propose: &dyn Fn(&Record)) -> Findings {
         let mut findings = Findings::default();
-        let looked = Machine::new(task.place.clone())
-            .and_then(|machine| self.look_at(&machine, task, propose, &mut findings));
-        if let Err(why) = looked {
+        let inspected = Machine::new(task.place.clone())
+            .and_then(|machine| self.inspect_machine(&machine, task, propose, &mut findings));
+        if let Err(why) = inspected {
             findings
                 .faults
                 .push(format!("changes of its disks cannot be recorded: {why}"));
@@ -95,7 +95,7 @@ impl Follower {
         findings
     }
 
-    fn look_at(
+    fn inspect_machine(
         &mut self,
         machine: &Machine,
         task: &Task,
@@ -184,8 +184,8 @@ impl Follower {
                 .warnings
                 .push(format!("pending until the next boot: {pending}{refused}"));
         }
-        let is_news = !settings.is_empty() || known.as_ref() != Some(&state);
-        findings.record = (is_news && task.may_record).then(|| record(&state));
+        let needs_record = !settings.is_empty() || known.as_ref() != Some(&state);
+        findings.record = (needs_record && task.may_record).then(|| record(&state));
         Ok(())
     }
 
@@ -227,11 +227,11 @@ impl Follower {
         let all = storage::of_disk(disk);
         for one in all
             .iter()
-            .filter(|one| !machine.settings.is_brought(&one.name))
+            .filter(|one| !machine.settings.is_provided_by_group(&one.name))
         {
-            machine.sees(one)?;
+            machine.check_storage(one)?;
             match machine.device_of(one)? {
-                Some(device) if is_there => drop(self.cover(machine, task, &device)?),
+                Some(device) if is_there => drop(self.ensure_protected(machine, task, &device)?),
                 Some(device) if !self.covered.contains_key(&device) => {
                     return Err(Trouble(format!("{device} was not reserved")));
                 }
@@ -242,25 +242,30 @@ impl Follower {
         Ok(())
     }
 
-    fn cover(&mut self, machine: &Machine, task: &Task, device: &str) -> Result<Cover, Trouble> {
+    fn ensure_protected(
+        &mut self,
+        machine: &Machine,
+        task: &Task,
+        device: &str,
+    ) -> Result<Protection, Trouble> {
         if let Some(cover) = self.covered.get(device) {
             return Ok(*cover);
         }
         let (notes, assignment) = (&machine.notes, &machine.place.assignment);
-        let _alone = notes.lock()?;
+        let _lock = notes.lock()?;
         if !notes.is_held_by(&Holder::Guest(assignment.clone())) {
             return Err(Trouble("the guest has ended".into()));
         }
         let mut reserved = notes.reserved(assignment).unwrap_or_default();
-        let mut cover = Cover::Own;
+        let mut cover = Protection::Own;
         if !reserved.iter().any(|one| one == device) {
             let mut known = machine.settings.definition.storage.iter();
             let is_known = known.any(|one| one.name == device && one.access == Access::Exclusive);
-            cover = machine.cover(device)?;
-            if cover == Cover::Own || !is_known {
+            cover = machine.protection(device)?;
+            if cover == Protection::Own || !is_known {
                 task.claimed.check(device, true)?;
             }
-            if cover == Cover::Own {
+            if cover == Protection::Own {
                 Reserved::new(&machine.place, device, COMMAND_MAX)?.take(&mut |_| {})?;
                 reserved.push(device.to_owned());
                 notes.note_reserved(assignment, &reserved)?;
@@ -290,8 +295,8 @@ impl Follower {
         let written: Vec<Storage> = followed.chain(jobs).flat_map(storage::of_disk).collect();
         let devices = written.iter().filter(|one| one.medium == Medium::Block);
         for device in devices.filter_map(|one| machine.device_of(one).ok().flatten()) {
-            match self.cover(machine, task, &device) {
-                Ok(Cover::Nothing) if !machine.settings.is_strict => findings.warnings.push(format!(
+            match self.ensure_protected(machine, task, &device) {
+                Ok(Protection::Nothing) if !machine.settings.is_strict => findings.warnings.push(format!(
                     "{device} is not reserved: add it, or the disk below it, to the parameter fence"
                 )),
                 Ok(_) => {}
@@ -314,7 +319,7 @@ impl Follower {
         // A version 0.1.2 worker would treat the release of one of its disks as a failure.
         let is_old = self.boot.is_empty();
         for device in gone.iter().filter(|_| !has_volumes && !is_old) {
-            if let Err(why) = machine.give_back(device) {
+            if let Err(why) = machine.release_disk(device) {
                 findings
                     .warnings
                     .push(format!("{device} is unplugged, and still reserved: {why}"));
@@ -359,15 +364,15 @@ impl Follower {
 
 impl Machine {
     /// Releases the reservation of an unplugged disk.
-    fn give_back(&self, device: &str) -> Outcome {
+    fn release_disk(&self, device: &str) -> Outcome {
         let assignment = &self.place.assignment;
-        let _alone = self.notes.lock()?;
+        let _lock = self.notes.lock()?;
         let mut reserved = self.notes.reserved(assignment).unwrap_or_default();
         let is_own = |one: &String| one == device;
-        if !reserved.iter().any(is_own) || self.settings.named.iter().any(is_own) {
+        if !reserved.iter().any(is_own) || self.settings.fence_disks.iter().any(is_own) {
             return Ok(());
         }
-        Reserved::new(&self.place, device, COMMAND_MAX)?.give_back()?;
+        Reserved::new(&self.place, device, COMMAND_MAX)?.release()?;
         reserved.retain(|one| !is_own(one));
         self.notes.note_reserved(assignment, &reserved)
     }
@@ -376,7 +381,8 @@ impl Machine {
 #[cfg(test)]
 mod tests {
     use super::{
-        COMMAND_MAX, Claimed, Cover, Definition, Follower, Holder, Machine, Place, Reserved, Task,
+        COMMAND_MAX, Claimed, Definition, Follower, Holder, Machine, Place, Protection, Reserved,
+        Task,
     };
 
     #[test]
@@ -411,11 +417,11 @@ mod tests {
             },
         };
         let mut machine = Machine::new(place("web")).unwrap();
-        machine.notes.folder.clone_from(&folder);
+        machine.notes.directory.clone_from(&folder);
         let mut follower = Follower::default();
         let mut plug = |name| {
             follower
-                .cover(&machine, &task, &lun(name, "a"))
+                .ensure_protected(&machine, &task, &lun(name, "a"))
                 .map_err(|why| why.0)
         };
         assert_eq!(plug("free"), Err("the guest has ended".to_owned()));
@@ -426,12 +432,12 @@ mod tests {
             ("keyed", "is in use by"),
         ] {
             assert!(plug(name).unwrap_err().contains(why), "{name}");
-            assert!(reserved("web", &lun(name, "a")).look().is_err(), "{name}");
+            assert!(reserved("web", &lun(name, "a")).verify().is_err(), "{name}");
         }
-        assert_eq!(plug("free"), Ok(Cover::Own));
-        assert_eq!(reserved("web", &lun("free", "a")).look(), Ok(()));
-        machine.give_back(&lun("free", "a")).unwrap();
-        assert!(reserved("web", &lun("free", "a")).look().is_err());
+        assert_eq!(plug("free"), Ok(Protection::Own));
+        assert_eq!(reserved("web", &lun("free", "a")).verify(), Ok(()));
+        machine.release_disk(&lun("free", "a")).unwrap();
+        assert!(reserved("web", &lun("free", "a")).verify().is_err());
         assert_eq!(machine.notes.reserved("1.5"), Some(Vec::new()));
         std::fs::remove_dir_all(&folder).unwrap();
     }

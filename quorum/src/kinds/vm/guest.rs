@@ -10,7 +10,7 @@ use super::qemu::{Status, wait};
 use super::remote::Connection;
 use super::running::Running;
 use super::settings::Settings;
-use super::virsh::{HERE, INPUT, Virsh};
+use super::virsh::{INPUT, LOCAL_URI, Virsh};
 use super::xml::Element;
 use crate::host::now;
 use crate::kinds::filesystem::Reserved;
@@ -26,19 +26,19 @@ use std::time::{Duration, SystemTime};
 /// How a guest's remark begins after a live migration.
 pub const MOVED_LIVE: &str = "moved here live";
 
-const COMMAND_OF_MONITOR_MAX: Duration = Duration::from_millis(800);
+const MONITOR_COMMAND_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for creating a guest. libvirt may have to clear all its memory first.
 const CREATE_MAX: Duration = Duration::from_mins(10);
 /// A guest that is still booting ignores the request to shut down, so it is repeated.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
+const SHUTDOWN_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval at which libvirt's status file is polled for changes.
-const WATCH: Duration = Duration::from_millis(200);
+const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 /// The downtime of a migration is shown for this long.
 const ARRIVAL_SHOWN: Duration = Duration::from_mins(1);
 /// Interval at which a blocked boot is retried.
-const BOOT_AGAIN: Duration = Duration::from_secs(1);
+const BOOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between boot attempts while a lock is held that only a boot can detect.
-const LOCK_AGAIN: Duration = Duration::from_secs(5);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to wait for libvirt to log why a guest terminated, after its process is gone.
 const REASON_MAX: Duration = Duration::from_secs(2);
 /// The time in which another node reports a guest that was migrated to it by hand.
@@ -86,7 +86,7 @@ impl Machine {
             .devices("disk")
             .filter_map(images::image_of);
         let image = images.find(|one| {
-            settings.is_brought(one) && matches!(Path::new(one).try_exists(), Ok(false))
+            settings.is_provided_by_group(one) && matches!(Path::new(one).try_exists(), Ok(false))
         })?;
         let resource = format!("{}.{}", place.group, place.resource);
         (settings.is_strict && settings.boot_from.is_empty()).then(|| {
@@ -139,13 +139,13 @@ impl Guest {
         disks.try_for_each(|disk| act(&Reserved::new(place, disk, command_max)?))
     }
 
-    fn take_disks(&self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn take_disks(&self, report: &mut dyn FnMut(&str)) -> Outcome {
         let machine = &self.machine;
         let disks = machine.disks_to_reserve()?;
         machine
             .notes
             .note_reserved(&machine.place.assignment, &disks)?;
-        self.with_disks(COMMAND_MAX, |disk| disk.take(say))
+        self.with_disks(COMMAND_MAX, |disk| disk.take(report))
     }
 
     /// Picks up parameters that changed without a restart. Returns the stored definition.
@@ -177,9 +177,9 @@ impl Guest {
 
     /// Takes over the running guest that an operator has handed over. On failure the guest keeps
     /// running.
-    fn adopt(&self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn adopt(&self, report: &mut dyn FnMut(&str)) -> Outcome {
         let machine = &self.machine;
-        self.take_disks(say)?;
+        self.take_disks(report)?;
         let mark = self.mark("guest", &machine.settings.definition).to_string();
         let options = ["--live", "--uri", MARK, "--key", "qctl", "--set", &mark];
         // The holder neither freezes nor kills the guest until it has the mark.
@@ -201,14 +201,14 @@ impl Guest {
                 .is_some_and(|copy| copy.state == "paused" && !copy.is_migrating)
     }
 
-    fn continue_copy(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn continue_copy(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let machine = &self.machine;
         let arrived_at = machine.qemu.changed_at();
         let connection = Builder::new()
             .name("libvirt".into())
             .spawn(Connection::open);
         // If this fails, the migration endpoint still holds the copy, and the next start retries.
-        self.take_disks(say)?;
+        self.take_disks(report)?;
         machine.notes.hold(&self.holder)?;
         machine.qemu.thaw()?;
         let connection = connection.ok().and_then(|thread| thread.join().ok()?.ok());
@@ -224,7 +224,7 @@ impl Guest {
         );
         let copying = stats
             .ok()
-            .and_then(|stats| Virsh::figure(&stats, "downtime"));
+            .and_then(|stats| Virsh::job_statistic(&stats, "downtime"));
         let text = match copying.zip(waited) {
             Some((copying, waited)) => {
                 let downtime = u128::from(copying) + waited.as_millis();
@@ -237,17 +237,17 @@ impl Guest {
     }
 
     /// Boots as soon as no other process has the guest or its images. Waiting is not a failure.
-    fn boot(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn boot(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let began = now();
         self.refresh()?;
         // An image that appears may be half copied, so only the next start ends this wait.
         let absent = self.machine.absent_image();
         while let Some((obstacle, pause)) = match &absent {
-            Some(advice) => Some((advice.clone(), BOOT_AGAIN)),
-            None => self.try_boot(say)?,
+            Some(advice) => Some((advice.clone(), BOOT_RETRY_INTERVAL)),
+            None => self.try_boot(report)?,
         } {
             let seconds = now().saturating_since(began).as_secs();
-            say(&format!("waiting for {seconds} s: {obstacle}"));
+            report(&format!("waiting for {seconds} s: {obstacle}"));
             if wait(pause, is_asked_to_stop) {
                 return Err(Trouble(obstacle));
             }
@@ -258,11 +258,11 @@ impl Guest {
     /// Returns what the boot has to wait for, and when to try again.
     fn try_boot(
         &mut self,
-        say: &mut dyn FnMut(&str),
+        report: &mut dyn FnMut(&str),
     ) -> Result<Option<(String, Duration)>, Trouble> {
-        let _alone = self.machine.notes.lock()?;
+        let _lock = self.machine.notes.lock()?;
         if let Some(foreign) = Census::take().foreign(&self.machine) {
-            return Ok(Some((foreign, BOOT_AGAIN)));
+            return Ok(Some((foreign, BOOT_RETRY_INTERVAL)));
         }
         let stored = self.refresh()?;
         let machine = &mut self.machine;
@@ -273,7 +273,7 @@ impl Guest {
         }
         let locked = "is locked, probably by the host that has lost the guest";
         if let Some(image) = images::locked(&machine.settings.definition) {
-            return Ok(Some((format!("{image} {locked}"), BOOT_AGAIN)));
+            return Ok(Some((format!("{image} {locked}"), BOOT_RETRY_INTERVAL)));
         }
         self.is_unfit = true;
         let Machine {
@@ -284,7 +284,7 @@ impl Guest {
             images::for_boot(&settings.definition, &settings.boot_from, &resource)?;
         self.machine.fits()?;
         self.is_unfit = false;
-        self.take_disks(say)?;
+        self.take_disks(report)?;
 
         let machine = &self.machine;
         let definition = &machine.settings.definition;
@@ -292,24 +292,25 @@ impl Guest {
         let mut mark = self.mark("qctl:guest", &stored);
         mark.set("xmlns:qctl", Some(MARK));
         domain.child_mut("metadata").children.push(mark);
-        say("libvirt is creating the guest");
-        let words = ["create", INPUT, "--paused"];
+        report("libvirt is creating the guest");
+        let arguments = ["create", INPUT, "--paused"];
         match machine
             .virsh
-            .run(HERE, &words, &domain.to_string(), CREATE_MAX)
+            .run(LOCAL_URI, &arguments, &domain.to_string(), CREATE_MAX)
         {
             Ok(_) => machine.resume().map(|()| None),
-            Err(why) if images::is_lock_error(definition, &why.0) => {
-                Ok(Some((format!("an image {locked}: {why}"), LOCK_AGAIN)))
-            }
+            Err(why) if images::is_lock_error(definition, &why.0) => Ok(Some((
+                format!("an image {locked}: {why}"),
+                LOCK_RETRY_INTERVAL,
+            ))),
             Err(why) => Err(why),
         }
     }
 
     /// Determines why the guest's process has exited.
-    fn check_end(&mut self) -> Outcome {
+    fn check_exit(&mut self) -> Outcome {
         let machine = &self.machine;
-        let reason = || machine.qemu.ended_for(self.log_length);
+        let reason = || machine.qemu.exit_reason(self.log_length);
         wait(REASON_MAX, || reason().is_some());
         Err(Trouble(match reason().as_deref() {
             Some("shutdown") if machine.settings.stays_off => {
@@ -337,7 +338,7 @@ impl Guest {
                 if std::mem::replace(&mut before, seen) != seen {
                     ring();
                 }
-                sleep(WATCH);
+                sleep(WATCH_INTERVAL);
             }
         };
         // If the thread cannot start, the periodic checks notice the same changes.
@@ -413,22 +414,22 @@ impl Kind for Guest {
         self.ring = Some(ring);
     }
 
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
-        let alone = self.machine.notes.lock()?;
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        let lock = self.machine.notes.lock()?;
         let machine = &self.machine;
         machine.notes.forget_departure();
         machine.notes.note_off(None)?;
         if self.has_copy() {
-            self.continue_copy(say)?;
+            self.continue_copy(report)?;
         } else if machine
             .qemu
             .pid()
-            .is_some_and(|pid| machine.is_to_adopt(pid))
+            .is_some_and(|pid| machine.should_adopt(pid))
         {
-            self.adopt(say)?;
+            self.adopt(report)?;
         } else {
-            drop(alone);
-            self.boot(say)?;
+            drop(lock);
+            self.boot(report)?;
         }
         self.log_length = self.machine.qemu.log_length();
         self.watch();
@@ -452,13 +453,13 @@ impl Kind for Guest {
             return if self.is_off {
                 Ok(())
             } else {
-                self.check_end()
+                self.check_exit()
             };
         };
         match status.state.as_str() {
             "paused" => self.check_pause(&status)?,
             "crashed" => return Err(Trouble("the guest has crashed".into())),
-            "running" if thorough && self.machine.settings.asks_agent => {
+            "running" if thorough && self.machine.settings.checks_agent => {
                 self.pause = None;
                 self.check_agent()?;
             }
@@ -467,7 +468,7 @@ impl Kind for Guest {
         if !thorough {
             return Ok(());
         }
-        let _alone = self.machine.notes.lock()?;
+        let _lock = self.machine.notes.lock()?;
         self.with_disks(COMMAND_MAX, Reserved::keep)
     }
 
@@ -480,15 +481,15 @@ impl Kind for Guest {
     }
 
     /// Shuts the guest down. The monitor forces the stop when the timeout expires.
-    fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let Machine { qemu, virsh, .. } = &self.machine;
         // A paused guest cannot shut down, and may have a copy elsewhere: it is never resumed for
         // that.
         let runs = || qemu.status().is_some_and(|status| status.state != "paused");
         while runs() {
-            say("the guest was asked to shut down");
+            report("the guest was asked to shut down");
             let _asked_again = virsh.on_guest("shutdown", &[]);
-            wait(ASK_AGAIN, || !runs());
+            wait(SHUTDOWN_RETRY_INTERVAL, || !runs());
         }
         // QEMU flushes its caches when libvirt terminates it.
         if qemu.status().is_some() {
@@ -509,13 +510,13 @@ impl Kind for Guest {
             return Ok(());
         }
         if self.machine.qemu.pid().is_some() {
-            self.with_disks(COMMAND_OF_MONITOR_MAX, Reserved::look)?;
+            self.with_disks(MONITOR_COMMAND_TIMEOUT, Reserved::verify)?;
         }
         self.machine.qemu.thaw()
     }
 
     fn clear(&mut self) -> Outcome {
-        let _alone = self.machine.notes.lock()?;
+        let _lock = self.machine.notes.lock()?;
         if !self.is_holder() {
             return Ok(());
         }
@@ -523,9 +524,9 @@ impl Kind for Guest {
         // After a migration, the target is taking the disks right now. Any other leftover key is
         // removed by the next start.
         if self.migration() != Some(Some(Verdict::Left)) {
-            let _left_to_the_next = self.with_disks(COMMAND_MAX, Reserved::give_back);
+            let _best_effort = self.with_disks(COMMAND_MAX, Reserved::release);
         }
-        self.machine.notes.let_go();
+        self.machine.notes.release();
         Ok(())
     }
 }

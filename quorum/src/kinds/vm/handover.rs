@@ -3,7 +3,7 @@
 use super::definition::{Definition, MARK};
 use super::qemu::Qemu;
 use super::running::Running;
-use super::virsh::{ANSWER_MAX, HERE, INPUT, Virsh};
+use super::virsh::{INPUT, LOCAL_URI, REPLY_TIMEOUT, Virsh};
 use super::xml::Element;
 use crate::kinds::{Outcome, Place, Trouble};
 
@@ -31,12 +31,12 @@ impl HandOver {
         let virsh = virsh(name);
         // `virsh` writes these lines itself, and runs without translations.
         let info = virsh.on_guest("dominfo", &[])?;
-        let says = |field: &str, word: &str| {
+        let has_value = |field: &str, word: &str| {
             let mut lines = info.lines().filter_map(|line| line.split_once(':'));
             lines.any(|(one, value)| one == field && value.trim() == word)
         };
         let refuse = |why: String| Err(Trouble(format!("libvirt's guest {name} {why}")));
-        if says("Managed save", "yes") {
+        if has_value("Managed save", "yes") {
             return refuse(format!(
                 "has a managed save, whose memory would not match its disks later: start it first, or virsh managedsave-remove {name}"
             ));
@@ -49,12 +49,12 @@ impl HandOver {
         let text = virsh.on_guest("dumpxml", &["--inactive", "--security-info"])?;
         let mut definition = Definition::parse(&text)?;
         let mut process = None;
-        if !says("State", "shut off") {
+        if !has_value("State", "shut off") {
             let live = virsh.on_guest("dumpxml", &[])?;
             if live.contains(MARK) {
                 return refuse("already belongs to a cluster".into());
             }
-            if !says("State", "running") {
+            if !has_value("State", "running") {
                 return refuse(
                     "is neither running nor shut off: resume it, or shut it down".into(),
                 );
@@ -84,7 +84,7 @@ impl HandOver {
         Ok(Self {
             definition,
             process,
-            is_defined: says("Persistent", "yes"),
+            is_defined: has_value("Persistent", "yes"),
         })
     }
 
@@ -110,6 +110,6 @@ impl HandOver {
 pub(crate) fn give_back(definition: &Definition, owner: &str) -> Outcome {
     let xml = definition.completed(owner).to_string();
     let virsh = virsh(definition.name());
-    virsh.run(HERE, &["define", INPUT], &xml, ANSWER_MAX)?;
+    virsh.run(LOCAL_URI, &["define", INPUT], &xml, REPLY_TIMEOUT)?;
     virsh.on_guest("autostart", &["--disable"]).map(drop)
 }

@@ -2,7 +2,7 @@
 
 use super::Machine;
 use super::definition::bytes;
-use super::virsh::{ANSWER_MAX, HERE, INPUT};
+use super::virsh::{INPUT, LOCAL_URI, REPLY_TIMEOUT};
 use super::xml::Element;
 use crate::kinds::Trouble;
 
@@ -20,11 +20,11 @@ impl Machine {
         let definition = &self.settings.definition;
         let domain = &definition.domain;
         let run = |command: &str, more: &[&str]| {
-            let words = [more, &["--live"]].concat();
-            self.virsh.on_guest(command, &words).map(|_| true)
+            let arguments = [more, &["--live"]].concat();
+            self.virsh.on_guest(command, &arguments).map(|_| true)
         };
         let device = |command: &str, device: &Element| {
-            let words = [
+            let arguments = [
                 command,
                 "--domain",
                 definition.name(),
@@ -34,7 +34,7 @@ impl Machine {
             ];
             let done = self
                 .virsh
-                .run(HERE, &words, &device.to_string(), ANSWER_MAX);
+                .run(LOCAL_URI, &arguments, &device.to_string(), REPLY_TIMEOUT);
             done.map(|_| true)
         };
         let text = |name| format!("--new-desc={}", domain.text_at(name).unwrap_or_default());

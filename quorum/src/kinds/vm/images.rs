@@ -65,11 +65,11 @@ pub(super) fn image_of(disk: &Element) -> Option<String> {
 }
 
 /// Finds the overlays of `image` in `directories`, each with its distance in the backing chain.
-fn overlays(image: &Path, folders: &BTreeSet<PathBuf>) -> Vec<(usize, PathBuf)> {
+fn overlays(image: &Path, directories: &BTreeSet<PathBuf>) -> Vec<(usize, PathBuf)> {
     let Ok(image) = canonicalize(image) else {
         return Vec::new();
     };
-    let entries = folders.iter().flat_map(read_dir).flatten().flatten();
+    let entries = directories.iter().flat_map(read_dir).flatten().flatten();
     let files = entries.map(|entry| entry.path());
     // Do not open older files, since most files here are the images of other guests.
     let since = written_at(&image);
@@ -83,8 +83,8 @@ fn overlays(image: &Path, folders: &BTreeSet<PathBuf>) -> Vec<(usize, PathBuf)> 
 }
 
 /// The files that may have later writes than the image of this disk, the most likely one last.
-fn newer(disk: &Element, image: &Path, folders: &BTreeSet<PathBuf>) -> Vec<Newer> {
-    let mut found = overlays(image, folders);
+fn newer(disk: &Element, image: &Path, directories: &BTreeSet<PathBuf>) -> Vec<Newer> {
+    let mut found = overlays(image, directories);
     found.sort();
     let overlays = found.into_iter().map(|(_, file)| {
         let mut holder = Element::new("backingStore", &[("type", "file")]);
@@ -137,8 +137,8 @@ pub(super) fn for_boot(
         .iter()
         .filter(|one| one.medium == Medium::File);
     let files = files.map(|one| &one.name).chain(chosen);
-    let folders = files.filter_map(|file| Some(Path::new(file).parent()?.to_owned()));
-    let folders: BTreeSet<PathBuf> = folders.collect();
+    let directories = files.filter_map(|file| Some(Path::new(file).parent()?.to_owned()));
+    let directories: BTreeSet<PathBuf> = directories.collect();
     let mut unused: Vec<&String> = chosen.iter().collect();
     let mut is_chosen = |file: &Path| {
         unused.retain(|one| Path::new(one) != file);
@@ -159,12 +159,12 @@ pub(super) fn for_boot(
             continue;
         }
         let none = BTreeSet::new();
-        let folders = if medium == Medium::File {
-            &folders
+        let directories = if medium == Medium::File {
+            &directories
         } else {
             &none
         };
-        let found = newer(disk, Path::new(&image), folders);
+        let found = newer(disk, Path::new(&image), directories);
         if let Some(one) = found.iter().find(|one| is_chosen(&one.file)) {
             switch(disk, &one.holder);
             mark_newest(&one.file.to_string_lossy());
@@ -200,7 +200,7 @@ fn switch(disk: &mut Element, holder: &Element) {
 /// closes it, which is after the last write of an idle guest.
 pub(super) fn mark_newest(image: &str) {
     // The clock of the file server decides. If this fails, the next boot asks the operator.
-    let _asked_then = utimensat(
+    let _best_effort = utimensat(
         AT_FDCWD,
         image,
         &TimeSpec::UTIME_NOW,

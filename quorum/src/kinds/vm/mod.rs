@@ -32,13 +32,13 @@ mod census;
 mod conflicts;
 mod definition;
 mod fence;
-mod fit;
 mod follower;
 mod guest;
 mod handover;
 mod hotplug;
 mod images;
 mod notes;
+mod prerequisites;
 mod qemu;
 mod records;
 mod remote;
@@ -62,7 +62,7 @@ pub(crate) use handover::give_back;
 pub(crate) use records::Records;
 
 use super::{Kind, Outcome, Place, Trouble};
-use fence::Cover;
+use fence::Protection;
 use nix::unistd::Pid;
 use notes::Notes;
 use qemu::Qemu;
@@ -107,7 +107,7 @@ impl Machine {
     }
 
     /// Returns whether `pid` is the running guest that an operator is handing over.
-    fn is_to_adopt(&self, pid: Pid) -> bool {
+    fn should_adopt(&self, pid: Pid) -> bool {
         self.parameter(ADOPT) == pid.to_string() && self.parameter(ORIGIN) == self.place.node
     }
 
@@ -139,7 +139,7 @@ impl Machine {
         let storage = self.settings.definition.storage.iter();
         let own = storage.filter(|one| one.access == Access::Exclusive);
         let own = own.filter(|one| matches!(one.medium, Medium::Block | Medium::File));
-        own.map(|one| &one.name).chain(&self.settings.named)
+        own.map(|one| &one.name).chain(&self.settings.fence_disks)
     }
 
     /// Returns a reason against creating the guest that only this node can detect.
@@ -148,7 +148,7 @@ impl Machine {
         Census::take().foreign(self).or_else(|| {
             let unfenced = cached.find(|one| {
                 let device = self.device_of(one).ok().flatten();
-                device.is_some_and(|device| self.cover(&device) == Ok(Cover::Nothing))
+                device.is_some_and(|device| self.protection(&device) == Ok(Protection::Nothing))
             });
             unfenced.map(|one| rules::cached(&one.name).text)
         })

@@ -56,20 +56,20 @@ pub(super) struct Current {
 
 #[derive(Clone)]
 pub(super) struct Notes {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     guest: String,
 }
 
 impl Notes {
     pub(super) fn new(guest: &str) -> Self {
         Self {
-            folder: confined_runtime_dir().join("guests"),
+            directory: confined_runtime_dir().join("guests"),
             guest: guest.to_owned(),
         }
     }
 
     fn path(&self, what: &str) -> PathBuf {
-        self.folder.join(format!("{}.{what}", self.guest))
+        self.directory.join(format!("{}.{what}", self.guest))
     }
 
     fn with<T>(
@@ -118,14 +118,14 @@ impl Notes {
         self.put("holder", holder)
     }
 
-    pub(super) fn let_go(&self) {
+    pub(super) fn release(&self) {
         // Without this note a late copy is reported as a guest that was started by hand.
-        let _reported_then = self.put("let-go", &());
+        let _best_effort = self.put("let-go", &());
         let _was_gone = remove_file(self.path("holder"));
     }
 
     /// Returns when the last holder released the guest.
-    pub(super) fn let_go_at(&self) -> Option<SystemTime> {
+    pub(super) fn released_at(&self) -> Option<SystemTime> {
         metadata(self.path("let-go")).ok()?.modified().ok()
     }
 

@@ -79,8 +79,8 @@ impl Qemu {
         }
     }
 
-    fn file(&self, ending: &str) -> PathBuf {
-        Path::new(RUNNING).join(format!("{}.{ending}", self.name))
+    fn file(&self, extension: &str) -> PathBuf {
+        Path::new(RUNNING).join(format!("{}.{extension}", self.name))
     }
 
     /// Returns QEMU's PID if it is running. The PID in the file may have been reused, so it is
@@ -151,8 +151,9 @@ impl Qemu {
             let _gone = kill(pid, Signal::SIGSTOP);
         }
         // A thread that is blocked in the kernel is frozen before it returns to user space.
-        let stands = || scope.as_ref().is_some_and(Cgroup::is_frozen) || threads_are(pid, "TtDZX");
-        if wait(FREEZE_MAX, stands) {
+        let is_halted =
+            || scope.as_ref().is_some_and(Cgroup::is_frozen) || threads_are(pid, "TtDZX");
+        if wait(FREEZE_MAX, is_halted) {
             return Ok(());
         }
         Err(Trouble(format!("QEMU (process {pid}) does not freeze")))
@@ -164,7 +165,7 @@ impl Qemu {
         };
         let _gone = kill(pid, Signal::SIGCONT);
         let thawed = scope(pid)
-            .filter(Cgroup::is_to_be_frozen)
+            .filter(Cgroup::is_freeze_requested)
             .map(|scope| scope.thaw());
         let thawed = thawed.unwrap_or(Ok(()));
         thawed.map_err(|why| Trouble(format!("the guest cannot be thawed: {why}")))
@@ -172,7 +173,7 @@ impl Qemu {
 
     /// Sends SIGKILL. The guest runs no further instruction, frozen or not, but its process may
     /// take a while to exit.
-    pub(super) fn strike(&self) -> Option<Pid> {
+    pub(super) fn send_kill(&self) -> Option<Pid> {
         let pid = self.own_pid()?;
         let _gone = kill(pid, Signal::SIGKILL);
         Some(pid)
@@ -180,7 +181,7 @@ impl Qemu {
 
     /// Kills the guest, and waits until its process has exited.
     pub(super) fn kill(&self) -> Outcome {
-        match self.strike() {
+        match self.send_kill() {
             Some(pid) if !wait(KILL_MAX, || threads_are(pid, "ZX")) => Err(Trouble(format!(
                 "QEMU (process {pid}) was killed, and hangs in the kernel"
             ))),
@@ -199,7 +200,7 @@ impl Qemu {
 
     /// Returns why the guest terminated (`migrated`, `crashed`, `shutdown` and so on), according to
     /// libvirt's log past the offset `after`.
-    pub(super) fn ended_for(&self, after: u64) -> Option<String> {
+    pub(super) fn exit_reason(&self, after: u64) -> Option<String> {
         let length = self.log_length();
         if length == after {
             return None;
@@ -231,11 +232,11 @@ impl Qemu {
 }
 
 /// Polls `is_done`, and returns whether it became true within `timeout`.
-pub(super) fn wait(most: Duration, is_done: impl Fn() -> bool) -> bool {
+pub(super) fn wait(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
     let began = now();
     while !is_done() {
         let waited = now().saturating_since(began);
-        if waited >= most {
+        if waited >= timeout {
             return false;
         }
         sleep((waited / 8).clamp(Duration::from_millis(1), Duration::from_millis(50)));

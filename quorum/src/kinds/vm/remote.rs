@@ -4,7 +4,7 @@
 //! libvirt keeps this protocol compatible between versions. Errors are not decoded, because the
 //! caller repeats a failed request with `virsh`, which can also authenticate.
 
-use super::virsh::{ANSWER_MAX, HERE};
+use super::virsh::{LOCAL_URI, REPLY_TIMEOUT};
 use data_encoding::HEXLOWER;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -55,12 +55,12 @@ impl Connection {
     }
 
     fn over(stream: UnixStream) -> io::Result<Self> {
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let mut connection = Self { stream, serial: 0 };
         // A daemon that uses polkit admits root during this call.
         connection.call(AUTH_LIST, &[])?;
         let (has_uri, flags) = (numbers(&[1]), numbers(&[0]));
-        connection.call(CONNECT_OPEN, &[has_uri, string(HERE)?, flags].concat())?;
+        connection.call(CONNECT_OPEN, &[has_uri, string(LOCAL_URI)?, flags].concat())?;
         Ok(connection)
     }
 

@@ -8,7 +8,7 @@ use super::storage::{Access, Medium, Storage};
 use super::xml::Element;
 
 /// Prefixes of device names that depend on the order in which the kernel finds disks.
-const PASSING_NAMES: [&str; 5] = ["/dev/sd", "/dev/vd", "/dev/xvd", "/dev/nvme", "/dev/dm-"];
+const UNSTABLE_PREFIXES: [&str; 5] = ["/dev/sd", "/dev/vd", "/dev/xvd", "/dev/nvme", "/dev/dm-"];
 
 /// One risk.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,10 +26,10 @@ const fn warning(text: String) -> Hazard {
 }
 
 /// Returns a hazard if the storage's name shows that it differs between nodes.
-pub(super) fn of_one_host(storage: &Storage, is_shared: bool) -> Option<Hazard> {
+pub(super) fn host_local_hazard(storage: &Storage, is_shared: bool) -> Option<Hazard> {
     let name = &storage.name;
-    let is_passing = PASSING_NAMES.iter().any(|one| name.starts_with(one));
-    if storage.medium == Medium::Block && storage.is_written() && is_passing {
+    let is_unstable = UNSTABLE_PREFIXES.iter().any(|one| name.starts_with(one));
+    if storage.medium == Medium::Block && storage.is_written() && is_unstable {
         return Some(Hazard {
             text: format!(
                 "{name} is another disk on the next node, or after the next boot: use its name in /dev/disk/by-id"
@@ -74,7 +74,7 @@ impl Settings {
     pub(super) fn hazards(&self) -> Vec<Hazard> {
         let storage = self.storage();
         let mut all: Vec<_> = storage
-            .filter_map(|one| of_one_host(one, self.is_shared))
+            .filter_map(|one| host_local_hazard(one, self.is_shared))
             .collect();
         for one in self.unfenced().filter(|_| !self.is_waived) {
             let name = &one.name;
@@ -89,15 +89,19 @@ impl Settings {
         let unfenced = self.unfenced().filter(|one| one.is_cached);
         all.extend(unfenced.map(|one| cached(&one.name)));
         all.extend(cookie(&self.definition.domain));
-        all.extend(self.immobile().filter(|_| self.is_live).map(|what| Hazard {
-            text: format!("a guest with {what} cannot move while it runs: add live=no"),
-            is_fault: what == HOST_DEVICE,
-        }));
+        all.extend(
+            self.migration_blocker()
+                .filter(|_| self.is_live)
+                .map(|what| Hazard {
+                    text: format!("a guest with {what} cannot move while it runs: add live=no"),
+                    is_fault: what == HOST_DEVICE,
+                }),
+        );
         all
     }
 
     /// Returns the feature that keeps libvirt from migrating the guest, if any.
-    fn immobile(&self) -> Option<&'static str> {
+    fn migration_blocker(&self) -> Option<&'static str> {
         let definition = &self.definition;
         let has = |kind, test: fn(&Element) -> bool| definition.devices(kind).any(test);
         // libvirt unplugs a device that has a virtio partner.

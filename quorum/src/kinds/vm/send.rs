@@ -12,9 +12,9 @@ use super::records::Records;
 use super::virsh::Virsh;
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
-use crate::keeper::below;
+use crate::keeper::descendants;
 use crate::kinds::Trouble;
-use crate::kinds::errand::{Errand, Heard};
+use crate::kinds::subprocess::{Subprocess, TimeoutAction};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::getpid;
 use quorum_core::migration::{ASSIGNMENT, TARGET, Verdict};
@@ -27,23 +27,23 @@ use std::time::Duration;
 
 /// Longest interval between checks of the migration. Each change of libvirt's status file also
 /// triggers one.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between progress reports, and between abort requests.
-const PROGRESS: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// libvirt is restarted if an aborted migration has not ended after this time. Guests survive the
 /// restart.
 const ABORT_MAX: Duration = Duration::from_mins(1);
 /// The shorter limit that applies while the guest is paused.
 const PAUSED_MAX: Duration = Duration::from_secs(10);
 /// Timeout after which a request to libvirt is retried.
-const ASK_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause reasons that are unrelated to the migration, and are left to the guest's checks.
 const OTHER_PAUSES: [&str; 4] = ["user", "ioerror", "watchdog", "panicked"];
 
 /// Closing a watch takes the kernel several milliseconds, so this one lasts as long as the worker.
 static RECORDS: LazyLock<Records> = LazyLock::new(Records::watch);
 
-enum News {
+enum MigrationUpdate {
     Progress(String),
     /// The migration is being aborted for this reason.
     Aborted(String),
@@ -51,8 +51,8 @@ enum News {
 }
 
 impl Machine {
-    pub(super) fn send(&self, say: &mut dyn FnMut(&str)) -> Result<Verdict, Trouble> {
-        let alone = self.notes.lock()?;
+    pub(super) fn send(&self, report: &mut dyn FnMut(&str)) -> Result<Verdict, Trouble> {
+        let lock = self.notes.lock()?;
         let known = self
             .notes
             .sent()
@@ -68,7 +68,7 @@ impl Machine {
             return Ok(verdict);
         }
         self.notes.note_sent(&sent)?;
-        drop(alone);
+        drop(lock);
         let runs = self
             .qemu
             .status()
@@ -76,17 +76,17 @@ impl Machine {
         let copied = match (is_new, runs) {
             (false, _) => Err("the worker of the migration has ended".to_owned()),
             (true, false) => Err("the guest is paused".to_owned()),
-            (true, true) => self.copy(&sent, say),
+            (true, true) => self.copy(&sent, report),
         };
         let verdict = match copied {
             Ok(()) => Verdict::Left,
-            Err(why) => self.settle(&sent, why, say),
+            Err(why) => self.await_verdict(&sent, why, report),
         };
         sent.verdict = Some(verdict.to_string());
         self.notes.note_sent(&sent)?;
         if verdict == Verdict::Left {
             // libvirt is terminating the old process too, but takes longer.
-            self.qemu.strike();
+            self.qemu.send_kill();
         }
         Ok(verdict)
     }
@@ -100,38 +100,38 @@ impl Machine {
         let has_spice = displays.any(|one| one.get("type") == Some("spice"));
         let status = self.qemu.recorded().filter(|_| !has_spice);
         status.is_some_and(|status| status.is_ours && status.has_left)
-            || self.qemu.ended_for(sent.log_length).as_deref() == Some("migrated")
+            || self.qemu.exit_reason(sent.log_length).as_deref() == Some("migrated")
     }
 
     /// Runs the migration until the guest has left, or returns why `virsh` failed.
-    fn copy(&self, sent: &Sent, say: &mut dyn FnMut(&str)) -> Result<(), String> {
-        let (news_in, news) = channel();
+    fn copy(&self, sent: &Sent, report: &mut dyn FnMut(&str)) -> Result<(), String> {
+        let (update_sender, updates) = channel();
         let spawn = |work: Box<dyn FnOnce() + Send>| {
             let begun = Builder::new().name("migration".into()).spawn(work);
             begun.map(drop).map_err(|why| why.to_string())
         };
-        spawn(Box::new(self.follower(news_in.clone())))?;
-        spawn(Box::new(self.command(news_in)))?;
+        spawn(Box::new(self.progress_task(update_sender.clone())))?;
+        spawn(Box::new(self.migrate_task(update_sender)))?;
         // The guest stays paused until this thread has reported.
-        let _as_it_is = make_thread_preferred();
+        let _best_effort = make_thread_preferred();
         let (mut aborted, mut ends_by) = (None, None);
         while !self.has_left(sent) {
             // libvirt cannot abort a `virsh` that still waits for its connection to a dead target.
             if ends_by.take_if(|at| now() >= *at).is_some() {
-                for child in below(getpid()) {
+                for child in descendants(getpid()) {
                     let _gone = kill(child, Signal::SIGKILL);
                 }
             }
-            match news.try_recv() {
-                Ok(News::Progress(text)) => say(&text),
-                Ok(News::Aborted(why)) => {
+            match updates.try_recv() {
+                Ok(MigrationUpdate::Progress(text)) => report(&text),
+                Ok(MigrationUpdate::Aborted(why)) => {
                     aborted = Some(why);
-                    ends_by.get_or_insert_with(|| now() + ASK_MAX);
+                    ends_by.get_or_insert_with(|| now() + REQUEST_TIMEOUT);
                 }
-                Ok(News::Ended(end)) => {
+                Ok(MigrationUpdate::Ended(end)) => {
                     return end.map(drop).map_err(|why| aborted.unwrap_or(why.0));
                 }
-                Err(TryRecvError::Empty) => RECORDS.wait(LOOK),
+                Err(TryRecvError::Empty) => RECORDS.wait(POLL_INTERVAL),
                 Err(TryRecvError::Disconnected) => return Err("virsh has gone".into()),
             }
         }
@@ -140,7 +140,7 @@ impl Machine {
 
     /// Returns the task that runs `virsh migrate`. `virsh` drives both libvirt daemons, so once it
     /// has exited nothing terminates the local guest.
-    fn command(&self, news: Sender<News>) -> impl FnOnce() + Send + use<> {
+    fn migrate_task(&self, updates: Sender<MigrationUpdate>) -> impl FnOnce() + Send + use<> {
         let (virsh, is_shared) = (self.virsh.clone(), self.settings.is_shared);
         let (uri, stream) = (
             self.target_uri(),
@@ -161,14 +161,14 @@ impl Machine {
                     .flat_map(|node| ["--tls", "--tls-destination", node]),
             );
             options.extend(is_shared.then_some("--unsafe"));
-            let _has_left = news.send(News::Ended(
+            let _has_left = updates.send(MigrationUpdate::Ended(
                 virsh.on_guest_within("migrate", &options, within),
             ));
         }
     }
 
     /// Reports progress, and aborts the migration when it is cancelled or takes too long.
-    fn follower(&self, news: Sender<News>) -> impl FnOnce() + Send + use<> {
+    fn progress_task(&self, updates: Sender<MigrationUpdate>) -> impl FnOnce() + Send + use<> {
         let (virsh, notes, most) = (
             self.virsh.clone(),
             self.notes.clone(),
@@ -181,13 +181,13 @@ impl Machine {
         let began = now();
         move || {
             loop {
-                sleep(PROGRESS);
+                sleep(PROGRESS_INTERVAL);
                 let took = now().saturating_since(began);
                 let late = (took > most)
                     .then(|| format!("the copy took longer than migrate_s ({most:?})"));
                 let cancelled = || format!("the migration was cancelled, or {to} was lost");
                 if let Some(why) = notes.is_cancelled(&migration).then(cancelled).or(late) {
-                    if news.send(News::Aborted(why)).is_err() {
+                    if updates.send(MigrationUpdate::Aborted(why)).is_err() {
                         return;
                     }
                     let _has_ended = virsh.on_guest("domjobabort", &[]);
@@ -195,7 +195,10 @@ impl Machine {
                 let stats = virsh
                     .on_guest("domjobinfo", &["--rawstats"])
                     .unwrap_or_default();
-                if news.send(News::Progress(progress(&stats, took))).is_err() {
+                if updates
+                    .send(MigrationUpdate::Progress(progress(&stats, took)))
+                    .is_err()
+                {
                     return;
                 }
             }
@@ -203,22 +206,25 @@ impl Machine {
     }
 
     /// Waits until libvirt has finished a migration that `virsh` reported as failed with `why`.
-    fn settle(&self, sent: &Sent, why: String, say: &mut dyn FnMut(&str)) -> Verdict {
+    fn await_verdict(&self, sent: &Sent, why: String, report: &mut dyn FnMut(&str)) -> Verdict {
         let began = now();
         let mut restarted_at = began;
         loop {
-            let answers = self.qemu.pid().is_some()
-                && self.virsh.on_guest_within("domstate", &[], ASK_MAX).is_ok();
+            let is_responsive = self.qemu.pid().is_some()
+                && self
+                    .virsh
+                    .on_guest_within("domstate", &[], REQUEST_TIMEOUT)
+                    .is_ok();
             let status = self.qemu.status();
             if self.has_left(sent) {
                 return Verdict::Left;
             }
             match status {
                 None => return Verdict::Lost,
-                Some(status) if answers && !status.is_migrating => {
-                    let stands =
+                Some(status) if is_responsive && !status.is_migrating => {
+                    let is_left_paused =
                         status.state == "paused" && !OTHER_PAUSES.contains(&status.reason.as_str());
-                    return if stands {
+                    return if is_left_paused {
                         Verdict::Stands(why)
                     } else {
                         Verdict::Runs(why)
@@ -227,10 +233,12 @@ impl Machine {
                 Some(_) => {}
             }
             let waited = now().saturating_since(began).as_secs();
-            say(&format!(
+            report(&format!(
                 "waiting for libvirt to end the migration, for {waited} s"
             ));
-            let _has_ended = self.virsh.on_guest_within("domjobabort", &[], ASK_MAX);
+            let _has_ended = self
+                .virsh
+                .on_guest_within("domjobabort", &[], REQUEST_TIMEOUT);
             let is_paused = self
                 .qemu
                 .status()
@@ -250,14 +258,16 @@ impl Machine {
 
     fn restart_libvirt(&self) {
         for unit in ["libvirtd.service", "virtqemud.service"] {
-            let mut errand = Errand::new(
+            let mut subprocess = Subprocess::new(
                 OsStr::new("systemctl"),
                 &self.place,
                 Duration::from_secs(10),
             );
-            errand.command().args(["try-restart", "--no-block", unit]);
+            subprocess
+                .command()
+                .args(["try-restart", "--no-block", unit]);
             // A host has only one of the two units.
-            let _not_here = errand.run(&mut |_| Ok(Heard::Words));
+            let _not_here = subprocess.run(&mut |_| Ok(TimeoutAction::Keep));
         }
     }
 
@@ -278,7 +288,7 @@ impl Machine {
 }
 
 fn progress(stats: &str, took: Duration) -> String {
-    let figure = |name| Virsh::figure(stats, name).unwrap_or_default();
+    let figure = |name| Virsh::job_statistic(stats, name).unwrap_or_default();
     let size = |name| memory_text(figure(name).div_ceil(1 << 20));
     let seconds = took.as_secs();
     if figure("memory_total") == 0 {

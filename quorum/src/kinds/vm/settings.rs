@@ -34,7 +34,7 @@ const PARAMETERS: [&str; 16] = [
 pub(super) struct Settings {
     pub(super) definition: Definition,
     /// The disks that the operator has named to be reserved.
-    pub(super) named: Vec<String>,
+    pub(super) fence_disks: Vec<String>,
     /// The operator accepts storage that cannot be reserved.
     pub(super) is_waived: bool,
     /// False for a guest that keeps the rules of version 0.1.2.
@@ -44,7 +44,7 @@ pub(super) struct Settings {
     /// The operator confirms that all nodes see the same files, whatever their file system is.
     pub(super) is_shared: bool,
     pub(super) is_live: bool,
-    pub(super) asks_agent: bool,
+    pub(super) checks_agent: bool,
     /// A guest that shuts itself down stays off.
     pub(super) stays_off: bool,
     /// The images that the operator has chosen for the next boot.
@@ -57,7 +57,7 @@ pub(super) struct Settings {
     pub(super) has_tls: bool,
 }
 
-fn wrong<T>(why: String) -> Result<T, Trouble> {
+fn invalid<T>(why: String) -> Result<T, Trouble> {
     Err(Trouble(why))
 }
 
@@ -68,7 +68,7 @@ impl Settings {
         };
         if let Some(other) = parameters.keys().find(|name| !is_known(name)) {
             let known = PARAMETERS.join(", ");
-            return wrong(format!(
+            return invalid(format!(
                 "a guest has no parameter {other:?}; there are definition, {known}"
             ));
         }
@@ -76,7 +76,7 @@ impl Settings {
         let choice = |name: &str, [on, off]: [&str; 2], default| match given(name) {
             None => Ok(default),
             Some(word) if word == on || word == off => Ok(word == on),
-            Some(other) => wrong(format!("{name} is {other:?}, and can be {on} or {off}")),
+            Some(other) => invalid(format!("{name} is {other:?}, and can be {on} or {off}")),
         };
         let flag = |name, default| choice(name, ["yes", "no"], default);
         let number = |name: &str, unit: &str, most: u64| {
@@ -98,19 +98,19 @@ impl Settings {
         let definition = Definition::of(parameters)?;
         let uri = given("uri").unwrap_or(URI);
         if !uri.starts_with("qemu") || !uri.contains("{address}") && !uri.contains("{node}") {
-            return wrong(format!(
+            return invalid(format!(
                 "uri is {uri:?}, and has to lead to libvirt on {{address}} or {{node}}, as {URI} does"
             ));
         }
         if let Some(path) = list(BOOT_FROM).find(|path| !path.starts_with('/')) {
-            return wrong(format!(
+            return invalid(format!(
                 "{BOOT_FROM} needs the absolute path of an image, not {path:?}"
             ));
         }
         let seconds = number("migrate_s", "seconds", 86_400)?;
         Ok(Self {
             definition,
-            named: list("fence")
+            fence_disks: list("fence")
                 .filter(|disk| *disk != "none")
                 .map(str::to_owned)
                 .collect(),
@@ -119,7 +119,7 @@ impl Settings {
             within: list("within").map(PathBuf::from).collect(),
             is_shared: flag("shared", false)?,
             is_live: flag("live", true)?,
-            asks_agent: flag("agent", false)?,
+            checks_agent: flag("agent", false)?,
             stays_off: choice("on_shutdown", ["stop", "restart"], false)?,
             boot_from: list(BOOT_FROM).map(str::to_owned).collect(),
             uri: uri.to_owned(),
@@ -130,14 +130,14 @@ impl Settings {
     }
 
     /// Returns whether another resource of the group provides and fences this path.
-    pub(super) fn is_brought(&self, name: &str) -> bool {
+    pub(super) fn is_provided_by_group(&self, name: &str) -> bool {
         self.within.iter().any(|at| Path::new(name).starts_with(at))
     }
 
     /// Returns the guest's storage, except what its group provides.
     pub(super) fn storage(&self) -> impl Iterator<Item = &Storage> {
         let all = self.definition.storage.iter();
-        all.filter(|one| !self.is_brought(&one.name))
+        all.filter(|one| !self.is_provided_by_group(&one.name))
     }
 }
 

@@ -5,7 +5,7 @@ use super::Machine;
 use super::census::Census;
 use super::notes::Holder;
 use super::storage::{self, Access, Medium};
-use super::virsh::{ANSWER_MAX, HERE, INPUT, compares_cpus};
+use super::virsh::{INPUT, LOCAL_URI, REPLY_TIMEOUT, compares_cpus};
 use super::xml::Element;
 use crate::kinds::standby::tool;
 use crate::kinds::{Kind, Outcome, Trouble};
@@ -48,7 +48,7 @@ impl Machine {
     /// Prepares the target: becomes the guest's holder, and removes any leftover process.
     fn receive(&self) -> Outcome {
         let own = Holder::Copy(self.migration().to_owned());
-        let _alone = self.notes.lock()?;
+        let _lock = self.notes.lock()?;
         let holder = self.notes.holder();
         // This step has started late, and the guest runs here already.
         if holder.is_some_and(|holder| holder.position() > own.position())
@@ -120,13 +120,17 @@ impl Machine {
         // A plain dump has the CPU features that the guest sees, whereas `--migratable` has those
         // that it was defined with.
         let domain = Element::parse(&self.virsh.on_guest("dumpxml", &[])?)?;
-        has_its_files(&domain)?;
+        check_files_exist(&domain)?;
         let compared = match domain.get_at("cpu", "mode") {
             Some("custom") => self.virsh.has_cpu(&uri, &domain),
             Some("host-passthrough") if compares_cpus(&domain) => {
-                let host = self.virsh.run(HERE, &["capabilities"], "", ANSWER_MAX)?;
-                let words = ["cpu-compare", INPUT, "--error"];
-                self.virsh.run(&uri, &words, &host, ANSWER_MAX).map(drop)
+                let host = self
+                    .virsh
+                    .run(LOCAL_URI, &["capabilities"], "", REPLY_TIMEOUT)?;
+                let arguments = ["cpu-compare", INPUT, "--error"];
+                self.virsh
+                    .run(&uri, &arguments, &host, REPLY_TIMEOUT)
+                    .map(drop)
             }
             _ => self.virsh.has_machine(&uri, &domain),
         };
@@ -136,7 +140,7 @@ impl Machine {
 
 /// Checks that the guest's files still exist. The source keeps a deleted file open, such as an
 /// installation medium, but the target cannot open it.
-fn has_its_files(domain: &Element) -> Outcome {
+fn check_files_exist(domain: &Element) -> Outcome {
     let disks = domain
         .at("devices")
         .into_iter()
@@ -172,7 +176,7 @@ impl Worker {
 }
 
 impl Kind for Worker {
-    fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
+    fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let machine = &self.machine;
         let checked = |outcome: Outcome| {
             outcome.map_or_else(|why| Verdict::Refused(why.0), |()| Verdict::Ready)
@@ -181,7 +185,7 @@ impl Kind for Worker {
             Step::Receive => checked(machine.receive()),
             Step::Check => checked(machine.can_leave()),
             Step::Quiet => Verdict::Ready,
-            Step::Send => machine.send(say)?,
+            Step::Send => machine.send(report)?,
             Step::Cancel => machine
                 .notes
                 .cancel(machine.migration())
@@ -221,11 +225,11 @@ impl Kind for Worker {
         if !self.has_copy() {
             return Ok(());
         }
-        let _alone = self.machine.notes.lock()?;
+        let _lock = self.machine.notes.lock()?;
         // The resource may have taken over the guest in the meantime.
         if self.has_copy() {
             self.machine.remove()?;
-            self.machine.notes.let_go();
+            self.machine.notes.release();
         }
         Ok(())
     }

@@ -232,11 +232,11 @@ fn of_device(device: &Element) -> Option<Storage> {
 
 /// Returns the file's directory as the storage, because libvirt creates the file only at the first
 /// boot.
-fn state_in_folder_of(file: &str, what: &'static str) -> Storage {
-    let folder = Path::new(file).parent().unwrap_or(Path::new("/"));
+fn state_directory_of(file: &str, what: &'static str) -> Storage {
+    let directory = Path::new(file).parent().unwrap_or(Path::new("/"));
     Storage::new(
         Medium::State(what),
-        &folder.to_string_lossy(),
+        &directory.to_string_lossy(),
         Access::Exclusive,
     )
 }
@@ -263,7 +263,7 @@ fn firmware_variables(domain: &Element, guest: &str) -> Result<Option<Storage>, 
     match file.or_else(|| source_of(domain.at("os/nvram")?)) {
         Some((Medium::File, file)) => Ok(Some(Storage {
             was_ignored: false,
-            ..state_in_folder_of(&file, "the firmware variables")
+            ..state_directory_of(&file, "the firmware variables")
         })),
         Some((medium, name)) => Ok(Some(Storage::new(medium, &name, Access::Exclusive))),
         None if written_firmware(domain).is_some() => Ok(None),
@@ -292,7 +292,7 @@ fn of_tpm(tpm: &Element) -> Result<Option<Storage>, Trouble> {
     }
     let what = "the state of the TPM";
     Ok(Some(match backend.get_at("source", "path") {
-        Some(path) => state_in_folder_of(path, what),
+        Some(path) => state_directory_of(path, what),
         None => Storage {
             was_ignored: false,
             ..Storage::new(Medium::State(what), TPM_STATE, Access::Exclusive)

@@ -1,15 +1,15 @@
 //! Sends requests to libvirt through `virsh`.
 
 use super::xml::Element;
-use crate::kinds::errand::{Errand, Heard, Sign};
+use crate::kinds::subprocess::{Activity, Subprocess, TimeoutAction};
 use crate::kinds::{Outcome, Place, Trouble};
 use std::ffi::OsStr;
 use std::time::Duration;
 
 /// The URI of libvirt on this host.
-pub(super) const HERE: &str = "qemu:///system";
+pub(super) const LOCAL_URI: &str = "qemu:///system";
 /// Timeout of an ordinary request.
-pub(super) const ANSWER_MAX: Duration = Duration::from_secs(20);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum output in bytes. The largest replies are a definition and a host's capabilities.
 const OUTPUT_MAX: usize = 1 << 20;
 /// Keepalive options that treat libvirt as dead after eight seconds without a reply. A guest may be
@@ -41,15 +41,15 @@ impl Virsh {
         input: &str,
         within: Duration,
     ) -> Result<String, Trouble> {
-        let mut errand = Errand::new(OsStr::new("virsh"), &self.place, within);
-        errand
+        let mut subprocess = Subprocess::new(OsStr::new("virsh"), &self.place, within);
+        subprocess
             .command()
             .args(["--quiet", "--connect", uri])
             .args(KEEPALIVE)
             .args(words);
         let mut output = Vec::new();
-        let ended = errand.reading(input.into()).run(&mut |sign| {
-            if let Sign::Words(words) = sign {
+        let ended = subprocess.with_input(input.into()).run(&mut |activity| {
+            if let Activity::Output(words) = activity {
                 output.extend_from_slice(words);
             }
             if output.len() > OUTPUT_MAX {
@@ -57,7 +57,7 @@ impl Virsh {
                     "virsh prints more than {OUTPUT_MAX} bytes"
                 )));
             }
-            Ok(Heard::Words)
+            Ok(TimeoutAction::Keep)
         })?;
         if ended.status != 0 {
             return Err(Trouble(cause(&ended.errors, ended.status)));
@@ -67,7 +67,7 @@ impl Virsh {
 
     /// Runs a command for the guest on this host.
     pub(super) fn on_guest(&self, command: &str, more: &[&str]) -> Result<String, Trouble> {
-        self.on_guest_within(command, more, ANSWER_MAX)
+        self.on_guest_within(command, more, REPLY_TIMEOUT)
     }
 
     pub(super) fn on_guest_within(
@@ -77,13 +77,13 @@ impl Virsh {
         within: Duration,
     ) -> Result<String, Trouble> {
         let words = [&[command, "--domain", &self.guest], more].concat();
-        self.run(HERE, &words, "", within)
+        self.run(LOCAL_URI, &words, "", within)
     }
 
     /// Checks that the hypervisor at `uri` has the machine type of this domain.
     pub(super) fn has_machine(&self, uri: &str, domain: &Element) -> Outcome {
         let words = [vec!["domcapabilities"], hypervisor(domain, "--emulatorbin")].concat();
-        self.run(uri, &words, "", ANSWER_MAX).map(drop)
+        self.run(uri, &words, "", REPLY_TIMEOUT).map(drop)
     }
 
     /// Checks that the hypervisor at `uri` supports the domain's machine type and CPU.
@@ -93,18 +93,20 @@ impl Virsh {
         };
         let command = vec!["hypervisor-cpu-compare", INPUT, "--error"];
         let words = [command, hypervisor(domain, "--emulator")].concat();
-        self.run(uri, &words, &cpu.to_string(), ANSWER_MAX)
+        self.run(uri, &words, &cpu.to_string(), REPLY_TIMEOUT)
             .map(drop)
     }
 
     /// The path of a volume, or its name on a server.
     pub(super) fn volume_path(&self, pool: &str, volume: &str) -> Result<String, Trouble> {
         let words = ["vol-path", "--pool", pool, "--vol", volume];
-        let path = self.run(HERE, &words, "", ANSWER_MAX).map_err(|why| {
-            Trouble(format!(
-                "libvirt on this node has no volume {volume} in the pool {pool}: {why}"
-            ))
-        })?;
+        let path = self
+            .run(LOCAL_URI, &words, "", REPLY_TIMEOUT)
+            .map_err(|why| {
+                Trouble(format!(
+                    "libvirt on this node has no volume {volume} in the pool {pool}: {why}"
+                ))
+            })?;
         Ok(path.trim().to_owned())
     }
 
@@ -116,7 +118,7 @@ impl Virsh {
     }
 
     /// Extracts a number from the output of `domjobinfo --rawstats`.
-    pub(super) fn figure(stats: &str, name: &str) -> Option<u64> {
+    pub(super) fn job_statistic(stats: &str, name: &str) -> Option<u64> {
         let mut lines = stats.lines().filter_map(|line| line.split_once(':'));
         lines.find(|(one, _)| *one == name)?.1.trim().parse().ok()
     }

@@ -16,7 +16,7 @@ pub(super) struct Element {
     /// The attributes, with namespace declarations first.
     attributes: Vec<(String, String)>,
     pub(super) children: Vec<Self>,
-    words: String,
+    text: String,
 }
 
 impl Element {
@@ -31,15 +31,15 @@ impl Element {
         element
     }
 
-    pub(super) fn with_text(name: &str, words: &str) -> Self {
+    pub(super) fn with_text(name: &str, content: &str) -> Self {
         let mut element = Self::new(name, &[]);
-        element.children.push(Self::words(words));
+        element.children.push(Self::text_node(content));
         element
     }
 
-    fn words(words: &str) -> Self {
+    fn text_node(content: &str) -> Self {
         Self {
-            words: words.to_owned(),
+            text: content.to_owned(),
             ..Self::default()
         }
     }
@@ -84,8 +84,8 @@ impl Element {
             if one.is_element() {
                 return Some(Self::of(one));
             }
-            let words = one.text().filter(|_| one.is_text())?;
-            (!words.trim().is_empty()).then(|| Self::words(words))
+            let content = one.text().filter(|_| one.is_text())?;
+            (!content.trim().is_empty()).then(|| Self::text_node(content))
         });
         let tag = node.tag_name();
         Self {
@@ -93,7 +93,7 @@ impl Element {
             namespace: tag.namespace().map(str::to_owned),
             attributes: spaces.chain(attributes).collect(),
             children: children.collect(),
-            words: String::new(),
+            text: String::new(),
         }
     }
 
@@ -146,8 +146,8 @@ impl Element {
 
     /// The trimmed text of the element at this path, unless that is empty.
     pub(super) fn text_at(&self, path: &str) -> Option<&str> {
-        let words = self.at(path)?.children.first()?.words.trim();
-        (!words.is_empty()).then_some(words)
+        let content = self.at(path)?.children.first()?.text.trim();
+        (!content.is_empty()).then_some(content)
     }
 
     /// Returns this element and all its descendants.
@@ -197,7 +197,7 @@ impl Element {
 impl fmt::Display for Element {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.name.is_empty() {
-            return f.write_str(&escaped(&self.words));
+            return f.write_str(&escaped(&self.text));
         }
         f.write_str(&self.opening())?;
         if self.children.is_empty() {

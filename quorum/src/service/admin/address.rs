@@ -22,7 +22,7 @@ pub(super) fn uri(path: &str, query: &[(&str, &str)]) -> String {
 /// Returns the decoded path. Invalid UTF-8 matches no name, and is converted lossily.
 #[cfg(feature = "cluster")]
 pub(super) fn path(uri: &Uri) -> String {
-    plain(uri.path(), false)
+    percent_decode(uri.path(), false)
 }
 
 /// Returns the decoded query parameters. A missing value is empty.
@@ -31,14 +31,14 @@ pub(super) fn query(uri: &Uri) -> BTreeMap<String, String> {
     let parts = uri.query().into_iter().flat_map(|query| query.split('&'));
     let pair = |part: &str| {
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        (plain(name, true), plain(value, true))
+        (percent_decode(name, true), percent_decode(value, true))
     };
     parts.filter(|part| !part.is_empty()).map(pair).collect()
 }
 
 /// Decodes percent escapes and, in form encoding, `+` as a space.
 #[cfg(feature = "cluster")]
-fn plain(text: &str, is_of_form: bool) -> String {
+fn percent_decode(text: &str, is_form_encoded: bool) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((byte, after)) = rest.split_first() {
@@ -49,7 +49,7 @@ fn plain(text: &str, is_of_form: bool) -> String {
         {
             bytes.push(escaped);
             rest = behind;
-        } else if is_of_form && *byte == b'+' {
+        } else if is_form_encoded && *byte == b'+' {
             bytes.push(b' ');
         } else {
             bytes.push(*byte);
@@ -81,7 +81,7 @@ mod tests {
     use super::{path, query, uri};
 
     #[test]
-    fn a_query_is_read_as_it_was_sent() {
+    fn query_round_trips() {
         let sent = [("below", "apps/a b&c=d+é"), ("follow", "")];
         let read = query(&uri("/events", &sent).parse().unwrap());
         assert!(
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_users_write_is_text_in_every_address() {
+    fn user_text_is_escaped_in_paths_and_queries() {
         assert_eq!(uri("/config/apps/a:b", &[]), "/config/apps/a:b");
         let query = [("since", "7.12"), ("of", "a b&c=d+é")];
         let wanted = "/events?since=7.12&of=a%20b%26c%3dd%2b%c3%a9";

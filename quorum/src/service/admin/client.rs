@@ -3,7 +3,7 @@
 use super::address::uri;
 use super::typed::Parts;
 use super::{
-    ANSWER_BYTES_MAX, Failed, LATEST, POSITION_HEADER, Problem, STALE_HEADER, WITHIN_HEADER,
+    Failed, LATEST, POSITION_HEADER, Problem, REPLY_BYTES_MAX, STALE_HEADER, WITHIN_HEADER,
 };
 use crate::service::documents::Changed;
 use crate::service::requests::{self, Method, Terms};
@@ -222,15 +222,15 @@ impl AdminClient {
     /// # Errors
     /// [`AdminError`].
     pub fn stream(&self, path: &str, query: &[(&str, &str)]) -> Result<Lines, AdminError> {
-        let first_answer = Duration::from_secs(30);
-        let request = request("GET", &uri(path, query), first_answer, Vec::new())?;
+        let header_timeout = Duration::from_secs(30);
+        let request = request("GET", &uri(path, query), header_timeout, Vec::new())?;
         let runtime = runtime()?;
         let body = runtime.block_on(async {
             let response = self.send(request);
-            let response = tokio::time::timeout(first_answer + GRACE, response).await;
-            let response = response.map_err(|_elapsed| late())??;
+            let response = tokio::time::timeout(header_timeout + GRACE, response).await;
+            let response = response.map_err(|_elapsed| timeout_error())??;
             if response.status() != StatusCode::OK {
-                return Err(problem(&whole(response).await?));
+                return Err(problem(&read_body(response).await?));
             }
             Ok(response.into_body())
         })?;
@@ -250,9 +250,9 @@ impl AdminClient {
             let answered = tokio::time::timeout(within.saturating_add(GRACE), async {
                 let response = self.send(request).await?;
                 let (status, headers) = (response.status(), response.headers().clone());
-                Ok((status, headers, whole(response).await?))
+                Ok((status, headers, read_body(response).await?))
             });
-            let (status, headers, bytes) = answered.await.map_err(|_elapsed| late())??;
+            let (status, headers, bytes) = answered.await.map_err(|_elapsed| timeout_error())??;
             if status != StatusCode::OK {
                 return Err(problem(&bytes));
             }
@@ -311,7 +311,7 @@ impl Iterator for Lines {
             }
             let body = self.body.as_mut()?;
             let why = match self.runtime.block_on(body.frame()) {
-                Some(Ok(frame)) if self.read.len() <= ANSWER_BYTES_MAX => {
+                Some(Ok(frame)) if self.read.len() <= REPLY_BYTES_MAX => {
                     self.read.extend(frame.into_data().into_iter().flatten());
                     continue;
                 }
@@ -351,14 +351,14 @@ fn request(
         .map_err(|error| AdminError::Host(io::Error::other(error)))
 }
 
-async fn whole(response: Response<Incoming>) -> Result<Bytes, AdminError> {
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX);
+async fn read_body(response: Response<Incoming>) -> Result<Bytes, AdminError> {
+    let body = Limited::new(response.into_body(), REPLY_BYTES_MAX);
     let body = body.collect().await;
     let body = body.map_err(|error| AdminError::Broken(error.to_string()))?;
     Ok(body.to_bytes())
 }
 
-fn late() -> AdminError {
+fn timeout_error() -> AdminError {
     AdminError::Broken("its time is over".to_owned())
 }
 

@@ -1,11 +1,11 @@
 //! Forwards requests from either transport to the node, and waits for its replies.
 
-use super::ask::{Ask, Verb, Way, Who};
-use super::reply::{Answer, Answered, LINES_MAX, LineWriter, Make, Reply};
-use super::response::{JSON, LINES, Refusal, Sent, response, with_freshness};
-use super::{Outcome, Problem, WITHIN, WITHIN_HEADER, WITHIN_MAX, address};
+use super::incoming::{Ask, Ingress, Verb, Who};
+use super::reply::{DocumentBuilder, LINES_MAX, LineWriter, Reply, ReplyBatch, ReplyWork};
+use super::response::{JSON, LINES, Refusal, ResponseBody, response, with_freshness};
+use super::{DEFAULT_TIMEOUT, Outcome, Problem, TIMEOUT_MAX, WITHIN_HEADER, address};
 use crate::host::now;
-use crate::service::requests::{self, GetDescription, ROUTES, Request, Route, names, openapi};
+use crate::service::requests::{self, GetDescription, ROUTES, Request, Route, match_path, openapi};
 use crate::service::runtime;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Bytes, Incoming};
@@ -23,14 +23,14 @@ use tokio::time::Sleep;
 const STREAMS_MAX: usize = runtime::BLOCKING_MAX - 8;
 
 /// Timeout for receiving a request's body.
-const BODY_TIME: Duration = Duration::from_secs(10);
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Minimum interval between requests from all unprivileged callers together, so that they cannot
 /// overload the node.
-const LOOKS_APART: Duration = Duration::from_millis(2);
+const UNPRIVILEGED_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Extra time after a request's timeout in which the service can explain why it gave up.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+const REPLY_GRACE: Duration = Duration::from_millis(500);
 
 /// The parsed head of a request.
 pub(super) struct Target {
@@ -64,7 +64,7 @@ impl Target {
             path: below.unwrap_or(&whole).to_owned(),
             is_versioned,
             query: address::query(&head.uri),
-            within: within(&head.headers),
+            within: client_timeout(&head.headers),
         })
     }
 
@@ -89,7 +89,7 @@ impl Target {
 
     fn fits(&self, method: requests::Method, form: &'static str, path: &str) -> bool {
         (method == requests::Method::Post) == (self.verb == Verb::Post)
-            && names(form, path).is_some()
+            && match_path(form, path).is_some()
     }
 
     /// Returns the refusal for an unknown path.
@@ -114,7 +114,7 @@ pub(super) async fn read_body(
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_long());
     }
-    let body = tokio::time::timeout(BODY_TIME, Limited::new(body, bytes_max).collect());
+    let body = tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect());
     let body = body.await.map_err(|_elapsed| {
         let next = "send all of it at once";
         Problem::new(code::USAGE, "the request did not come in whole", next)
@@ -125,51 +125,51 @@ pub(super) async fn read_body(
 /// The queues and limits that all requests share.
 pub(super) struct Intake {
     streams: Arc<Semaphore>,
-    operators: Turns,
-    others: Turns,
-    asks: mpsc::UnboundedSender<Ask>,
-    answers: mpsc::UnboundedSender<Answered>,
+    operators: Throttle,
+    others: Throttle,
+    requests: mpsc::UnboundedSender<Ask>,
+    replies: mpsc::UnboundedSender<ReplyBatch>,
 }
 
 /// Throttles one class of callers without delaying any other.
-struct Turns {
+struct Throttle {
     /// When the next request may go to the node.
     next: tokio::sync::Mutex<tokio::time::Instant>,
-    apart: Duration,
+    interval: Duration,
     /// Allows one expensive reply to be built at a time.
-    looks: Arc<Semaphore>,
+    expensive_replies: Arc<Semaphore>,
 }
 
-impl Turns {
-    fn new(apart: Duration) -> Self {
+impl Throttle {
+    fn new(interval: Duration) -> Self {
         Self {
             next: tokio::sync::Mutex::new(tokio::time::Instant::now()),
-            apart,
-            looks: Arc::new(Semaphore::new(1)),
+            interval,
+            expensive_replies: Arc::new(Semaphore::new(1)),
         }
     }
 
     /// Waits until the next request may proceed.
     async fn wait(&self) {
-        if self.apart.is_zero() {
+        if self.interval.is_zero() {
             return;
         }
         let mut next = self.next.lock().await;
         tokio::time::sleep_until(*next).await;
-        *next = tokio::time::Instant::now() + self.apart;
+        *next = tokio::time::Instant::now() + self.interval;
     }
 
     /// Builds an expensive reply on a blocking thread.
-    async fn look(&self, make: Make) -> Result<Vec<u8>, Problem> {
+    async fn build_expensive(&self, make: DocumentBuilder) -> Result<Vec<u8>, Problem> {
         // The semaphore is never closed.
-        let turn = self.looks.clone().acquire_owned().await;
+        let permit = self.expensive_replies.clone().acquire_owned().await;
         let made = tokio::task::spawn_blocking(move || {
             let made = make();
-            drop(turn);
+            drop(permit);
             made
         });
         match made.await {
-            Ok(made) => made.map_err(|error| unwritten(&error)),
+            Ok(made) => made.map_err(|error| serialization_problem(&error)),
             Err(_ended) => Err(unknown(112, "the service ended before it answered")),
         }
     }
@@ -178,43 +178,43 @@ impl Turns {
 impl Intake {
     /// Starts the forwarding tasks on the current runtime. `on_request` gets every request, and
     /// must not block.
-    pub(super) fn open(on_ask: impl Fn(Ask) + Send + Sync + 'static) -> Arc<Self> {
+    pub(super) fn open(on_request: impl Fn(Ask) + Send + Sync + 'static) -> Arc<Self> {
         // Both queues are bounded by the number of connections, each of which has one request at a
         // time.
-        let (asks, asked) = mpsc::unbounded_channel();
-        let (answers, answered) = mpsc::unbounded_channel();
-        tokio::spawn(hand_over(asked, on_ask));
-        tokio::spawn(hand_back(answered));
+        let (request_sender, request_receiver) = mpsc::unbounded_channel();
+        let (replies, answered) = mpsc::unbounded_channel();
+        tokio::spawn(forward_requests(request_receiver, on_request));
+        tokio::spawn(deliver_replies(answered));
         Arc::new(Self {
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-            operators: Turns::new(Duration::ZERO),
-            others: Turns::new(LOOKS_APART),
-            asks,
-            answers,
+            operators: Throttle::new(Duration::ZERO),
+            others: Throttle::new(UNPRIVILEGED_INTERVAL),
+            requests: request_sender,
+            replies,
         })
     }
 
     /// Sends a request to the node, and waits until the client's timeout.
-    pub(super) async fn ask(
+    pub(super) async fn dispatch(
         &self,
-        clock: &Clock,
+        clock: &ReplyTimer,
         who: Who,
-        way: Way,
+        ingress: Ingress,
         target: Target,
         body: Bytes,
-    ) -> Result<Response<Sent>, Refusal> {
+    ) -> Result<Response<ResponseBody>, Refusal> {
         if target.is_versioned && target.routes().next().is_none() {
             return Err(Target::not_found());
         }
-        let turns = if who.is_operator() {
+        let throttle = if who.is_operator() {
             &self.operators
         } else {
             &self.others
         };
-        turns.wait().await;
+        throttle.wait().await;
         if target.is::<GetDescription>() {
             let describe = Box::new(|| serde_json::to_vec(&openapi::description()));
-            return Ok(finish(self, turns, Answer::Look(describe)).await?);
+            return Ok(finish(self, throttle, ReplyWork::Expensive(describe)).await?);
         }
         let (reply, answer) = oneshot::channel();
         let freshness = Arc::default();
@@ -225,22 +225,22 @@ impl Intake {
             query: target.query,
             until: now() + target.within,
             reply: Reply {
-                whom: reply,
-                post: self.answers.clone(),
+                requester: reply,
+                queue: self.replies.clone(),
                 freshness: Arc::clone(&freshness),
             },
             body,
-            way,
+            ingress,
             is_versioned: target.is_versioned,
         };
         let lacks_rights = !ask.may_change();
         // If the receiver is gone, so is the service, and the dropped reply handle reports that.
-        drop(self.asks.send(ask));
+        drop(self.requests.send(ask));
         // At the timeout the service reports what it is still waiting for, which is more useful
         // than no reply.
-        let until = tokio::time::Instant::now() + target.within + LAST_WORDS;
+        let until = tokio::time::Instant::now() + target.within + REPLY_GRACE;
         let answered = match clock.wait(until, answer).await {
-            Some(Ok(answer)) => finish(self, turns, answer).await,
+            Some(Ok(answer)) => finish(self, throttle, answer).await,
             Some(Err(_dropped)) => Err(unknown(112, "the service ended before it answered")),
             None => Err(unknown(33, "no answer came in time")),
         };
@@ -256,15 +256,15 @@ impl Intake {
 /// The timer of a connection's last request, kept for the next one: resetting a timer costs less
 /// than a new one.
 #[derive(Default)]
-pub(super) struct Clock(Mutex<Option<Pin<Box<Sleep>>>>);
+pub(super) struct ReplyTimer(Mutex<Option<Pin<Box<Sleep>>>>);
 
-impl Clock {
+impl ReplyTimer {
     /// Waits for the reply, and returns `None` if it does not arrive by `until`.
     async fn wait(
         &self,
         until: tokio::time::Instant,
-        answer: oneshot::Receiver<Answer>,
-    ) -> Option<Result<Answer, oneshot::error::RecvError>> {
+        answer: oneshot::Receiver<ReplyWork>,
+    ) -> Option<Result<ReplyWork, oneshot::error::RecvError>> {
         let last = (self.0.lock())
             .unwrap_or_else(PoisonError::into_inner)
             .take();
@@ -282,18 +282,21 @@ impl Clock {
 
 /// Forwards requests to the node. Those that arrive in one turn of the runtime go together, so they
 /// wake the node once.
-async fn hand_over(mut asked: mpsc::UnboundedReceiver<Ask>, on_ask: impl Fn(Ask)) {
-    while let Some(ask) = asked.recv().await {
-        on_ask(ask);
+async fn forward_requests(
+    mut request_receiver: mpsc::UnboundedReceiver<Ask>,
+    on_request: impl Fn(Ask),
+) {
+    while let Some(ask) = request_receiver.recv().await {
+        on_request(ask);
     }
 }
 
 /// Delivers replies to the tasks that wait for them.
-async fn hand_back(mut answered: mpsc::UnboundedReceiver<Answered>) {
-    while let Some(answers) = answered.recv().await {
-        for (whom, answer) in answers {
+async fn deliver_replies(mut answered: mpsc::UnboundedReceiver<ReplyBatch>) {
+    while let Some(replies) = answered.recv().await {
+        for (requester, answer) in replies {
             // A client that has disconnected can retry.
-            drop(whom.send(answer));
+            drop(requester.send(answer));
         }
     }
 }
@@ -309,26 +312,34 @@ fn unknown(code: u8, message: &str) -> Problem {
 }
 
 /// Returns the client's timeout.
-fn within(headers: &HeaderMap) -> Duration {
+fn client_timeout(headers: &HeaderMap) -> Duration {
     let text = headers
         .get(WITHIN_HEADER)
         .and_then(|text| text.to_str().ok());
     let millis = text.and_then(|text| text.parse().ok());
-    millis.map_or(WITHIN, Duration::from_millis).min(WITHIN_MAX)
+    millis
+        .map_or(DEFAULT_TIMEOUT, Duration::from_millis)
+        .min(TIMEOUT_MAX)
 }
 
-fn unwritten(error: &serde_json::Error) -> Problem {
+fn serialization_problem(error: &serde_json::Error) -> Problem {
     unknown(112, &format!("the answer cannot be written: {error}"))
 }
 
-async fn finish(intake: &Intake, turns: &Turns, answer: Answer) -> Result<Response<Sent>, Problem> {
-    let whole = |bytes: Vec<u8>| response(StatusCode::OK, JSON, Sent::Whole(bytes.into()));
+async fn finish(
+    intake: &Intake,
+    throttle: &Throttle,
+    answer: ReplyWork,
+) -> Result<Response<ResponseBody>, Problem> {
+    let whole = |bytes: Vec<u8>| response(StatusCode::OK, JSON, ResponseBody::Whole(bytes.into()));
     match answer {
-        Answer::Document(write) => write().map(whole).map_err(|error| unwritten(&error)),
-        Answer::Look(find) => turns.look(find).await.map(whole),
-        Answer::Problem(problem) => Err(problem),
-        Answer::Stream(write) => {
-            let place = intake
+        ReplyWork::Document(write) => write()
+            .map(whole)
+            .map_err(|error| serialization_problem(&error)),
+        ReplyWork::Expensive(find) => throttle.build_expensive(find).await.map(whole),
+        ReplyWork::Problem(problem) => Err(problem),
+        ReplyWork::Stream(write) => {
+            let permit = intake
                 .streams
                 .clone()
                 .try_acquire_owned()
@@ -340,9 +351,9 @@ async fn finish(intake: &Intake, turns: &Turns, answer: Answer) -> Result<Respon
             // The thread exits when it finds that the client has stopped reading.
             drop(tokio::task::spawn_blocking(move || {
                 write(LineWriter(lines));
-                drop(place);
+                drop(permit);
             }));
-            Ok(response(StatusCode::OK, LINES, Sent::Lines(body)))
+            Ok(response(StatusCode::OK, LINES, ResponseBody::Lines(body)))
         }
     }
 }

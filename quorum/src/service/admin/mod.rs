@@ -15,12 +15,12 @@
 //! * requests, connections, streams and their lengths are bounded.
 
 mod address;
-#[cfg(feature = "cluster")]
-mod ask;
 mod client;
 mod dry_run;
 #[cfg(feature = "cluster")]
 mod https;
+#[cfg(feature = "cluster")]
+mod incoming;
 #[cfg(feature = "cluster")]
 mod intake;
 #[cfg(feature = "cluster")]
@@ -31,13 +31,13 @@ mod response;
 mod server;
 mod typed;
 
-#[cfg(feature = "cluster")]
-pub use ask::{Ask, Verb, Who};
 pub use client::{AdminClient, AdminError, Lines, Reading};
 #[cfg(feature = "cluster")]
 pub(super) use https::{HttpsServer, Listen, Policy, Token};
 #[cfg(feature = "cluster")]
 pub use https::{new_token, token_hash};
+#[cfg(feature = "cluster")]
+pub use incoming::{Ask, Verb, Who};
 #[cfg(feature = "cluster")]
 pub use reply::{Envelope, Gone, LineWriter, Reply};
 #[cfg(feature = "cluster")]
@@ -55,15 +55,15 @@ use std::time::Duration;
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Maximum size of a reply or a stream line. The largest is a database export.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The timeout for a client that specifies none.
 #[cfg(feature = "cluster")]
-const WITHIN: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest timeout. A client can repeat the request to wait longer.
 #[cfg(feature = "cluster")]
-const WITHIN_MAX: Duration = Duration::from_secs(3600);
+const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
 /// The header with the client's timeout, in milliseconds.
 pub(super) const WITHIN_HEADER: &str = "qctl-within-ms";

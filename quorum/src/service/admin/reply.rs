@@ -12,11 +12,11 @@ use tokio::sync::{mpsc, oneshot};
 pub(super) const LINES_MAX: usize = 64;
 
 /// The remaining work for a reply, which runs on the administration threads.
-pub(super) enum Answer {
+pub(super) enum ReplyWork {
     /// Serializes one document.
-    Document(Make),
+    Document(DocumentBuilder),
     /// Builds one document, slowly enough to delay other requests.
-    Look(Make),
+    Expensive(DocumentBuilder),
     /// Writes any number of lines.
     Stream(Box<dyn FnOnce(LineWriter) + Send>),
     /// The request failed.
@@ -24,17 +24,17 @@ pub(super) enum Answer {
 }
 
 /// A function that builds and serializes a document.
-pub(super) type Make = Box<dyn FnOnce() -> serde_json::Result<Vec<u8>> + Send>;
+pub(super) type DocumentBuilder = Box<dyn FnOnce() -> serde_json::Result<Vec<u8>> + Send>;
 
 /// A batch of replies, each with the channel to its request's task.
-pub(super) type Answered = Vec<(oneshot::Sender<Answer>, Answer)>;
+pub(super) type ReplyBatch = Vec<(oneshot::Sender<ReplyWork>, ReplyWork)>;
 
 /// The handle for replying to a request. If it is dropped, the client gets an error with an unknown
 /// outcome.
 pub struct Reply {
-    pub(super) whom: oneshot::Sender<Answer>,
+    pub(super) requester: oneshot::Sender<ReplyWork>,
     /// The queue for all replies, so that a batch wakes the administration thread once.
-    pub(super) post: mpsc::UnboundedSender<Answered>,
+    pub(super) queue: mpsc::UnboundedSender<ReplyBatch>,
     /// Shared with the task that writes the headers of the response.
     pub(super) freshness: Arc<OnceLock<Freshness>>,
 }
@@ -66,61 +66,63 @@ impl Reply {
 
     /// Like `answer`, but the reply is sent together with the others in the envelope.
     pub fn answer_with(self, others: &mut Envelope, document: impl Serialize + Send + 'static) {
-        others.answers.push((self.whom, document_of(document)));
-        others.post.get_or_insert(self.post);
+        others.replies.push((self.requester, document_of(document)));
+        others.queue.get_or_insert(self.queue);
     }
 
     /// Replies with the result of `find`, which runs on a thread where it blocks no other work.
     /// Read-only callers run one such function at a time.
     pub fn look<T: Serialize>(self, find: impl FnOnce() -> T + Send + 'static) {
-        self.send(Answer::Look(Box::new(move || serde_json::to_vec(&find()))));
+        self.send(ReplyWork::Expensive(Box::new(move || {
+            serde_json::to_vec(&find())
+        })));
     }
 
     /// Replies with an error.
     pub fn fail(self, problem: Problem) {
-        self.send(Answer::Problem(problem));
+        self.send(ReplyWork::Problem(problem));
     }
 
     /// Replies with a stream of documents, one per line. `write` runs on its own thread and may
     /// block. It must return when the writer reports that the client is gone.
     pub fn stream(self, write: impl FnOnce(LineWriter) + Send + 'static) {
-        self.send(Answer::Stream(Box::new(write)));
+        self.send(ReplyWork::Stream(Box::new(write)));
     }
 
     /// Returns whether the client is still waiting.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
-        !self.whom.is_closed()
+        !self.requester.is_closed()
     }
 
-    fn send(self, answer: Answer) {
+    fn send(self, answer: ReplyWork) {
         // A client that has disconnected can retry.
-        drop(self.post.send(vec![(self.whom, answer)]));
+        drop(self.queue.send(vec![(self.requester, answer)]));
     }
 }
 
-fn document_of(document: impl Serialize + Send + 'static) -> Answer {
-    Answer::Document(Box::new(move || serde_json::to_vec(&document)))
+fn document_of(document: impl Serialize + Send + 'static) -> ReplyWork {
+    ReplyWork::Document(Box::new(move || serde_json::to_vec(&document)))
 }
 
 /// A batch of one service's replies, which are sent together when it is dropped.
 #[derive(Default)]
 pub struct Envelope {
-    answers: Answered,
-    post: Option<mpsc::UnboundedSender<Answered>>,
+    replies: ReplyBatch,
+    queue: Option<mpsc::UnboundedSender<ReplyBatch>>,
 }
 
 impl fmt::Debug for Envelope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} answers", self.answers.len())
+        write!(f, "{} answers", self.replies.len())
     }
 }
 
 impl Drop for Envelope {
     fn drop(&mut self) {
-        if let Some(post) = &self.post {
+        if let Some(queue) = &self.queue {
             // A client that has disconnected can retry.
-            drop(post.send(std::mem::take(&mut self.answers)));
+            drop(queue.send(std::mem::take(&mut self.replies)));
         }
     }
 }

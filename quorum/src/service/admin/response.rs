@@ -33,7 +33,7 @@ impl Refusal {
         }
     }
 
-    pub(super) fn into_response(self) -> Response<Sent> {
+    pub(super) fn into_response(self) -> Response<ResponseBody> {
         let mut response = document(&Failed {
             error: self.problem,
         });
@@ -57,15 +57,19 @@ impl From<Problem> for Refusal {
 }
 
 /// Responds with a short document of strings and numbers, whose serialization cannot fail.
-pub(super) fn document(document: &impl Serialize) -> Response<Sent> {
+pub(super) fn document(document: &impl Serialize) -> Response<ResponseBody> {
     let bytes = serde_json::to_vec(document).unwrap_or_default();
-    response(StatusCode::OK, JSON, Sent::Whole(bytes.into()))
+    response(StatusCode::OK, JSON, ResponseBody::Whole(bytes.into()))
 }
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const LINES: &str = "application/jsonl";
 
-pub(super) fn response(status: StatusCode, kind: &'static str, body: Sent) -> Response<Sent> {
+pub(super) fn response(
+    status: StatusCode,
+    kind: &'static str,
+    body: ResponseBody,
+) -> Response<ResponseBody> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     let kind = HeaderValue::from_static(kind);
@@ -75,9 +79,9 @@ pub(super) fn response(status: StatusCode, kind: &'static str, body: Sent) -> Re
 
 /// Adds the headers that say how current a read is.
 pub(super) fn with_freshness(
-    mut response: Response<Sent>,
+    mut response: Response<ResponseBody>,
     freshness: Option<&Freshness>,
-) -> Response<Sent> {
+) -> Response<ResponseBody> {
     let Some(freshness) = freshness else {
         return response;
     };
@@ -93,14 +97,14 @@ pub(super) fn with_freshness(
 }
 
 /// The body of a response.
-pub(super) enum Sent {
+pub(super) enum ResponseBody {
     /// One document, which is emptied once sent.
     Whole(Bytes),
     /// A stream of lines.
     Lines(mpsc::Receiver<Bytes>),
 }
 
-impl Body for Sent {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = Infallible;
 

@@ -1,8 +1,8 @@
 //! The administration server on the Unix socket, with one task per connection.
 
-use super::ask::{Ask, Way, Who, is_operator};
-use super::intake::{Clock, Intake, Target, read_body};
-use super::response::{Refusal, Sent, document};
+use super::incoming::{Ask, Ingress, Who, is_operator};
+use super::intake::{Intake, ReplyTimer, Target, read_body};
+use super::response::{Refusal, ResponseBody, document};
 use super::{Problem, REQUEST_BYTES_MAX};
 use crate::service::requests::{Caller, LogIn, LogOut, May, WhoAmI};
 use crate::service::{files, runtime};
@@ -30,10 +30,10 @@ const CONNECTIONS_MAX: usize = 128;
 
 /// Connections reserved for operators, so that other users cannot lock them out by leaking
 /// connections.
-const CONNECTIONS_OF_OPERATORS: usize = 32;
+const RESERVED_FOR_OPERATORS: usize = 32;
 
 /// Delay before retrying a failed `accept`.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// At shutdown, the runtime gets this many turns of a millisecond to send the last replies, because
 /// a request may be what stops the service. A stalled thread would use up one longer sleep at once.
@@ -41,7 +41,7 @@ const FINAL_TURNS: u32 = 20;
 
 /// Timeout for looking up a user name, which may need a network directory. The fallback is the user
 /// ID.
-const NAME_TIME: Duration = Duration::from_millis(300);
+const USER_LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The settings of the administration socket.
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ impl AdminServer {
     /// [`AdminStartError`].
     pub fn start(
         settings: AdminSettings,
-        on_ask: impl Fn(Ask) + Send + Sync + 'static,
+        on_request: impl Fn(Ask) + Send + Sync + 'static,
     ) -> Result<Self, AdminStartError> {
         let path = settings.socket.clone();
         let failed = |source| AdminStartError::Socket {
@@ -104,9 +104,9 @@ impl AdminServer {
             let Ok(listener) = UnixListener::from_std(listener) else {
                 return;
             };
-            let intake = Intake::open(on_ask);
+            let intake = Intake::open(on_request);
             tokio::select! {
-                () = receive(&listener, &intake, settings.node.into()) => {}
+                () = accept_loop(&listener, &intake, settings.node.into()) => {}
                 _dropped = stopped => {}
             }
             drop(listener);
@@ -136,10 +136,10 @@ impl Drop for AdminServer {
 
 /// Binds under a temporary name, so that no client connects before the mode is set.
 fn bind(path: &Path, mode: u32) -> io::Result<std::os::unix::net::UnixListener> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
+    if let Some(directory) = path.parent() {
+        std::fs::create_dir_all(directory)?;
     }
-    let new = files::beside(path, "new");
+    let new = files::with_suffix(path, "new");
     if let Err(error) = std::fs::remove_file(&new)
         && error.kind() != io::ErrorKind::NotFound
     {
@@ -153,25 +153,25 @@ fn bind(path: &Path, mode: u32) -> io::Result<std::os::unix::net::UnixListener> 
 }
 
 /// Accepts connections forever, within the limits.
-async fn receive(listener: &UnixListener, intake: &Arc<Intake>, node: Arc<str>) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+async fn accept_loop(listener: &UnixListener, intake: &Arc<Intake>, node: Arc<str>) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // The semaphore is never closed.
-    while let Ok(place) = room.clone().acquire_owned().await {
+    while let Ok(permit) = permits.clone().acquire_owned().await {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let uid = stream.peer_cred().ok().map(|who: unix::UCred| who.uid());
-                let is_crowded = room.available_permits() < CONNECTIONS_OF_OPERATORS;
+                let is_crowded = permits.available_permits() < RESERVED_FOR_OPERATORS;
                 if is_crowded && !uid.is_some_and(is_operator) {
                     continue;
                 }
                 let (intake, node) = (intake.clone(), node.clone());
                 tokio::spawn(async move {
-                    attend(&intake, &node, stream, uid).await;
-                    drop(place);
+                    serve_connection(&intake, &node, stream, uid).await;
+                    drop(permit);
                 });
             }
             // For example, the host is temporarily out of descriptors.
-            Err(_) => tokio::time::sleep(ACCEPT_AGAIN).await,
+            Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }
@@ -182,31 +182,31 @@ struct Connection<'a> {
     uid: Option<u32>,
     /// The peer as `user@node`, looked up at the first request.
     name: OnceCell<String>,
-    clock: Clock,
+    clock: ReplyTimer,
 }
 
 /// Serves one connection until it ends.
-async fn attend(intake: &Intake, node: &str, stream: UnixStream, uid: Option<u32>) {
+async fn serve_connection(intake: &Intake, node: &str, stream: UnixStream, uid: Option<u32>) {
     let connection = &Connection {
         node,
         uid,
         name: OnceCell::new(),
-        clock: Clock::default(),
+        clock: ReplyTimer::default(),
     };
     let serve = service_fn(move |request| async move {
-        let answered = answer(intake, connection, request).await;
-        Ok::<_, Infallible>(answered.unwrap_or_else(Refusal::into_response))
+        let result = handle_request(intake, connection, request).await;
+        Ok::<_, Infallible>(result.unwrap_or_else(Refusal::into_response))
     });
     let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), serve);
     // A client that disconnected cannot receive the error.
     drop(connection.await);
 }
 
-async fn answer(
+async fn handle_request(
     intake: &Intake,
     connection: &Connection<'_>,
     request: Request<Incoming>,
-) -> Result<Response<Sent>, Refusal> {
+) -> Result<Response<ResponseBody>, Refusal> {
     let (head, body) = request.into_parts();
     let target = Target::of(&head)?;
     let uid = (connection.uid)
@@ -229,14 +229,14 @@ async fn answer(
     }
     let who = Who { uid, name };
     intake
-        .ask(&connection.clock, who, Way::Socket, target, body)
+        .dispatch(&connection.clock, who, Ingress::Socket, target, body)
         .await
 }
 
 /// Formats a user ID and the node as `anna@b`.
 async fn user(uid: u32, node: &str) -> String {
-    let look = tokio::task::spawn_blocking(move || User::from_uid(Uid::from_raw(uid)));
-    match tokio::time::timeout(NAME_TIME, look).await {
+    let lookup = tokio::task::spawn_blocking(move || User::from_uid(Uid::from_raw(uid)));
+    match tokio::time::timeout(USER_LOOKUP_TIMEOUT, lookup).await {
         Ok(Ok(Ok(Some(user)))) => format!("{}@{node}", user.name),
         _ => format!("{uid}@{node}"),
     }

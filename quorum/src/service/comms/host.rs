@@ -10,13 +10,13 @@ use std::time::Duration;
 pub(super) const HANDSHAKES_MAX: usize = 64;
 
 /// Timeout of an incoming handshake.
-pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay before redialling after a refusal, which lasts until a roster changes.
 pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(2);
 
 /// How long a shutdown waits for the peers to be notified.
-const FAREWELL: Duration = Duration::from_millis(100);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Binds each address.
 pub(super) fn bind(addresses: &[SocketAddr]) -> Result<Vec<UdpSocket>, CommsError> {
@@ -58,34 +58,34 @@ pub(super) fn endpoint(
 /// Closes the endpoints, and notifies the peers.
 pub(super) async fn close(endpoints: &[quinn::Endpoint]) {
     for endpoint in endpoints {
-        endpoint.close(Ending::Gone.code(), b"the service ends");
+        endpoint.close(CloseReason::Gone.code(), b"the service ends");
     }
     for endpoint in endpoints {
         // A peer that misses the notification times out.
-        drop(tokio::time::timeout(FAREWELL, endpoint.wait_idle()).await);
+        drop(tokio::time::timeout(CLOSE_TIMEOUT, endpoint.wait_idle()).await);
     }
 }
 
 /// The reason that is sent to the peer when a connection is closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Ending {
+pub(super) enum CloseReason {
     /// The service is shutting down.
     Gone,
     /// A newer connection has replaced this one.
     Replaced,
     /// The peer is not a member.
-    Stranger,
+    NotMember,
     /// The peer violated the protocol.
-    Nonsense,
+    ProtocolViolation,
 }
 
-impl Ending {
+impl CloseReason {
     pub(super) fn code(self) -> quinn::VarInt {
         quinn::VarInt::from_u32(match self {
             Self::Gone => 0,
             Self::Replaced => 1,
-            Self::Stranger => 2,
-            Self::Nonsense => 3,
+            Self::NotMember => 2,
+            Self::ProtocolViolation => 3,
         })
     }
 }
@@ -95,7 +95,7 @@ impl Ending {
 pub(super) fn is_refusal(why: &quinn::ConnectionError) -> bool {
     match why {
         quinn::ConnectionError::ApplicationClosed(close) => {
-            close.error_code == Ending::Stranger.code()
+            close.error_code == CloseReason::NotMember.code()
         }
         // A certificate that either side rejects shows as a TLS alert.
         quinn::ConnectionError::TransportError(error) => is_alert(error.code),
@@ -139,7 +139,7 @@ mod tests {
     use super::nearest;
 
     #[test]
-    fn a_peer_is_called_from_the_address_in_its_network() {
+    fn peer_is_dialled_from_the_address_in_its_network() {
         let own = ["10.0.0.1:1", "192.168.7.1:1", "[fd00::1]:1"].map(|text| text.parse().unwrap());
         let from = |peer: &str| nearest(&own, peer.parse().unwrap());
         assert_eq!(from("192.168.7.2:1"), Some(1));

@@ -15,15 +15,15 @@
 //! * every message, queue and number of connections is bounded.
 
 mod beats;
-mod guest;
 mod host;
+mod joiner;
 
 mod records;
 mod roster;
 pub(super) mod tls;
 
 pub use beats::{Beat, BeatEvent, Beats, Outgoing};
-pub use guest::{Guest, JoinError, join};
+pub use joiner::{Guest, JoinError, join};
 pub use records::{NotSent, RecordEvent, Records};
 pub(super) use tls::provider;
 

@@ -21,11 +21,11 @@ impl Roster {
     pub(super) fn set(&self, peers: &Peers) -> Result<(), SameKey> {
         let mut nodes = BTreeMap::new();
         for (number, peer) in peers {
-            let places = peer
+            let addresses = peer
                 .addresses
                 .iter()
                 .map(|address| address.ip().to_canonical());
-            let node = (*number, places.collect());
+            let node = (*number, addresses.collect());
             if let Some((other, _)) = nodes.insert(peer.fingerprint, node) {
                 return Err(SameKey(other, *number));
             }
@@ -43,9 +43,9 @@ impl Roster {
     /// Returns whether `address` is one of the node's listed addresses.
     pub(super) fn is_at(&self, fingerprint: Fingerprint, address: SocketAddr) -> bool {
         let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let place = address.ip().to_canonical();
+        let ip = address.ip().to_canonical();
         nodes
             .get(&fingerprint)
-            .is_some_and(|(_, places)| places.contains(&place))
+            .is_some_and(|(_, addresses)| addresses.contains(&ip))
     }
 }

@@ -98,7 +98,7 @@ pub(in crate::service) fn client_config(
     wanted: Fingerprint,
 ) -> Result<rustls::ClientConfig, Text> {
     let provider = provider();
-    let called = Called {
+    let verifier = PinnedServerVerifier {
         wanted,
         algorithms: provider.signature_verification_algorithms,
     };
@@ -106,7 +106,7 @@ pub(in crate::service) fn client_config(
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|error| error.to_string())?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(called))
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_auth_cert(vec![identity.certificate().clone()], identity.key().into())
         .map_err(|error| error.to_string())?;
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
@@ -117,7 +117,7 @@ pub(in crate::service) fn client_config(
 
 /// Returns the peer's fingerprint and the negotiated protocol, or `None` if it presented none,
 /// which no handshake allows.
-pub(super) fn who(connection: &quinn::Connection) -> Option<(Fingerprint, Vec<u8>)> {
+pub(super) fn peer_identity(connection: &quinn::Connection) -> Option<(Fingerprint, Vec<u8>)> {
     let certificates = connection.peer_identity()?;
     let certificates = certificates
         .downcast::<Vec<CertificateDer<'static>>>()
@@ -183,12 +183,12 @@ impl ClientCertVerifier for Callers {
 }
 
 #[derive(Debug)]
-struct Called {
+struct PinnedServerVerifier {
     wanted: Fingerprint,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Called {
+impl ServerCertVerifier for PinnedServerVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

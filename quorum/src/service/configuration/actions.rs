@@ -4,7 +4,7 @@
 //! node are applied to its resources: one with another type or other parameters restarts, and so
 //! does everything that needs it.
 
-use super::outlook::Outlook;
+use super::plan::Outlook;
 use crate::service::requests::{Act, Action};
 use quorum_core::database::{Database, Effect};
 use quorum_core::guest::restarts;
@@ -32,7 +32,7 @@ pub(super) fn of(
     let groups = &after.views().groups;
     for fate in forecast(database, seen, *clock, &WhatIf::Change(effects)).fates {
         touched.remove(&fate.group);
-        let is_wanted = groups.get(&fate.group).is_some_and(is_to_run);
+        let is_wanted = groups.get(&fate.group).is_some_and(should_run);
         let why = fate
             .why
             .filter(|_| is_wanted && !after.views().cluster.stopped);
@@ -53,7 +53,7 @@ pub(super) fn of(
                 actions.push(action(&group.name, None, node.clone(), node, None));
             }
             Some((before, node)) => actions.extend(of_resources(before, group, node)),
-            None if is_to_run(group) => {
+            None if should_run(group) => {
                 let state = state_of(after, seen, *clock, &group.name);
                 remarks.extend(
                     state.map(|state| format!("{} does not start: it {state}", group.name)),
@@ -84,7 +84,7 @@ fn how_it_moves(group: &Group) -> Option<String> {
     ))
 }
 
-const fn is_to_run(group: &Group) -> bool {
+const fn should_run(group: &Group) -> bool {
     group.wanted && !group.deleting
 }
 

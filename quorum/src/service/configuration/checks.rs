@@ -3,8 +3,8 @@
 //! The owner would reject most of these errors too, but finding them here gives each its line
 //! number. Existing configuration is never an error, whichever version accepted it.
 
-use super::mistakes::{Mistakes, suggestion};
-use super::wishes::Wishes;
+use super::desired_state::DesiredState;
+use super::validation_errors::{Mistakes, suggestion};
 use super::{Configuration, Object};
 use crate::kinds::description::Description;
 use crate::kinds::{self, COMMAND, Outcome, Trouble, ocf};
@@ -17,24 +17,25 @@ const STORAGE: [&str; 5] = ["disk", "device", "vgname", "volgrpname", "pool"];
 
 pub(super) fn check(
     file: &Configuration,
-    wishes: &Wishes,
+    desired: &DesiredState,
     database: &Database,
 ) -> Result<(), Mistakes> {
     let views = database.views();
-    let removed = wishes.removed.iter();
+    let removed = desired.removed.iter();
     let removed: BTreeSet<&str> = removed
         .filter_map(|key| key.strip_prefix("groups/"))
         .collect();
-    let stay = views.groups.values();
-    let stay = stay.filter(|group| !group.deleting && !removed.contains(group.name.as_str()));
+    let remaining = views.groups.values();
+    let remaining =
+        remaining.filter(|group| !group.deleting && !removed.contains(group.name.as_str()));
     let listed = |section| file.section(section).map(|(name, _)| name);
-    let groups = listed("groups").chain(stay.map(|group| group.name.as_str()));
+    let groups = listed("groups").chain(remaining.map(|group| group.name.as_str()));
     let nodes = listed("nodes").chain(views.nodes.keys().map(String::as_str));
     let (groups, nodes): (BTreeSet<&str>, BTreeSet<&str>) = (groups.collect(), nodes.collect());
     let mut checks = Checks {
         file,
         database,
-        mistakes: Mistakes::default(),
+        errors: Mistakes::default(),
         agents: BTreeMap::new(),
     };
     for (name, group) in file.section("groups") {
@@ -42,8 +43,8 @@ pub(super) fn check(
             checks.names(group, &format!("groups/{name}/{field}"), "group", &groups);
         }
     }
-    let given_up = given_up(wishes, database);
-    for (key, object) in &wishes.changed {
+    let given_up = given_up(desired, database);
+    for (key, object) in &desired.changed {
         for field in ["prefer", "only"] {
             checks.names(object, &format!("{key}/{field}"), "node", &nodes);
         }
@@ -57,13 +58,13 @@ pub(super) fn check(
             checks.resource(object, group, name, &given_up);
         }
     }
-    checks.mistakes.or(())
+    checks.errors.into_result(())
 }
 
 struct Checks<'a> {
     file: &'a Configuration,
     database: &'a Database,
-    mistakes: Mistakes,
+    errors: Mistakes,
     /// The cached metadata of this node's agents, by resource type.
     agents: BTreeMap<String, Option<Description>>,
 }
@@ -74,7 +75,7 @@ impl Checks<'_> {
         let is_awaited = |name| what == "node" && present.is_some_and(|all| all.contains(name));
         for name in object.list(key) {
             if !known.contains(name.as_str()) && !is_awaited(name) {
-                self.mistakes.note(self.file.line(key), || {
+                self.errors.note(self.file.line(key), || {
                     let mut hint = suggestion(name, known.iter().copied());
                     if what == "node" {
                         hint += &format!(" (a node that joins later needs a table [nodes.{name}])");
@@ -103,7 +104,7 @@ impl Checks<'_> {
                 .get(storage.as_str())
                 .filter(|other| **other != group)
             {
-                self.mistakes.note(self.file.line(&above), || {
+                self.errors.note(self.file.line(&above), || {
                     format!(
                         "{group}.{name} would use {storage} while {other} may still have it. First: qctl group stop {other}"
                     )
@@ -135,7 +136,7 @@ impl Checks<'_> {
         };
         let checked = checked.and_then(|()| self.agent_accepts(kind, parameters));
         if let Err(why) = checked {
-            self.mistakes
+            self.errors
                 .note(self.file.line(&above), || format!("{group}.{name}: {why}"));
         }
     }
@@ -172,7 +173,7 @@ impl Checks<'_> {
     ) -> bool {
         let Ok(about) = kinds::about(kind) else {
             let line = self.file.line(&format!("{above}/kind"));
-            self.mistakes.note(line, || {
+            self.errors.note(line, || {
                 let hint = suggestion(kind, kinds::kinds().iter().map(|about| about.name));
                 format!("there is no type of resource {kind:?}; {hint}")
             });
@@ -188,7 +189,7 @@ impl Checks<'_> {
             if !is_old && !known.clone().any(|known| known == name) {
                 are_known = false;
                 let line = self.file.line(&format!("{above}/parameters/{name}"));
-                self.mistakes.note(line, || {
+                self.errors.note(line, || {
                     let hint = suggestion(name, known.clone());
                     format!("the type {kind} has no parameter {name:?}; {hint}")
                 });
@@ -202,9 +203,9 @@ impl Checks<'_> {
 /// before another group's mount.
 type GivenUp<'a> = BTreeMap<&'a str, &'a str>;
 
-fn given_up<'a>(wishes: &Wishes, database: &'a Database) -> GivenUp<'a> {
+fn given_up<'a>(desired: &DesiredState, database: &'a Database) -> GivenUp<'a> {
     let mut found = GivenUp::new();
-    for (key, wish) in &wishes.changed {
+    for (key, object) in &desired.changed {
         let group = key.strip_prefix("groups/");
         let group = group.and_then(|name| database.views().groups.get(name));
         let Some(group) = group.filter(|group| group.assignment.is_some()) else {
@@ -215,7 +216,7 @@ fn given_up<'a>(wishes: &Wishes, database: &'a Database) -> GivenUp<'a> {
                 .iter()
                 .filter_map(|name| resource.parameters.get(*name))
             {
-                if !wish
+                if !object
                     .values
                     .values()
                     .any(|value| value.text() == Some(storage))

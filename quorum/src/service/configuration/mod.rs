@@ -15,19 +15,19 @@
 
 mod actions;
 mod checks;
+mod desired_state;
 mod differences;
-mod mistakes;
-mod outlook;
+mod plan;
 mod read;
 mod steps;
+mod validation_errors;
 mod values;
-mod wishes;
 mod write;
 
 pub use super::node::is_secret;
-pub use mistakes::Mistakes;
-pub use outlook::Outlook;
+pub use plan::Outlook;
 pub use steps::verb_of;
+pub use validation_errors::Mistakes;
 
 use quorum_core::change::configured;
 use quorum_core::database::{Database, Key, Value};
@@ -174,13 +174,13 @@ fn objects_in(database: &Database) -> Vec<String> {
     for section in SECTIONS {
         let all = database.names_below(section);
         let all = all.map(|name| format!("{section}/{name}"));
-        objects.extend(all.filter(|object| !is_going(database, object)));
+        objects.extend(all.filter(|object| !is_being_removed(database, object)));
     }
     objects.extend(database.below("apps").map(|(key, _)| key.to_string()));
     objects
 }
 
-fn is_going(database: &Database, object: &str) -> bool {
+fn is_being_removed(database: &Database, object: &str) -> bool {
     let flag = |name| database.get(&format!("{object}/{name}"))?.flag();
     flag("deleting").or_else(|| flag("evicted")) == Some(true)
 }

@@ -1,8 +1,8 @@
 //! Parses a configuration file. Each key is validated in isolation here; `checks` compares the keys
 //! with each other.
 
-use super::mistakes::{Mistakes, nearest, suggestion};
-use super::values::Written;
+use super::validation_errors::{Mistakes, nearest, suggestion};
+use super::values::SourceValue;
 use super::{Configuration, FILE_BYTES_MAX, SECTIONS, keys_of};
 use quorum_core::database::{Key, Value};
 use quorum_core::views::{Form, check_name, fields_of, form_of};
@@ -23,12 +23,12 @@ impl Configuration {
     /// # Errors
     /// Returns the validation errors, each with its line.
     pub fn read(text: &str) -> Result<Self, Mistakes> {
-        let mut mistakes = Mistakes::default();
+        let mut errors = Mistakes::default();
         if text.len() > FILE_BYTES_MAX {
-            mistakes.note(None, || {
+            errors.note(None, || {
                 format!("a file has at most {FILE_BYTES_MAX} bytes")
             });
-            return Err(mistakes);
+            return Err(errors);
         }
         let text = text.trim_start_matches('\u{feff}');
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
@@ -36,14 +36,14 @@ impl Configuration {
             text: &text,
             line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
             read: Self::default(),
-            mistakes,
+            errors,
         };
         let parsed = DeTable::parse(&text);
         match &parsed {
             Ok(table) => reader.top(table.get_ref()),
-            Err(error) => reader.no_toml(error),
+            Err(error) => reader.report_syntax_error(error),
         }
-        reader.mistakes.or(reader.read)
+        reader.errors.into_result(reader.read)
     }
 }
 
@@ -51,12 +51,12 @@ struct Reader<'a> {
     text: &'a str,
     line_ends: Vec<usize>,
     read: Configuration,
-    mistakes: Mistakes,
+    errors: Mistakes,
 }
 
 /// The location of a table in the configuration.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct TableLocation<'a> {
     /// The key of the table's object, such as `groups/web`.
     object: &'a str,
     /// The table's own key: that of the object, or of one of its resources.
@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
         self.line_ends.partition_point(|end| *end < at) + 1
     }
 
-    fn no_toml(&mut self, error: &toml::de::Error) {
+    fn report_syntax_error(&mut self, error: &toml::de::Error) {
         let line = error.span().map(|span| self.line(span.start));
         let text = line.and_then(|line| self.text.lines().nth(line - 1));
         let text = text.unwrap_or_default();
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
             ""
         };
         let message = error.message();
-        self.mistakes
+        self.errors
             .note(line, || format!("this is not TOML: {message}{hint}"));
     }
 
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
         if let Some(table) = item.get_ref().as_table() {
             return self.entries(table);
         }
-        self.mistakes.note(Some(line), || {
+        self.errors.note(Some(line), || {
             format!("{} must be a table, with single brackets", dotted(key))
         });
         Vec::new()
@@ -114,13 +114,13 @@ impl<'a> Reader<'a> {
 
     /// Returns the value, or records its error.
     fn checked<T>(&mut self, line: usize, name: &str, value: Result<T, String>) -> Option<T> {
-        let note = |why| self.mistakes.note(Some(line), || format!("{name} {why}"));
+        let note = |why| self.errors.note(Some(line), || format!("{name} {why}"));
         value.map_err(note).ok()
     }
 
     fn top(&mut self, table: &'a DeTable<'a>) {
         for (line, name, item) in self.entries(table) {
-            let written = Written::new(self.text, item);
+            let written = SourceValue::new(self.text, item);
             match name {
                 "cluster" => {
                     let text = written.as_text();
@@ -134,7 +134,7 @@ impl<'a> Reader<'a> {
                 "secrets" => self.secrets_of_applications(line, written),
                 "apps" => self.applications(line, "apps", item),
                 section if SECTIONS.contains(&section) => self.section(line, section, item),
-                _ => self.mistakes.note(Some(line), || {
+                _ => self.errors.note(Some(line), || {
                     let hint = suggestion(name, TOP.into_iter().chain(SECTIONS));
                     format!("unknown key {name:?}; {hint}")
                 }),
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
         if self.read.prune && self.read.cluster.is_none() {
             let line = table.iter().find(|(key, _)| key.get_ref() == "prune");
             let line = line.map(|(key, _)| self.line(key.span().start));
-            self.mistakes.note(line, || {
+            self.errors.note(line, || {
                 "prune needs the name of the cluster: add cluster = \"NAME\"".to_owned()
             });
         }
@@ -159,7 +159,7 @@ impl<'a> Reader<'a> {
             if self.name(line, name, checked) {
                 let object = format!("{section}/{name}");
                 self.read.add(&object);
-                let place = Place {
+                let place = TableLocation {
                     object: &object,
                     above: &object,
                     fields: section,
@@ -174,8 +174,8 @@ impl<'a> Reader<'a> {
         self.checked(line, "the name", checked).is_some()
     }
 
-    fn settings(&mut self, line: usize, place: Place<'_>, item: Item<'a>) {
-        let Place { above, fields, .. } = place;
+    fn settings(&mut self, line: usize, place: TableLocation<'_>, item: Item<'a>) {
+        let TableLocation { above, fields, .. } = place;
         self.read.lines.insert(above.to_owned(), line);
         let entries = self.table(line, above, item);
         let needed = match fields {
@@ -187,12 +187,12 @@ impl<'a> Reader<'a> {
             && item.get_ref().is_table()
             && !entries.iter().any(|(_, name, _)| *name == needed)
         {
-            self.mistakes
+            self.errors
                 .note(Some(line), || format!("{} has no {needed}", dotted(above)));
         }
         for (line, name, item) in entries {
             if let Some(field) = keys_of(fields).find(|field| field.name == name) {
-                let value = Written::new(self.text, item).as_field(field);
+                let value = SourceValue::new(self.text, item).as_field(field);
                 if let Some(value) = self.checked(line, name, value) {
                     self.set(line, place.object, format!("{above}/{name}"), value);
                 }
@@ -207,9 +207,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn unknown(&mut self, line: usize, place: Place<'_>, name: &str, item: Item<'a>) {
-        let Place { above, fields, .. } = place;
-        self.mistakes.note(Some(line), || {
+    fn unknown(&mut self, line: usize, place: TableLocation<'_>, name: &str, item: Item<'a>) {
+        let TableLocation { above, fields, .. } = place;
+        self.errors.note(Some(line), || {
             let known = keys_of(fields).map(|field| field.name);
             let known = known.chain(tables_in(fields).iter().copied());
             let is_near = nearest(name, known.clone()).is_some();
@@ -229,11 +229,11 @@ impl<'a> Reader<'a> {
         });
     }
 
-    fn resources(&mut self, line: usize, group: Place<'_>, item: Item<'a>) {
+    fn resources(&mut self, line: usize, group: TableLocation<'_>, item: Item<'a>) {
         let all = format!("{}/resources", group.above);
         for (line, name, item) in self.table(line, &all, item) {
             if self.name(line, name, check_name(name)) {
-                let place = Place {
+                let place = TableLocation {
                     object: group.object,
                     above: &format!("{all}/{name}"),
                     fields: "resources",
@@ -243,14 +243,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn parameters(&mut self, line: usize, place: Place<'_>, item: Item<'a>) {
+    fn parameters(&mut self, line: usize, place: TableLocation<'_>, item: Item<'a>) {
         let all = format!("{}/parameters", place.above);
         for (line, name, item) in self.table(line, &all, item) {
             if !self.name(line, name, check_key_name(name)) {
                 continue;
             }
             let key = format!("{all}/{name}");
-            let written = Written::new(self.text, item);
+            let written = SourceValue::new(self.text, item);
             let text = match written.value.as_bool() {
                 // The only parameter of a built-in type that is a flag.
                 Some(flag) if name == "notify" => Ok(Value::Flag(flag).to_string()),
@@ -266,8 +266,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn secrets(&mut self, line: usize, place: Place<'_>, item: Item<'a>) {
-        let names = Written::new(self.text, item).as_list();
+    fn secrets(&mut self, line: usize, place: TableLocation<'_>, item: Item<'a>) {
+        let names = SourceValue::new(self.text, item).as_list();
         for name in self.checked(line, "secrets", names).unwrap_or_default() {
             if self.name(line, &name, check_key_name(&name)) {
                 let key = format!("{}/parameters/{name}", place.above);
@@ -276,7 +276,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn secrets_of_applications(&mut self, line: usize, written: Written<'a>) {
+    fn secrets_of_applications(&mut self, line: usize, written: SourceValue<'a>) {
         for key in self
             .checked(line, "secrets", written.as_list())
             .unwrap_or_default()
@@ -284,7 +284,7 @@ impl<'a> Reader<'a> {
             if key.starts_with("apps/") && key.parse::<Key>().is_ok() {
                 self.read.add(&key).secrets.insert(key.clone());
             } else {
-                self.mistakes.note(Some(line), || {
+                self.errors.note(Some(line), || {
                     format!("secrets has {key:?}, and can have keys below apps/ here")
                 });
             }
@@ -309,7 +309,7 @@ impl<'a> Reader<'a> {
             }
             let text = match self.read.lines.get(&key) {
                 Some(first) => Err(format!("is set in line {first} as well")),
-                None => Written::new(self.text, item).as_text(),
+                None => SourceValue::new(self.text, item).as_text(),
             };
             if let Some(text) = self.checked(line, &key, text) {
                 self.set(line, &key, key.clone(), Value::Text(text));

@@ -6,8 +6,8 @@
 //! constraint is added in the step that creates the other group.
 
 use super::Object;
-use super::outlook::Outlook;
-use super::wishes::Wishes;
+use super::desired_state::DesiredState;
+use super::plan::Outlook;
 use crate::kinds::handed_on::is_known_there;
 use crate::service::requests::{ApplyStep, PlannedValue, Revised};
 use quorum_core::change::{Change, Revision, Verb, code, configured, digest};
@@ -22,18 +22,18 @@ const STEP_BYTES: usize = 96 * 1024;
 const STEP_KEYS: usize = 1024;
 
 /// Maximum number of resources per step that need a preflight check on the nodes.
-const STEP_LOOKS: usize = 64;
+const STEP_PREFLIGHTS: usize = 64;
 
 type Changes = BTreeMap<String, Option<PlannedValue>>;
 
 /// Returns the steps, and all their effects in order.
-pub(super) fn cut(
+pub(super) fn split(
     outlook: &Outlook<'_>,
-    wishes: &Wishes,
+    desired: &DesiredState,
 ) -> Result<(Vec<ApplyStep>, Vec<Effect>), Refusal> {
-    let mut cutter = Cutter {
+    let mut splitter = Splitter {
         outlook,
-        wishes,
+        desired,
         database: outlook.database.picture(),
         batch: Vec::new(),
         weight: Weight::default(),
@@ -46,19 +46,19 @@ pub(super) fn cut(
         let group = group.and_then(|name| outlook.database.views().groups.get(name));
         group.is_some_and(|group| group.assignment.is_some())
     };
-    let (running, others): (Vec<&String>, Vec<&String>) = wishes.removed.iter().partition(runs);
+    let (running, others): (Vec<&String>, Vec<&String>) = desired.removed.iter().partition(runs);
     for object in running {
-        cutter.add(object)?;
+        splitter.add(object)?;
     }
-    cutter.end_step()?;
-    let changed = wishes.changed.keys();
+    splitter.end_step()?;
+    let changed = desired.changed.keys();
     let settings = changed.filter(|key| !key.starts_with("groups/"));
     let others = others.into_iter().chain(settings).map(String::as_str);
-    for object in others.chain(groups_in_order(wishes, outlook.database)) {
-        cutter.add(object)?;
+    for object in others.chain(groups_in_order(desired, outlook.database)) {
+        splitter.add(object)?;
     }
-    cutter.end_step()?;
-    if cutter.database.bytes() > Database::BYTES_MAX.max(outlook.database.bytes()) {
+    splitter.end_step()?;
+    if splitter.database.bytes() > Database::BYTES_MAX.max(outlook.database.bytes()) {
         let text = format!(
             "the database would have more than {} bytes",
             Database::BYTES_MAX
@@ -66,7 +66,7 @@ pub(super) fn cut(
         let code = code::REFUSED;
         return Err(Refusal { code, text });
     }
-    Ok((cutter.steps, cutter.effects))
+    Ok((splitter.steps, splitter.effects))
 }
 
 /// Converts a step into the change that it requests.
@@ -95,12 +95,12 @@ pub fn verb_of(step: ApplyStep) -> Verb {
 struct Weight {
     bytes: usize,
     keys: usize,
-    looks: usize,
+    preflights: usize,
 }
 
-struct Cutter<'a> {
+struct Splitter<'a> {
     outlook: &'a Outlook<'a>,
-    wishes: &'a Wishes,
+    desired: &'a DesiredState,
     /// The database after the steps so far.
     database: Database,
     /// The objects of the next step.
@@ -112,44 +112,48 @@ struct Cutter<'a> {
     effects: Vec<Effect>,
 }
 
-impl<'a> Cutter<'a> {
+impl<'a> Splitter<'a> {
     fn add(&mut self, object: &'a str) -> Result<(), Refusal> {
         let more = self.weight_of(object);
-        let Weight { bytes, keys, looks } = self.weight;
+        let Weight {
+            bytes,
+            keys,
+            preflights,
+        } = self.weight;
         if bytes + more.bytes > STEP_BYTES
             || keys + more.keys > STEP_KEYS
-            || looks + more.looks > STEP_LOOKS
+            || preflights + more.preflights > STEP_PREFLIGHTS
         {
             self.end_step()?;
         }
         self.batch.push(object);
         self.weight.bytes += more.bytes;
         self.weight.keys += more.keys;
-        self.weight.looks += more.looks;
+        self.weight.preflights += more.preflights;
         Ok(())
     }
 
     fn weight_of(&self, object: &str) -> Weight {
-        let Some(wish) = self.wishes.changed.get(object) else {
+        let Some(target) = self.desired.changed.get(object) else {
             // The removal of a running group writes two keys.
             return Weight {
                 bytes: 3 * object.len() + 48,
                 keys: 2,
-                looks: 0,
+                preflights: 0,
             };
         };
-        let changes = changes(&self.database, object, wish);
+        let changes = changes(&self.database, object, target);
         let bytes = changes.keys().map(|key| {
-            let value = wish.values.get(key);
+            let value = target.values.get(key);
             key.len() + value.map_or(0, Value::bytes) + 16
         });
         let group = object.strip_prefix("groups/");
         let group = group.and_then(|name| self.outlook.database.views().groups.get(name));
-        let looks = wish.resources(object).filter(|name| {
+        let preflights = target.resources(object).filter(|name| {
             let above = format!("{object}/resources/{name}");
-            let kind = wish.values.get(&format!("{above}/kind"));
+            let kind = target.values.get(&format!("{above}/kind"));
             let kind = kind.and_then(Value::text).unwrap_or_default();
-            let parameters = wish.parameters(&above);
+            let parameters = target.parameters(&above);
             let parameters = parameters.map(|(name, value)| (name.to_owned(), value.to_string()));
             let parameters: BTreeMap<String, String> = parameters.collect();
             let known = group.and_then(|group| group.resources.get(*name));
@@ -159,7 +163,7 @@ impl<'a> Cutter<'a> {
         Weight {
             bytes: object.len() + bytes.sum::<usize>(),
             keys: changes.len(),
-            looks: looks.count(),
+            preflights: preflights.count(),
         }
     }
 
@@ -172,12 +176,12 @@ impl<'a> Cutter<'a> {
         batch.append(&mut self.unfinished);
         let created: BTreeSet<&str> = batch.iter().copied().collect();
         let mut step = ApplyStep {
-            awaited: self.wishes.invite.clone(),
+            awaited: self.desired.invite.clone(),
             ..ApplyStep::default()
         };
         for object in batch {
-            let changes = match self.wishes.changed.get(object) {
-                Some(wish) => self.possible_changes(object, wish, &created),
+            let changes = match self.desired.changed.get(object) {
+                Some(target) => self.possible_changes(object, target, &created),
                 None => {
                     let group = object.strip_prefix("groups/");
                     step.removes.extend(group.map(str::to_owned));
@@ -202,7 +206,7 @@ impl<'a> Cutter<'a> {
             let code = code::USAGE;
             return Err(Refusal { code, text });
         }
-        let effects = self.outlook.judge(&change, &self.database)?;
+        let effects = self.outlook.evaluate(&change, &self.database)?;
         let gone = step.removes.iter();
         let gone = gone.filter_map(|group| format!("groups/{group}").parse().ok());
         let gone: Vec<Effect> = gone.map(Effect::Delete).collect();
@@ -217,7 +221,7 @@ impl<'a> Cutter<'a> {
     fn possible_changes(
         &mut self,
         object: &'a str,
-        wish: &Object,
+        target: &Object,
         step: &BTreeSet<&str>,
     ) -> Changes {
         let key = format!("{object}/apart");
@@ -225,21 +229,21 @@ impl<'a> Cutter<'a> {
         let exists = |name: &&String| {
             groups.contains_key(*name) || step.contains(format!("groups/{name}").as_str())
         };
-        let possible: Vec<String> = wish.list(&key).iter().filter(exists).cloned().collect();
-        if possible.len() == wish.list(&key).len() {
-            return changes(&self.database, object, wish);
+        let possible: Vec<String> = target.list(&key).iter().filter(exists).cloned().collect();
+        if possible.len() == target.list(&key).len() {
+            return changes(&self.database, object, target);
         }
         self.unfinished.push(object);
-        let mut wish = wish.clone();
-        wish.values.insert(key, Value::List(possible));
-        changes(&self.database, object, &wish)
+        let mut target = target.clone();
+        target.values.insert(key, Value::List(possible));
+        changes(&self.database, object, &target)
     }
 }
 
 /// Returns the changes that make an object in the database equal to `target`.
-fn changes(database: &Database, object: &str, wish: &Object) -> Changes {
+fn changes(database: &Database, object: &str, target: &Object) -> Changes {
     let mut changes = Changes::new();
-    let resources: BTreeSet<&str> = wish.resources(object).collect();
+    let resources: BTreeSet<&str> = target.resources(object).collect();
     let above = format!("{object}/resources/");
     for (key, _) in configured(database, object) {
         let key = key.as_str();
@@ -248,11 +252,11 @@ fn changes(database: &Database, object: &str, wish: &Object) -> Changes {
             .and_then(|rest| rest.split('/').next());
         if let Some(gone) = resource.filter(|name| !resources.contains(name)) {
             changes.insert(format!("{above}{gone}"), None);
-        } else if !wish.values.contains_key(key) {
+        } else if !target.values.contains_key(key) {
             changes.insert(key.to_owned(), None);
         }
     }
-    for (key, value) in &wish.values {
+    for (key, value) in &target.values {
         if database.get(key) != Some(value) {
             changes.insert(key.clone(), Some(planned(value)));
         }
@@ -270,10 +274,10 @@ fn planned(value: &Value) -> PlannedValue {
 
 /// Returns the keys of the changed groups in dependency order. The owner rejects a cycle in any
 /// order.
-fn groups_in_order<'a>(wishes: &'a Wishes, database: &Database) -> Vec<&'a str> {
-    let waits_for = |name: &str| match wishes.changed.get(&format!("groups/{name}")) {
-        Some(wish) => ["after", "with"]
-            .map(|field| wish.list(&format!("groups/{name}/{field}")))
+fn groups_in_order<'a>(desired: &'a DesiredState, database: &Database) -> Vec<&'a str> {
+    let waits_for = |name: &str| match desired.changed.get(&format!("groups/{name}")) {
+        Some(target) => ["after", "with"]
+            .map(|field| target.list(&format!("groups/{name}/{field}")))
             .concat(),
         None => {
             let group = database.views().groups.get(name);
@@ -281,12 +285,12 @@ fn groups_in_order<'a>(wishes: &'a Wishes, database: &Database) -> Vec<&'a str> 
         }
     };
     let (mut ordered, mut visited) = (Vec::new(), BTreeSet::new());
-    let changed = wishes.changed.keys().rev();
+    let changed = desired.changed.keys().rev();
     let changed = changed.filter_map(|key| key.strip_prefix("groups/"));
     let mut open: Vec<(String, bool)> = changed.map(|name| (name.to_owned(), false)).collect();
     while let Some((name, is_due)) = open.pop() {
         if is_due {
-            let changed = wishes.changed.get_key_value(&format!("groups/{name}"));
+            let changed = desired.changed.get_key_value(&format!("groups/{name}"));
             ordered.extend(changed.map(|(key, _)| key.as_str()));
         } else if visited.insert(name.clone()) {
             let before = waits_for(&name);

@@ -6,13 +6,13 @@ use toml::de::DeValue;
 
 /// A value, and the text of the file that it was read from.
 #[derive(Clone, Copy)]
-pub(super) struct Written<'a> {
+pub(super) struct SourceValue<'a> {
     pub(super) value: &'a DeValue<'a>,
     pub(super) file: &'a str,
     pub(super) text: &'a str,
 }
 
-impl<'a> Written<'a> {
+impl<'a> SourceValue<'a> {
     pub(super) fn new(file: &'a str, value: &'a toml::Spanned<DeValue<'a>>) -> Self {
         Self {
             value: value.get_ref(),

@@ -41,11 +41,11 @@ const ARRIVAL_MAX: Duration = Duration::from_secs(10);
 const CONNECTIONS_MAX: usize = 256;
 
 /// The pause after a connection could not be accepted.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Timeout of a forwarded request, reached only if the node has died. A browser that disconnects
 /// ends the request earlier.
-const ANSWER_MAX: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A page counts as open for this long after its last request.
 const WATCHED_FOR: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ const WITHIN: &str = "qctl-within-ms";
 const NOT_READY: u8 = 2;
 const UNKNOWN: u8 = 112;
 
-type Answer = Response<Either<Full<Bytes>, Incoming>>;
+type GatewayResponse = Response<Either<Full<Bytes>, Incoming>>;
 
 /// The settings of a gateway.
 #[derive(Clone, Debug, Default)]
@@ -111,14 +111,14 @@ impl Gateway {
             }),
         });
         let (stop, stopped) = oneshot::channel::<()>();
-        let of_thread = shared.clone();
+        let thread_shared = shared.clone();
         let thread = runtime::thread("qctl-console", move || async move {
             // Cannot fail: the listener is bound and non-blocking.
             let Ok(listener) = TcpListener::from_std(listener) else {
                 return;
             };
             tokio::select! {
-                () = accept(&listener, &of_thread) => {}
+                () = accept(&listener, &thread_shared) => {}
                 _dropped = stopped => {}
             }
         })?;
@@ -164,17 +164,17 @@ impl Drop for Gateway {
 }
 
 async fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // The semaphore is never closed.
-    while let Ok(place) = room.clone().acquire_owned().await {
+    while let Ok(permit) = permits.clone().acquire_owned().await {
         let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_AGAIN).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         let shared = shared.clone();
         tokio::spawn(async move {
             serve(&shared, stream).await;
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -183,14 +183,14 @@ async fn serve(shared: &Shared, stream: TcpStream) {
     // If this fails, responses are only slower.
     drop(stream.set_nodelay(true));
     let service = service_fn(move |request| async move {
-        let answer = shared.answer(request).await;
-        let mut answer =
-            answer.unwrap_or_else(|(status, error)| document(status, &json!({ "error": error })));
+        let response = shared.respond(request).await;
+        let mut response =
+            response.unwrap_or_else(|(status, error)| document(status, &json!({ "error": error })));
         for (name, value) in HEADERS {
             let value = HeaderValue::from_static(value);
-            answer.headers_mut().insert(name, value);
+            response.headers_mut().insert(name, value);
         }
-        Ok::<_, Infallible>(answer)
+        Ok::<_, Infallible>(response)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -206,12 +206,12 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Result<Answer, Refusal> {
+    async fn respond(&self, request: Request<Incoming>) -> Result<GatewayResponse, Refusal> {
         let (head, body) = request.into_parts();
         let host = guard::host(&head.headers)?;
         if let Some(file) = asset(head.uri.path()).filter(|_| head.method == Method::GET) {
             let bytes = Bytes::from_static(file.bytes);
-            return Ok(whole(StatusCode::OK, file.content_type, bytes));
+            return Ok(full_response(StatusCode::OK, file.content_type, bytes));
         }
         guard::origin(&head.method, &head.headers, host)?;
         let body = read(body).await?;
@@ -221,8 +221,11 @@ impl Shared {
         }
         let session = header(&head.headers, "authorization");
         let session = session.and_then(|value| value.strip_prefix("Bearer "));
-        let Some(session) = session.filter(|session| self.state().sessions.knows(session)) else {
-            return Ok(locked("this browser has not opened a link of this console"));
+        let Some(session) = session.filter(|session| self.state().sessions.is_valid(session))
+        else {
+            return Ok(unauthorized(
+                "this browser has not opened a link of this console",
+            ));
         };
         self.state().last_request = Some(now());
         match route {
@@ -238,29 +241,29 @@ impl Shared {
                 let query = head.uri.query().map(|query| format!("?{query}"));
                 let target = format!("{path}{}", query.unwrap_or_default());
                 let within = header(&head.headers, WITHIN);
-                let answer = self.pass_on(&head.method, &target, within, body).await?;
-                Ok(answer.map(Either::Right))
+                let response = self.forward(&head.method, &target, within, body).await?;
+                Ok(response.map(Either::Right))
             }
         }
     }
 
-    fn enter(&self, body: &[u8]) -> Answer {
+    fn enter(&self, body: &[u8]) -> GatewayResponse {
         #[derive(Deserialize)]
         struct Enter {
             link: String,
         }
         let link = serde_json::from_slice(body).ok();
-        match link.and_then(|Enter { link }| self.state().sessions.enter(now(), &link)) {
+        match link.and_then(|Enter { link }| self.state().sessions.redeem(now(), &link)) {
             Some(session) => document(StatusCode::OK, &json!({ "session": session })),
-            None => locked("this link has been used already, or has expired"),
+            None => unauthorized("this link has been used already, or has expired"),
         }
     }
 
     /// Asks the node for this console's identity. An earlier version cannot report it, and
     /// authorizes each change on arrival.
-    async fn whoami(&self) -> Result<Answer, Refusal> {
-        let answer = self.pass_on(&Method::GET, "/v1/whoami", None, Bytes::new());
-        let (head, body) = answer.await?.into_parts();
+    async fn whoami(&self) -> Result<GatewayResponse, Refusal> {
+        let response = self.forward(&Method::GET, "/v1/whoami", None, Bytes::new());
+        let (head, body) = response.await?.into_parts();
         let body = read(body).await.ok().filter(|_| head.status.is_success());
         let known = body.and_then(|body| serde_json::from_slice(&body).ok());
         let mut who = known
@@ -274,7 +277,7 @@ impl Shared {
 
     /// Forwards a request to the node. Never retries, because a change whose reply is lost may have
     /// been made.
-    async fn pass_on(
+    async fn forward(
         &self,
         method: &Method,
         target: &str,
@@ -306,8 +309,8 @@ impl Shared {
             drop(tokio::spawn(connection));
             sender.send_request(request.ok()?).await.ok()
         };
-        let answer = tokio::time::timeout(ANSWER_MAX, exchange).await;
-        answer.ok().flatten().ok_or_else(|| {
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await;
+        response.ok().flatten().ok_or_else(|| {
             let message = "the connection to the machine ended before it answered";
             failed(UNKNOWN, Outcome::Unknown, message, "qctl status")
         })
@@ -333,20 +336,20 @@ async fn read(body: Incoming) -> Result<Bytes, Refusal> {
 
 /// Returns the response to a request without a session. `login` shows the page that a token form
 /// would not help.
-fn locked(message: &str) -> Answer {
+fn unauthorized(message: &str) -> GatewayResponse {
     let next = "press Enter where qctl console runs, and open the new link";
     let (status, error) = refusal(StatusCode::UNAUTHORIZED, message, next);
     document(status, &json!({ "error": error, "login": "link" }))
 }
 
-fn document(status: StatusCode, document: &Value) -> Answer {
-    whole(status, "application/json", document.to_string().into())
+fn document(status: StatusCode, document: &Value) -> GatewayResponse {
+    full_response(status, "application/json", document.to_string().into())
 }
 
-fn whole(status: StatusCode, content_type: &'static str, bytes: Bytes) -> Answer {
-    let mut answer = Response::new(Either::Left(Full::new(bytes)));
-    *answer.status_mut() = status;
+fn full_response(status: StatusCode, content_type: &'static str, bytes: Bytes) -> GatewayResponse {
+    let mut response = Response::new(Either::Left(Full::new(bytes)));
+    *response.status_mut() = status;
     let content_type = HeaderValue::from_static(content_type);
-    answer.headers_mut().insert(CONTENT_TYPE, content_type);
-    answer
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 pub const LINK_LIFE: Duration = Duration::from_secs(15 * 60);
 
 /// Maximum number of links, and of sessions. Beyond it, the oldest one is dropped.
-const KEPT_MAX: usize = 64;
+const ENTRIES_MAX: usize = 64;
 
 /// Secrets are compared by their hashes, so the time of a comparison reveals nothing.
 type Hash = [u8; 32];
@@ -31,21 +31,21 @@ impl Sessions {
     /// Creates a link and returns its secret.
     pub(super) fn link(&mut self, now: Instant) -> io::Result<String> {
         let secret = secret()?;
-        keep(&mut self.links, (hash(&secret), now + LINK_LIFE));
+        push_bounded(&mut self.links, (hash(&secret), now + LINK_LIFE));
         Ok(secret)
     }
 
     /// Uses up a link, and returns the secret of a new session.
-    pub(super) fn enter(&mut self, now: Instant, link: &str) -> Option<String> {
+    pub(super) fn redeem(&mut self, now: Instant, link: &str) -> Option<String> {
         let link = hash(link);
         let place = self.links.iter().position(|(known, _)| *known == link)?;
         self.links.remove(place).filter(|(_, end)| now < *end)?;
         let session = secret().ok()?;
-        keep(&mut self.sessions, hash(&session));
+        push_bounded(&mut self.sessions, hash(&session));
         Some(session)
     }
 
-    pub(super) fn knows(&self, session: &str) -> bool {
+    pub(super) fn is_valid(&self, session: &str) -> bool {
         self.sessions.contains(&hash(session))
     }
 
@@ -63,8 +63,8 @@ fn hash(secret: &str) -> Hash {
     random::sha256(secret.as_bytes())
 }
 
-fn keep<T>(kept: &mut VecDeque<T>, new: T) {
-    if kept.len() == KEPT_MAX {
+fn push_bounded<T>(kept: &mut VecDeque<T>, new: T) {
+    if kept.len() == ENTRIES_MAX {
         kept.pop_front();
     }
     kept.push_back(new);

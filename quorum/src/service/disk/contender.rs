@@ -1,13 +1,13 @@
 //! Contends for a quorum disk on the node's behalf, with a new arbiter for each term.
 
-use super::{Seat, Told};
+use super::{DiskUpdate, Seat};
 use crate::arbiter::{
-    Arbiter, Happening, Manner, Notice, Ownership, QuorumLog, Settings, StartError,
+    Arbiter, ContendOptions, Happening, Notice, Ownership, QuorumLog, Settings, StartError,
 };
 use crate::host::now;
 use crate::log::Wanted;
 use crate::lun::{Lun, LunReader};
-use crate::service::hosted::{DiskName, Reading, open_log};
+use crate::service::hosted::{DiskName, ReadPurpose, open_log};
 use qlog::{Cluster, Format, Storage};
 use quorum_core::arbitration::{ClusterTag, Config, KeyMarks};
 use quorum_core::database::Database;
@@ -20,17 +20,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Timeout for opening the disk.
-const OPEN_MAX: Duration = Duration::from_secs(5);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 enum ContenderOrder {
     Arbiter(ArbiterOrder),
     /// Reads the log. Carries the node's replica of the database.
-    Look(Box<Database>),
+    ReadLog(Box<Database>),
     /// The state of the log, or `None` if it could not be read.
-    Looked(Option<LogState>),
+    LogRead(Option<LogState>),
     Notice(Notice),
     /// The arbiter has exited, and all its notices have been reported.
-    Over,
+    ArbiterExited,
 }
 
 /// Callback for a slot's updates. An update that the disk is held comes with the right to write.
@@ -47,12 +47,12 @@ struct Term {
 #[derive(Debug)]
 pub struct Contender {
     orders: Sender<ContenderOrder>,
-    present: Present,
+    current_term: CurrentTerm,
     /// The bits of the marks that the service has last set for this node's keys.
     marks: Arc<AtomicU8>,
 }
 
-type Present = Arc<Mutex<Option<Term>>>;
+type CurrentTerm = Arc<Mutex<Option<Term>>>;
 
 impl std::fmt::Debug for Term {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -64,10 +64,10 @@ impl std::fmt::Debug for ContenderOrder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Arbiter(_) => "for the arbiter",
-            Self::Look(_) => "look",
-            Self::Looked(_) => "looked",
+            Self::ReadLog(_) => "look",
+            Self::LogRead(_) => "looked",
             Self::Notice(_) => "notice",
-            Self::Over => "over",
+            Self::ArbiterExited => "over",
         })
     }
 }
@@ -77,47 +77,47 @@ impl Contender {
     ///
     /// # Errors
     /// When the thread cannot be spawned.
-    pub fn start(seat: Seat, told: impl Fn(Told) + Send + 'static) -> io::Result<Self> {
+    pub fn start(seat: Seat, notify: impl Fn(DiskUpdate) + Send + 'static) -> io::Result<Self> {
         let report = move |news, ownership: Option<Ownership>| {
-            let heard = match news {
-                News::Held(_) => ownership.map(Told::Held),
-                News::Owner(_) => Some(Told::Owner),
-                News::Ended(ended) => Some(Told::Ended(ended)),
-                News::CannotContend(why) => Some(Told::CannotContend(why)),
-                News::Event(event) => Some(Told::Event(event)),
-                News::Seen(log) => log.map(|log| Told::LogSeen(log.database)),
+            let update = match news {
+                News::Held(_) => ownership.map(DiskUpdate::Held),
+                News::Owner(_) => Some(DiskUpdate::Owner),
+                News::Ended(ended) => Some(DiskUpdate::Ended(ended)),
+                News::CannotContend(why) => Some(DiskUpdate::CannotContend(why)),
+                News::Event(event) => Some(DiskUpdate::Event(event)),
+                News::Seen(log) => log.map(|log| DiskUpdate::LogSeen(log.database)),
                 News::Found(_) | News::Proved(_) | News::Log(..) | _ => None,
             };
-            heard.into_iter().for_each(&told);
+            update.into_iter().for_each(&notify);
         };
-        Self::of_slot(seat, None, Box::new(report))
+        Self::for_slot(seat, None, Box::new(report))
     }
 
     /// Like `start`, for a slot of the quorum disk manager. If `wwid` is given, any other disk is
     /// rejected, even if the disk's name later resolves to it.
-    pub(in crate::service) fn of_slot(
+    pub(in crate::service) fn for_slot(
         seat: Seat,
         wwid: Option<String>,
         report: Report,
     ) -> io::Result<Self> {
-        let (orders, ordered) = channel();
-        let (present, marks) = (Present::default(), Arc::default());
-        let work = Work {
+        let (orders, inbox) = channel();
+        let (current_term, marks) = (CurrentTerm::default(), Arc::default());
+        let work = Worker {
             marks: Arc::clone(&marks),
             seat,
             wwid,
             report,
             contention: Contention::default(),
-            present: Arc::clone(&present),
-            looks: false,
+            current_term: Arc::clone(&current_term),
+            is_reading_log: false,
             orders: orders.clone(),
         };
         std::thread::Builder::new()
             .name("contender".into())
-            .spawn(move || work.run(&ordered))?;
+            .spawn(move || work.run(&inbox))?;
         Ok(Self {
             orders,
-            present,
+            current_term,
             marks,
         })
     }
@@ -149,15 +149,15 @@ impl Contender {
     }
 
     /// Reads the cluster's log, even if another node is writing it. If the log is readable,
-    /// [`Told::LogSeen`] reports its contents.
+    /// [`DiskUpdate::LogSeen`] reports its contents.
     pub fn look(&self) {
-        self.look_with(Database::new());
+        self.read_log_with(Database::new());
     }
 
     /// Like `look`, but takes the node's replica, to avoid reading a hosted log with the same
     /// contents.
-    pub(in crate::service) fn look_with(&self, copy: Database) {
-        self.send(ContenderOrder::Look(Box::new(copy)));
+    pub(in crate::service) fn read_log_with(&self, replica: Database) {
+        self.send(ContenderOrder::ReadLog(Box::new(replica)));
     }
 
     pub(in crate::service) fn order(&self, order: ArbiterOrder) {
@@ -178,7 +178,7 @@ impl Contender {
     /// Like [`Self::feed`], with all marks of the node's keys.
     pub fn feed_with(&self, marks: KeyMarks) {
         self.marks.store(marks.to_bits(), Ordering::Release);
-        if let Some(term) = &*lock(&self.present) {
+        if let Some(term) = &*lock(&self.current_term) {
             term.arbiter.set_marks(marks);
             term.arbiter.feed();
         }
@@ -191,7 +191,7 @@ impl Contender {
 
     /// Records that the log has been claimed under this incarnation.
     pub fn claimed(&self, incarnation: u64) {
-        if let Some(term) = &*lock(&self.present) {
+        if let Some(term) = &*lock(&self.current_term) {
             term.arbiter.claimed(incarnation);
         }
     }
@@ -199,90 +199,94 @@ impl Contender {
     /// Returns the current term's ownership, while this node owns the disk.
     #[must_use]
     pub fn ownership(&self) -> Option<Ownership> {
-        let present = lock(&self.present);
-        present.as_ref().and_then(|term| term.arbiter.ownership())
+        let current_term = lock(&self.current_term);
+        current_term
+            .as_ref()
+            .and_then(|term| term.arbiter.ownership())
     }
 
     /// Returns the world-wide name of the contended disk, if it has one.
     #[must_use]
     pub fn wwid(&self) -> Option<String> {
-        lock(&self.present).as_ref()?.wwid.clone()
+        lock(&self.current_term).as_ref()?.wwid.clone()
     }
 
     /// Returns the logical unit that holds the current term's log.
     #[must_use]
     pub fn lun(&self) -> Option<Lun> {
-        lock(&self.present).as_ref().map(|term| term.lun.clone())
+        lock(&self.current_term)
+            .as_ref()
+            .map(|term| term.lun.clone())
     }
 }
 
-fn lock(present: &Present) -> std::sync::MutexGuard<'_, Option<Term>> {
-    present.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(current_term: &CurrentTerm) -> std::sync::MutexGuard<'_, Option<Term>> {
+    current_term.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-struct Work {
+struct Worker {
     seat: Seat,
     wwid: Option<String>,
     report: Report,
     contention: Contention,
-    present: Present,
+    current_term: CurrentTerm,
     marks: Arc<AtomicU8>,
     /// Whether a separate thread is reading the log.
-    looks: bool,
+    is_reading_log: bool,
     orders: Sender<ContenderOrder>,
 }
 
-impl Work {
-    fn run(mut self, ordered: &Receiver<ContenderOrder>) {
+impl Worker {
+    fn run(mut self, inbox: &Receiver<ContenderOrder>) {
         while !self.contention.is_over() {
             let order = match self.contention.next_deadline() {
-                Some(due) => ordered.recv_timeout(due.saturating_since(now())),
-                None => ordered.recv().map_err(RecvTimeoutError::from),
+                Some(due) => inbox.recv_timeout(due.saturating_since(now())),
+                None => inbox.recv().map_err(RecvTimeoutError::from),
             };
             match order {
-                Ok(order) => self.take(order),
+                Ok(order) => self.handle(order),
                 Err(RecvTimeoutError::Timeout) => self.contention.tick(now()),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            self.carry_out();
+            self.run_steps();
         }
     }
 
-    fn take(&mut self, order: ContenderOrder) {
+    fn handle(&mut self, order: ContenderOrder) {
         match order {
             ContenderOrder::Arbiter(order) => self.contention.order(order),
-            ContenderOrder::Look(copy) => self.look(*copy),
-            ContenderOrder::Looked(found) => {
-                self.looks = false;
+            ContenderOrder::ReadLog(replica) => self.spawn_log_read(*replica),
+            ContenderOrder::LogRead(found) => {
+                self.is_reading_log = false;
                 (self.report)(News::Seen(found), None);
             }
             ContenderOrder::Notice(notice) => {
                 if let Happening::Arbitration(event) = notice.what {
                     self.contention.hear(&event);
-                    self.carry_out();
+                    self.run_steps();
                     (self.report)(News::Event(event), None);
                 }
             }
-            ContenderOrder::Over => {
+            ContenderOrder::ArbiterExited => {
                 // Drop the term outside the lock: closing a dead disk is slow, and the node takes
                 // this lock on every heartbeat.
-                let over = lock(&self.present).take();
+                let over = lock(&self.current_term).take();
                 drop(over);
                 self.contention.is_gone(now());
             }
         }
     }
 
-    fn carry_out(&mut self) {
+    fn run_steps(&mut self) {
         while let Some(step) = self.contention.poll_step() {
             match step {
                 Step::Start {
                     in_line,
                     asks_first,
-                } => self.begin(Manner {
+                } => self.begin(ContendOptions {
                     in_line,
                     asks_first,
-                    ..Manner::default()
+                    ..ContendOptions::default()
                 }),
                 Step::MayTake => self.with_arbiter(Arbiter::may_take),
                 Step::Permit => self.with_arbiter(Arbiter::permit),
@@ -302,14 +306,14 @@ impl Work {
     }
 
     fn with_arbiter(&self, act: impl FnOnce(&Arbiter)) {
-        if let Some(term) = &*lock(&self.present) {
+        if let Some(term) = &*lock(&self.current_term) {
             act(&term.arbiter);
         }
     }
 
     fn report_hold(&self, news: fn(Hold) -> News) {
         let held = |term: &Term| Some((term.arbiter.ownership()?, term.wwid.clone()));
-        let Some((ownership, wwid)) = lock(&self.present).as_ref().and_then(held) else {
+        let Some((ownership, wwid)) = lock(&self.current_term).as_ref().and_then(held) else {
             return;
         };
         let hold = Hold {
@@ -321,14 +325,14 @@ impl Work {
         (self.report)(news(hold), Some(ownership));
     }
 
-    fn begin(&mut self, manner: Manner) {
+    fn begin(&mut self, manner: ContendOptions) {
         let term = match self.start(manner) {
             Ok(term) => term,
             Err(why) => return self.contention.has_not_started(now(), why),
         };
         let notices = term.arbiter.notices();
         notices.leave_out_rounds();
-        *lock(&self.present) = Some(term);
+        *lock(&self.current_term) = Some(term);
         let orders = self.orders.clone();
         std::thread::spawn(move || {
             while let Some(notice) = notices.next() {
@@ -336,33 +340,35 @@ impl Work {
                     return;
                 }
             }
-            let _ended = orders.send(ContenderOrder::Over);
+            let _ended = orders.send(ContenderOrder::ArbiterExited);
         });
     }
 
     /// Reads the log on a separate thread, so that an unresponsive disk blocks nothing else.
-    fn look(&mut self, copy: Database) {
-        if std::mem::replace(&mut self.looks, true) {
+    fn spawn_log_read(&mut self, replica: Database) {
+        if std::mem::replace(&mut self.is_reading_log, true) {
             return;
         }
         let (seat, wwid, orders) = (self.seat.clone(), self.wwid.clone(), self.orders.clone());
-        let lun = lock(&self.present).as_ref().map(|term| term.lun.clone());
+        let lun = lock(&self.current_term)
+            .as_ref()
+            .map(|term| term.lun.clone());
         std::thread::spawn(move || {
             // A node that is not contending does not have the disk open.
             let lun = lun.or_else(|| {
-                let opened = open(&seat, Purpose::Verb, OPEN_MAX, seat.times.command_bound);
+                let opened = open(&seat, Purpose::Verb, OPEN_TIMEOUT, seat.times.command_bound);
                 let (disk, lun) = opened.ok()?;
-                is_meant(&disk, wwid.as_deref()).ok().map(|()| lun)
+                check_wwid(&disk, wwid.as_deref()).ok().map(|()| lun)
             });
-            let found = lun.and_then(|lun| read(&seat, &lun, &copy));
-            let _ended = orders.send(ContenderOrder::Looked(found));
+            let found = lun.and_then(|lun| read(&seat, &lun, &replica));
+            let _ended = orders.send(ContenderOrder::LogRead(found));
         });
     }
 
-    fn start(&self, mut manner: Manner) -> Result<Term, String> {
+    fn start(&self, mut manner: ContendOptions) -> Result<Term, String> {
         let bound = self.seat.times.command_bound;
-        let (disk, lun) = open(&self.seat, Purpose::Arbitrate, OPEN_MAX, bound)?;
-        is_meant(&disk, self.wwid.as_deref())?;
+        let (disk, lun) = open(&self.seat, Purpose::Arbitrate, OPEN_TIMEOUT, bound)?;
+        check_wwid(&disk, self.wwid.as_deref())?;
         let settings = self.settings(&disk)?;
         let wwid = disk.identity.wwid.clone();
         let paths = disk.paths.into_iter().map(|path| path.reservations);
@@ -373,7 +379,7 @@ impl Work {
         };
         // Load the marks only now, because opening the disk may have taken seconds.
         manner.marks = Some(KeyMarks::from_bits(self.marks.load(Ordering::Acquire)));
-        let arbiter = Arbiter::start_over(paths.collect(), Some(log), settings, manner)
+        let arbiter = Arbiter::start_with_options(paths.collect(), Some(log), settings, manner)
             .map_err(|why: StartError| why.to_string())?;
         lun.accompany(arbiter.companion());
         Ok(Term {
@@ -417,10 +423,10 @@ impl QuorumLog for RootOnly {
 
 /// Checks the disk's world-wide name. A name such as `/dev/sdb` may refer to another disk by now,
 /// and two members of a set must never be the same disk.
-fn is_meant(disk: &Disk, wwid: Option<&str>) -> Result<(), String> {
+fn check_wwid(disk: &Disk, wwid: Option<&str>) -> Result<(), String> {
     match (wwid, disk.identity.wwid.as_deref()) {
-        (Some(meant), found) if found != Some(meant) => Err(format!(
-            "{} is the disk {} now, not {meant}",
+        (Some(expected), found) if found != Some(expected) => Err(format!(
+            "{} is the disk {} now, not {expected}",
             disk.name,
             found.unwrap_or("without a name")
         )),
@@ -473,7 +479,7 @@ pub(in crate::service) fn reach(seat: &Seat, bound: Duration) -> Result<Option<S
 
 /// Creates an empty log for this cluster on the disk. No other node uses the disk, so each command
 /// gets the full timeout.
-pub(in crate::service) fn make(seat: &Seat, bound: Duration) -> Result<(), String> {
+pub(in crate::service) fn create_log(seat: &Seat, bound: Duration) -> Result<(), String> {
     let (_, lun) = open(seat, Purpose::Verb, bound, bound)?;
     let storage = lun.unfenced();
     let format = Format::for_region(storage.region_bytes(), storage.block_bytes());
@@ -488,8 +494,8 @@ pub(in crate::service) fn make(seat: &Seat, bound: Duration) -> Result<(), Strin
 
 /// Returns the current state of the cluster's log, or `None` if it cannot be read completely, for
 /// example during heavy writing.
-fn read(seat: &Seat, lun: &Lun, copy: &Database) -> Option<LogState> {
-    let (found, replayed) = open_log(lun, lun.reader(), Reading::Look, copy).ok()?;
+fn read(seat: &Seat, lun: &Lun, replica: &Database) -> Option<LogState> {
+    let (found, replayed) = open_log(lun, lun.reader(), ReadPurpose::Inspect, replica).ok()?;
     Wanted::from(seat.log_name().as_str())
         .check(found.cluster())
         .ok()?;

@@ -18,7 +18,7 @@ mod rehearsal;
 mod writer;
 
 pub use contender::Contender;
-pub(in crate::service) use contender::{identify, make, reach};
+pub(in crate::service) use contender::{create_log, identify, reach};
 pub use quorum_core::tenancy::custody::{Brought, Ended};
 pub(in crate::service) use rehearsal::rehearse;
 pub use writer::{Claim, Writer};
@@ -60,7 +60,7 @@ impl Seat {
     /// Returns how often to feed the arbiter: a fraction of the self-stop age, after which an unfed
     /// owner stops defending.
     #[must_use]
-    pub(super) fn feed_every(&self) -> Duration {
+    pub(super) fn feed_interval(&self) -> Duration {
         self.times.self_stop / 5
     }
 
@@ -72,9 +72,12 @@ impl Seat {
     }
 }
 
+#[doc(hidden)]
+pub use DiskUpdate as Told;
+
 /// An update for the node about its quorum disk.
 #[derive(Debug)]
-pub enum Told {
+pub enum DiskUpdate {
     /// The disk refuses all other nodes, so the log may be claimed.
     Held(Ownership),
     /// As far as this disk is concerned, work that it cannot fence may now start.

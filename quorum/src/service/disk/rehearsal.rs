@@ -2,7 +2,7 @@
 
 use super::Seat;
 use super::contender::open;
-use crate::service::hosted::{Reading, open_log};
+use crate::service::hosted::{ReadPurpose, open_log};
 use qlog::Storage;
 use quorum_core::database::Database;
 use scsi::disk::Purpose;
@@ -45,7 +45,7 @@ pub(in crate::service) fn rehearse(
         lun.pace_for(seat.times.command_bound);
         let began = Instant::now();
         // Opening may fail while the log is being written, but takes the same time.
-        drop(open_log(&lun, lun.reader(), Reading::Look, &copy));
+        drop(open_log(&lun, lun.reader(), ReadPurpose::Inspect, &copy));
         report.send(began.elapsed()).ok()
     };
     let thread = std::thread::Builder::new().name("rehearsal".into());

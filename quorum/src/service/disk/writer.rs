@@ -1,11 +1,11 @@
 //! Writes the current term's log on a dedicated thread. Records queued during one write are batched
 //! into the next.
 
-use super::{Brought, Told};
+use super::{Brought, DiskUpdate};
 use crate::arbiter::{Ownership, Stage};
 use crate::log::{Claimed, Wanted};
 use crate::lun::{Lun, LunStorage};
-use crate::service::hosted::{Reading, open_log};
+use crate::service::hosted::{ReadPurpose, open_log};
 use quorum_core::database::Database;
 use quorum_core::ids::Position;
 use quorum_core::tenancy::custody::{LogClaim, LogJob, LogNews, TermLog};
@@ -20,7 +20,7 @@ const BATCH_MAX: usize = 4096;
 
 /// Idle time after which the last transaction is sealed. Damage to a sealed transaction can be
 /// distinguished from a torn write, and the next owner need not flush it.
-const SILENCE: Duration = Duration::from_millis(50);
+const SEAL_DELAY: Duration = Duration::from_millis(50);
 
 /// A log to claim.
 #[derive(Debug)]
@@ -69,41 +69,41 @@ impl Writer {
         log_name: String,
         times: Times,
         node: u8,
-        told: impl Fn(Told) + Send + 'static,
+        notify: impl Fn(DiskUpdate) + Send + 'static,
     ) -> io::Result<Self> {
         let report = move |ticket, news| {
-            told(match news {
+            notify(match news {
                 LogNews::Opened {
                     state,
                     claims,
                     incarnation,
-                } => Told::Opened {
+                } => DiskUpdate::Opened {
                     database: state.database,
                     incarnation,
                     claims,
                     ticket,
                 },
-                LogNews::Durable(upto) => Told::Durable(upto),
-                LogNews::Full(first) => Told::LogFull(first),
-                LogNews::Checkpointed(upto) => Told::Checkpointed(upto),
-                LogNews::WantsCheckpoint => Told::WantsCheckpoint,
-                LogNews::MarkSent => Told::MarkSent,
-                LogNews::Ended(why) => Told::LogEnded(why),
+                LogNews::Durable(upto) => DiskUpdate::Durable(upto),
+                LogNews::Full(first) => DiskUpdate::LogFull(first),
+                LogNews::Checkpointed(upto) => DiskUpdate::Checkpointed(upto),
+                LogNews::WantsCheckpoint => DiskUpdate::WantsCheckpoint,
+                LogNews::MarkSent => DiskUpdate::MarkSent,
+                LogNews::Ended(why) => DiskUpdate::LogEnded(why),
                 LogNews::EpochClaimed(_) | _ => return,
             });
         };
-        Self::of_slot(log_name, times, node, Box::new(report))
+        Self::for_slot(log_name, times, node, Box::new(report))
     }
 
     /// Like `start`, for a slot of the quorum disk manager.
-    pub(in crate::service) fn of_slot(
+    pub(in crate::service) fn for_slot(
         log_name: String,
         times: Times,
         node: u8,
         report: Report,
     ) -> io::Result<Self> {
-        let (orders, ordered) = channel();
-        let work = Work {
+        let (orders, inbox) = channel();
+        let work = Worker {
             log_name,
             times,
             node,
@@ -113,7 +113,7 @@ impl Writer {
         };
         std::thread::Builder::new()
             .name("log".into())
-            .spawn(move || work.run(&ordered))?;
+            .spawn(move || work.run(&inbox))?;
         Ok(Self { orders })
     }
 
@@ -135,16 +135,18 @@ impl Writer {
         claim: LogClaim,
         lun: Lun,
         ownership: Ownership,
-        copy: Database,
+        replica: Database,
     ) {
-        self.order(WriterOrder::Claim(Box::new((claim, lun, ownership, copy))));
+        self.order(WriterOrder::Claim(Box::new((
+            claim, lun, ownership, replica,
+        ))));
     }
 
     pub(in crate::service) fn perform(&self, job: LogJob) {
         self.order(WriterOrder::Job(job));
     }
 
-    /// Appends the records in order. [`Told::Durable`] reports how far they are durable.
+    /// Appends the records in order. [`DiskUpdate::Durable`] reports how far they are durable.
     pub fn append(&self, records: Vec<Record>) {
         self.perform(LogJob::Append(records));
     }
@@ -170,7 +172,7 @@ impl Writer {
     }
 }
 
-struct Work {
+struct Worker {
     log_name: String,
     times: Times,
     node: u8,
@@ -180,20 +182,20 @@ struct Work {
     open: Option<(TermLog<LunStorage>, Ownership)>,
 }
 
-impl Work {
-    fn run(mut self, ordered: &Receiver<WriterOrder>) {
+impl Worker {
+    fn run(mut self, inbox: &Receiver<WriterOrder>) {
         let mut held_back = None;
-        while let Some(order) = held_back.take().or_else(|| self.next(ordered)) {
+        while let Some(order) = held_back.take().or_else(|| self.next(inbox)) {
             match order {
                 WriterOrder::Claim(claim) => {
-                    let (claim, lun, ownership, copy) = *claim;
+                    let (claim, lun, ownership, replica) = *claim;
                     (self.open, self.ticket) = (None, claim.ticket);
-                    let opened = self.claim(claim, &lun, ownership, &copy);
+                    let opened = self.claim(claim, &lun, ownership, &replica);
                     (self.report)(self.ticket, opened.unwrap_or_else(LogNews::Ended));
                 }
                 WriterOrder::Job(LogJob::Append(mut records)) => {
                     while records.len() < BATCH_MAX && held_back.is_none() {
-                        match ordered.try_recv() {
+                        match inbox.try_recv() {
                             Ok(WriterOrder::Job(LogJob::Append(more))) => records.extend(more),
                             Ok(other) => held_back = Some(other),
                             Err(_) => break,
@@ -207,18 +209,18 @@ impl Work {
     }
 
     /// Waits for the next order, and seals the log if none arrives soon.
-    fn next(&mut self, ordered: &Receiver<WriterOrder>) -> Option<WriterOrder> {
+    fn next(&mut self, inbox: &Receiver<WriterOrder>) -> Option<WriterOrder> {
         if let Some((log, _)) = self.open.as_mut().filter(|(log, _)| log.wants_seal()) {
-            match ordered.recv_timeout(SILENCE) {
+            match inbox.recv_timeout(SEAL_DELAY) {
                 Ok(order) => return Some(order),
                 Err(RecvTimeoutError::Timeout) => {
                     let news = log.seal();
-                    self.pass_on(news);
+                    self.report_updates(news);
                 }
                 Err(RecvTimeoutError::Disconnected) => return None,
             }
         }
-        ordered.recv().ok()
+        inbox.recv().ok()
     }
 
     fn claim(
@@ -226,14 +228,14 @@ impl Work {
         claim: LogClaim,
         lun: &Lun,
         right: Ownership,
-        copy: &Database,
+        replica: &Database,
     ) -> Result<LogNews, String> {
         let open = || {
             Ok(open_log(
                 lun,
                 lun.owned_by(right.clone()),
-                Reading::Claim,
-                copy,
+                ReadPurpose::Claim,
+                replica,
             )?)
         };
         let wanted = Wanted {
@@ -244,20 +246,20 @@ impl Work {
         let claimed = crate::log::claim_opened(open, &right, wanted, node);
         let Claimed { log, replay, .. } = claimed.map_err(|why| why.to_string())?;
         let (mut log, opened) = TermLog::begin(log, replay, claim)?;
-        self.pass_on(log.take_recent());
+        self.report_updates(log.take_recent());
         self.open = Some((log, right));
         Ok(opened)
     }
 
     fn perform(&mut self, job: LogJob) {
         let Some((log, ownership)) = &mut self.open else {
-            return self.pass_on(TermLog::<LunStorage>::without_log(&job));
+            return self.report_updates(TermLog::<LunStorage>::without_log(&job));
         };
         let news = log.perform(job, ownership.stage() >= Stage::Owner);
-        self.pass_on(news);
+        self.report_updates(news);
     }
 
-    fn pass_on(&mut self, news: impl IntoIterator<Item = LogNews>) {
+    fn report_updates(&mut self, news: impl IntoIterator<Item = LogNews>) {
         self.open.take_if(|(log, _)| log.has_ended());
         for news in news {
             (self.report)(self.ticket, news);

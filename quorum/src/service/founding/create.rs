@@ -1,6 +1,8 @@
 //! Founding a cluster whose only node is this machine.
 
-use super::{FoundingError, LocalNode, LogLabel, LogOnDisk, begin_history, now_ms, refuse_node};
+use super::{
+    FoundingError, LocalNode, LogLabel, LogOnDisk, begin_history, ensure_not_a_node, now_ms,
+};
 use crate::service::identity::Identity;
 use crate::service::node::{Admission, Places, Seat};
 use crate::service::random;
@@ -39,7 +41,7 @@ impl Founding {
         profile: Profile,
         node: LocalNode,
     ) -> Result<Self, FoundingError> {
-        refuse_node(places)?;
+        ensure_not_a_node(places)?;
         let identity = Identity::open_or_make(&places.config)?;
         let founding = Self {
             places: places.clone(),
@@ -90,7 +92,7 @@ impl Founding {
     /// # Errors
     /// When the node's files cannot be written. The machine is not a node then.
     pub fn finish(self, log: &LogOnDisk) -> Result<Seat, FoundingError> {
-        refuse_node(&self.places)?;
+        ensure_not_a_node(&self.places)?;
         let transaction = self.first_transaction(&log.wwid)?;
         let own_admission = Admission {
             cluster: self.label.id.to_string(),
@@ -127,8 +129,8 @@ impl Founding {
         let mut effects = Vec::new();
         for verb in [verb, Verb::RaiseLevel { level: self.level }] {
             let so_far = Database::new().with(&effects);
-            let judged = Change::from(verb).judge(&so_far, &Seen::default(), position);
-            effects.extend(judged.map_err(|refusal| FoundingError::Invalid(refusal.text))?);
+            let validated = Change::from(verb).judge(&so_far, &Seen::default(), position);
+            effects.extend(validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?);
         }
         let id = self.label.id;
         Ok(Transaction {

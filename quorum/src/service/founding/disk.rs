@@ -18,7 +18,7 @@ use std::time::Duration;
 const LOG_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The time limit for each command.
-const BOUND: Duration = Duration::from_secs(5);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Identifies the cluster that a log belongs to. A node refuses a log with another label.
 #[derive(Clone, Debug)]
@@ -82,7 +82,7 @@ pub fn prepare_disk(
 ) -> Result<LogOnDisk, DiskError> {
     let device = disk.paths.iter_mut().find_map(|path| path.device.take());
     let device = device.ok_or_else(|| unusable("no path to it can read and write blocks"))?;
-    let whole = Lun::open(device, BOUND).map_err(unusable)?;
+    let whole = Lun::open(device, COMMAND_TIMEOUT).map_err(unusable)?;
     let unit = whole.unfenced();
     if overwrite == Overwrite::Nothing {
         let found = signs_of_use(&mut disk, &unit).map_err(unusable)?;
@@ -136,7 +136,10 @@ fn signs_of_use(disk: &mut Disk, unit: &dyn Storage) -> io::Result<Vec<String>> 
         .map(|usage| format!("it is in use on this host: {usage}"))
         .collect();
     if let Some(path) = disk.paths.first_mut() {
-        let answer = path.reservations.perform(&Verb::ReadState, BOUND).answer;
+        let answer = path
+            .reservations
+            .perform(&Verb::ReadState, COMMAND_TIMEOUT)
+            .answer;
         if let Answer::Done(Reply::State(state)) = &answer {
             let keys = state.registrations.iter();
             found.extend(keys.map(|entry| format!("key {} is registered on it", entry.key)));

@@ -1,6 +1,6 @@
 //! Joining a cluster with the token that one of its nodes has issued.
 
-use super::{FoundingError, LocalNode, refuse_node};
+use super::{FoundingError, LocalNode, ensure_not_a_node};
 use crate::service::comms;
 use crate::service::identity::Identity;
 use crate::service::invite::Token;
@@ -21,7 +21,7 @@ pub fn join(
     disk: Option<String>,
     within: Duration,
 ) -> Result<Seat, FoundingError> {
-    refuse_node(places)?;
+    ensure_not_a_node(places)?;
     let admission = request_admission(places, token, node, None, within)?;
     let seat = node.seat(admission, disk);
     let written = seat.write(&places.state);

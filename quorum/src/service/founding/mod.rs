@@ -154,7 +154,7 @@ impl FoundingError {
 
 /// Fails if this machine is already a node. A machine has one seat, and overwriting it would cut
 /// the machine off from its cluster.
-fn refuse_node(places: &Places) -> Result<(), FoundingError> {
+fn ensure_not_a_node(places: &Places) -> Result<(), FoundingError> {
     let seat = Seat::read(&places.state).map_err(FoundingError::state(places))?;
     seat.map_or(Ok(()), |seat| Err(FoundingError::AlreadyNode(seat.name)))
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 const BYTES_MAX: usize = 900 * 1024;
 
 /// Timeout for the request that detects a running service.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A prepared recovery: the replica has been read and validated, but nothing has been changed yet.
 ///
@@ -31,7 +31,7 @@ pub struct Recovery {
     places: Places,
     seat: Seat,
     label: LogLabel,
-    copy: Database,
+    replica: Database,
     position: Position,
     values: Vec<Effect>,
     omits_files: bool,
@@ -46,7 +46,7 @@ impl Recovery {
     /// when the replica is unusable or too large.
     pub fn new(places: &Places, from: Option<&Path>) -> Result<Self, FoundingError> {
         let service = AdminClient::new(&places.socket());
-        if service.ask(&GetStatus {}, ANSWER_MAX).is_ok() {
+        if service.ask(&GetStatus {}, REPLY_TIMEOUT).is_ok() {
             return Err(FoundingError::ServiceRuns);
         }
         let seat = Seat::read(&places.state).map_err(FoundingError::state(places))?;
@@ -54,18 +54,19 @@ impl Recovery {
         let (Some(id), Some(mode), Some(profile)) = (seat.id(), seat.mode(), seat.profile()) else {
             unreachable!("a seat is checked when it is read")
         };
-        let (copy, position) = read_copy(places, from, id).map_err(FoundingError::UnusableCopy)?;
-        if !copy.views().has_node(seat.number()) {
+        let (replica, position) =
+            read_replica(places, from, id).map_err(FoundingError::UnusableCopy)?;
+        if !replica.views().has_node(seat.number()) {
             return Err(FoundingError::NotInCopy);
         }
-        let all = copy.below("");
+        let all = replica.below("");
         let all = all.map(|(key, value)| Effect::Set(key.clone(), value.clone()));
         let mut values: Vec<Effect> = all.collect();
-        let is_too_much = |values: &[Effect]| Database::new().bytes_after(values) > BYTES_MAX;
-        let omits_files = is_too_much(&values);
+        let is_too_large = |values: &[Effect]| Database::new().bytes_after(values) > BYTES_MAX;
+        let omits_files = is_too_large(&values);
         if omits_files {
             values.retain(|effect| !matches!(effect, Effect::Set(_, Value::Bytes(_))));
-            if is_too_much(&values) {
+            if is_too_large(&values) {
                 return Err(FoundingError::CopyTooLarge);
             }
         }
@@ -77,7 +78,7 @@ impl Recovery {
                 times: profile.times(mode),
             },
             seat,
-            copy,
+            replica,
             position,
             values,
             omits_files,
@@ -104,13 +105,13 @@ impl Recovery {
     /// log is written.
     #[must_use]
     pub fn has_set(&self) -> bool {
-        self.copy.views().cluster.disks.is_some()
+        self.replica.views().cluster.disks.is_some()
     }
 
     /// Returns the nodes listed in the replica. If the cluster [has a set](Self::has_set), each
     /// must have agreed or be powered off.
     pub fn nodes(&self) -> impl Iterator<Item = &str> {
-        let nodes = self.copy.views().nodes.values();
+        let nodes = self.replica.views().nodes.values();
         nodes
             .filter(|node| !node.evicted)
             .map(|node| node.name.as_str())
@@ -120,7 +121,7 @@ impl Recovery {
     #[must_use]
     pub fn disk(&self) -> String {
         // The cluster may have moved to another disk after this machine's seat was last written.
-        let cluster = Cluster::of(&self.copy).ok();
+        let cluster = Cluster::of(&self.replica).ok();
         let moved_to = cluster.and_then(|cluster| cluster.came_to);
         let moved_to = moved_to.filter(|place| self.seat.wwid.as_ref() != Some(&place.wwid));
         moved_to.map_or_else(|| self.seat.disk.clone(), |place| place.name)
@@ -150,7 +151,7 @@ impl Recovery {
     pub fn finish(self, log: &LogOnDisk) -> Result<Seat, FoundingError> {
         let place = DiskPlace::new(log.wwid.clone(), log.disk.clone(), log.bytes);
         let node = self.seat.number();
-        let transactions = history(&self.copy, self.values, node, &place, now_ms());
+        let transactions = history(&self.replica, self.values, node, &place, now_ms());
         let seat = Seat {
             disk: log.disk.clone(),
             log_bytes: log.bytes,
@@ -165,12 +166,12 @@ impl Recovery {
     }
 }
 
-fn read_copy(
+fn read_replica(
     places: &Places,
     from: Option<&Path>,
     id: ClusterId,
 ) -> Result<(Database, Position), String> {
-    let copy = match from {
+    let replica = match from {
         Some(file) => {
             let bytes = std::fs::read(file).map_err(|why| format!("{}: {why}", file.display()))?;
             store::read(&bytes, Some(id)).map_err(|why| why.to_string())?
@@ -180,8 +181,8 @@ fn read_copy(
             opened.map_err(|why| why.to_string())?.1
         }
     };
-    if copy.position() == Position::START {
+    if replica.position() == Position::START {
         return Err("there is no copy of the database that can be used".to_owned());
     }
-    Ok((copy.database().clone(), copy.position()))
+    Ok((replica.database().clone(), replica.position()))
 }

@@ -32,12 +32,12 @@ pub(in crate::service) struct Caller {
     node: NodeNumber,
     identity: Arc<Identity>,
     own: Option<Arc<HostedUnit>>,
-    hosts: Mutex<BTreeMap<Fingerprint, Known>>,
+    hosts: Mutex<BTreeMap<Fingerprint, HostState>>,
 }
 
 /// What a node remembers about one host.
 #[derive(Default)]
-struct Known {
+struct HostState {
     /// The host's addresses from the database; empty until the database lists the host.
     addresses: Vec<SocketAddr>,
     /// The index of the address to try first.
@@ -46,7 +46,7 @@ struct Known {
     seen: u64,
 }
 
-impl Known {
+impl HostState {
     fn in_order(&self, name: &DiskName) -> Vec<SocketAddr> {
         let mut addresses = self.addresses.clone();
         if addresses.is_empty() {
@@ -81,7 +81,7 @@ impl Caller {
 
     /// Records the current addresses of the disk's host, which override those in older names of the
     /// disk.
-    pub(in crate::service) fn locate(&self, disk: &DiskName) {
+    pub(in crate::service) fn update_addresses(&self, disk: &DiskName) {
         let mut hosts = lock(&self.hosts);
         let known = hosts.entry(disk.fingerprint).or_default();
         known.addresses.clone_from(&disk.addresses);
@@ -118,7 +118,7 @@ impl Caller {
         known.first = known.first.wrapping_add(place.unwrap_or(0));
     }
 
-    pub(super) fn has_seen(&self, host: Fingerprint, count: u64) {
+    pub(super) fn record_count(&self, host: Fingerprint, count: u64) {
         let mut hosts = lock(&self.hosts);
         let known = hosts.entry(host).or_default();
         known.seen = known.seen.max(count);

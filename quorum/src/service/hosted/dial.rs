@@ -5,7 +5,7 @@
 
 use super::client::Caller;
 use super::name::DiskName;
-use super::wire::{self, PROTOCOL, Reply, Request, Timed};
+use super::wire::{self, DeadlineStream, PROTOCOL, Reply, Request};
 use crate::host::realtime::make_thread_preferred;
 use crate::service::comms::tls;
 use crate::service::identity::SERVER_NAME;
@@ -20,11 +20,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 /// Minimum timeout of a connection attempt.
-const ATTEMPT_MIN: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// Delay before the second attempt; it doubles with each further attempt. Linux would resend a lost
 /// SYN only after a second.
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 const STACK_BYTES: usize = 512 * 1024;
 
@@ -64,7 +64,7 @@ impl Dial {
         let mut early = self
             .early
             .take()
-            .filter(|(_, at)| at.elapsed() < AGAIN_AFTER);
+            .filter(|(_, at)| at.elapsed() < RETRY_DELAY);
         // Failures that predate this command must not fail it.
         for (_, outcome) in self.outcomes.try_iter() {
             early = None;
@@ -74,7 +74,7 @@ impl Dial {
         }
         let addresses = self.caller.addresses(&self.name);
         let mut failures = BTreeMap::new();
-        let mut patience = AGAIN_AFTER;
+        let mut delay = RETRY_DELAY;
         while failures.len() < addresses.len() && Instant::now() < until {
             for (&address, untried) in addresses.iter().zip((1..=addresses.len()).rev()) {
                 let left = until.saturating_duration_since(Instant::now());
@@ -85,14 +85,14 @@ impl Dial {
                 if early.take().is_none_or(|(begun, _)| begun != address) {
                     self.attempt(address, until);
                 }
-                let next_at = Instant::now() + share.min(patience);
+                let next_at = Instant::now() + share.min(delay);
                 if let Some(connection) = self.receive(address, next_at, &mut failures) {
                     self.caller.prefer(&self.name, connection.address);
                     return Ok(connection);
                 }
                 self.caller.avoid(&self.name, address);
             }
-            patience *= 2;
+            delay *= 2;
         }
         let failures = addresses.iter().map(|address| {
             let why = failures
@@ -125,7 +125,10 @@ impl Dial {
 
     fn attempt(&self, address: SocketAddr, until: Instant) {
         let (caller, name) = (Arc::clone(&self.caller), self.name.clone());
-        let (report, until) = (self.report.clone(), until.max(Instant::now() + ATTEMPT_MIN));
+        let (report, until) = (
+            self.report.clone(),
+            until.max(Instant::now() + ATTEMPT_TIMEOUT_MIN),
+        );
         let thread = std::thread::Builder::new().name("qctl-dial".into());
         let started = thread.stack_size(STACK_BYTES).spawn(move || {
             // The owner's lease may depend on this thread, so busy groups must not starve it.
@@ -150,7 +153,7 @@ fn explain(why: &io::Error) -> String {
 /// A connection whose hello the host has answered.
 pub(super) struct Connection {
     pub(super) address: SocketAddr,
-    peer: StreamOwned<ClientConnection, Timed>,
+    peer: StreamOwned<ClientConnection, DeadlineStream>,
 }
 
 impl Connection {
@@ -166,7 +169,7 @@ impl Connection {
         let tls = tls::client_config(caller.identity(), &[PROTOCOL], name.fingerprint);
         let server = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::new(tls.map_err(io::Error::other)?), server);
-        let socket = Timed {
+        let socket = DeadlineStream {
             stream,
             until: None,
         };
@@ -174,7 +177,7 @@ impl Connection {
         let mut connection = Self { address, peer };
         match connection.exchange(&caller.hello(name.fingerprint), until)? {
             Reply::Done(done) => {
-                caller.has_seen(name.fingerprint, done.count);
+                caller.record_count(name.fingerprint, done.count);
                 Ok(connection)
             }
             Reply::Overtaken => Ok(connection),

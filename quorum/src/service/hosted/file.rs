@@ -59,11 +59,11 @@ impl Stamp {
     }
 
     /// Returns how this stored stamp differs from `here`, the stamp of the actual file, if it does.
-    fn doubt(&self, here: &Self) -> Option<&'static str> {
-        let is_reborn = self.born.zip(here.born).is_some_and(|(was, is)| was != is);
+    fn mismatch(&self, here: &Self) -> Option<&'static str> {
+        let is_recreated = self.born.zip(here.born).is_some_and(|(was, is)| was != is);
         if self.machine != here.machine {
             Some("was created on a machine with another machine id")
-        } else if self.inode != here.inode || is_reborn {
+        } else if self.inode != here.inode || is_recreated {
             Some("is a copy of the original")
         } else {
             None
@@ -119,7 +119,7 @@ impl DiskFile {
         if stamp.wwid != wwid {
             return Ok(Opened::Unusable);
         }
-        let doubt = stamp.doubt(&Stamp::of(&file, wwid)?);
+        let mismatch = stamp.mismatch(&Stamp::of(&file, wwid)?);
         let mut count = [0; 8];
         file.read_exact_at(&mut count, COUNT_AT)?;
         let file = Self {
@@ -127,7 +127,7 @@ impl DiskFile {
             count: u64::from_be_bytes(count).max(written),
             next_slot: 1 - slot,
         };
-        Ok(Opened::Disk(file, Box::new(unit), doubt))
+        Ok(Opened::Disk(file, Box::new(unit), mismatch))
     }
 
     /// Replaces whatever is at the path by a disk with an empty log. All its blocks are allocated.
@@ -138,7 +138,7 @@ impl DiskFile {
         unit: &LogicalUnit,
         count: u64,
     ) -> io::Result<Self> {
-        let new = files::beside(path, "new");
+        let new = files::with_suffix(path, "new");
         for old in [path, &new] {
             match fs::remove_file(old) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -163,7 +163,7 @@ impl DiskFile {
         };
         created.adopt(wwid, unit, count)?;
         fs::rename(&new, path)?;
-        files::sync_folder(path)?;
+        files::sync_parent_dir(path)?;
         Ok(created)
     }
 
@@ -171,14 +171,14 @@ impl DiskFile {
     /// count. The blocks are unchanged.
     pub(super) fn adopt(&mut self, wwid: &str, unit: &LogicalUnit, count: u64) -> io::Result<()> {
         self.count = self.count.max(count);
-        self.keep(unit)?;
+        self.save_reservations(unit)?;
         let stamp = serde_json::to_vec(&Stamp::of(&self.file, wwid)?)?;
         write_record(&self.file, 0, &stamp)?;
         self.file.sync_all()
     }
 
     /// Writes the reservations and flushes them.
-    pub(super) fn keep(&mut self, unit: &LogicalUnit) -> io::Result<()> {
+    pub(super) fn save_reservations(&mut self, unit: &LogicalUnit) -> io::Result<()> {
         self.advance()?;
         let record = [&self.count.to_be_bytes()[..], &unit.to_image()].concat();
         write_record(&self.file, SLOTS_AT[self.next_slot], &record)?;
@@ -295,10 +295,10 @@ mod tests {
         }
         let opened = DiskFile::open(&path, WWID).unwrap();
         fs::remove_file(path).unwrap();
-        let Opened::Disk(disk, unit, doubt) = opened else {
+        let Opened::Disk(disk, unit, mismatch) = opened else {
             panic!("it is taken for no disk");
         };
-        assert!(doubt.unwrap().contains("another machine id"));
+        assert!(mismatch.unwrap().contains("another machine id"));
         assert!(unit.is_reserved() && disk.count() > 0);
 
         let mut replayed = Replayed::default();

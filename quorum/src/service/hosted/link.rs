@@ -48,7 +48,7 @@ impl Link {
         };
         match reply {
             Reply::Done(done) => {
-                self.caller.has_seen(self.name.fingerprint, done.count);
+                self.caller.record_count(self.name.fingerprint, done.count);
                 Ok(Some(done))
             }
             Reply::Overtaken => Ok(None),

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 const FILE: &str = "quorum-disk.count";
 
-const ENDS_WITHIN: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The marks of one disk. Holding them also keeps a second process from serving the file.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(super) struct Marks {
 /// Locks the file, with retries: an exiting service still holds the lock briefly after it has
 /// stopped responding.
 fn lock(file: &File) -> io::Result<()> {
-    let until = Instant::now() + ENDS_WITHIN;
+    let until = Instant::now() + LOCK_TIMEOUT;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(()),
@@ -52,16 +52,16 @@ fn lock(file: &File) -> io::Result<()> {
 
 impl Marks {
     pub(super) fn open(places: &Places, wwid: &str) -> io::Result<Self> {
-        let open = |folder: &Path| {
-            std::fs::create_dir_all(folder)?;
+        let open = |dir: &Path| {
+            std::fs::create_dir_all(dir)?;
             let mut options = OpenOptions::new();
             options.write(true).create(true).truncate(false);
-            options.open(folder.join(FILE))
+            options.open(dir.join(FILE))
         };
         let frequent = [open(&places.state)?, open(&places.run)?];
         lock(&frequent[0])?;
-        let folders = [&places.state, &places.run, &places.config];
-        let counts = folders.map(|folder| read(&folder.join(FILE), wwid));
+        let dirs = [&places.state, &places.run, &places.config];
+        let counts = dirs.map(|dir| read(&dir.join(FILE), wwid));
         Ok(Self {
             wwid: wwid.to_owned(),
             frequent,

@@ -51,7 +51,7 @@ pub use name::{DiskName, HostKind};
 pub(super) use probes::Probes;
 pub(super) use roster::{Member, Roster};
 pub(super) use server::Server;
-pub(super) use summary::{Reading, open_log};
+pub(super) use summary::{ReadPurpose, open_log};
 pub(super) use unit::{HostedUnit, Label};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

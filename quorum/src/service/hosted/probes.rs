@@ -23,7 +23,7 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
 const THOROUGH_EVERY: u64 = 5;
 const PADDED_BYTES: usize = 10_000;
 
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The probes of one node. Dropping it stops their threads.
 pub(in crate::service) struct Probes {
@@ -120,7 +120,7 @@ fn run(mut link: Link, probe: &Mutex<Probe>, woken: &Receiver<()>) {
             link.disconnect();
         }
         let asked = Instant::now();
-        let answer = link.ask(&Request::Roster(roster), asked + ANSWER_MAX);
+        let answer = link.ask(&Request::Roster(roster), asked + REPLY_TIMEOUT);
         let pause = answer.as_ref().map_or(PAUSE_AFTER_FAILURE, |_| PAUSE);
         let mut probe = lock(probe);
         if let Ok(Some(done)) = &answer {

@@ -2,9 +2,9 @@
 
 use super::lock;
 use super::roster::Roster;
-use super::summary::{Question, Summaries};
+use super::summary::{Summaries, SummaryCommand};
 use super::unit::HostedUnit;
-use super::wire::{self, Done, PROTOCOL, Reply, Request, Timed};
+use super::wire::{self, DeadlineStream, Done, PROTOCOL, Reply, Request};
 use crate::host::realtime::make_thread_preferred;
 use crate::service::comms::{CommsError, tls};
 use crate::service::identity::{Fingerprint, Identity};
@@ -20,11 +20,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Time limit for a client to authenticate.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of connections per node, and of unauthenticated connections. A further one closes
 /// the oldest.
-const CONNECTIONS_OF_ONE_MAX: usize = 24;
+const CONNECTIONS_PER_NODE_MAX: usize = 24;
 
 /// Maximum number of threads, which outlive their connections while the file system hangs.
 const THREADS_MAX: usize = 384;
@@ -63,7 +63,7 @@ impl Connections {
     fn make_room_for(&mut self, key: Option<Fingerprint>) {
         let same = self.open.iter().filter(|(_, (proved, _))| *proved == key);
         let same: Vec<u64> = same.map(|(number, _)| *number).collect();
-        if same.len() >= CONNECTIONS_OF_ONE_MAX
+        if same.len() >= CONNECTIONS_PER_NODE_MAX
             && let Some((_, oldest)) = self.open.remove(&same[0])
         {
             let _closed = oldest.shutdown(Shutdown::Both);
@@ -167,22 +167,22 @@ impl Shared {
         stream.set_nodelay(true)?;
         let keepalive = TcpKeepalive::new().with_time(IDLE).with_interval(IDLE);
         SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-        let until = Some(Instant::now() + HANDSHAKE_MAX);
+        let until = Some(Instant::now() + HANDSHAKE_TIMEOUT);
         let session = ServerConnection::new(Arc::clone(&self.tls)).map_err(io::Error::other)?;
-        let mut peer = StreamOwned::new(session, Timed { stream, until });
+        let mut peer = StreamOwned::new(session, DeadlineStream { stream, until });
         let mut request: Request = wire::receive(&mut peer)?;
         let certificate = peer.conn.peer_certificates().and_then(<[_]>::first);
         let node = certificate.and_then(|certificate| Fingerprint::of(certificate).ok());
         let (Some(node), &Request::Hello { takes_sparse, .. }) = (node, &request) else {
             return Err(io::ErrorKind::InvalidData.into());
         };
-        self.proved(number, node);
+        self.mark_authenticated(number, node);
         peer.sock.until = None;
         // The owner's lease depends on these replies, so busy groups must not starve this thread.
         let _unprivileged = make_thread_preferred();
         let (mut era, mut summaries) = (0, Summaries::default());
         loop {
-            let mut reply = match Question::of(&request) {
+            let mut reply = match SummaryCommand::of(&request) {
                 Some(question) => self.summarize(node, &mut era, &mut summaries, &question),
                 None => self.answer(node, &mut era, &request),
             };
@@ -198,7 +198,7 @@ impl Shared {
         }
     }
 
-    fn proved(&self, number: u64, node: Fingerprint) {
+    fn mark_authenticated(&self, number: u64, node: Fingerprint) {
         let mut connections = lock(&self.connections);
         connections.make_room_for(Some(node));
         if let Some((key, _)) = connections.open.get_mut(&number) {
@@ -213,7 +213,7 @@ impl Shared {
         node: Fingerprint,
         era: &mut u64,
         summaries: &mut Summaries,
-        question: &Question,
+        question: &SummaryCommand,
     ) -> Reply {
         let (cdb, data) = (vec![0; 6], Vec::new());
         match self.unit.answer(node, era, &Request::Command { cdb, data }) {

@@ -48,15 +48,15 @@ const FIRST_BYTES: usize = 17 << 10;
 const SUMMARY_BYTES_MAX: usize = 256 << 10;
 
 /// Timeout for SUMMARIZE. A slow machine may need this long to replay a full log.
-const SUMMARIZE_MAX: Duration = Duration::from_secs(3);
+const SUMMARIZE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One log is replayed at a time, which bounds the memory of a witness.
 static REPLAYING: Mutex<()> = Mutex::new(());
 
 /// Why a node reads a log. One read of each kind may be under way on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::service) enum Reading {
-    Look = 0,
+pub(in crate::service) enum ReadPurpose {
+    Inspect = 0,
     Claim = 1,
 }
 
@@ -80,12 +80,12 @@ struct Summary {
 pub(in crate::service) fn open_log<S: Storage + Clone>(
     lun: &Lun,
     storage: S,
-    reading: Reading,
-    copy: &Database,
+    reading: ReadPurpose,
+    replica: &Database,
 ) -> Result<(Recovered<S>, Replayed), OpenError> {
-    let summary = match lun.is_hosted().then(|| fetch(lun, reading, copy)) {
+    let summary = match lun.is_hosted().then(|| fetch(lun, reading, replica)) {
         Some(Ok(summary)) => summary,
-        Some(Err(source)) if reading == Reading::Claim => {
+        Some(Err(source)) if reading == ReadPurpose::Claim => {
             let what = "the summary of the log";
             return Err(OpenError::Read {
                 what,
@@ -95,7 +95,7 @@ pub(in crate::service) fn open_log<S: Storage + Clone>(
         }
         Some(Err(_)) | None => None,
     };
-    if let Some(opened) = summary.and_then(|summary| summary.open(storage.clone(), copy)) {
+    if let Some(opened) = summary.and_then(|summary| summary.open(storage.clone(), replica)) {
         return Ok(opened);
     }
     let mut replayed = Replayed::default();
@@ -103,7 +103,7 @@ pub(in crate::service) fn open_log<S: Storage + Clone>(
 }
 
 /// Fetches the summary. Returns `None` if the host does not provide one.
-fn fetch(lun: &Lun, reading: Reading, copy: &Database) -> io::Result<Option<Summary>> {
+fn fetch(lun: &Lun, reading: ReadPurpose, replica: &Database) -> io::Result<Option<Summary>> {
     let command = |code: u8, argument: u64| {
         let mut bytes = [0; 16];
         bytes[..3].copy_from_slice(&[code, VERSION, reading as u8]);
@@ -111,10 +111,10 @@ fn fetch(lun: &Lun, reading: Reading, copy: &Database) -> io::Result<Option<Summ
         Cdb::new(&bytes).expect("16 bytes are a CDB")
     };
     let mut first = vec![0; FIRST_BYTES];
-    let moved = lun.ask(
-        &command(SUMMARIZE, copy.digest()),
+    let moved = lun.query(
+        &command(SUMMARIZE, replica.digest()),
         &mut first,
-        SUMMARIZE_MAX,
+        SUMMARIZE_TIMEOUT,
     )?;
     first.truncate(moved.unwrap_or(0));
     let Some((length, start)) = first.split_first_chunk() else {
@@ -142,7 +142,7 @@ fn fetch(lun: &Lun, reading: Reading, copy: &Database) -> io::Result<Option<Summ
     };
     if summary.database_bytes > 0 {
         let database = summary.database.insert(vec![0; summary.database_bytes]);
-        for range in delta::fill(database, &summary.block_hashes, &copy.to_bytes()) {
+        for range in delta::fill(database, &summary.block_hashes, &replica.to_bytes()) {
             read(length + range.start, &mut database[range])?;
         }
     }
@@ -165,10 +165,10 @@ impl Summary {
         })
     }
 
-    fn open<S: Storage>(self, storage: S, copy: &Database) -> Option<(Recovered<S>, Replayed)> {
+    fn open<S: Storage>(self, storage: S, replica: &Database) -> Option<(Recovered<S>, Replayed)> {
         let database = match &self.database {
             Some(bytes) => Database::from_bytes(bytes).ok()?,
-            None => copy.is_sound().then(|| copy.clone())?,
+            None => replica.is_sound().then(|| replica.clone())?,
         };
         let log = Recovered::from_outline(storage, &self.outline)?;
         let is_right = database.digest() == self.digest;
@@ -178,13 +178,13 @@ impl Summary {
 }
 
 /// One of the two commands, as the host sees it.
-pub(super) struct Question {
+pub(super) struct SummaryCommand {
     code: u8,
     reading: usize,
     argument: u64,
 }
 
-impl Question {
+impl SummaryCommand {
     pub(super) fn of(request: &Request) -> Option<Self> {
         let Request::Command { cdb, .. } = request else {
             return None;
@@ -192,7 +192,7 @@ impl Question {
         let ([code, version, reading, ..], argument) = cdb.split_first_chunk::<8>()?;
         let argument = u64::from_be_bytes(argument.try_into().ok()?);
         let is_known = matches!(*code, SUMMARIZE | READ_SUMMARY) && *version == VERSION;
-        (is_known && *reading <= Reading::Claim as u8).then_some(Self {
+        (is_known && *reading <= ReadPurpose::Claim as u8).then_some(Self {
             code: *code,
             reading: usize::from(*reading),
             argument,
@@ -205,7 +205,7 @@ impl Question {
 pub(super) struct Summaries([Vec<u8>; 2]);
 
 impl Summaries {
-    pub(super) fn answer(&mut self, unit: &HostedUnit, question: &Question) -> Done {
+    pub(super) fn answer(&mut self, unit: &HostedUnit, question: &SummaryCommand) -> Done {
         let kept = &mut self.0[question.reading];
         let range = if question.code == SUMMARIZE {
             *kept = summarize(unit, question.argument).unwrap_or_default();

@@ -3,7 +3,7 @@
 use super::link::Link;
 use super::wire::Request;
 use super::{Caller, DiskName, HostKind, HostedUnit, Label, Member, Roster, Server, lock, open};
-use super::{Probes, Reading, open_log};
+use super::{Probes, ReadPurpose, open_log};
 use crate::lun::Lun;
 use crate::service::identity::Identity;
 use crate::service::node::Places;
@@ -25,13 +25,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An offset near the end of the disk that an empty log leaves zeroed.
-const AT: u64 = 62 << 20;
+const TEST_OFFSET: u64 = 62 << 20;
 
 struct World {
-    folder: PathBuf,
+    dir: PathBuf,
     label: Label,
     host: Identity,
     node: Arc<Identity>,
@@ -45,9 +45,9 @@ struct World {
 impl World {
     fn new() -> Self {
         let id = ClusterId(random::bytes().unwrap());
-        let folder = std::env::temp_dir().join(format!("qctl-hosted-{id}"));
-        let host = Identity::open_or_make(&folder.join("etc")).unwrap();
-        let node = Arc::new(Identity::open_or_make(&folder.join("node")).unwrap());
+        let dir = std::env::temp_dir().join(format!("qctl-hosted-{id}"));
+        let host = Identity::open_or_make(&dir.join("etc")).unwrap();
+        let node = Arc::new(Identity::open_or_make(&dir.join("node")).unwrap());
         let member = Member {
             name: "a".into(),
             fingerprint: node.fingerprint().to_string(),
@@ -65,7 +65,7 @@ impl World {
             address: SocketAddr::from(([127, 77, id.0[0], id.0[1] | 1], 0)),
             reports: Arc::default(),
             running: None,
-            folder,
+            dir,
             host,
             node,
         };
@@ -76,7 +76,7 @@ impl World {
     fn start(&mut self) {
         let reports = Arc::clone(&self.reports);
         let report = move |text| lock(&reports).push(text);
-        let (places, label) = (Places::under(&self.folder), self.label.clone());
+        let (places, label) = (Places::under(&self.dir), self.label.clone());
         let unit = Arc::new(HostedUnit::open(&places, label, self.roster.clone(), report).unwrap());
         let server = Server::start(&self.host, &[self.address], unit.clone(), |_, _| Ok(()));
         let server = server.unwrap();
@@ -86,7 +86,7 @@ impl World {
 
     fn stop(&mut self) {
         let unit = Arc::downgrade(&self.running.take().unwrap().1);
-        let lock = fs::File::open(self.folder.join("state/quorum-disk.count")).unwrap();
+        let lock = fs::File::open(self.dir.join("state/quorum-disk.count")).unwrap();
         while unit.strong_count() > 0 {
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -104,7 +104,7 @@ impl World {
 
     fn open_as(&self, node: u8) -> Result<Disk, OpenError> {
         let options = Options {
-            bound: BOUND,
+            bound: TIMEOUT,
             ..Options::default()
         };
         let name = self.name().to_string();
@@ -113,17 +113,20 @@ impl World {
 
     fn lun(&self) -> Lun {
         let device = self.open_as(1).unwrap().paths[0].device.take();
-        Lun::open(device.unwrap(), BOUND).unwrap()
+        Lun::open(device.unwrap(), TIMEOUT).unwrap()
     }
 
     fn write(&self, byte: u8) {
         let storage = self.lun().unfenced();
-        storage.write_at(AT, &[byte; 4096]).unwrap();
+        storage.write_at(TEST_OFFSET, &[byte; 4096]).unwrap();
     }
 
     fn read(&self) -> u8 {
         let mut block = [9; 4096];
-        self.lun().reader().read_at(AT, &mut block).unwrap();
+        self.lun()
+            .reader()
+            .read_at(TEST_OFFSET, &mut block)
+            .unwrap();
         block[0]
     }
 
@@ -138,12 +141,12 @@ impl World {
         // Opening the unit for reading clears the power-on unit attention.
         self.read();
         let mut disk = self.open_as(1).unwrap();
-        let answer = disk.paths[0].reservations.perform(&verb, BOUND).answer;
+        let answer = disk.paths[0].reservations.perform(&verb, TIMEOUT).answer;
         assert!(matches!(answer, Answer::Done(_)), "{answer:?}");
     }
 
     fn file(&self) -> PathBuf {
-        self.folder.join("state/quorum-disk")
+        self.dir.join("state/quorum-disk")
     }
 
     /// Writes 1, takes a backup, writes 2, and stops the server.
@@ -151,7 +154,7 @@ impl World {
         let mut world = Self::new();
         world.register();
         world.write(1);
-        let backup = world.folder.join("backup");
+        let backup = world.dir.join("backup");
         fs::copy(world.file(), &backup).unwrap();
         world.write(2);
         world.stop();
@@ -172,12 +175,14 @@ impl World {
 
 impl Drop for World {
     fn drop(&mut self) {
-        let _best_effort = fs::remove_dir_all(&self.folder);
+        let _best_effort = fs::remove_dir_all(&self.dir);
     }
 }
 
 fn registrations(disk: &mut Disk) -> usize {
-    let exchange = disk.paths[0].reservations.perform(&Verb::ReadState, BOUND);
+    let exchange = disk.paths[0]
+        .reservations
+        .perform(&Verb::ReadState, TIMEOUT);
     let Answer::Done(Reply::State(state)) = exchange.answer else {
         panic!("{exchange:?}");
     };
@@ -195,22 +200,26 @@ fn data_and_registrations_survive_a_restart_and_an_open_disk_reconnects() {
     assert_eq!(registrations(&mut disk), 1);
     assert_eq!(world.read(), 2);
     // A read beyond one transfer is split by the reader.
-    let mut much = vec![0; 1 << 20];
-    world.lun().reader().read_at(AT, &mut much).unwrap();
-    assert_eq!((much[0], much[4096]), (2, 0));
+    let mut buffer = vec![0; 1 << 20];
+    world
+        .lun()
+        .reader()
+        .read_at(TEST_OFFSET, &mut buffer)
+        .unwrap();
+    assert_eq!((buffer[0], buffer[4096]), (2, 0));
     assert_eq!(*lock(&world.reports), [""; 0]);
 }
 
 #[test]
-fn a_stranger_and_an_evicted_node_are_shut_out() {
+fn unknown_and_evicted_nodes_are_rejected() {
     let world = World::new();
-    let stranger = Arc::new(Identity::open_or_make(&world.folder.join("other")).unwrap());
+    let stranger = Arc::new(Identity::open_or_make(&world.dir.join("other")).unwrap());
     let _stranger = Caller::register(world.label.id, NodeNumber(2), stranger, None);
     assert!(world.open_as(2).is_err());
     let storage = world.lun().unfenced();
     let unit = &world.running.as_ref().unwrap().1;
     unit.set_roster(Roster::default());
-    assert!(storage.write_at(AT, &[1; 4096]).is_err());
+    assert!(storage.write_at(TEST_OFFSET, &[1; 4096]).is_err());
     assert!(world.open_as(1).is_err());
     unit.set_roster(world.roster.clone());
     assert_eq!(world.read(), 0);
@@ -220,13 +229,13 @@ fn a_stranger_and_an_evicted_node_are_shut_out() {
 fn a_write_that_arrives_after_a_barrier_is_not_executed() {
     let world = World::new();
     let mut link = Link::new(world.caller.clone(), world.name());
-    let until = Instant::now() + BOUND;
+    let until = Instant::now() + TIMEOUT;
     link.connect(until).unwrap();
     let mut device = world.open_as(1).unwrap().paths[0].device.take().unwrap();
-    device.reset(ResetScope::Lun, false, BOUND).unwrap();
+    device.reset(ResetScope::Lun, false, TIMEOUT).unwrap();
     // The read consumes the unit attention, which would otherwise fail the write.
     assert_eq!(world.read(), 0);
-    let [a, b, c, d] = u32::try_from(AT / 512).unwrap().to_be_bytes();
+    let [a, b, c, d] = u32::try_from(TEST_OFFSET / 512).unwrap().to_be_bytes();
     let write = Request::Command {
         cdb: vec![0x2a, 0, a, b, c, d, 0, 0, 1, 0],
         data: vec![5; 512],
@@ -238,7 +247,7 @@ fn a_write_that_arrives_after_a_barrier_is_not_executed() {
 }
 
 #[test]
-fn a_command_to_a_server_that_hangs_ends_by_its_bound() {
+fn command_to_a_hung_server_times_out() {
     let mut world = World::new();
     let mut device = world.open_as(1).unwrap().paths[0].device.take().unwrap();
     world.stop();
@@ -265,11 +274,11 @@ fn a_file_that_was_lost_copied_or_overwritten_is_emptied() {
 }
 
 #[test]
-fn a_machine_that_was_rolled_back_is_emptied_by_a_node_that_remembers() {
+fn rolled_back_disk_is_emptied_when_a_node_saw_a_higher_count() {
     let (mut world, backup) = World::with_backup();
     fs::write(world.file(), fs::read(backup).unwrap()).unwrap();
-    for folder in ["state", "run", "etc"] {
-        fs::write(world.folder.join(folder).join("quorum-disk.count"), "").unwrap();
+    for dir in ["state", "run", "etc"] {
+        fs::write(world.dir.join(dir).join("quorum-disk.count"), "").unwrap();
     }
     world.start();
     world.assert_emptied("a node has seen");
@@ -289,7 +298,7 @@ fn the_only_disk_keeps_its_log_and_loses_its_reservations() {
 }
 
 #[test]
-fn a_name_is_read_back_and_other_disks_have_none() {
+fn disk_name_round_trips_and_other_names_do_not_parse() {
     let listen = ["10.0.0.1:3343", "[fd00::1]:3343"].map(|text| text.parse().unwrap());
     let key = "ab".repeat(32).parse().unwrap();
     let name = DiskName::new(HostKind::Node, "a", &listen, key);
@@ -338,7 +347,7 @@ fn relay(
 }
 
 #[test]
-fn a_connection_that_takes_longer_than_a_command_serves_a_later_one() {
+fn slow_connection_attempt_is_reused_by_a_later_command() {
     let mut world = World::new();
     // Connecting needs four such delays, and a command two.
     let (delay, bound) = (Duration::from_millis(100), Duration::from_millis(350));
@@ -412,18 +421,18 @@ fn a_host_sends_a_summary_in_place_of_its_log() {
     unit.as_ref().unwrap().set_roster(roster);
     let _host = Caller::register(world.label.id, NodeNumber(2), world.node.clone(), unit);
     // A node's own disk rejects the summary commands, as an older host does.
-    for (node, copy, most) in [
+    for (node, copy, bytes_max) in [
         (1, &database, 10_000),
         (1, &later, 25_000),
         (1, &Database::new(), 80_000),
         (2, &database, 1),
     ] {
         let device = world.open_as(node).unwrap().paths[0].device.take().unwrap();
-        let lun = Lun::open_with(device, BOUND, Some(BOUND)).unwrap();
+        let lun = Lun::open_with(device, TIMEOUT, Some(TIMEOUT)).unwrap();
         received.store(0, Ordering::Relaxed);
-        let (found, replayed) = open_log(&lun, lun.unfenced(), Reading::Claim, copy).unwrap();
+        let (found, replayed) = open_log(&lun, lun.unfenced(), ReadPurpose::Claim, copy).unwrap();
         assert!(
-            received.load(Ordering::Relaxed) < most,
+            received.load(Ordering::Relaxed) < bytes_max,
             "{received:?} bytes"
         );
         assert_eq!(

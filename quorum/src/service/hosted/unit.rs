@@ -121,12 +121,12 @@ impl HostedUnit {
         let path = places.state.join(FILE);
         let named = |why: io::Error| io::Error::other(format!("{}: {why}", path.display()));
         let marks = Marks::open(places, &label.wwid()).map_err(named)?;
-        let (state, doubt) = match DiskFile::open(&path, &label.wwid()).map_err(named)? {
-            Opened::Disk(file, rules, doubt) => {
+        let (state, mismatch) = match DiskFile::open(&path, &label.wwid()).map_err(named)? {
+            Opened::Disk(file, rules, mismatch) => {
                 let is_older = file.count() < marks.count();
                 let older = is_older.then_some("is older than what this machine has written to it");
                 let rules = *rules;
-                (State { rules, file }, doubt.or(older))
+                (State { rules, file }, mismatch.or(older))
             }
             Opened::Missing | Opened::Unusable => {
                 if marks.count() > 0 {
@@ -149,16 +149,16 @@ impl HostedUnit {
             failure: OnceLock::new(),
             report: Box::new(report),
         };
-        unit.start(&mut lock(&unit.state), doubt, 0)
+        unit.start(&mut lock(&unit.state), mismatch, 0)
             .map_err(named)?;
         Ok(unit)
     }
 
     /// Powers the unit on. If there is a `mismatch`, the file is not trusted, and its change count
     /// is advanced beyond `seen`.
-    fn start(&self, state: &mut State, doubt: Option<&str>, seen: u64) -> io::Result<()> {
+    fn start(&self, state: &mut State, mismatch: Option<&str>, seen: u64) -> io::Result<()> {
         let mut marks = lock(&self.marks);
-        if let Some(doubt) = doubt {
+        if let Some(mismatch) = mismatch {
             let count = seen.max(marks.count()).max(state.file.count());
             let outcome = if self.roster().is_only_disk {
                 state.rules = self.label.new_unit();
@@ -169,7 +169,7 @@ impl HostedUnit {
                 *state = self.label.create(&self.path, count)?;
                 "it was emptied, and has no vote until the owner has written the log to it"
             };
-            (self.report)(format!("{} {doubt}: {outcome}", self.path.display()));
+            (self.report)(format!("{} {mismatch}: {outcome}", self.path.display()));
         }
         state.rules.power_cycle();
         marks.start_at(state.file.count());
@@ -247,8 +247,8 @@ impl HostedUnit {
                 return Ok(Reply::Refused("it belongs to another cluster".into()));
             }
             Request::Hello { seen, .. } if *seen > state.file.count() => {
-                let doubt = "is older than what a node has seen of it";
-                self.start(&mut state, Some(doubt), *seen)?;
+                let mismatch = "is older than what a node has seen of it";
+                self.start(&mut state, Some(mismatch), *seen)?;
             }
             Request::Hello { .. } => {}
             Request::Roster(_) => done.data = serde_json::to_vec(&Build::own()).unwrap_or_default(),
@@ -327,7 +327,7 @@ impl State {
         let before = reserves.then(|| self.rules.clone());
         let outcome = self.rules.execute(nexus, cdb, data, &mut self.file);
         if before.is_some_and(|before| self.rules.survives_otherwise_than(&before)) {
-            self.file.keep(&self.rules)?;
+            self.file.save_reservations(&self.rules)?;
         }
         let sense = outcome.sense.map(|sense| sense.fixed().to_vec());
         Ok(Done {

@@ -137,12 +137,12 @@ pub(super) fn receive<T: for<'a> Decode<'a, ()>>(from: &mut impl Read) -> io::Re
 /// A connection with one deadline for all reads and writes, so that a peer cannot extend it by
 /// trickling.
 #[derive(Debug)]
-pub(super) struct Timed {
+pub(super) struct DeadlineStream {
     pub(super) stream: TcpStream,
     pub(super) until: Option<Instant>,
 }
 
-impl Timed {
+impl DeadlineStream {
     fn left(&self) -> io::Result<Option<std::time::Duration>> {
         let now = Instant::now();
         match self.until {
@@ -160,14 +160,14 @@ fn timed_out(error: io::Error) -> io::Error {
     error
 }
 
-impl Read for Timed {
+impl Read for DeadlineStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.stream.set_read_timeout(self.left()?)?;
         self.stream.read(buffer).map_err(timed_out)
     }
 }
 
-impl Write for Timed {
+impl Write for DeadlineStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.write_vectored(&[io::IoSlice::new(bytes)])
     }

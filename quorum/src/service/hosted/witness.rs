@@ -37,7 +37,7 @@ const SOCKET: &str = "witness.sock";
 const BYTES_MAX: u64 = 512 * 1024;
 
 /// Time without a probe after which a node counts as out of contact. Nodes probe every second.
-const CONTACT_MAX: Duration = Duration::from_secs(5);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The join request of a witness. It has no `name` field, so that no version mistakes it for a
 /// node's request.
@@ -179,7 +179,7 @@ pub struct WitnessStatus {
 /// When no witness is running.
 pub fn status(places: &Places) -> io::Result<WitnessStatus> {
     let stream = UnixStream::connect(folders(places).run.join(SOCKET))?;
-    stream.set_read_timeout(Some(CONTACT_MAX))?;
+    stream.set_read_timeout(Some(CONTACT_TIMEOUT))?;
     Ok(serde_json::from_reader(io::BufReader::new(
         stream.take(BYTES_MAX),
     ))?)
@@ -189,7 +189,7 @@ pub fn status(places: &Places) -> io::Result<WitnessStatus> {
 pub struct Witness {
     seat: WitnessSeat,
     unit: Arc<HostedUnit>,
-    heard: Arc<Mutex<BTreeMap<Fingerprint, Instant>>>,
+    last_contact: Arc<Mutex<BTreeMap<Fingerprint, Instant>>>,
     socket: UnixListener,
     _server: Server,
 }
@@ -227,8 +227,8 @@ impl Witness {
         let missing = || io::Error::other(format!("{} is missing", path.display()));
         let roster = read(&path)?.ok_or_else(missing)?;
         let unit = Arc::new(HostedUnit::open(&own, label, roster, report)?);
-        let heard = Arc::new(Mutex::new(BTreeMap::new()));
-        let (disk, contacts) = (Arc::clone(&unit), Arc::clone(&heard));
+        let last_contact = Arc::new(Mutex::new(BTreeMap::new()));
+        let (disk, contacts) = (Arc::clone(&unit), Arc::clone(&last_contact));
         let on_roster = move |node, roster: Roster| {
             // The lock also serializes roster updates from different nodes.
             let mut contacts = lock(&contacts);
@@ -251,7 +251,7 @@ impl Witness {
         Ok(Self {
             seat,
             unit,
-            heard,
+            last_contact,
             socket,
             _server: server,
         })
@@ -260,10 +260,10 @@ impl Witness {
     /// Serves [`status`] requests forever. Everything acknowledged is durable, so the process may
     /// be terminated at any time.
     pub fn run(&self) -> ! {
-        crate::host::panics::end_with_any_thread();
+        crate::host::panics::abort_on_panic();
         loop {
             let answered = self.socket.accept().and_then(|(mut stream, _)| {
-                stream.set_write_timeout(Some(CONTACT_MAX))?;
+                stream.set_write_timeout(Some(CONTACT_TIMEOUT))?;
                 stream.write_all(&serde_json::to_vec(&self.status())?)
             });
             if answered.is_err() {
@@ -275,14 +275,21 @@ impl Witness {
     /// Returns the witness's current status.
     #[must_use]
     pub fn status(&self) -> WitnessStatus {
-        let (seat, roster, heard) = (&self.seat, self.unit.roster(), lock(&self.heard).clone());
+        let (seat, roster, last_contact) = (
+            &self.seat,
+            self.unit.roster(),
+            lock(&self.last_contact).clone(),
+        );
         let nodes = roster.nodes.into_iter().map(|node| {
             let last = node.fingerprint.parse().ok();
-            let last = last.and_then(|key: Fingerprint| heard.get(&key));
-            (node.name, last.is_some_and(|at| at.elapsed() < CONTACT_MAX))
+            let last = last.and_then(|key: Fingerprint| last_contact.get(&key));
+            (
+                node.name,
+                last.is_some_and(|at| at.elapsed() < CONTACT_TIMEOUT),
+            )
         });
         let nodes: BTreeMap<String, bool> = nodes.collect();
-        let absent = nodes.iter().filter(|(_, is_heard)| !**is_heard);
+        let absent = nodes.iter().filter(|(_, is_reachable)| !**is_reachable);
         let absent = absent.map(|(node, _)| format!("{node} is not in contact with this witness"));
         let failure = self.unit.failure().map(str::to_owned);
         let key = self.unit.label().host;

@@ -7,7 +7,7 @@
 //!
 //! An entry that cannot be parsed grants nothing.
 
-use super::looks::no_such;
+use super::read_requests::no_such;
 use super::{Service, clock};
 use crate::host::now;
 use crate::service::admin::{Ask, Listen, Policy, Problem, Token, Verb as Method};
@@ -88,10 +88,10 @@ impl Service {
             return None;
         }
         if self.node.has_left() {
-            return Some(self.left());
+            return Some(self.has_left_error());
         }
-        if self.is_put_out() {
-            return Some(self.put_out());
+        if self.is_evicted() {
+            return Some(self.evicted_error());
         }
         (ask.verb == Method::Post && !self.node.lease().acts(now())).then(|| {
             let what = "this node is not in touch with the owner of the quorum disk, so it cannot confirm the token";
@@ -100,7 +100,7 @@ impl Service {
     }
 
     /// Converts an access request into a change. Returns `None` for other requests.
-    pub(super) fn change_of_access(&self, ask: &Ask) -> Option<Result<Verb, Problem>> {
+    pub(super) fn access_change(&self, ask: &Ask) -> Option<Result<Verb, Problem>> {
         let delete = |key| Verb::DeleteConfig { key };
         Some(if ask.is::<OpenAccess>() {
             ask.read().and_then(|open| self.open_access(open))
@@ -124,7 +124,7 @@ impl Service {
     }
 
     fn open_access(&self, open: OpenAccess) -> Result<Verb, Problem> {
-        let wrong = |what: String| Problem::new(code::USAGE, what, "qctl access open --help");
+        let usage_error = |what: String| Problem::new(code::USAGE, what, "qctl access open --help");
         let networks = &self.node.views().networks;
         if let Some(network) = open
             .network
@@ -138,7 +138,7 @@ impl Service {
             .iter()
             .find(|one| ServerName::try_from(one.as_str()).is_err())
         {
-            return Err(wrong(format!(
+            return Err(usage_error(format!(
                 "{host:?} is neither a host name nor an address"
             )));
         }
@@ -147,7 +147,7 @@ impl Service {
             (Some(chain), Some(key))
                 if [chain, key].iter().all(|one| Path::new(one).is_absolute()) => {}
             _ => {
-                return Err(wrong(
+                return Err(usage_error(
                     "name both the certificate and its key, by absolute paths".into(),
                 ));
             }
@@ -170,16 +170,17 @@ impl Service {
             groups,
             for_ms,
         } = grant;
-        let wrong = |what: String| Problem::new(code::USAGE, what, "qctl access grant --help");
-        check_name(&name).map_err(|why| wrong(format!("the name of the token {why}")))?;
+        let usage_error =
+            |what: String| Problem::new(code::USAGE, what, "qctl access grant --help");
+        check_name(&name).map_err(|why| usage_error(format!("the name of the token {why}")))?;
         let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         if sha256.len() != 64 || !sha256.bytes().all(is_digit) {
-            return Err(wrong(
+            return Err(usage_error(
                 "sha256 must be 64 lower-case hexadecimal digits".into(),
             ));
         }
         if !groups.is_empty() && may != May::Operate {
-            return Err(wrong(format!(
+            return Err(usage_error(format!(
                 "only `operate` can be limited to groups, `{may}` cannot"
             )));
         }

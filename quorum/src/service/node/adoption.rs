@@ -18,42 +18,42 @@ const KIND: &str = "unit";
 
 /// Delay before a failed step is retried: systemd may be briefly unavailable, or an operator may
 /// fix the cause.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The group that a systemd service belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Home {
+struct UnitGroup {
     group: String,
     /// Whether the group is assigned to this node.
     is_here: bool,
 }
 
-type Services = BTreeMap<String, Home>;
+type Services = BTreeMap<String, UnitGroup>;
 
 /// The groups in the database, and this node's name.
-type Known = (SharedMap<String, Group>, String);
+type GroupsSnapshot = (SharedMap<String, Group>, String);
 
 /// Adopts and releases systemd services as the database changes.
 pub(super) struct Adoption {
-    known: Known,
+    known: GroupsSnapshot,
     /// The worker thread and its channel, or `None` on a host without systemd.
-    orders: Option<(Sender<Known>, JoinHandle<()>)>,
+    orders: Option<(Sender<GroupsSnapshot>, JoinHandle<()>)>,
 }
 
 impl Adoption {
     /// Starts the thread. `report` receives messages for the operator.
-    pub(super) fn start(tell: impl Fn(String) + Send + 'static) -> io::Result<Self> {
+    pub(super) fn start(report: impl Fn(String) + Send + 'static) -> io::Result<Self> {
         let has_systemd = Path::new("/run/systemd/system").is_dir();
         let mut orders = None;
         if has_systemd {
-            let (orders_in, ordered) = channel();
+            let (orders_in, inbox) = channel();
             let thread = std::thread::Builder::new()
                 .name("adoption".into())
-                .spawn(move || run(&ordered, &tell))?;
+                .spawn(move || run(&inbox, &report))?;
             orders = Some((orders_in, thread));
         }
         Ok(Self {
-            known: Known::default(),
+            known: GroupsSnapshot::default(),
             orders,
         })
     }
@@ -73,9 +73,9 @@ impl Adoption {
 
     /// Releases all services when this machine leaves the cluster. Otherwise systemd would keep
     /// refusing to start them.
-    pub(super) fn give_back(self) {
+    pub(super) fn release_all(self) {
         if let Some((orders, thread)) = self.orders {
-            let _ended = orders.send(Known::default());
+            let _ended = orders.send(GroupsSnapshot::default());
             drop(orders);
             let _ended = thread.join();
         }
@@ -83,12 +83,12 @@ impl Adoption {
 }
 
 /// The services that are resources.
-fn services_of((groups, own_name): &Known) -> Services {
+fn services_of((groups, own_name): &GroupsSnapshot) -> Services {
     let mut services = Services::new();
     for group in groups.values() {
         let resources = group.resources.values();
         for resource in resources.filter(|resource| resource.kind == KIND) {
-            let home = Home {
+            let home = UnitGroup {
                 group: group.name.clone(),
                 is_here: group.node() == Some(own_name),
             };
@@ -99,37 +99,37 @@ fn services_of((groups, own_name): &Known) -> Services {
     services
 }
 
-fn run(ordered: &Receiver<Known>, tell: &dyn Fn(String)) {
+fn run(inbox: &Receiver<GroupsSnapshot>, report: &dyn Fn(String)) {
     let mut services = Services::new();
     let mut adopted = Services::new();
     // The errors that have already been reported, by unit.
-    let mut troubles: BTreeMap<String, Trouble> = BTreeMap::new();
+    let mut errors: BTreeMap<String, Trouble> = BTreeMap::new();
     loop {
-        let next = if troubles.is_empty() {
-            ordered.recv().map_err(|_| RecvTimeoutError::Disconnected)
+        let next = if errors.is_empty() {
+            inbox.recv().map_err(|_| RecvTimeoutError::Disconnected)
         } else {
-            ordered.recv_timeout(AGAIN)
+            inbox.recv_timeout(RETRY_INTERVAL)
         };
         match next {
             // Only the latest snapshot matters.
-            Ok(known) => services = services_of(&ordered.try_iter().last().unwrap_or(known)),
+            Ok(known) => services = services_of(&inbox.try_iter().last().unwrap_or(known)),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
         for (unit, home) in &services {
-            if adopted.get(unit) == Some(home) && !troubles.contains_key(unit) {
+            if adopted.get(unit) == Some(home) && !errors.contains_key(unit) {
                 continue;
             }
-            let mut say = |text: &str| tell(text.to_owned());
-            let done = unit::adopt(unit, &home.group, &mut say);
+            let mut log = |text: &str| report(text.to_owned());
+            let done = unit::adopt(unit, &home.group, &mut log);
             let off = if home.is_here {
                 Ok(())
             } else {
-                unit::keep_off(unit, &mut say)
+                unit::keep_off(unit, &mut log)
             };
             let done = done.and(off);
             adopted.insert(unit.clone(), home.clone());
-            note(&mut troubles, unit, &home.group, done, tell);
+            record_outcome(&mut errors, unit, &home.group, done, report);
         }
         let gone = adopted.keys().filter(|unit| !services.contains_key(*unit));
         for unit in gone.cloned().collect::<Vec<String>>() {
@@ -137,26 +137,26 @@ fn run(ordered: &Receiver<Known>, tell: &dyn Fn(String)) {
             if done.is_ok() {
                 adopted.remove(&unit);
             }
-            note(&mut troubles, &unit, &unit, done, tell);
+            record_outcome(&mut errors, &unit, &unit, done, report);
         }
     }
 }
 
 /// Reports each failure once, and forgets it after a success.
-fn note(
-    troubles: &mut BTreeMap<String, Trouble>,
+fn record_outcome(
+    errors: &mut BTreeMap<String, Trouble>,
     unit: &str,
     of: &str,
     done: Outcome,
-    tell: &dyn Fn(String),
+    report: &dyn Fn(String),
 ) {
     match done {
-        Ok(()) => drop(troubles.remove(unit)),
+        Ok(()) => drop(errors.remove(unit)),
         Err(why) => {
-            if troubles.get(unit) != Some(&why) {
-                tell(format!("{of}: {why}"));
+            if errors.get(unit) != Some(&why) {
+                report(format!("{of}: {why}"));
             }
-            troubles.insert(unit.to_owned(), why);
+            errors.insert(unit.to_owned(), why);
         }
     }
 }

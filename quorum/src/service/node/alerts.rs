@@ -9,10 +9,10 @@
 //!
 //! A program that hangs is killed, and delays nothing but later alerts.
 
-mod trial;
+mod self_test;
 mod webhook;
 
-pub(super) use trial::tested;
+pub(super) use self_test::test_results;
 
 use super::failures;
 use crate::host::now;
@@ -30,21 +30,21 @@ use std::thread;
 use std::time::Duration;
 
 /// Timeout of an alert program, the same as in Pacemaker.
-const RUN_MAX: Duration = Duration::from_secs(30);
+const RUN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval between checks of whether the program has exited.
-const LOOK: Duration = Duration::from_millis(50);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Interval between checks of whether the alert thread is still needed.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The component name under which failed alerts are logged. These events trigger no alerts, which
 /// would only fail again.
-pub(super) const PART: &str = "alert";
+pub(super) const COMPONENT: &str = "alert";
 
 /// The default events of an alert that has only a URL. The list is short because humans read the
 /// chat.
-const EVENTS_OF_A_URL: [&str; 3] = [failures::KIND, "node-lost", "resource-failed"];
+const DEFAULT_URL_EVENTS: [&str; 3] = [failures::KIND, "node-lost", "resource-failed"];
 
 /// One alert: a program, a URL, or both.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -59,7 +59,7 @@ struct Agent {
 
 /// The parts of the database that alerts need.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct AlertConfig {
     agents: Vec<Agent>,
     /// Node numbers by name.
     nodes: BTreeMap<String, i64>,
@@ -67,13 +67,13 @@ struct Known {
 
 /// The cluster and node that send the alerts.
 #[derive(Clone, Debug)]
-pub(super) struct Teller {
+pub(super) struct AlertOrigin {
     pub(super) cluster: String,
     pub(super) node: String,
 }
 
 pub(super) struct Alerts {
-    known: Arc<Mutex<Known>>,
+    config: Arc<Mutex<AlertConfig>>,
     cluster: String,
 }
 
@@ -83,26 +83,26 @@ impl Alerts {
     /// Starts the alert thread. `on_error` is called when an alert fails.
     pub(super) fn start(
         events: Reader,
-        teller: Teller,
-        trouble: impl Fn(String) + Send + 'static,
+        origin: AlertOrigin,
+        on_error: impl Fn(String) + Send + 'static,
     ) -> io::Result<Self> {
-        let known = Arc::default();
-        let (of_thread, cluster) = (Arc::downgrade(&known), teller.cluster.clone());
+        let config = Arc::default();
+        let (for_thread, cluster) = (Arc::downgrade(&config), origin.cluster.clone());
         thread::Builder::new()
             .name("alerts".into())
-            .spawn(move || tell_all(events, &teller, &of_thread, &trouble))?;
-        Ok(Self { known, cluster })
+            .spawn(move || dispatch_events(events, &origin, &for_thread, &on_error))?;
+        Ok(Self { config, cluster })
     }
 
-    fn known(&self) -> Known {
-        self.known
+    fn config(&self) -> AlertConfig {
+        self.config
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 
     /// Reloads the alerts and the node numbers from the database.
-    pub(super) fn know(&self, database: &Database) {
+    pub(super) fn reload(&self, database: &Database) {
         let mut agents: BTreeMap<&str, Agent> = BTreeMap::new();
         for (key, value) in database.below("alerts") {
             let names: Vec<&str> = key.names().skip(1).collect();
@@ -128,7 +128,7 @@ impl Alerts {
         let number = |name: &str| database.get(&format!("nodes/{name}/number"))?.number();
         let nodes = database.names_below("nodes");
         let nodes = nodes.filter_map(|name| Some((name.to_owned(), number(name)?)));
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Known {
+        *self.config.lock().unwrap_or_else(PoisonError::into_inner) = AlertConfig {
             agents: agents.collect(),
             nodes: nodes.collect(),
         };
@@ -136,43 +136,50 @@ impl Alerts {
 }
 
 /// Dispatches events to the alerts until `Alerts` is dropped.
-fn tell_all(
+fn dispatch_events(
     mut events: Reader,
-    teller: &Teller,
-    known: &Weak<Mutex<Known>>,
-    trouble: &dyn Fn(String),
+    origin: &AlertOrigin,
+    config: &Weak<Mutex<AlertConfig>>,
+    on_error: &dyn Fn(String),
 ) {
     // Changes appear in every node's journal, but only the owner sends alerts for them.
-    let mut gives_orders = false;
+    let mut is_owner = false;
     loop {
-        let event = events.next(PATIENCE);
-        let Some(known) = known.upgrade() else {
+        let event = events.next(SHUTDOWN_POLL_INTERVAL);
+        let Some(config) = config.upgrade() else {
             return;
         };
         let Some(event) = event else {
             continue;
         };
         match event.kind.as_str() {
-            "epoch" => gives_orders = true,
-            "term-ended" => gives_orders = false,
-            "change" if !gives_orders => continue,
-            failures::KIND if !gives_orders && event.details.contains_key(failures::IN_LOG) => {
+            "epoch" => is_owner = true,
+            "term-ended" => is_owner = false,
+            "change" if !is_owner => continue,
+            failures::KIND if !is_owner && event.details.contains_key(failures::IN_LOG) => {
                 continue;
             }
-            "trouble" if event.of.iter().any(|part| part == PART) => continue,
+            "trouble" if event.of.iter().any(|part| part == COMPONENT) => continue,
             _ => {}
         }
-        let known = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        for agent in known.agents.iter().filter(|agent| agent.wants(&event.kind)) {
-            if let Err(why) = agent.send(&event, teller, &known.nodes) {
-                trouble(why);
+        let config = config
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        for agent in config
+            .agents
+            .iter()
+            .filter(|agent| agent.wants(&event.kind))
+        {
+            if let Err(why) = agent.send(&event, origin, &config.nodes) {
+                on_error(why);
             }
         }
     }
 }
 
 /// Returns the environment that describes an event to an agent.
-fn environment(event: &Event, teller: &Teller, nodes: &BTreeMap<String, i64>) -> Environment {
+fn environment(event: &Event, origin: &AlertOrigin, nodes: &BTreeMap<String, i64>) -> Environment {
     let about = |place: usize| event.of.get(place).cloned().unwrap_or_default();
     let detail = |name: &str| event.details.get(name);
     let figure = |name: &str| {
@@ -183,16 +190,16 @@ fn environment(event: &Event, teller: &Teller, nodes: &BTreeMap<String, i64>) ->
     let (node, description) = match alert {
         Alert::Node(how) => (about(0), how.to_owned()),
         Alert::Fencing => {
-            let Teller { node: by, .. } = teller;
+            let AlertOrigin { node: by, .. } = origin;
             let node = about(0);
             let text = format!("Operation off of {node} by {by} for qctl@{by}: OK");
             (node, text)
         }
         Alert::Resource(..) => (about(2), event.text.clone()),
-        Alert::Cluster | _ => (teller.node.clone(), event.text.clone()),
+        Alert::Cluster | _ => (origin.node.clone(), event.text.clone()),
     };
     let number = nodes.get(&node).map(i64::to_string).unwrap_or_default();
-    let us = event.us().unwrap_or_default();
+    let us = event.unix_micros().unwrap_or_default();
     let mut all = vec![
         ("CRM_alert_version", "3.0.0".to_owned()),
         ("CRM_alert_kind", alert.kind().to_owned()),
@@ -206,8 +213,8 @@ fn environment(event: &Event, teller: &Teller, nodes: &BTreeMap<String, i64>) ->
         ),
         ("CRM_alert_timestamp_epoch", (us / 1_000_000).to_string()),
         ("CRM_alert_timestamp_usec", (us % 1_000_000).to_string()),
-        ("QCTL_CLUSTER", teller.cluster.clone()),
-        ("QCTL_NODE", teller.node.clone()),
+        ("QCTL_CLUSTER", origin.cluster.clone()),
+        ("QCTL_NODE", origin.node.clone()),
         ("QCTL_EVENT", event.kind.clone()),
         ("QCTL_OF", event.of.join(" ")),
         ("QCTL_TEXT", event.text.clone()),
@@ -218,12 +225,12 @@ fn environment(event: &Event, teller: &Teller, nodes: &BTreeMap<String, i64>) ->
             ("CRM_alert_rc", "0".to_owned()),
         ]),
         Alert::Resource(task, code) => {
-            let told = detail("task").and_then(serde_json::Value::as_str);
+            let reported = detail("task").and_then(serde_json::Value::as_str);
             // The operation's status: done or failed.
             let status = if code == 0 { "0" } else { "4" };
             all.extend([
                 ("CRM_alert_rsc", about(0)),
-                ("CRM_alert_task", told.unwrap_or(task).to_owned()),
+                ("CRM_alert_task", reported.unwrap_or(task).to_owned()),
                 ("CRM_alert_rc", code.to_string()),
                 ("CRM_alert_target_rc", "0".to_owned()),
                 ("CRM_alert_status", status.to_owned()),
@@ -239,7 +246,7 @@ fn environment(event: &Event, teller: &Teller, nodes: &BTreeMap<String, i64>) ->
 impl Agent {
     fn wants(&self, kind: &str) -> bool {
         if self.events.is_none() && self.program.is_empty() {
-            return EVENTS_OF_A_URL.contains(&kind);
+            return DEFAULT_URL_EVENTS.contains(&kind);
         }
         is_chosen(self.events.as_deref(), kind)
     }
@@ -248,12 +255,12 @@ impl Agent {
     fn send(
         &self,
         event: &Event,
-        teller: &Teller,
+        origin: &AlertOrigin,
         nodes: &BTreeMap<String, i64>,
     ) -> Result<(), String> {
         let mut ran = Ok(());
         if !self.program.is_empty() {
-            let result = self.run(&environment(event, teller, nodes));
+            let result = self.run(&environment(event, origin, nodes));
             ran = result.map_err(|why| format!("{}: {why}", self.program));
         }
         if self.url_file.is_empty() {
@@ -261,8 +268,8 @@ impl Agent {
         }
         ran.and(webhook::post(
             &self.url_file,
-            &teller.cluster,
-            &teller.node,
+            &origin.cluster,
+            &origin.node,
             event,
         ))
     }
@@ -291,18 +298,20 @@ fn spawn(command: &mut Command) -> io::Result<Child> {
 
 /// Waits for the child to exit, and kills it on timeout.
 fn wait(child: &mut Child) -> Result<ExitStatus, String> {
-    let until = now() + RUN_MAX;
+    let until = now() + RUN_TIMEOUT;
     loop {
         match child.try_wait().map_err(|why| why.to_string())? {
             Some(status) => return Ok(status),
             None if now() >= until => break,
-            None => thread::sleep(LOOK),
+            None => thread::sleep(EXIT_POLL_INTERVAL),
         }
     }
     // Kill the whole process group, including anything that the child has started.
     let _gone = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
     let _status = child.wait();
-    Err(format!("it took longer than {RUN_MAX:?}, and was ended"))
+    Err(format!(
+        "it took longer than {RUN_TIMEOUT:?}, and was ended"
+    ))
 }
 
 #[cfg(test)]

@@ -29,14 +29,19 @@ pub(super) enum Goal {
     /// The node has only groups that have nowhere else to go.
     Drained(String),
     /// All groups have stopped, except those on hold.
-    Still,
+    AllStopped,
 }
 
-type Wanted = Result<(Verb, Option<Goal>), Problem>;
+type ParsedChange = Result<(Verb, Option<Goal>), Problem>;
 
 /// Returns the requested change and its goal.
-pub(super) fn change(ask: &Ask) -> Wanted {
-    let tables = [OF_CONFIG, OF_GROUPS, OF_RESOURCES, OF_OTHERS];
+pub(super) fn change(ask: &Ask) -> ParsedChange {
+    let tables = [
+        CONFIG_PARSERS,
+        GROUP_PARSERS,
+        RESOURCE_PARSERS,
+        OTHER_PARSERS,
+    ];
     let mut all = tables.into_iter().flatten();
     all.find_map(|read| read(ask)).unwrap_or_else(|| {
         Err(Problem::new(
@@ -48,39 +53,42 @@ pub(super) fn change(ask: &Ask) -> Wanted {
 }
 
 /// Parses one type of request. Returns `None` for any other type.
-type Read = fn(&Ask) -> Option<Wanted>;
+type Parser = fn(&Ask) -> Option<ParsedChange>;
 
-fn read<R: Request>(ask: &Ask, take: impl FnOnce(R) -> Wanted) -> Option<Wanted> {
+fn read<R: Request>(ask: &Ask, take: impl FnOnce(R) -> ParsedChange) -> Option<ParsedChange> {
     ask.is::<R>().then(|| take(ask.read()?))
 }
 
 /// Parses a change that is complete once it is applied on every node.
-fn known<R: Request>(ask: &Ask, verb: impl FnOnce(R) -> Verb) -> Option<Wanted> {
+fn without_goal<R: Request>(ask: &Ask, verb: impl FnOnce(R) -> Verb) -> Option<ParsedChange> {
     read(ask, |request| Ok((verb(request), None)))
 }
 
 /// Parses a change that is complete once its group has reached a stable state.
-fn settled<R: Request>(ask: &Ask, verb: impl FnOnce(R) -> (String, Verb)) -> Option<Wanted> {
+fn until_settled<R: Request>(
+    ask: &Ask,
+    verb: impl FnOnce(R) -> (String, Verb),
+) -> Option<ParsedChange> {
     read(ask, |request| {
         let (group, verb) = verb(request);
         Ok((verb, Some(Goal::Settled(group))))
     })
 }
 
-const OF_CONFIG: &[Read] = &[
+const CONFIG_PARSERS: &[Parser] = &[
     |ask| read(ask, |SetConfig { entries }| set_config(entries)),
-    |ask| known(ask, |step: ApplyStep| verb_of(step)),
-    |ask| known(ask, |CheckStep(step)| verb_of(step)),
+    |ask| without_goal(ask, |step: ApplyStep| verb_of(step)),
+    |ask| without_goal(ask, |CheckStep(step)| verb_of(step)),
     |ask| {
         read(ask, |DeleteConfig { key }| {
-            by_command(&key).map_or(Ok((Verb::DeleteConfig { key }, None)), Err)
+            managed_key_error(&key).map_or(Ok((Verb::DeleteConfig { key }, None)), Err)
         })
     },
 ];
 
-const OF_GROUPS: &[Read] = &[
+const GROUP_PARSERS: &[Parser] = &[
     |ask| {
-        settled(ask, |request: crate::service::requests::RestoreGroup| {
+        until_settled(ask, |request: crate::service::requests::RestoreGroup| {
             let verb = Verb::RestoreGroup {
                 group: request.group.clone(),
                 node: request.node,
@@ -91,7 +99,7 @@ const OF_GROUPS: &[Read] = &[
         })
     },
     |ask| {
-        known(ask, |request: crate::service::requests::RefillCopy| {
+        without_goal(ask, |request: crate::service::requests::RefillCopy| {
             Verb::RefillCopy {
                 group: request.group,
                 node: request.node,
@@ -101,7 +109,7 @@ const OF_GROUPS: &[Read] = &[
         })
     },
     |ask| {
-        settled(
+        until_settled(
             ask,
             |crate::service::requests::StartGroupFrom { group, node, yes }| {
                 let at_ms = clock().clock.wall_ms;
@@ -118,7 +126,7 @@ const OF_GROUPS: &[Read] = &[
         )
     },
     |ask| {
-        settled(ask, |new: CreateGroup| {
+        until_settled(ask, |new: CreateGroup| {
             let verb = Verb::CreateGroup {
                 group: new.group.clone(),
                 settings: settings(new.settings),
@@ -128,17 +136,17 @@ const OF_GROUPS: &[Read] = &[
         })
     },
     |ask| {
-        settled(ask, |StartGroup { group }| {
+        until_settled(ask, |StartGroup { group }| {
             (group.clone(), Verb::StartGroup { group })
         })
     },
     |ask| {
-        settled(ask, |StopGroup { group }| {
+        until_settled(ask, |StopGroup { group }| {
             (group.clone(), Verb::StopGroup { group })
         })
     },
     |ask| {
-        settled(ask, |RestartGroup { group }| {
+        until_settled(ask, |RestartGroup { group }| {
             (group.clone(), Verb::RestartGroup { group })
         })
     },
@@ -149,29 +157,29 @@ const OF_GROUPS: &[Read] = &[
         })
     },
     |ask| {
-        known(ask, |set: SetGroup| Verb::SetGroup {
+        without_goal(ask, |set: SetGroup| Verb::SetGroup {
             group: set.group,
             settings: settings(set.settings),
         })
     },
-    |ask| known(ask, |HoldGroup { group }| Verb::HoldGroup { group }),
-    |ask| known(ask, |UnholdGroup { group }| Verb::UnholdGroup { group }),
+    |ask| without_goal(ask, |HoldGroup { group }| Verb::HoldGroup { group }),
+    |ask| without_goal(ask, |UnholdGroup { group }| Verb::UnholdGroup { group }),
     |ask| {
-        settled(ask, |DeleteGroup { group, yes }| {
+        until_settled(ask, |DeleteGroup { group, yes }| {
             (group.clone(), Verb::DeleteGroup { group, yes })
         })
     },
     |ask| {
-        settled(ask, |ReleaseGroup { group, node, yes }| {
+        until_settled(ask, |ReleaseGroup { group, node, yes }| {
             (group.clone(), Verb::ReleaseGroup { group, node, yes })
         })
     },
 ];
 
-const OF_RESOURCES: &[Read] = &[
+const RESOURCE_PARSERS: &[Parser] = &[
     |ask| read(ask, add_resource),
     |ask| {
-        settled(ask, |set: SetResource| {
+        until_settled(ask, |set: SetResource| {
             let verb = Verb::SetResource {
                 group: set.group.clone(),
                 resource: set.resource,
@@ -181,7 +189,7 @@ const OF_RESOURCES: &[Read] = &[
         })
     },
     |ask| {
-        settled(ask, |new: crate::service::requests::RedefineGuest| {
+        until_settled(ask, |new: crate::service::requests::RedefineGuest| {
             let verb = Verb::RedefineGuest {
                 group: new.group.clone(),
                 resource: new.resource,
@@ -191,27 +199,27 @@ const OF_RESOURCES: &[Read] = &[
         })
     },
     |ask| {
-        settled(ask, |RemoveResource { group, resource }| {
+        until_settled(ask, |RemoveResource { group, resource }| {
             (group.clone(), Verb::RemoveResource { group, resource })
         })
     },
     |ask| {
-        settled(ask, |StartResource { group, resource }| {
+        until_settled(ask, |StartResource { group, resource }| {
             (group.clone(), Verb::StartResource { group, resource })
         })
     },
     |ask| {
-        settled(ask, |StopResource { group, resource }| {
+        until_settled(ask, |StopResource { group, resource }| {
             (group.clone(), Verb::StopResource { group, resource })
         })
     },
     |ask| {
-        settled(ask, |ClearResource { group, resource }| {
+        until_settled(ask, |ClearResource { group, resource }| {
             (group.clone(), Verb::ClearResource { group, resource })
         })
     },
     |ask| {
-        settled(ask, |files: FollowFiles| {
+        until_settled(ask, |files: FollowFiles| {
             let verb = Verb::Follow {
                 group: files.group.clone(),
                 resource: files.resource,
@@ -221,7 +229,7 @@ const OF_RESOURCES: &[Read] = &[
         })
     },
     |ask| {
-        settled(ask, |files: UnfollowFiles| {
+        until_settled(ask, |files: UnfollowFiles| {
             let verb = Verb::Unfollow {
                 group: files.group.clone(),
                 resource: files.resource,
@@ -233,7 +241,7 @@ const OF_RESOURCES: &[Read] = &[
 ];
 
 /// Parsers for requests about nodes, networks and the cluster.
-const OF_OTHERS: &[Read] = &[
+const OTHER_PARSERS: &[Parser] = &[
     |ask| read(ask, |set: SetNode| Ok((set.change()?, None))),
     |ask| {
         read(ask, |PauseNode { node, keep }| {
@@ -242,7 +250,7 @@ const OF_OTHERS: &[Read] = &[
         })
     },
     |ask| {
-        known(ask, |ResumeNode { node, failback }| Verb::ResumeNode {
+        without_goal(ask, |ResumeNode { node, failback }| Verb::ResumeNode {
             node,
             failback,
         })
@@ -253,40 +261,40 @@ const OF_OTHERS: &[Read] = &[
             Ok((Verb::LeaveNode { node }, Some(goal)))
         })
     },
-    |ask| known(ask, |EvictNode { node, yes }| Verb::EvictNode { node, yes }),
-    |ask| known(ask, |ClearNode { node }| Verb::ClearNode { node }),
+    |ask| without_goal(ask, |EvictNode { node, yes }| Verb::EvictNode { node, yes }),
+    |ask| without_goal(ask, |ClearNode { node }| Verb::ClearNode { node }),
     |ask| {
-        known(ask, |AddNetwork { network, prefix }| Verb::AddNetwork {
+        without_goal(ask, |AddNetwork { network, prefix }| Verb::AddNetwork {
             network,
             prefix,
         })
     },
     |ask| {
-        known(ask, |set: SetNetwork| Verb::SetNetwork {
+        without_goal(ask, |set: SetNetwork| Verb::SetNetwork {
             network: set.network,
             settings: settings(set.settings),
         })
     },
     |ask| {
-        known(ask, |RemoveNetwork { network }| Verb::RemoveNetwork {
+        without_goal(ask, |RemoveNetwork { network }| Verb::RemoveNetwork {
             network,
         })
     },
     |ask| {
         read(ask, |StopCluster {}| {
-            Ok((Verb::StopCluster, Some(Goal::Still)))
+            Ok((Verb::StopCluster, Some(Goal::AllStopped)))
         })
     },
-    |ask| known(ask, |StartCluster {}| Verb::StartCluster),
+    |ask| without_goal(ask, |StartCluster {}| Verb::StartCluster),
     |ask| read(ask, |HoldCluster { for_ms }| hold(for_ms)),
-    |ask| known(ask, |UnholdCluster {}| Verb::UnholdCluster),
+    |ask| without_goal(ask, |UnholdCluster {}| Verb::UnholdCluster),
     |ask| {
-        known(ask, |WantDisk { disk }| Verb::WantDisk {
+        without_goal(ask, |WantDisk { disk }| Verb::WantDisk {
             disk: place(disk),
         })
     },
     |ask| {
-        known(ask, |wish: WantDisks| Verb::WantDisks {
+        without_goal(ask, |wish: WantDisks| Verb::WantDisks {
             disks: wish.disks.into_iter().map(place).collect(),
             spares: wish.spares.into_iter().map(place).collect(),
             present: place(wish.present),
@@ -313,7 +321,7 @@ fn new_resource(resource: NewResource) -> change::NewResource {
     }
 }
 
-fn add_resource(add: AddResource) -> Wanted {
+fn add_resource(add: AddResource) -> ParsedChange {
     let Some(resource) = add.resources.into_iter().next() else {
         let next = "use the qctl of the same version as the service";
         return Err(Problem::new(code::USAGE, "which resource?", next));
@@ -327,8 +335,8 @@ fn add_resource(add: AddResource) -> Wanted {
     Ok((Verb::AddResource { group, resource }, Some(goal)))
 }
 
-fn set_config(entries: Settings) -> Wanted {
-    if let Some(problem) = entries.keys().find_map(|key| by_command(key)) {
+fn set_config(entries: Settings) -> ParsedChange {
+    if let Some(problem) = entries.keys().find_map(|key| managed_key_error(key)) {
         return Err(problem);
     }
     let entries = entries.into_iter();
@@ -338,10 +346,10 @@ fn set_config(entries: Settings) -> Wanted {
 }
 
 /// Returns the change that holds the cluster for `for_ms` milliseconds from now.
-fn hold(for_ms: u64) -> Wanted {
-    let most = Cluster::HOLD_MAX;
-    if for_ms == 0 || u128::from(for_ms) > most.as_millis() {
-        let days = most.as_secs() / (24 * 3600);
+fn hold(for_ms: u64) -> ParsedChange {
+    let limit = Cluster::HOLD_MAX;
+    if for_ms == 0 || u128::from(for_ms) > limit.as_millis() {
+        let days = limit.as_secs() / (24 * 3600);
         let what = format!("a cluster is held for at most {days} days at a time");
         return Err(Problem::new(
             code::USAGE,
@@ -355,7 +363,7 @@ fn hold(for_ms: u64) -> Wanted {
 
 /// Returns the error for a cluster key that cannot be set directly, with the command to use
 /// instead.
-fn by_command(key: &str) -> Option<Problem> {
+fn managed_key_error(key: &str) -> Option<Problem> {
     let next = match key.strip_prefix("cluster/")? {
         "name" | "mode" | "profile" => {
             "it is fixed when the cluster is created: qctl cluster create --help"

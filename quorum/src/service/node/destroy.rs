@@ -10,8 +10,8 @@
 //! * a node exits only while the cluster is stopped and no part of a group runs on the node, so a
 //!   node that misses the second step is left with a stopped cluster.
 
-use super::canvass::{Asker, Question, Replies};
-use super::{Service, telling};
+use super::peer_query::{Question, Replies, ReplyTo};
+use super::{Service, event_text};
 use crate::host::now;
 use crate::service::admin::{Ask, Outcome, Problem};
 use crate::service::requests::{DestroyCluster, Destruction};
@@ -25,50 +25,52 @@ use quorum_core::tenancy::custody::{News, Slot};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const CONSENT_MAX: Duration = Duration::from_secs(5);
+const CONSENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for releasing a disk, after which the disk counts as unresponsive.
-const RELEASE_MAX: Duration = Duration::from_secs(20);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Additional time that the coordinator waits for replies, and then again for the other nodes to
 /// exit.
-const OTHERS_MAX: Duration = Duration::from_secs(10);
+const PEERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Delay between a service's last message and its exit, so that the message is delivered.
 const LINGER: Duration = Duration::from_millis(500);
 
 /// The exit code of a change that has taken effect only in part.
-const IN_PART: u8 = 36;
+const PARTIAL_SUCCESS: u8 = 36;
 
 /// This node's progress in leaving a cluster that is being destroyed.
-pub(super) struct Ending {
+pub(super) struct Teardown {
     /// Where to reply once the disks are released.
-    asker: Option<Asker>,
+    reply_to: Option<ReplyTo>,
     /// The disks that this node held, and whose release has no outcome yet.
     held: BTreeSet<Slot>,
     /// Whether every release so far was confirmed by a read.
     is_clean: bool,
     /// On the coordinator: the response, which is held back until the other nodes have exited.
-    answer: Option<(Ask, Result<Destruction, Problem>)>,
+    response: Option<(Ask, Result<Destruction, Problem>)>,
     /// The deadline of the current wait.
     until: Instant,
     exit_at: Option<Instant>,
 }
 
 impl Service {
-    pub(super) fn destroy(&mut self, ask: Ask, wish: &DestroyCluster) {
+    pub(super) fn destroy(&mut self, ask: Ask, request: &DestroyCluster) {
         if let Some(problem) = self
-            .obstacle_to_end(wish.yes)
-            .or_else(|| self.absent_node())
+            .destroy_blocker(request.yes)
+            .or_else(|| self.offline_node_error())
         {
             return ask.reply.fail(problem);
         }
-        let question = Question::MayEnd { stopped: wish.yes };
-        self.put_question(ask, &self.members(), question, CONSENT_MAX);
+        let question = Question::MayEnd {
+            stopped: request.yes,
+        };
+        self.query_peers(ask, &self.members(), question, CONSENT_TIMEOUT);
     }
 
     /// Returns an error if a node is offline, because it would restart the groups when it returns.
-    fn absent_node(&self) -> Option<Problem> {
+    fn offline_node_error(&self) -> Option<Problem> {
         let members = self.members();
         let mut nodes = self.node.views().nodes.values();
         let absent = nodes.find(|node| {
@@ -86,14 +88,14 @@ impl Service {
 
     /// Returns what blocks the destruction on this node. With `stopped`, the groups must have
     /// stopped already.
-    pub(super) fn obstacle_to_end(&self, stopped: bool) -> Option<Problem> {
+    pub(super) fn destroy_blocker(&self, stopped: bool) -> Option<Problem> {
         let (views, name) = (self.node.views(), self.name_of(self.me));
         let refuse = |what: String, next: &str| Some(Problem::new(code::REFUSED, what, next));
-        if self.ending.is_some() {
+        if self.teardown.is_some() {
             return refuse(format!("{name} is ending already"), "qctl status");
         }
         if self.node.has_left() {
-            return Some(self.left());
+            return Some(self.has_left_error());
         }
         let has_owner = matches!(
             self.node.role(now()),
@@ -126,26 +128,32 @@ impl Service {
     }
 
     /// Handles the nodes' replies to either step.
-    pub(super) fn go_on_destroying(&mut self, ask: Ask, replies: &Replies) {
-        let is_second_step =
-            |one: &Ending| one.asker.is_none() && one.answer.is_none() && one.exit_at.is_none();
-        if self.ending.as_ref().is_some_and(is_second_step) {
-            let outcome = self.unfinished(replies);
+    pub(super) fn on_destroy_replies(&mut self, ask: Ask, replies: &Replies) {
+        let is_second_step = |one: &Teardown| {
+            one.reply_to.is_none() && one.response.is_none() && one.exit_at.is_none()
+        };
+        if self.teardown.as_ref().is_some_and(is_second_step) {
+            let outcome = self.incomplete_destroy_error(replies);
             let outcome = outcome.map_or_else(|| Ok(self.destruction(true)), Err);
-            if let Some(ending) = &mut self.ending {
-                (ending.answer, ending.until) = (Some((ask, outcome)), now() + OTHERS_MAX);
+            if let Some(teardown) = &mut self.teardown {
+                (teardown.response, teardown.until) = (Some((ask, outcome)), now() + PEERS_TIMEOUT);
             }
-        } else if let Some(problem) = objection(replies).or_else(|| self.absent_node()) {
+        } else if let Some(problem) = objection(replies).or_else(|| self.offline_node_error()) {
             ask.reply.fail(problem);
-        } else if !ask.read().is_ok_and(|wish: DestroyCluster| wish.yes) {
+        } else if !ask.read().is_ok_and(|request: DestroyCluster| request.yes) {
             ask.reply.answer(self.destruction(false));
-        } else if let Some(problem) = self.obstacle_to_end(true) {
+        } else if let Some(problem) = self.destroy_blocker(true) {
             ask.reply.fail(problem);
         } else {
             let question = Question::End {
                 by: ask.who.name.clone(),
             };
-            self.put_question(ask, &self.members(), question, RELEASE_MAX + OTHERS_MAX);
+            self.query_peers(
+                ask,
+                &self.members(),
+                question,
+                RELEASE_TIMEOUT + PEERS_TIMEOUT,
+            );
         }
     }
 
@@ -162,13 +170,15 @@ impl Service {
     }
 
     /// Returns an error that describes what the second step has left undone, if anything.
-    fn unfinished(&self, replies: &Replies) -> Option<Problem> {
-        let said = |reply: &[u8]| serde_json::from_slice::<bool>(reply).ok();
+    fn incomplete_destroy_error(&self, replies: &Replies) -> Option<Problem> {
+        let parse = |reply: &[u8]| serde_json::from_slice::<bool>(reply).ok();
         let with = |what: Option<bool>| {
             let mut all = replies.by_node.iter();
-            all.find_map(|(node, reply)| (said(reply) == what).then_some(node))
+            all.find_map(|(node, reply)| (parse(reply) == what).then_some(node))
         };
-        let (message, next) = if let Some(node) = replies.silent.first().or_else(|| with(None)) {
+        let (message, next) = if let Some(node) =
+            replies.unresponsive.first().or_else(|| with(None))
+        {
             (
                 format!(
                     "the cluster has ended here, but {node} has not confirmed that it ends too"
@@ -190,7 +200,7 @@ impl Service {
             )
         };
         Some(Problem {
-            code: IN_PART,
+            code: PARTIAL_SUCCESS,
             outcome: Outcome::Done,
             message,
             next,
@@ -199,59 +209,59 @@ impl Service {
 
     /// Starts the teardown. From now on this node ignores its core's orders for the disk and the
     /// log.
-    pub(super) fn begin_to_end(&mut self, asker: Asker, by: &str) {
+    pub(super) fn start_teardown(&mut self, reply_to: ReplyTo, by: &str) {
         // The owner may have released the disk a moment before this message came.
-        let may_end = self.ending.is_none() && self.node.views().cluster.stopped;
+        let may_end = self.teardown.is_none() && self.node.views().cluster.stopped;
         if !may_end {
-            return self.reply_now(asker, &None::<bool>);
+            return self.reply_now(reply_to, &None::<bool>);
         }
-        self.journal.tell(telling::destroyed(by));
-        self.ending = Some(Ending {
-            asker: Some(asker),
+        self.journal.tell(event_text::destroyed(by));
+        self.teardown = Some(Teardown {
+            reply_to: Some(reply_to),
             held: self.disks.release_all(),
             is_clean: true,
-            answer: None,
-            until: now() + RELEASE_MAX,
+            response: None,
+            until: now() + RELEASE_TIMEOUT,
             exit_at: None,
         });
     }
 
     /// Records the outcome of releasing a disk.
-    pub(super) fn note_release(&mut self, slot: Slot, news: &News) {
-        if let (Some(ending), News::Event(Event::Stopped(how))) = (&mut self.ending, news)
-            && ending.held.remove(&slot)
+    pub(super) fn record_release(&mut self, slot: Slot, news: &News) {
+        if let (Some(teardown), News::Event(Event::Stopped(how))) = (&mut self.teardown, news)
+            && teardown.held.remove(&slot)
         {
-            ending.is_clean &= matches!(how, Stopped::Released { confirmed: true });
+            teardown.is_clean &= matches!(how, Stopped::Released { confirmed: true });
         }
     }
 
     /// Advances the teardown, if one is in progress.
-    pub(super) fn go_on_ending(&mut self) {
-        let Some(mut ending) = self.ending.take() else {
+    pub(super) fn poll_teardown(&mut self) {
+        let Some(mut teardown) = self.teardown.take() else {
             return;
         };
         let at = now();
-        let is_late = at >= ending.until;
-        let is_off_disk = ending.held.is_empty() && self.disks.are_idle();
-        if let Some(asker) = ending.asker.take_if(|_| is_off_disk || is_late) {
-            self.reply_now(asker, &(is_off_disk && ending.is_clean));
-            ending.exit_at = (asker.node != self.me).then_some(at + LINGER);
+        let is_late = at >= teardown.until;
+        let is_off_disk = teardown.held.is_empty() && self.disks.are_idle();
+        if let Some(reply_to) = teardown.reply_to.take_if(|_| is_off_disk || is_late) {
+            self.reply_now(reply_to, &(is_off_disk && teardown.is_clean));
+            teardown.exit_at = (reply_to.node != self.me).then_some(at + LINGER);
         }
         let is_last = !self.node.others().any(|other| other.heard);
-        if let Some((ask, outcome)) = ending.answer.take_if(|_| is_last || is_late) {
+        if let Some((ask, outcome)) = teardown.response.take_if(|_| is_last || is_late) {
             match outcome {
                 Ok(destruction) => ask.reply.answer(destruction),
                 Err(problem) => ask.reply.fail(problem),
             }
-            ending.exit_at = Some(at + LINGER);
+            teardown.exit_at = Some(at + LINGER);
         }
         // If the request was abandoned while this node was still waiting for its disk, no response
         // is due.
-        let is_abandoned = ending.answer.is_none() && at >= ending.until + OTHERS_MAX * 2;
-        if is_abandoned || ending.exit_at.is_some_and(|exit_at| at >= exit_at) {
-            (self.forgets, self.asked_to_stop) = (true, true);
+        let is_abandoned = teardown.response.is_none() && at >= teardown.until + PEERS_TIMEOUT * 2;
+        if is_abandoned || teardown.exit_at.is_some_and(|exit_at| at >= exit_at) {
+            (self.forget_on_exit, self.stop_requested) = (true, true);
         }
-        self.ending = Some(ending);
+        self.teardown = Some(teardown);
     }
 }
 
@@ -265,5 +275,5 @@ fn objection(replies: &Replies) -> Option<Problem> {
     let first = all.find_map(|(node, reply)| {
         serde_json::from_slice(reply).unwrap_or_else(|_| Some(unclear(node)))
     });
-    first.or_else(|| replies.silent.first().map(unclear))
+    first.or_else(|| replies.unresponsive.first().map(unclear))
 }

@@ -4,7 +4,7 @@
 //! where the change would be sent to the owner. Another thread then evaluates it on a snapshot of
 //! this node.
 
-use super::configuring::{aside, outlook};
+use super::config_plan::{planning_state, reply_from_thread};
 use super::{Service, clock};
 use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{CheckStep, Checked, DRY_RUN};
@@ -14,7 +14,7 @@ use quorum_core::change::{Change, Verb};
 const MARK: &str = "dry-run";
 
 /// Returns whether the request's path asks for a dry run.
-pub(super) fn is_asked(ask: &Ask) -> bool {
+pub(super) fn is_requested(ask: &Ask) -> bool {
     ask.path.starts_with(DRY_RUN)
 }
 
@@ -26,7 +26,7 @@ pub(super) fn unwrapped(mut ask: Ask) -> Ask {
 }
 
 /// Returns whether this request must never be sent to the owner.
-pub(super) fn only_looks(ask: &Ask) -> bool {
+pub(super) fn is_validation_only(ask: &Ask) -> bool {
     ask.query.contains_key(MARK) || ask.is::<CheckStep>()
 }
 
@@ -44,9 +44,9 @@ impl Service {
             *yes = true;
         }
         let (node, now) = (self.node.picture(), clock());
-        aside(ask, move |_| {
-            let (outlook, stale) = outlook(&node, now);
-            let plan = outlook.plan_change(&change);
+        reply_from_thread(ask, move |_| {
+            let (state, stale) = planning_state(&node, now);
+            let plan = state.plan_change(&change);
             let mut plan = plan.map_err(|refusal| Problem::new(refusal.code, refusal.text, ""))?;
             plan.remarks.extend(remarks.into_iter().chain(stale));
             Ok(plan)

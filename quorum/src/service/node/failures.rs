@@ -4,7 +4,7 @@
 //! log and so in every journal, or the group's resources do not allow a move (`restart=stay`),
 //! which only its node knows.
 
-use super::{Service, telling};
+use super::{Service, event_text};
 use crate::service::events::Happening;
 use quorum_core::database::{Effect, Transaction};
 use quorum_core::resource::{GroupStage, State};
@@ -15,11 +15,11 @@ pub(super) const KIND: &str = "group-failed";
 pub(super) const IN_LOG: &str = "position";
 
 fn failed(group: &str, why: &str) -> Happening {
-    telling::happening(KIND, &[group], format!("{group} has failed: {why}"))
+    event_text::new_event(KIND, &[group], format!("{group} has failed: {why}"))
 }
 
 /// Returns the event if this effect marks a group as failed.
-pub(super) fn of_effect(transaction: &Transaction, effect: &Effect) -> Option<Happening> {
+pub(super) fn from_effect(transaction: &Transaction, effect: &Effect) -> Option<Happening> {
     let Effect::Set(key, why) = effect else {
         return None;
     };
@@ -34,7 +34,7 @@ pub(super) fn of_effect(transaction: &Transaction, effect: &Effect) -> Option<Ha
 impl Service {
     /// Returns the event if the group stays on this node although all its runnable resources have
     /// failed.
-    pub(super) fn failure_here(&self, group: &str) -> Option<Happening> {
+    pub(super) fn local_group_failure(&self, group: &str) -> Option<Happening> {
         let report = self.node.states().get(&self.me)?.groups.get(group)?;
         let is_up = |state: &State| matches!(state, State::Online | State::Starting);
         if report.stage != GroupStage::Online || report.resources.values().any(is_up) {

@@ -11,13 +11,13 @@
 //! Each change of the host therefore triggers an immediate check. Periodic checks cover what the
 //! kernel does not report.
 
+mod checker;
 mod disk;
 mod files;
-mod looker;
 
 use crate::kinds::{COMMAND, Place};
-use files::Files;
-use looker::Looker;
+use checker::Checker;
+use files::FileWatcher;
 use quorum_core::SharedMap;
 use quorum_core::views::{Group, Resource, Views};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,10 +31,10 @@ const ADDRESS: &str = "address";
 const FILESYSTEM: &str = "filesystem";
 
 /// Interval at which missing prerequisites are rechecked, even if no change is reported.
-const MISSING_AGAIN: Duration = Duration::from_secs(5);
+const MISSING_RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An event for the checker thread.
-enum Look {
+enum Trigger {
     /// The groups in the database have changed.
     Groups(String, String, Box<Views>),
     /// An interface or an address has changed.
@@ -44,11 +44,11 @@ enum Look {
     /// This group has just failed here, perhaps because a prerequisite is missing.
     Failed(String),
     /// The thread must exit.
-    End,
+    Stop,
 }
 
 pub(super) struct Fitness {
-    looks: Sender<Look>,
+    triggers: Sender<Trigger>,
     known: SharedMap<String, Group>,
 }
 
@@ -56,80 +56,80 @@ impl Fitness {
     /// Starts the checker. `notify` receives the groups that this node cannot run, each with the
     /// reason, whenever they change.
     pub(super) fn start(
-        tell: impl Fn(BTreeMap<String, String>) + Send + 'static,
+        notify: impl Fn(BTreeMap<String, String>) + Send + 'static,
     ) -> io::Result<Self> {
-        Self::with_interval(MISSING_AGAIN, tell)
+        Self::with_interval(MISSING_RECHECK_INTERVAL, notify)
     }
 
     /// Like `start`, with the interval at which missing prerequisites are rechecked even if the
     /// kernel reports nothing.
     fn with_interval(
         interval: Duration,
-        tell: impl Fn(BTreeMap<String, String>) + Send + 'static,
+        notify: impl Fn(BTreeMap<String, String>) + Send + 'static,
     ) -> io::Result<Self> {
-        let (looks, orders) = channel();
-        let to = looks.clone();
+        let (triggers, orders) = channel();
+        let to = triggers.clone();
         // If files cannot be watched, only the periodic checks notice them.
-        let files = Files::watch(move || to.send(Look::Files).is_ok()).ok();
+        let files = FileWatcher::watch(move || to.send(Trigger::Files).is_ok()).ok();
         thread::Builder::new()
             .name("fitness".into())
-            .spawn(move || Looker::new(files, interval).run(&orders, &tell))?;
+            .spawn(move || Checker::new(files, interval).run(&orders, &notify))?;
         Ok(Self {
-            looks,
+            triggers,
             known: SharedMap::default(),
         })
     }
 
     /// Passes the database's current groups to the checker.
-    pub(super) fn know(&mut self, cluster: &str, node: &str, views: &Views) {
+    pub(super) fn update_groups(&mut self, cluster: &str, node: &str, views: &Views) {
         if views.groups.changed_since(&self.known).is_empty() {
             return;
         }
         self.known = views.groups.clone();
         let (cluster, node) = (cluster.to_owned(), node.to_owned());
         let views = Box::new(views.clone());
-        let _ended = self.looks.send(Look::Groups(cluster, node, views));
+        let _ended = self.triggers.send(Trigger::Groups(cluster, node, views));
     }
 
     /// Returns a callback to invoke when an interface or an address of this host changes.
-    pub(super) fn of_networks(&self) -> impl Fn() + Send + 'static {
-        let looks = self.looks.clone();
+    pub(super) fn network_change_callback(&self) -> impl Fn() + Send + 'static {
+        let triggers = self.triggers.clone();
         move || {
-            let _ended = looks.send(Look::Networks);
+            let _ended = triggers.send(Trigger::Networks);
         }
     }
 
     /// Rechecks a group after one of its resources has failed on this node.
-    pub(super) fn has_failed(&self, group: &str) {
-        let _ended = self.looks.send(Look::Failed(group.to_owned()));
+    pub(super) fn on_group_failure(&self, group: &str) {
+        let _ended = self.triggers.send(Trigger::Failed(group.to_owned()));
     }
 }
 
 impl Drop for Fitness {
     fn drop(&mut self) {
-        let _ended = self.looks.send(Look::End);
+        let _ended = self.triggers.send(Trigger::Stop);
     }
 }
 
 /// A resource that may have to run here.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Part {
+struct Candidate {
     place: Place,
     /// Whether another resource of the group may provide what this one lacks, such as a volume that
     /// the group itself activates.
-    is_brought: bool,
+    is_provided_by_group: bool,
 }
 
 /// Returns the resources to check, skipping groups that may not run on this node.
-fn parts(cluster: &str, node: &str, views: &Views) -> Vec<Part> {
+fn candidates(cluster: &str, node: &str, views: &Views) -> Vec<Candidate> {
     let may_run = |group: &&Group| {
         (group.only.is_empty() || group.only.iter().any(|one| one == node)) && !group.deleting
     };
     let groups = views.groups.values().filter(may_run);
-    let parts = groups.flat_map(|group| {
+    let candidates = groups.flat_map(|group| {
         let resources = group.resources.values().filter(|one| one.kind != COMMAND);
-        resources.map(|one| Part {
-            is_brought: is_brought(group, one),
+        resources.map(|one| Candidate {
+            is_provided_by_group: is_provided_by_group(group, one),
             place: Place {
                 kind: one.kind.clone(),
                 cluster: cluster.to_owned(),
@@ -143,12 +143,12 @@ fn parts(cluster: &str, node: &str, views: &Views) -> Vec<Part> {
             },
         })
     });
-    parts.collect()
+    candidates.collect()
 }
 
 /// Returns whether a dependency of this resource may provide what the resource uses. That applies
 /// to disks, and to anything that a third-party type needs. An address provides nothing.
-fn is_brought(group: &Group, resource: &Resource) -> bool {
+fn is_provided_by_group(group: &Group, resource: &Resource) -> bool {
     let uses_files = [FILESYSTEM, "program"].contains(&resource.kind.as_str());
     if !uses_files || resource.is_on_quorum_disk() {
         return false;

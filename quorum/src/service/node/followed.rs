@@ -12,10 +12,10 @@
 mod attributes;
 mod packed;
 
-use super::people::{Waiting, Whom};
-use super::{Letter, Service, clock, telling};
+use super::pending::{PendingChange, Requester};
+use super::{Event, Service, clock, event_text};
 use crate::host::now;
-use packed::{lay_down, pack, remember};
+use packed::{pack, restore, save_baseline};
 use quorum_core::change::Verb;
 use quorum_core::database::Value;
 use quorum_core::resource::{News, Order, State, Unit};
@@ -27,7 +27,7 @@ use std::thread;
 use std::time::Duration;
 
 /// Interval between scans of the files.
-const AGAIN: Duration = Duration::from_secs(5);
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A resource that runs on this node and has followed files.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,19 +36,19 @@ struct Followed {
     resource: String,
     paths: Vec<String>,
     /// The packed files in the database.
-    kept: Option<Vec<u8>>,
+    stored: Option<Vec<u8>>,
 }
 
 impl Followed {
     /// Returns the path of this node's baseline for the resource.
-    fn note(&self, folder: &Path) -> PathBuf {
-        folder.join(format!("{}.{}", self.group, self.resource))
+    fn baseline_path(&self, dir: &Path) -> PathBuf {
+        dir.join(format!("{}.{}", self.group, self.resource))
     }
 }
 
 /// The result of a scan, for the service.
 #[derive(Debug)]
-pub(super) enum Noticed {
+pub(super) enum ScanEvent {
     /// The resource's files differ from those in the database.
     Changed {
         group: String,
@@ -57,7 +57,7 @@ pub(super) enum Noticed {
     },
     /// The files cannot be replicated, for the given reason. `None` means that the error has
     /// cleared.
-    Trouble {
+    Error {
         group: String,
         resource: String,
         why: Option<String>,
@@ -65,7 +65,7 @@ pub(super) enum Noticed {
 }
 
 pub(super) struct Follower {
-    folder: PathBuf,
+    dir: PathBuf,
     all: Sender<Vec<Followed>>,
     known: Vec<Followed>,
 }
@@ -73,28 +73,28 @@ pub(super) struct Follower {
 impl Follower {
     /// Starts the scanning thread. `dir` is where this node stores its baselines.
     pub(super) fn start(
-        folder: PathBuf,
-        tell: impl Fn(Noticed) + Send + 'static,
+        dir: PathBuf,
+        notify: impl Fn(ScanEvent) + Send + 'static,
     ) -> io::Result<Self> {
-        std::fs::create_dir_all(&folder)?;
+        std::fs::create_dir_all(&dir)?;
         let (all, changes) = channel();
-        let of_thread = folder.clone();
+        let for_thread = dir.clone();
         thread::Builder::new()
             .name("followed".into())
-            .spawn(move || look(&of_thread, &changes, &tell))?;
+            .spawn(move || scan_loop(&for_thread, &changes, &notify))?;
         Ok(Self {
-            folder,
+            dir,
             all,
             known: Vec::new(),
         })
     }
 
-    fn note(&self, files: &Followed) -> PathBuf {
-        files.note(&self.folder)
+    fn baseline_path(&self, files: &Followed) -> PathBuf {
+        files.baseline_path(&self.dir)
     }
 
     /// Sets the resources that currently run on this node.
-    fn know(&mut self, all: Vec<Followed>) {
+    fn set_resources(&mut self, all: Vec<Followed>) {
         if all != self.known {
             self.known.clone_from(&all);
             let _ended = self.all.send(all);
@@ -110,7 +110,7 @@ impl Service {
             return None;
         }
         let key = format!("groups/{group}/resources/{name}/files");
-        let kept = match self.node.copy().database().get(&key) {
+        let stored = match self.node.copy().database().get(&key) {
             Some(Value::Bytes(bytes)) => Some(bytes.clone()),
             _ => None,
         };
@@ -118,15 +118,15 @@ impl Service {
             group: group.to_owned(),
             resource: name.to_owned(),
             paths: resource.follows.clone(),
-            kept,
+            stored,
         })
     }
 
     /// Returns a resource's state on this node.
     pub(super) fn state_here(&self, unit: &Unit) -> Option<&State> {
         let report = self.node.states().get(&self.me)?.groups.get(&unit.group)?;
-        let is_it = report.assignment == unit.assignment;
-        report.resources.get(&unit.resource).filter(|_| is_it)
+        let is_current = report.assignment == unit.assignment;
+        report.resources.get(&unit.resource).filter(|_| is_current)
     }
 
     /// Returns whether any resource of this group has followed files.
@@ -147,14 +147,14 @@ impl Service {
             online.filter_map(|(name, _)| self.files_of(group, name))
         });
         let online = online.collect();
-        self.resources.follower.know(online);
+        self.resources.follower.set_resources(online);
     }
 
-    pub(super) fn files_seen(&mut self, seen: Noticed) {
+    pub(super) fn on_file_scan(&mut self, seen: ScanEvent) {
         match seen {
             // Safe to skip: the change is reported again until the database has the files.
-            Noticed::Changed { .. } if self.people.is_asking() => {}
-            Noticed::Changed {
+            ScanEvent::Changed { .. } if self.pending.has_internal_request() => {}
+            ScanEvent::Changed {
                 group,
                 resource,
                 files,
@@ -167,17 +167,17 @@ impl Service {
                 };
                 let name = self.name_of(self.me);
                 let request = self.request(verb, name, reason, false, None);
-                let waiting = Waiting::new(Whom::Nobody, None, false);
-                let ticket = self.people.take(waiting);
+                let waiting = PendingChange::new(Requester::Internal, None, false);
+                let ticket = self.pending.insert(waiting);
                 self.node.ask(clock(), ticket, request);
             }
-            Noticed::Trouble {
+            ScanEvent::Error {
                 group,
                 resource,
                 why,
             } => {
                 if let Some(why) = &why {
-                    self.journal.tell(telling::files(&group, &resource, why));
+                    self.journal.tell(event_text::files(&group, &resource, why));
                 }
                 let here = self.node.states().get(&self.me);
                 let Some(report) = here.and_then(|here| here.groups.get(&group)) else {
@@ -205,34 +205,44 @@ impl Service {
             self.resources.pending_since.insert(name, now());
         }
         let files = if let Order::Start(unit, _) = &order {
-            self.resources.monitors.know_silent(self.silent());
+            self.resources
+                .monitors
+                .set_unreachable_peers(self.unreachable_peer_addresses());
             self.files_of(&unit.group, &unit.resource)
         } else {
             None
         };
-        let Some((files, kept)) = files.and_then(|files| Some((files.clone(), files.kept?))) else {
+        let Some((files, stored)) = files.and_then(|files| Some((files.clone(), files.stored?)))
+        else {
             return self.resources.monitors.order(order);
         };
-        let (letters, note) = (self.letters.clone(), self.resources.follower.note(&files));
+        let (inbox, baseline) = (
+            self.inbox_tx.clone(),
+            self.resources.follower.baseline_path(&files),
+        );
         thread::spawn(move || {
-            let laid = lay_down(&files.paths, &kept, &note);
-            let _ended = letters.send(Letter::Laid(Box::new(order), laid));
+            let restored = restore(&files.paths, &stored, &baseline);
+            let _ended = inbox.send(Event::FilesRestored(Box::new(order), restored));
         });
     }
 
     /// Starts the resource after its files have been restored, if it should still start.
-    pub(super) fn laid(&mut self, order: Order, laid: Result<Option<String>, String>) {
+    pub(super) fn on_files_restored(
+        &mut self,
+        order: Order,
+        restored: Result<Option<String>, String>,
+    ) {
         let Order::Start(unit, _) = &order else {
             return;
         };
         if self.state_here(unit) != Some(&State::Starting) {
             return;
         }
-        match laid {
+        match restored {
             Ok(conflict) => {
                 if let Some(conflict) = conflict {
-                    let told = telling::files(&unit.group, &unit.resource, &conflict);
-                    self.journal.tell(told);
+                    let event = event_text::files(&unit.group, &unit.resource, &conflict);
+                    self.journal.tell(event);
                 }
                 self.resources.monitors.order(order);
             }
@@ -241,43 +251,43 @@ impl Service {
     }
 }
 
-fn look(folder: &Path, changes: &Receiver<Vec<Followed>>, tell: &dyn Fn(Noticed)) {
+fn scan_loop(dir: &Path, changes: &Receiver<Vec<Followed>>, notify: &dyn Fn(ScanEvent)) {
     let mut all: Vec<Followed> = Vec::new();
-    let mut troubles: BTreeMap<PathBuf, String> = BTreeMap::new();
+    let mut errors: BTreeMap<PathBuf, String> = BTreeMap::new();
     loop {
-        match changes.recv_timeout(AGAIN) {
+        match changes.recv_timeout(SCAN_INTERVAL) {
             Ok(changed) => all = changed,
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
         for one in &all {
-            let note = one.note(folder);
+            let baseline = one.baseline_path(dir);
             let seen = pack(&one.paths).and_then(|files| {
-                if one.kept.as_ref() != Some(&files) {
+                if one.stored.as_ref() != Some(&files) {
                     return Ok(Some(files));
                 }
-                remember(&note, &files)?;
+                save_baseline(&baseline, &files)?;
                 Ok(None)
             });
             match seen {
                 Ok(None) => {
-                    if troubles.remove(&note).is_some() {
-                        tell(Noticed::Trouble {
+                    if errors.remove(&baseline).is_some() {
+                        notify(ScanEvent::Error {
                             group: one.group.clone(),
                             resource: one.resource.clone(),
                             why: None,
                         });
                     }
                 }
-                Ok(Some(files)) => tell(Noticed::Changed {
+                Ok(Some(files)) => notify(ScanEvent::Changed {
                     group: one.group.clone(),
                     resource: one.resource.clone(),
                     files,
                 }),
                 Err(why) => {
                     // Report each error only once.
-                    if troubles.insert(note, why.clone()).as_ref() != Some(&why) {
-                        tell(Noticed::Trouble {
+                    if errors.insert(baseline, why.clone()).as_ref() != Some(&why) {
+                        notify(ScanEvent::Error {
                             group: one.group.clone(),
                             resource: one.resource.clone(),
                             why: Some(why),

@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
 
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Minimum duration of a failure that is reported. It exceeds the time that the owner needs to
 /// record a lost node.
@@ -31,7 +31,7 @@ const PROBE_PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct Gaps {
-    looks_at: Instant,
+    next_poll: Instant,
     /// The unreachable members, each with the time at which it became unreachable.
     unreached: BTreeMap<NodeNumber, Instant>,
     /// The probes of the shared disks, by world-wide name.
@@ -49,7 +49,7 @@ impl Gaps {
 /// Asks one shared disk for its identity, which needs no reservation and disturbs none.
 struct Probe {
     /// When the next probe is due, or when the running one started.
-    asks_at: Instant,
+    probe_at: Instant,
     answer: Option<Receiver<Result<(), String>>>,
     /// The start time and the error of the first of the consecutive failed probes.
     failure: Option<(Instant, String)>,
@@ -62,18 +62,18 @@ impl Probe {
             Some(Err(TryRecvError::Empty)) => {}
             Some(answer) => {
                 let failed = answer.ok().and_then(Result::err);
-                let first = failed.map(|why| (self.asks_at, why));
+                let first = failed.map(|why| (self.probe_at, why));
                 self.failure = first.map(|first| self.failure.take().unwrap_or(first));
-                let is_well = self.failure.is_none();
-                self.asks_at = at
-                    + if is_well {
+                let is_healthy = self.failure.is_none();
+                self.probe_at = at
+                    + if is_healthy {
                         pause
                     } else {
                         PROBE_PAUSE_AFTER_FAILURE
                     };
                 self.answer = None;
             }
-            None if at >= self.asks_at => {
+            None if at >= self.probe_at => {
                 let ((sender, answer), finder, place) = (channel(), finder(), place.clone());
                 let ask = move || drop(sender.send(finder.probe(&place)));
                 // If the thread cannot be spawned, the channel closes, and the next probe follows
@@ -83,7 +83,7 @@ impl Probe {
                         .name("disk-probe".into())
                         .spawn(ask),
                 );
-                (self.asks_at, self.answer) = (at, Some(answer));
+                (self.probe_at, self.answer) = (at, Some(answer));
             }
             None => {}
         }
@@ -97,12 +97,12 @@ impl Probe {
 
 impl Service {
     /// Updates the report of this node's gaps. Only members have gaps.
-    pub(super) fn mind_gaps(&mut self) {
+    pub(super) fn poll_gaps(&mut self) {
         let at = now();
-        if at < self.gaps.looks_at {
+        if at < self.gaps.next_poll {
             return;
         }
-        self.gaps.looks_at = at + LOOK;
+        self.gaps.next_poll = at + POLL_INTERVAL;
         let mut found = BTreeMap::new();
         if let Role::Member { owner } = self.node.role(at) {
             found.extend(self.unreached_members(owner));
@@ -114,27 +114,27 @@ impl Service {
         }
         if found != self.gaps.found {
             self.gaps.found = found;
-            self.look_at_networks();
+            self.update_networks();
         }
     }
 
     fn unreached_members(&mut self, owner: NodeNumber) -> Vec<(Gap, String)> {
         let (at, before) = (now(), std::mem::take(&mut self.gaps.unreached));
-        let heard = self.node.others().filter(|other| other.heard);
-        let heard: Vec<NodeNumber> = heard.map(|other| other.node).collect();
+        let reachable = self.node.others().filter(|other| other.heard);
+        let reachable: Vec<NodeNumber> = reachable.map(|other| other.node).collect();
         let nodes = self.node.views().nodes.values();
         let members = nodes.filter(|node| node.life.is_some() && !node.evicted);
         let mut gaps = Vec::new();
         for node in members.filter(|node| ![self.me, owner].contains(&node.number)) {
-            let is_heard = heard.contains(&node.number);
-            if is_heard && self.node.is_connected(node.number) {
+            let has_heartbeats = reachable.contains(&node.number);
+            if has_heartbeats && self.node.is_connected(node.number) {
                 continue;
             }
             let since = before.get(&node.number).copied().unwrap_or(at);
             self.gaps.unreached.insert(node.number, since);
             let address = node.addresses.first().and_then(|text| text.parse().ok());
             if let Some(address) = address.filter(|_| at >= since + FAILURE_MIN) {
-                let port = SocketAddr::port(&address).saturating_add(u16::from(is_heard));
+                let port = SocketAddr::port(&address).saturating_add(u16::from(has_heartbeats));
                 let why = format!("check that UDP port {port} is open between them");
                 gaps.push((Gap::Node(node.name.clone()), why));
             }
@@ -149,7 +149,7 @@ impl Service {
         let mut gaps = Vec::new();
         for place in self.shared_disks() {
             let mut probe = before.remove(&place.wwid).unwrap_or_else(|| Probe {
-                asks_at: now() + pause,
+                probe_at: now() + pause,
                 answer: None,
                 failure: None,
             });

@@ -10,26 +10,25 @@ use std::path::PathBuf;
 /// outlive the service.
 #[derive(Debug)]
 pub(super) struct Held {
-    folder: PathBuf,
+    dir: PathBuf,
     groups: BTreeSet<String>,
 }
 
 impl Held {
-    pub(super) fn open(folder: PathBuf) -> io::Result<Self> {
-        create_dir_all(&folder)?;
-        let names =
-            read_dir(&folder)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    pub(super) fn open(dir: PathBuf) -> io::Result<Self> {
+        create_dir_all(&dir)?;
+        let names = read_dir(&dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         let groups = names.collect();
-        Ok(Self { folder, groups })
+        Ok(Self { dir, groups })
     }
 
     /// Replaces the set of held groups.
-    pub(super) fn keep(&mut self, groups: BTreeSet<String>) -> io::Result<()> {
+    pub(super) fn set_groups(&mut self, groups: BTreeSet<String>) -> io::Result<()> {
         for group in groups.difference(&self.groups) {
-            File::create(self.folder.join(group))?;
+            File::create(self.dir.join(group))?;
         }
         for group in self.groups.difference(&groups) {
-            match remove_file(self.folder.join(group)) {
+            match remove_file(self.dir.join(group)) {
                 Err(why) if why.kind() != ErrorKind::NotFound => return Err(why),
                 Ok(()) | Err(_) => {}
             }

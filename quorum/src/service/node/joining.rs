@@ -1,7 +1,7 @@
 //! Handles join requests: what a new node sends, and what it gets in reply.
 
-use super::looks::no_such;
-use super::people::{Waiting, Whom};
+use super::pending::{PendingChange, Requester};
+use super::read_requests::no_such;
 use super::{Service, clock};
 use crate::host::now;
 use crate::service::admin::{Ask, Problem};
@@ -72,12 +72,12 @@ pub struct Known {
 }
 
 /// Time within which the last lease of an evicted node expires.
-const EVICTED_MAX: Duration = Duration::from_secs(20);
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A joiner whose name still belongs to a node that was just evicted, usually the same machine.
 #[derive(Debug)]
-pub(super) struct Early {
-    guest: Guest,
+pub(super) struct WaitingJoiner {
+    joiner: Guest,
     request: JoinRequest,
     until: Instant,
 }
@@ -90,7 +90,7 @@ impl Service {
         {
             return ask.reply.fail(no_such("node", node));
         }
-        let addresses = super::network::records_addresses(&self.seat);
+        let addresses = super::peer_messages::records_addresses(&self.seat);
         let open_for = Duration::from_millis(invite.for_ms);
         let fingerprint = self.identity.fingerprint();
         let token = self
@@ -114,60 +114,67 @@ impl Service {
     }
 
     /// Handles a joiner that has presented a valid invitation.
-    pub(super) fn welcome(&mut self, guest: Guest) {
-        let guest = self.unless_too_old(guest);
-        let Some(guest) = guest.and_then(|guest| self.unless_witness(guest)) else {
+    pub(super) fn on_join_request(&mut self, joiner: Guest) {
+        let joiner = self.refuse_if_too_old(joiner);
+        let Some(joiner) = joiner.and_then(|joiner| self.intercept_witness(joiner)) else {
             return;
         };
         let RejoinRequest {
             request,
             belongs_to,
-        } = match serde_json::from_slice(guest.request()) {
+        } = match serde_json::from_slice(joiner.request()) {
             Ok(request) => request,
-            Err(why) => return guest.refuse(&format!("the request is not understood: {why}")),
+            Err(why) => return joiner.refuse(&format!("the request is not understood: {why}")),
         };
         if belongs_to.is_some_and(|cluster| cluster != self.seat.cluster) {
             let cluster = &self.seat.name;
-            return guest.refuse(&format!(
+            return joiner.refuse(&format!(
                 "{OTHER_CLUSTER} than {cluster}, and hears none of its nodes"
             ));
         }
-        let until = now() + EVICTED_MAX;
-        self.people.early.push(Early {
-            guest,
+        let until = now() + EVICTION_TIMEOUT;
+        self.pending.joiners.push(WaitingJoiner {
+            joiner,
             request,
             until,
         });
-        self.admit();
+        self.admit_waiting_joiners();
     }
 
     /// Asks the owner to admit each waiting joiner as soon as its name is free.
-    pub(super) fn admit(&mut self) {
+    pub(super) fn admit_waiting_joiners(&mut self) {
         let nodes = &self.node.views().nodes;
         let is_evicted = |name: &String| nodes.get(name).is_some_and(|node| node.evicted);
-        let may_come = |one: &mut Early| {
-            let replaces = self.net.invitations.replaced_by(one.guest.fingerprint());
+        let is_ready = |one: &mut WaitingJoiner| {
+            let replaces = self.net.invitations.replaced_by(one.joiner.fingerprint());
             replaces.is_some() || !is_evicted(&one.request.name) || now() >= one.until
         };
-        let early = &mut self.people.early;
-        for Early { guest, request, .. } in early.extract_if(.., may_come).collect::<Vec<_>>() {
-            self.ask_to_admit(guest, request);
+        let early = &mut self.pending.joiners;
+        for WaitingJoiner {
+            joiner, request, ..
+        } in early.extract_if(.., is_ready).collect::<Vec<_>>()
+        {
+            self.submit_admission(joiner, request);
         }
     }
 
     /// Submits a joiner's admission, which is an ordinary change.
-    fn ask_to_admit(&mut self, guest: Guest, request: JoinRequest) {
-        let replaced = self.net.invitations.replaced_by(guest.fingerprint());
+    fn submit_admission(&mut self, joiner: Guest, request: JoinRequest) {
+        let replaced = self.net.invitations.replaced_by(joiner.fingerprint());
         let verb = Verb::AdmitNode {
             node: request.name.clone(),
-            fingerprint: guest.fingerprint().to_string(),
+            fingerprint: joiner.fingerprint().to_string(),
             addresses: request.addresses.iter().map(ToString::to_string).collect(),
             replaces: replaced.as_ref() == Some(&request.name),
         };
-        let who = format!("{}@{}", request.name, guest.address().ip());
+        let who = format!("{}@{}", request.name, joiner.address().ip());
         let reason = "invited".to_owned();
-        let waiting = Waiting::new(Whom::Guest(Box::new(guest), request.name), None, true);
-        let ticket = self.people.take(waiting);
+        let waiting = PendingChange::new(
+            Requester::Joiner(Box::new(joiner), request.name),
+            None,
+            true,
+        );
+        let ticket = self.pending.insert(waiting);
         let request = self.request(verb, who, reason, true, None);
         self.node.ask(clock(), ticket, request);
     }

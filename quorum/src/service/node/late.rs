@@ -4,7 +4,7 @@
 //! expects the change to be applied later. This node therefore keeps retrying with the same id,
 //! which is answered only once, and logs the outcome in the journal.
 
-use super::{Service, telling};
+use super::{Service, event_text};
 use quorum_core::node::Answer;
 
 /// Maximum number of late changes that are kept. A client that times out this often will retry
@@ -13,8 +13,8 @@ pub(super) const LATE_MAX: usize = 256;
 
 impl Service {
     /// Logs the outcome of a late change.
-    pub(super) fn answer_late(&self, command: &str, answer: &Answer) {
-        let became = match answer {
+    pub(super) fn report_late_change(&self, command: &str, answer: &Answer) {
+        let outcome = match answer {
             Answer::Done { changed: true, .. } => "is made now".to_owned(),
             Answer::Done { changed: false, .. } => "had nothing to change any more".to_owned(),
             Answer::Refused { refusal } => format!("is refused: {}", refusal.text),
@@ -22,14 +22,15 @@ impl Service {
                 "may have been made, and nobody can tell any more".to_owned()
             }
         };
-        self.journal.tell(telling::late_change(command, &became));
+        self.journal
+            .tell(event_text::late_change(command, &outcome));
     }
 
     /// Logs that the late changes are abandoned because the service is exiting.
-    pub(super) fn leave_late(&self) {
-        for command in self.people.late() {
-            let became = "is not asked for any more, since the service of this node ends: see whether it was made, and type it again";
-            self.journal.tell(telling::late_change(command, became));
+    pub(super) fn abandon_late_changes(&self) {
+        for command in self.pending.late() {
+            let outcome = "is not asked for any more, since the service of this node ends: see whether it was made, and type it again";
+            self.journal.tell(event_text::late_change(command, outcome));
         }
     }
 }

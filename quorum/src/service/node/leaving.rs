@@ -21,13 +21,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// The files in the state directory that tie a machine to its cluster.
-const KNOWN: [&str; 3] = ["seat.json", "database", "database.last"];
+const STATE_FILES: [&str; 3] = ["seat.json", "database", "database.last"];
 
 /// The extension of files that are set aside.
-const LEFT: &str = "left";
+const LEFT_SUFFIX: &str = "left";
 
 /// Exit code for a temporary failure.
-const NOT_YET: u8 = 2;
+const TRY_AGAIN: u8 = 2;
 
 /// A list of the files that existed before this machine forgot a cluster, so that its seat in that
 /// cluster can be restored.
@@ -60,8 +60,8 @@ impl SetAside {
             return Ok(false);
         }
         let now = entries(state)?;
-        for path in KNOWN.map(|name| state.join(name)) {
-            let left = files::beside(&path, LEFT);
+        for path in STATE_FILES.map(|name| state.join(name)) {
+            let left = files::with_suffix(&path, LEFT_SUFFIX);
             let left = left.as_os_str().as_bytes();
             let mut new = now.difference(&self.before);
             let aside = new.find(|one| one.as_os_str().as_bytes().starts_with(left));
@@ -72,10 +72,10 @@ impl SetAside {
         let Some(seat) = Seat::read(state)? else {
             return Ok(false);
         };
-        let copy = store::look(state, seat.id())?;
+        let replica = store::peek(state, seat.id())?;
         let fingerprint = fingerprint(&self.places)?;
-        let may_return = copy.is_some_and(|copy| {
-            let views = Views::of(copy.database());
+        let may_return = replica.is_some_and(|replica| {
+            let views = Views::of(replica.database());
             let own = views.own(seat.number(), &fingerprint);
             own.is_some_and(|own| own.leaving && !own.evicted)
         });
@@ -86,8 +86,8 @@ impl SetAside {
     }
 }
 
-fn entries(folder: &Path) -> io::Result<BTreeSet<PathBuf>> {
-    let entries = std::fs::read_dir(folder)?;
+fn entries(dir: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    let entries = std::fs::read_dir(dir)?;
     entries.map(|entry| Ok(entry?.path())).collect()
 }
 
@@ -97,11 +97,11 @@ fn entries(folder: &Path) -> io::Result<BTreeSet<PathBuf>> {
 /// # Errors
 /// When the replica cannot be read.
 pub fn is_out(places: &Places, seat: &Seat) -> io::Result<bool> {
-    let Some(copy) = store::look(&places.state, seat.id())? else {
+    let Some(replica) = store::peek(&places.state, seat.id())? else {
         return Ok(false);
     };
     let fingerprint = fingerprint(places)?;
-    let views = Views::of(copy.database());
+    let views = Views::of(replica.database());
     Ok(has_left(&views, seat.number(), &fingerprint))
 }
 
@@ -138,10 +138,10 @@ fn has_left(views: &Views, me: NodeNumber, fingerprint: &str) -> bool {
 /// # Errors
 /// When a file cannot be renamed.
 pub fn set_aside(state: &Path) -> io::Result<()> {
-    for name in KNOWN {
+    for name in STATE_FILES {
         let path = state.join(name);
         if path.try_exists()? {
-            files::set_aside(&path, LEFT)?;
+            files::set_aside(&path, LEFT_SUFFIX)?;
         }
     }
     Ok(())
@@ -150,61 +150,61 @@ pub fn set_aside(state: &Path) -> io::Result<()> {
 impl Service {
     /// Handles a request to forget the cluster. The machine must already be out of it.
     pub(super) fn forget_cluster(&mut self, ask: Ask) {
-        match self.refuse_to_forget() {
+        match self.forget_refusal() {
             Some(problem) => ask.reply.fail(problem),
             None => {
                 let cluster = self.seat.name.clone();
                 ask.reply.answer(Forgotten { cluster });
-                (self.forgets, self.asked_to_stop) = (true, true);
+                (self.forget_on_exit, self.stop_requested) = (true, true);
             }
         }
     }
 
     /// Handles a request to return to the cluster. A node that has left rejoins in its service's
     /// next incarnation, so its service restarts now.
-    pub(super) fn return_to_cluster(&mut self, ask: Ask, wish: &ReturnToCluster) {
-        if wish.from_disk {
+    pub(super) fn return_to_cluster(&mut self, ask: Ask, request: &ReturnToCluster) {
+        if request.from_disk {
             self.abandon_recovery();
         }
-        if wish.alone {
+        if request.alone {
             self.node.start_alone(clock());
         }
-        if wish.from_disk {
+        if request.from_disk {
             self.node.take_log(clock());
         }
         let has_left = self.node.has_left();
         ask.reply.answer(Returned { had_left: has_left });
         if has_left {
-            (self.starts_again, self.asked_to_stop) = (true, true);
+            (self.restart_on_exit, self.stop_requested) = (true, true);
         }
     }
 
     /// Returns the error for requests to a machine that has left.
-    pub(super) fn left(&self) -> Problem {
+    pub(super) fn has_left_error(&self) -> Problem {
         let what = format!("this machine has left the cluster {}", self.seat.name);
         let next = "to rejoin: qctl cluster start";
         Problem::new(code::REFUSED, what, next)
     }
 
     /// Returns whether the other nodes say that this machine is no longer a node.
-    pub(super) fn is_put_out(&self) -> bool {
-        self.net.refused_by.is_any() && self.node.role(now()) == Role::Seeking
+    pub(super) fn is_evicted(&self) -> bool {
+        self.net.refused_by.any_confirmed() && self.node.role(now()) == Role::Seeking
     }
 
     /// Returns the error for change requests to an evicted machine.
-    pub(super) fn put_out(&self) -> Problem {
+    pub(super) fn evicted_error(&self) -> Problem {
         let cluster = &self.seat.name;
         let what = format!("the others say that this machine is no node of {cluster} any more");
         let next = "on one of them: qctl cluster invite; here: qctl cluster join";
         Problem::new(code::REFUSED, what, next)
     }
 
-    fn refuse_to_forget(&mut self) -> Option<Problem> {
+    fn forget_refusal(&mut self) -> Option<Problem> {
         let cluster = &self.seat.name;
         let belongs = format!("this machine belongs to the cluster {cluster} already");
         let fingerprint = self.identity.fingerprint().to_string();
         let has_left = has_left(self.node.views(), self.me, &fingerprint);
-        let is_out = has_left || self.net.refused_by.is_any();
+        let is_out = has_left || self.net.refused_by.any_confirmed();
         let role = self.node.role(now());
         let has_a_seat = matches!(role, Role::Member { .. } | Role::Owner { .. });
         if has_a_seat && !is_out {
@@ -213,7 +213,7 @@ impl Service {
         }
         if role != Role::Seeking {
             let what = format!("{belongs}, and its lease there has not expired");
-            return Some(Problem::new(NOT_YET, what, "the same command again"));
+            return Some(Problem::new(TRY_AGAIN, what, "the same command again"));
         }
         if !is_out {
             let what = format!("{belongs}, and hears none of its nodes");
@@ -222,7 +222,7 @@ impl Service {
                  if {cluster} is gone for good, end this machine's service, and: mv {0} {0}.old",
                 self.state.display()
             );
-            return Some(Problem::new(NOT_YET, what, next));
+            return Some(Problem::new(TRY_AGAIN, what, next));
         }
         // Groups that are frozen here will never get their lease back.
         self.node.end_groups(clock());
@@ -235,6 +235,6 @@ impl Service {
         };
         let (group, _) = groups.find(|(_, report)| runs(report))?;
         let what = format!("{group} is being ended on this machine");
-        Some(Problem::new(NOT_YET, what, "the same command again"))
+        Some(Problem::new(TRY_AGAIN, what, "the same command again"))
     }
 }

@@ -14,18 +14,18 @@
 mod access;
 mod adoption;
 mod alerts;
-mod beforehand;
-mod canvass;
+mod batching;
+mod change_text;
 mod changes;
 mod check;
 mod clock;
-mod company;
-mod configuring;
+mod config_plan;
 mod copies;
 mod destroy;
 mod disks;
 mod dry_run;
 mod duplicates;
+mod event_text;
 mod failures;
 mod fitness;
 mod followed;
@@ -33,32 +33,32 @@ mod gaps;
 mod guests;
 mod held;
 mod hosting;
-mod inquiries;
+mod incarnations;
 mod joining;
 mod late;
 mod leaving;
-mod lives;
-mod looks;
 mod metrics;
 mod monitors;
-mod moving;
-mod network;
 mod networks;
-mod opening;
 mod output;
 mod parts;
-mod people;
-mod prospects;
+mod peer_messages;
+mod peer_query;
+mod pending;
+mod pending_queries;
+mod planned_resources;
+mod preflight;
 mod pulse;
-mod reads;
+mod read_consistency;
+mod read_requests;
+mod readdress;
 mod refusals;
-mod repeated;
 mod report;
 mod rights;
 mod seat;
 mod secrets;
-mod sentences;
-mod telling;
+mod startup;
+mod throttle;
 mod units;
 mod unsent;
 mod versions;
@@ -75,10 +75,10 @@ pub use documents::{
 pub use joining::{Admission, JoinRequest, Known, OTHER_CLUSTER, RejoinRequest};
 pub use leaving::{SetAside, forget_if_left, is_out, set_aside};
 pub use metrics::Metrics;
-pub use opening::ServeError;
 pub use pulse::{Machine, Memory, Pulse};
 pub use seat::Seat;
 pub use secrets::is_secret;
+pub use startup::ServeError;
 pub use watches::Seen;
 
 use super::admin::Ask;
@@ -88,18 +88,18 @@ use super::events::Journal;
 use super::identity::Identity;
 use crate::arbiter::Ownership;
 use crate::host::now;
-use crate::host::panics::end_with_any_thread;
+use crate::host::panics::abort_on_panic;
 use crate::kinds::address::OnHost;
 use adoption::Adoption;
 use alerts::Alerts;
-use beforehand::Had;
 use check::Look;
 use clock::clock;
-use disks::{Disks, Sights};
-use followed::Noticed;
-use monitors::Heard;
+use disks::{Disks, VisibilityQueries};
+use followed::ScanEvent;
+use monitors::MonitorEvent;
 use parts::{Callers, Net, Resources, Stored};
-use people::People;
+use pending::PendingRequests;
+use preflight::PreflightResult;
 use quorum_core::Instant;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::level::Level;
@@ -108,15 +108,15 @@ use quorum_core::resource::{News, Order};
 use quorum_core::tenancy::custody::{self, Slot};
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::DiskPlace;
-use repeated::Repeated;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
+use throttle::ReportThrottle;
 
 /// An event for the node's thread.
-enum Letter {
+enum Event {
     Beat(BeatEvent),
     Record(RecordEvent),
     /// An update from a quorum disk's slot. An update that the disk is held comes with the right to
@@ -126,42 +126,42 @@ enum Letter {
     DiskFound(Slot, Box<DiskPlace>, Result<String, String>),
     /// The result of a visibility query, with its requester and ticket: why the disk is not visible
     /// here, if it is not.
-    DiskSeen(NodeNumber, u64, Option<String>),
+    DiskVisibility(NodeNumber, u64, Option<String>),
     /// The result of a probe of the quorum disk, with the time at which it started.
-    QuorumDisk {
+    QuorumDiskProbed {
         asked: Instant,
         answers: bool,
     },
-    Monitor(Heard),
+    Monitor(MonitorEvent),
     /// The groups that this node cannot run, each with its reason.
     Unfit(BTreeMap<String, String>),
-    Files(Noticed),
+    Files(ScanEvent),
     Guests(Box<guests::Report>),
     /// An event from the thread that manages this node's copies of the named group.
-    Copies(String, Box<copies::Note>),
+    Copies(String, Box<copies::CopyEvent>),
     /// The addresses from this host's own network configuration.
     Interfaces(Vec<OnHost>),
     /// A resource's followed files have been restored, so it may start.
-    Laid(Box<Order>, Result<Option<String>, String>),
-    Ask(Box<Ask>),
+    FilesRestored(Box<Order>, Result<Option<String>, String>),
+    Request(Box<Ask>),
     /// An alert has failed with this error.
-    NotAlerted(String),
+    AlertFailed(String),
     /// This node's self-check has finished.
-    Looked(Box<Look>),
+    SelfCheckDone(Box<Look>),
     /// The version and the memory of this machine have been read.
     Facts(pulse::Facts),
     /// The result of this node's preflight check, with its requester and ticket.
-    Had(NodeNumber, u64, Had),
+    PreflightReply(NodeNumber, u64, PreflightResult),
     /// This node's reply to a peer query is ready.
-    Replies(canvass::Asker, Vec<u8>),
+    PeerReply(peer_query::ReplyTo, Vec<u8>),
     Stop,
 }
 
 /// A handle that stops the service from another thread, such as a signal handler's.
 #[derive(Clone, Debug)]
-pub struct Stopper(Sender<Letter>);
+pub struct Stopper(Sender<Event>);
 
-impl std::fmt::Debug for Letter {
+impl std::fmt::Debug for Event {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("a letter to the node")
     }
@@ -170,19 +170,19 @@ impl std::fmt::Debug for Letter {
 impl Stopper {
     /// Stops the service. Running groups continue under their lease.
     pub fn stop(&self) {
-        let _ended = self.0.send(Letter::Stop);
+        let _ended = self.0.send(Event::Stop);
     }
 }
 
 /// A node's service, ready to run.
 pub struct Service {
-    mailbox: Receiver<Letter>,
-    letters: Sender<Letter>,
+    inbox: Receiver<Event>,
+    inbox_tx: Sender<Event>,
     node: Node,
     journal: Journal,
     alerts: Alerts,
     /// The change requests that have not been answered yet.
-    people: People,
+    pending: PendingRequests,
 
     net: Net,
     resources: Resources,
@@ -202,7 +202,7 @@ pub struct Service {
 
     // The quorum disks.
     disks: Disks,
-    sights: Sights,
+    visibility_queries: VisibilityQueries,
     gaps: gaps::Gaps,
     hosting: hosting::Hosting,
 
@@ -210,22 +210,22 @@ pub struct Service {
     /// Nodes whose address is changing, with the start time.
     moving: BTreeMap<NodeNumber, Instant>,
     /// Whether the other nodes still have to be notified of this node's new addresses.
-    is_moved: bool,
-    looks_at_seat: Instant,
-    seat_trouble: Repeated,
+    must_announce_addresses: bool,
+    next_seat_poll: Instant,
+    seat_error: ReportThrottle,
 
     // How this incarnation of the service exits.
-    canvass: canvass::Canvass,
+    peer_queries: peer_query::PeerQueries,
     /// Set while the cluster is being destroyed.
-    ending: Option<destroy::Ending>,
+    teardown: Option<destroy::Teardown>,
     /// Whether the machine forgets its cluster when the service exits.
-    forgets: bool,
+    forget_on_exit: bool,
     /// The seat for the next incarnation, if it differs from the current one.
     next_seat: Option<Seat>,
     /// Whether to restart after stopping, so that a node that has left rejoins as a new
     /// incarnation.
-    starts_again: bool,
-    asked_to_stop: bool,
+    restart_on_exit: bool,
+    stop_requested: bool,
 }
 
 impl std::fmt::Debug for Service {
@@ -238,62 +238,62 @@ impl Service {
     /// Returns a handle that stops the service.
     #[must_use]
     pub fn stopper(&self) -> Stopper {
-        Stopper(self.letters.clone())
+        Stopper(self.inbox_tx.clone())
     }
 
     /// Runs the service until it is stopped. Returns `true` if it should be restarted immediately.
     #[must_use]
     pub fn run(mut self) -> bool {
-        end_with_any_thread();
+        abort_on_panic();
         if self.seat.without_disk {
-            self.ask_quorum_disk();
+            self.start_quorum_disk_probe();
         }
         self.apply_access();
-        self.begin_to_watch_guests();
-        self.carry_out();
-        while !self.asked_to_stop {
-            let letter = self.mailbox.recv_timeout(self.idle());
+        self.start_watching_guests();
+        self.execute_outputs();
+        while !self.stop_requested {
+            let received = self.inbox.recv_timeout(self.idle_timeout());
             // Poll the disks first, because leases that are granted now count from the latest
             // proof.
-            self.look_at_disk();
-            match letter {
-                Ok(letter) => self.take_with_others(letter),
+            self.poll_disks();
+            match received {
+                Ok(received) => self.handle_event_batch(received),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return false,
             }
-            self.ask_node();
-            self.mind_seat();
-            self.mind_hosted_disks();
-            self.mind_gaps();
+            self.submit_batch();
+            self.poll_seat();
+            self.poll_hosted_disks();
+            self.poll_gaps();
             let clock = clock();
             if self.node.next_deadline().is_some_and(|due| clock.at >= due) {
                 self.node.tick(clock);
             }
-            self.carry_out();
-            self.mind_copies();
-            self.judge_deferred_changes();
-            self.answer_people();
+            self.execute_outputs();
+            self.poll_copies();
+            self.retry_deferred_changes();
+            self.poll_pending();
             self.finish_reads();
-            self.finish_surveys();
-            self.finish_canvass();
-            self.finish_sights();
-            self.mind_giving_up();
-            self.go_on_with_changes();
-            self.callers.watches.go_on(self.node.copy());
+            self.poll_cluster_checks();
+            self.poll_peer_queries();
+            self.poll_visibility_queries();
+            self.poll_giving_up();
+            self.poll_preflights();
+            self.callers.watches.poll(self.node.copy());
         }
-        self.leave_late();
-        if self.forgets {
-            if self.ending.is_some() {
+        self.abandon_late_changes();
+        if self.forget_on_exit {
+            if self.teardown.is_some() {
                 self.give_guests_back();
             }
             self.resources
                 .adoption
                 .into_iter()
-                .for_each(Adoption::give_back);
+                .for_each(Adoption::release_all);
             // Dropping the writer flushes its queue and stops its thread.
             drop(self.stored.writer);
             if let Err(why) = set_aside(&self.state) {
-                let trouble = telling::trouble("state", why.to_string());
+                let trouble = event_text::trouble("state", why.to_string());
                 self.journal.tell(trouble);
             }
         }
@@ -301,130 +301,136 @@ impl Service {
         // incarnation.
         drop((self.callers.https, self.callers.admin));
         if let Some(Err(why)) = self.next_seat.map(|seat| seat.write(&self.state)) {
-            let trouble = telling::trouble("state", why.to_string());
+            let trouble = event_text::trouble("state", why.to_string());
             self.journal.tell(trouble);
         }
-        self.starts_again
+        self.restart_on_exit
     }
 
     /// Returns how long the thread may sleep if no event arrives.
-    fn idle(&self) -> Duration {
-        if !self.people.asked.is_empty() {
-            return self.patience();
+    fn idle_timeout(&self) -> Duration {
+        if !self.pending.batch.is_empty() {
+            return self.batch_delay();
         }
         let due = self.node.next_deadline();
         let left = due.map_or(Duration::MAX, |due| due.saturating_since(now()));
-        let somebody_waits =
-            !self.people.is_empty() || !self.callers.surveys.is_empty() || !self.sights.is_empty();
-        left.min(if somebody_waits {
-            PEOPLE_AT_LEAST
+        let has_pending = !self.pending.is_empty()
+            || !self.callers.cluster_checks.is_empty()
+            || !self.visibility_queries.is_empty();
+        left.min(if has_pending {
+            PENDING_POLL_INTERVAL
         } else {
-            self.disks.feed_every()
+            self.disks.feed_interval()
         })
     }
 
     /// Handles `first` and the events that have arrived since, so that they share one log write and
     /// one message to each member.
-    fn take_with_others(&mut self, first: Letter) {
-        let mut is_asked = matches!(first, Letter::Ask(_));
-        self.take(first);
-        for _ in 1..LETTERS_AT_ONCE {
+    fn handle_event_batch(&mut self, first: Event) {
+        let mut only_requests = matches!(first, Event::Request(_));
+        self.handle_event(first);
+        for _ in 1..EVENT_BATCH_MAX {
             // Events other than client requests are never delayed to wait for more clients.
-            let patience = if is_asked {
-                self.patience()
+            let delay = if only_requests {
+                self.batch_delay()
             } else {
                 Duration::ZERO
             };
-            let Ok(letter) = self.mailbox.recv_timeout(patience) else {
+            let Ok(received) = self.inbox.recv_timeout(delay) else {
                 break;
             };
-            is_asked &= matches!(letter, Letter::Ask(_));
-            self.take(letter);
+            only_requests &= matches!(received, Event::Request(_));
+            self.handle_event(received);
         }
     }
 
     /// Returns how long the queued changes should wait for further requests that are expected.
-    fn patience(&self) -> Duration {
-        if self.people.asked.is_empty() {
+    fn batch_delay(&self) -> Duration {
+        if self.pending.batch.is_empty() {
             return Duration::ZERO;
         }
         let now = now();
-        let until = self.callers.company.waits(now);
+        let until = self.callers.batcher.flush_deadline(now);
         until.map_or(Duration::ZERO, |until| until.saturating_since(now))
     }
 
     /// Submits the queued changes to the node, unless further requests are expected.
-    fn ask_node(&mut self) {
-        if self.people.asked.is_empty() || !self.patience().is_zero() {
+    fn submit_batch(&mut self) {
+        if self.pending.batch.is_empty() || !self.batch_delay().is_zero() {
             return;
         }
-        self.callers.company.go();
-        let asked = std::mem::take(&mut self.people.asked);
+        self.callers.batcher.on_flush();
+        let asked = std::mem::take(&mut self.pending.batch);
         self.node.ask_all(clock(), asked);
     }
 
-    fn take(&mut self, letter: Letter) {
-        match letter {
-            Letter::Beat(event) => self.beat(event),
-            Letter::Record(event) => self.record(event),
-            Letter::Disk(slot, news, ownership) => {
-                self.note_release(slot, &news);
-                self.disk_news(slot, *news, ownership);
+    fn handle_event(&mut self, received: Event) {
+        match received {
+            Event::Beat(event) => self.on_beat_event(event),
+            Event::Record(event) => self.on_record_event(event),
+            Event::Disk(slot, news, ownership) => {
+                self.record_release(slot, &news);
+                self.on_disk_update(slot, *news, ownership);
             }
-            Letter::DiskFound(slot, place, found) => self.disk_found(slot, &place, found),
-            Letter::DiskSeen(whom, ticket, why) => self.disk_seen(whom, ticket, why),
-            Letter::QuorumDisk { asked, answers } => self.quorum_disk_asked(asked, answers),
-            Letter::Monitor(Heard::Freezer(has_freezer)) => {
+            Event::DiskFound(slot, place, found) => self.on_disk_search_done(slot, &place, found),
+            Event::DiskVisibility(requester, ticket, why) => {
+                self.send_visibility_reply(requester, ticket, why);
+            }
+            Event::QuorumDiskProbed { asked, answers } => self.on_quorum_disk_probe(asked, answers),
+            Event::Monitor(MonitorEvent::Freezer(has_freezer)) => {
                 self.node.freezer(clock(), has_freezer);
             }
-            Letter::Monitor(Heard::FoundSome(found)) => self.node.found_some(clock(), found),
-            Letter::Monitor(Heard::Found(found)) => self.node.found(clock(), found),
-            Letter::Monitor(Heard::News(news)) => {
-                self.tell_of_resource(&news);
+            Event::Monitor(MonitorEvent::FoundSome(found)) => self.node.found_some(clock(), found),
+            Event::Monitor(MonitorEvent::Found(found)) => self.node.found(clock(), found),
+            Event::Monitor(MonitorEvent::News(news)) => {
+                self.report_resource_event(&news);
                 if let News::Failed(unit, _) | News::Failing(unit, _) | News::Unfit(unit, _) = &news
                 {
-                    self.resources.fitness.has_failed(&unit.group);
+                    self.resources.fitness.on_group_failure(&unit.group);
                 }
                 let has_files = self.has_files(news.group());
                 let group = news.group().to_owned();
-                let had_failed = self.failure_here(&group).is_some();
+                let had_failed = self.local_group_failure(&group).is_some();
                 self.node.news(clock(), news);
-                if let Some(failure) = self.failure_here(&group).filter(|_| !had_failed) {
+                if let Some(failure) = self.local_group_failure(&group).filter(|_| !had_failed) {
                     self.journal.tell(failure);
                 }
                 if has_files {
                     self.follow_files();
                 }
             }
-            Letter::Monitor(Heard::ForPeople(news)) => self.tell_of_resource(&news),
-            Letter::Monitor(Heard::Hung(units, why)) => {
-                self.journal.tell(telling::hung(&units, why));
+            Event::Monitor(MonitorEvent::LogOnly(news)) => self.report_resource_event(&news),
+            Event::Monitor(MonitorEvent::Hung(units, why)) => {
+                self.journal.tell(event_text::hung(&units, why));
             }
-            Letter::Monitor(Heard::OldMonitorGroups(groups)) => {
+            Event::Monitor(MonitorEvent::OldMonitorGroups(groups)) => {
                 self.versions.set_old_monitor_groups(groups);
             }
-            Letter::Monitor(Heard::Trouble(why)) => {
-                self.journal.tell(telling::trouble("monitor", why));
+            Event::Monitor(MonitorEvent::Error(why)) => {
+                self.journal.tell(event_text::trouble("monitor", why));
             }
-            Letter::Unfit(groups) => self.report_unfit(groups),
-            Letter::Guests(report) => self.guests_reported(*report),
-            Letter::Files(seen) => self.files_seen(seen),
-            Letter::Copies(group, note) => self.copies_noted(group, *note),
-            Letter::Interfaces(on_host) => self.interfaces_seen(on_host),
-            Letter::Laid(order, laid) => self.laid(*order, laid),
-            Letter::Ask(ask) => self.ask(*ask),
-            Letter::NotAlerted(why) => {
-                self.journal.tell(telling::trouble(alerts::PART, why));
+            Event::Unfit(groups) => self.report_unfit(groups),
+            Event::Guests(report) => self.on_guest_report(*report),
+            Event::Files(seen) => self.on_file_scan(seen),
+            Event::Copies(group, note) => self.on_copy_event(group, *note),
+            Event::Interfaces(on_host) => self.on_interfaces(on_host),
+            Event::FilesRestored(order, restored) => self.on_files_restored(*order, restored),
+            Event::Request(ask) => self.handle_request(*ask),
+            Event::AlertFailed(why) => {
+                self.journal
+                    .tell(event_text::trouble(alerts::COMPONENT, why));
             }
-            Letter::Looked(look) => self.looked(*look),
-            Letter::Facts(facts) => self.send_facts(&facts),
-            Letter::Had(for_whom, ticket, had) => self.has_looked(for_whom, ticket, had),
-            Letter::Replies(asker, reply) => self.reply(asker, reply),
-            Letter::Stop => self.asked_to_stop = true,
+            Event::SelfCheckDone(look) => self.on_self_check_done(*look),
+            Event::Facts(facts) => self.send_facts(&facts),
+            Event::PreflightReply(for_whom, ticket, result) => {
+                self.send_preflight_reply(for_whom, ticket, result);
+            }
+            Event::PeerReply(reply_to, reply) => self.reply(reply_to, reply),
+            Event::Stop => self.stop_requested = true,
         }
     }
 
-    fn carry_out(&mut self) {
+    fn execute_outputs(&mut self) {
         let mut datagrams = Vec::new();
         self.disks.custody.settle(&mut self.node, clock());
         while let Some(output) = self.next_output() {
@@ -439,16 +445,18 @@ impl Service {
                 Output::Message(to, message) => self.send(&to, &message),
                 Output::Monitor(order) => self.order_monitor(order),
                 Output::Answer { ticket, answer } if copies::Replication::owns(ticket) => {
-                    self.copies.answered(ticket, &answer);
+                    self.copies.on_reply(ticket, &answer);
                 }
-                Output::Answer { ticket, answer } => self.people.answered(ticket, answer),
-                Output::Everywhere { ticket, .. } => self.people.everywhere(ticket),
+                Output::Answer { ticket, answer } => self.pending.on_reply(ticket, answer),
+                Output::Everywhere { ticket, .. } => self.pending.on_applied_everywhere(ticket),
                 Output::SetAside(aside) => {
-                    self.stored.writer.set_aside(telling::unlike(aside.why));
-                    self.journal.tell(telling::set_aside(&aside, &self.node));
+                    self.stored
+                        .writer
+                        .set_aside(event_text::mismatch_text(aside.why));
+                    self.journal.tell(event_text::set_aside(&aside, &self.node));
                 }
                 Output::Event(event) => {
-                    if let Some(happening) = telling::of_node(&event, &self.node) {
+                    if let Some(happening) = event_text::node_event(&event, &self.node) {
                         self.journal.tell(happening);
                     }
                 }
@@ -458,31 +466,31 @@ impl Service {
         }
         // Our longest datagram is far below the size limit.
         let _too_long = self.net.beats.send_all(datagrams);
-        self.keep_copy();
+        self.persist_replica();
         self.publish_rights();
     }
 
     /// Persists the replica's new records, and updates the network layer's list of cluster members.
-    fn keep_copy(&mut self) {
-        let copy = self.node.copy();
-        let position = copy.position();
+    fn persist_replica(&mut self) {
+        let replica = self.node.copy();
+        let position = replica.position();
         if position == self.stored.position {
             if self.net.peers.is_empty() {
-                self.know_peers();
+                self.update_peers();
             }
             return;
         }
         let mut concerns_cluster = false;
-        match copy.records_after(self.stored.position) {
+        match replica.records_after(self.stored.position) {
             Some(records) => {
                 for record in records {
-                    self.stored.writer.follow(record, copy.database());
+                    self.stored.writer.follow(record, replica.database());
                     concerns_cluster |= record.transaction().concerns_cluster();
-                    output::forget_deleted(&self.canvass.places, record.transaction());
+                    output::forget_deleted(&self.peer_queries.places, record.transaction());
                 }
             }
             None => {
-                self.stored.writer.replace(copy.database());
+                self.stored.writer.replace(replica.database());
                 concerns_cluster = true;
             }
         }
@@ -490,26 +498,30 @@ impl Service {
             self.stored.position = position;
             return;
         }
-        for happening in telling::of_records(copy, self.stored.position, clock().clock.wall_ms) {
+        for happening in
+            event_text::record_events(replica, self.stored.position, clock().clock.wall_ms)
+        {
             self.journal.tell(happening);
         }
         let before = std::mem::replace(&mut self.stored.position, position);
-        self.resources.rights.outdate();
-        self.alerts.know(copy.database());
+        self.resources.rights.invalidate();
+        self.alerts.reload(replica.database());
         if let Some(name) = self.node.name_of(self.me) {
             let views = self.node.views();
-            self.resources.fitness.know(&self.seat.name, name, views);
+            self.resources
+                .fitness
+                .update_groups(&self.seat.name, name, views);
         }
         self.apply_access();
         self.follow_files();
         self.watch_guests(before);
         let groups = self.node.views().groups.values();
         let held = groups.filter(|group| group.held).map(|group| &group.name);
-        if let Err(why) = self.resources.held.keep(held.cloned().collect()) {
+        if let Err(why) = self.resources.held.set_groups(held.cloned().collect()) {
             let why = format!("the checks of a held group go on: {why}");
-            self.journal.tell(telling::trouble("monitor", why));
+            self.journal.tell(event_text::trouble("monitor", why));
         }
-        self.know_peers();
+        self.update_peers();
     }
 
     fn name_of(&self, node: NodeNumber) -> String {
@@ -520,7 +532,7 @@ impl Service {
 
 /// Maximum number of events that are handled before anything is sent or written. Heartbeats are
 /// delayed by at most two milliseconds.
-const LETTERS_AT_ONCE: usize = 32;
+const EVENT_BATCH_MAX: usize = 32;
 
 /// Longest interval between two polls of pending requests.
-const PEOPLE_AT_LEAST: Duration = Duration::from_millis(20);
+const PENDING_POLL_INTERVAL: Duration = Duration::from_millis(20);

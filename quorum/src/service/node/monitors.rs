@@ -7,15 +7,16 @@
 
 mod backstop;
 mod links;
-mod news;
 mod units;
+mod updates;
 
 use crate::host::now;
 use crate::monitor::{
-    Client, ClientError, News as Told, Program, Refusal, Start, State as Kept, Status,
+    Client, ClientError, News as MonitorUpdate, Program, Refusal, Start, State as MonitorState,
+    Status,
 };
 use backstop::Backstop;
-use links::{Brought, COMMON, Letter as LinkLetter, Links, Reached};
+use links::{COMMON, ConnectedMonitors, LinkEvent, LinkMessage, Links};
 use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::resource::{Found, News, Order, Spec, State, Unit};
@@ -25,25 +26,25 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
-use units::{name_of, start, unit_in, unknown_spec};
+use units::{name_of, parse_tag, start, unknown_spec};
 
 /// Interval between checks for start timeouts and unresponsive monitors.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of unanswered pings after which a monitor counts as hung. A healthy monitor replies
 /// within milliseconds, and a hung one extends no deadlines.
-const HANGS_AFTER: u32 = 5;
+const MISSED_PINGS_MAX: u32 = 5;
 
 /// Time for the remains of a unit's previous incarnation to disappear, after which the unit fails.
-const LEFT_MAX: Duration = Duration::from_secs(10);
+const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The message for a stop that has timed out. A process that hangs in the kernel cannot be killed.
-const HANGS: &str =
+const STOP_TIMED_OUT: &str =
     "it did not stop in its time, and is killed; if that lasts, it hangs in the kernel";
 
 /// An event from the monitors for the node.
 #[derive(Debug)]
-pub(super) enum Heard {
+pub(super) enum MonitorEvent {
     /// Whether the kernel's freezer covers all running resources. Sent before any other event of a
     /// monitor.
     Freezer(bool),
@@ -59,21 +60,21 @@ pub(super) enum Heard {
     /// The groups that run under the monitor of a previously installed program have changed.
     OldMonitorGroups(BTreeSet<String>),
     /// An error message for the operator.
-    Trouble(String),
+    Error(String),
     /// An update that the node no longer needs, but that is logged for the operator.
-    ForPeople(News),
+    LogOnly(News),
 }
 
-enum Letter {
+enum SupervisorEvent {
     Order(Order),
-    Silent(Vec<IpAddr>),
-    Link(LinkLetter),
+    UnreachablePeers(Vec<IpAddr>),
+    Link(LinkMessage),
 }
 
 /// Returns the name of the monitor for newly started resources, given the program of the common
 /// monitor. After an upgrade the common monitor still runs the old program, and keeps only its
 /// existing resources.
-fn common_beside(present: Option<Program>) -> String {
+fn common_monitor_name(present: Option<Program>) -> String {
     match present.zip(Program::own()) {
         Some((present, own)) if present != own => format!("{COMMON}-{own}"),
         _ => COMMON.to_owned(),
@@ -82,13 +83,13 @@ fn common_beside(present: Option<Program>) -> String {
 
 /// The node's handle to the supervisor.
 pub(super) struct Monitors {
-    letters: Sender<Letter>,
-    reached: Reached,
+    inbox_tx: Sender<SupervisorEvent>,
+    connected: ConnectedMonitors,
 }
 
 /// The environment and the paths that every command of the cluster receives.
 #[derive(Clone, Debug)]
-pub(super) struct Surroundings {
+pub(super) struct ResourceContext {
     pub(super) cluster: String,
     pub(super) node: String,
     /// The directory that has a file named after each held group.
@@ -96,7 +97,7 @@ pub(super) struct Surroundings {
     /// The directory that has a subdirectory for each replicated resource.
     pub(super) copies: PathBuf,
     /// The addresses of the nodes that have become unreachable.
-    pub(super) silent: Vec<IpAddr>,
+    pub(super) unreachable: Vec<IpAddr>,
 }
 
 impl Monitors {
@@ -104,55 +105,60 @@ impl Monitors {
     pub(super) fn start(
         program: PathBuf,
         socket: &Path,
-        surroundings: Surroundings,
+        context: ResourceContext,
         times: &ClusterTimes,
-        tell: impl Fn(Heard) + Clone + Send + 'static,
+        emit: impl Fn(MonitorEvent) + Clone + Send + 'static,
     ) -> std::io::Result<Self> {
-        let (letters, mailbox) = channel();
-        let to = letters.clone();
-        let links = Links::new(program, socket, move |letter| {
-            let _ended = to.send(Letter::Link(letter));
+        let (inbox_tx, inbox) = channel();
+        let to = inbox_tx.clone();
+        let links = Links::new(program, socket, move |message| {
+            let _ended = to.send(SupervisorEvent::Link(message));
         });
-        let reached = links.all_reached();
-        let (folder, report) = (socket.parent().unwrap_or(socket).to_owned(), tell.clone());
-        let report = move |text| report(Heard::Trouble(text));
+        let connected = links.connected();
+        let (dir, report) = (socket.parent().unwrap_or(socket).to_owned(), emit.clone());
+        let report = move |text| report(MonitorEvent::Error(text));
         let supervisor = Supervisor {
-            backstop: Backstop::start(reached.clone(), folder, times, report)?,
-            look_at: now() + LOOK,
-            surroundings,
-            tell: Box::new(tell),
+            backstop: Backstop::start(connected.clone(), dir, times, report)?,
+            next_poll: now() + POLL_INTERVAL,
+            context,
+            emit: Box::new(emit),
             links,
             common: COMMON.to_owned(),
             all_freeze: true,
-            unheard: BTreeSet::new(),
+            awaiting_list: BTreeSet::new(),
             old_monitor_groups: BTreeSet::new(),
             units: BTreeMap::new(),
         };
         std::thread::Builder::new()
             .name("monitors".into())
-            .spawn(move || supervisor.run(&mailbox))?;
-        Ok(Self { letters, reached })
+            .spawn(move || supervisor.run(&inbox))?;
+        Ok(Self {
+            inbox_tx,
+            connected,
+        })
     }
 
     /// Sets the addresses of unreachable nodes, for resources that start from now on.
-    pub(super) fn know_silent(&self, silent: Vec<IpAddr>) {
-        let _ended = self.letters.send(Letter::Silent(silent));
+    pub(super) fn set_unreachable_peers(&self, unreachable: Vec<IpAddr>) {
+        let _ended = self
+            .inbox_tx
+            .send(SupervisorEvent::UnreachablePeers(unreachable));
     }
 
     pub(super) fn order(&self, order: Order) {
         if let Order::Prolong(until) = order {
             // Bypass the supervisor, which may be blocked on a monitor and need not wake up for
             // this.
-            return self.reached.prolong_all(until);
+            return self.connected.prolong_all(until);
         }
         // Sending fails only if the thread has exited, and then the service is gone too.
-        let _ended = self.letters.send(Letter::Order(order));
+        let _ended = self.inbox_tx.send(SupervisorEvent::Order(order));
     }
 }
 
 /// The last order for a unit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Asked {
+enum LastOrder {
     Run,
     /// The unit's failure has been reported, and the node waits until the unit is cleaned up.
     Fail,
@@ -164,22 +170,22 @@ enum Asked {
 struct Tracked {
     unit: Unit,
     monitor: String,
-    asked: Asked,
+    last_order: LastOrder,
     /// The start to send once the monitor is connected and the unit's previous incarnation is gone.
     pending: Option<Box<Start>>,
     /// Whether the unit has been reported as frozen.
     frozen: bool,
     /// The deadline of an ordered thaw. If the unit is still frozen then, that is reported again.
-    thaws_until: Option<Instant>,
+    thaw_deadline: Option<Instant>,
     /// The stop timeout.
     stop_within: Duration,
     /// While the unit runs but has not reported readiness: the timeout between progress messages,
     /// and the current deadline.
     starting: Option<(Duration, Instant)>,
     /// The unit's latest status message.
-    said: Option<String>,
+    last_message: Option<String>,
     /// Whether leftovers of the unit have been reported to the node.
-    left: bool,
+    has_leftovers: bool,
     /// Whether the unit was ordered to stop, and was frozen instead.
     is_forced: bool,
     /// Why the supervisor is terminating the unit.
@@ -193,14 +199,14 @@ impl Tracked {
         Self {
             unit,
             monitor,
-            asked: Asked::Run,
+            last_order: LastOrder::Run,
             pending: None,
             frozen: false,
-            thaws_until: None,
+            thaw_deadline: None,
             stop_within: unknown_spec().stop_within,
             starting: None,
-            said: None,
-            left: false,
+            last_message: None,
+            has_leftovers: false,
             is_forced: false,
             why: None,
             program: "it".to_owned(),
@@ -209,16 +215,16 @@ impl Tracked {
 
     /// Returns whether none of the unit's code is running or will run. A unit that was ordered to
     /// thaw may be running already.
-    const fn is_still(&self) -> bool {
-        self.left || self.pending.is_some() || self.frozen && self.thaws_until.is_none()
+    const fn is_inert(&self) -> bool {
+        self.has_leftovers || self.pending.is_some() || self.frozen && self.thaw_deadline.is_none()
     }
 }
 
 /// The thread that sends orders to the monitors and turns their reports into events for the node.
 struct Supervisor {
-    look_at: Instant,
-    surroundings: Surroundings,
-    tell: Box<dyn Fn(Heard) + Send>,
+    next_poll: Instant,
+    context: ResourceContext,
+    emit: Box<dyn Fn(MonitorEvent) + Send>,
     links: Links,
     backstop: Backstop,
     /// The monitor for newly started resources that do not need their own.
@@ -226,7 +232,7 @@ struct Supervisor {
     /// Whether every monitor so far has the kernel's freezer.
     all_freeze: bool,
     /// The monitors that have not yet listed the resources that predate this service.
-    unheard: BTreeSet<String>,
+    awaiting_list: BTreeSet<String>,
     /// The groups under an old monitor, as last reported.
     old_monitor_groups: BTreeSet<String>,
     /// The tracked units, by the names that the monitors use.
@@ -234,44 +240,46 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn run(mut self, mailbox: &Receiver<Letter>) {
+    fn run(mut self, inbox: &Receiver<SupervisorEvent>) {
         for name in self.links.known() {
             self.backstop.inherit(&name);
-            self.links.reach(&name);
-            self.unheard.insert(name);
+            self.links.connect(&name);
+            self.awaiting_list.insert(name);
         }
         loop {
-            match mailbox.recv_timeout(self.look_at.saturating_since(now())) {
-                Ok(Letter::Order(order)) => self.carry_out(order),
-                Ok(Letter::Silent(silent)) => self.surroundings.silent = silent,
-                Ok(Letter::Link((name, number, brought))) => {
-                    if self.links.is_present(&name, number) {
-                        self.hear(&name, brought);
+            match inbox.recv_timeout(self.next_poll.saturating_since(now())) {
+                Ok(SupervisorEvent::Order(order)) => self.execute(order),
+                Ok(SupervisorEvent::UnreachablePeers(unreachable)) => {
+                    self.context.unreachable = unreachable;
+                }
+                Ok(SupervisorEvent::Link((name, number, event))) => {
+                    if self.links.is_current(&name, number) {
+                        self.on_link_event(&name, event);
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if now() >= self.look_at {
+            if now() >= self.next_poll {
                 // A stall of the host counts as a single interval, because its monitors were
                 // stalled too.
-                self.look_at = now() + LOOK;
-                self.end_late();
-                self.end_hanging();
-                self.tell_of_lost_thaws();
+                self.next_poll = now() + POLL_INTERVAL;
+                self.kill_timed_out_starts();
+                self.kill_hung_monitors();
+                self.report_lost_thaws();
                 self.report_old_monitors();
             }
         }
     }
 
     /// Kills hung monitors. Their resources are frozen, and restart under a new monitor.
-    fn end_hanging(&self) {
-        for monitor in self.links.end_hanging(HANGS_AFTER) {
-            let of_it = self
+    fn kill_hung_monitors(&self) {
+        for monitor in self.links.kill_hung(MISSED_PINGS_MAX) {
+            let on_monitor = self
                 .units
                 .values()
                 .filter(|tracked| tracked.monitor == monitor);
-            let units: Vec<Unit> = of_it.map(|tracked| tracked.unit.clone()).collect();
+            let units: Vec<Unit> = on_monitor.map(|tracked| tracked.unit.clone()).collect();
             let names = units.iter();
             let names: Vec<String> = names
                 .map(|unit| format!("{}.{}", unit.group, unit.resource))
@@ -281,54 +289,54 @@ impl Supervisor {
             } else {
                 format!("of {}", names.join(", "))
             };
-            let within = LOOK * HANGS_AFTER;
-            (self.tell)(Heard::Hung(
+            let within = POLL_INTERVAL * MISSED_PINGS_MAX;
+            (self.emit)(MonitorEvent::Hung(
                 units,
                 format!("the monitor {of} did not answer for {within:?}, and was killed"),
             ));
         }
     }
 
-    fn hear(&mut self, monitor: &str, brought: Brought) {
-        match brought {
-            Brought::News(Told::Changed(status)) => {
+    fn on_link_event(&mut self, monitor: &str, event: LinkEvent) {
+        match event {
+            LinkEvent::News(MonitorUpdate::Changed(status)) => {
                 self.backstop.observe(monitor, &status);
-                self.changed(&status);
+                self.on_status(&status);
             }
-            Brought::News(Told::Gone) => {
+            LinkEvent::News(MonitorUpdate::Gone) => {
                 let why = "the monitor has ended; a new one is started".into();
-                (self.tell)(Heard::Trouble(why));
-                self.links.reach_again(monitor);
+                (self.emit)(MonitorEvent::Error(why));
+                self.links.reconnect(monitor);
             }
-            Brought::Unreachable(why) => {
-                (self.tell)(Heard::Trouble(format!("no monitor: {why}")));
-                self.links.reach_again(monitor);
+            LinkEvent::Unreachable(why) => {
+                (self.emit)(MonitorEvent::Error(format!("no monitor: {why}")));
+                self.links.reconnect(monitor);
             }
-            Brought::Reached(client) => {
+            LinkEvent::Connected(client) => {
                 let list = match client.list() {
                     Ok(list) => list,
                     // Without the list, all its resources would count as stopped, and could start
                     // elsewhere while they still run here.
                     Err(why) => {
                         let why = format!("nobody knows what the monitor runs: {why}");
-                        (self.tell)(Heard::Trouble(why));
-                        return self.links.reach_again(monitor);
+                        (self.emit)(MonitorEvent::Error(why));
+                        return self.links.reconnect(monitor);
                     }
                 };
                 if monitor == COMMON {
-                    self.common = common_beside(client.program());
+                    self.common = common_monitor_name(client.program());
                 }
                 self.all_freeze &= client.has_freezer();
-                (self.tell)(Heard::Freezer(self.all_freeze));
-                self.links.reached(monitor, client);
+                (self.emit)(MonitorEvent::Freezer(self.all_freeze));
+                self.links.on_connected(monitor, client);
                 self.backstop.observe_all(monitor, &list);
-                if self.unheard.remove(monitor) {
+                if self.awaiting_list.remove(monitor) {
                     self.adopt(monitor, list);
                 } else {
-                    self.compare(monitor, &list);
+                    self.reconcile(monitor, &list);
                 }
                 let until = self.links.until();
-                self.with(monitor, |client| client.prolong_all(until));
+                self.with_monitor(monitor, |client| client.prolong_all(until));
                 self.begin_pending(monitor);
             }
         }
@@ -336,9 +344,9 @@ impl Supervisor {
 
     /// Adopts the resources that were already running when this service started.
     fn adopt(&mut self, monitor: &str, list: Vec<Status>) {
-        let (mut found, mut said) = (Vec::new(), Vec::new());
+        let (mut found, mut messages) = (Vec::new(), Vec::new());
         for status in list {
-            let unit = status.assignment.as_deref().and_then(unit_in);
+            let unit = status.assignment.as_deref().and_then(parse_tag);
             let Some(unit) = unit.filter(|_| status.state.is_there()) else {
                 continue;
             };
@@ -346,35 +354,35 @@ impl Supervisor {
             if present.is_some_and(|tracked| tracked.pending.is_some()) {
                 // The node has given up on this unit and ordered a new start, which waits for this
                 // incarnation to exit.
-                self.with(monitor, |client| client.kill(&status.group));
+                self.with_monitor(monitor, |client| client.kill(&status.group));
                 continue;
             }
             let mut tracked = Tracked::new(unit.clone(), monitor.to_owned());
             let state = match status.state {
-                Kept::Running if status.is_ready == Some(false) => State::Starting,
-                Kept::Starting => State::Starting,
-                Kept::Stopping => {
-                    tracked.asked = Asked::Stop;
+                MonitorState::Running if status.is_ready == Some(false) => State::Starting,
+                MonitorState::Starting => State::Starting,
+                MonitorState::Stopping => {
+                    tracked.last_order = LastOrder::Stop;
                     State::Stopping
                 }
-                Kept::Clearing { .. } => {
-                    tracked.asked = Asked::Fail;
+                MonitorState::Clearing { .. } => {
+                    tracked.last_order = LastOrder::Fail;
                     State::Stopping
                 }
-                Kept::Killing | Kept::LeftOver => {
-                    (tracked.asked, tracked.left) = (Asked::Fail, true);
-                    State::Leftover(status.why.unwrap_or_else(|| HANGS.into()))
+                MonitorState::Killing | MonitorState::LeftOver => {
+                    (tracked.last_order, tracked.has_leftovers) = (LastOrder::Fail, true);
+                    State::Leftover(status.why.unwrap_or_else(|| STOP_TIMED_OUT.into()))
                 }
                 _ => State::Online,
             };
-            tracked.frozen = matches!(status.state, Kept::Frozen | Kept::Freezing);
+            tracked.frozen = matches!(status.state, MonitorState::Frozen | MonitorState::Freezing);
             if state == State::Starting {
                 let within = unknown_spec().start_within;
                 tracked.starting = Some((within, now() + within));
             }
             // A migration step delivers its verdict as a status message, and only once.
             if quorum_core::migration::group_of_side(&unit.group).is_some() {
-                said.extend(status.said.map(|text| News::Says(unit.clone(), text)));
+                messages.extend(status.said.map(|text| News::Says(unit.clone(), text)));
             }
             found.push(Found {
                 unit,
@@ -384,24 +392,25 @@ impl Supervisor {
             });
             self.units.insert(status.group.clone(), tracked);
         }
-        if self.unheard.is_empty() {
-            (self.tell)(Heard::Found(found));
-            self.leave_idle();
+        if self.awaiting_list.is_empty() {
+            (self.emit)(MonitorEvent::Found(found));
+            self.disconnect_idle();
         } else {
-            (self.tell)(Heard::FoundSome(found));
+            (self.emit)(MonitorEvent::FoundSome(found));
         }
-        for news in said {
-            (self.tell)(Heard::News(news));
+        for news in messages {
+            (self.emit)(MonitorEvent::News(news));
         }
     }
 
     /// Reconciles the tracked units with a monitor's list after reconnecting. Usually the monitor
     /// is new too: the old monitor's keepers terminate its units and the new one cleans up, so each
     /// of those units has failed. If only the connection was lost, the units continue.
-    fn compare(&mut self, monitor: &str, list: &[Status]) {
+    fn reconcile(&mut self, monitor: &str, list: &[Status]) {
         const WHY: &str = "its monitor has ended";
-        let of_it = |tracked: &Tracked| tracked.monitor == monitor && tracked.pending.is_none();
-        let names = self.units.iter().filter(|(_, tracked)| of_it(tracked));
+        let on_monitor =
+            |tracked: &Tracked| tracked.monitor == monitor && tracked.pending.is_none();
+        let names = self.units.iter().filter(|(_, tracked)| on_monitor(tracked));
         let names: Vec<String> = names.map(|(name, _)| name.clone()).collect();
         let there = |name: &String| {
             let mut there = list.iter().filter(|status| status.state.is_there());
@@ -410,18 +419,20 @@ impl Supervisor {
         // Report all failures first, or the node would start a unit that depends on another failed
         // one.
         for name in names.iter().filter(|name| there(name).is_none()) {
-            self.fails(name, WHY, false);
+            self.on_failure(name, WHY, false);
         }
         for name in names {
             match there(&name) {
-                Some(status) if status.state == Kept::LeftOver => self.fails(&name, WHY, false),
+                Some(status) if status.state == MonitorState::LeftOver => {
+                    self.on_failure(&name, WHY, false);
+                }
                 Some(status) => {
-                    self.changed(status);
-                    self.repeat_end(&name);
+                    self.on_status(status);
+                    self.resend_stop(&name);
                 }
                 None => {
                     if let Some(tracked) = self.units.remove(&name) {
-                        self.ended(&tracked, WHY, false);
+                        self.on_unit_gone(&tracked, WHY, false);
                     }
                 }
             }
@@ -429,18 +440,20 @@ impl Supervisor {
     }
 
     /// Resends a unit's stop or kill order, which its monitor may have missed.
-    fn repeat_end(&self, name: &str) {
+    fn resend_stop(&self, name: &str) {
         let Some(tracked) = self.units.get(name) else {
             return;
         };
-        match tracked.asked {
-            Asked::Run | Asked::Fail => {}
-            Asked::Stop => self.with_unit(name, |client| client.stop(name, tracked.stop_within)),
-            Asked::End => self.with_unit(name, |client| client.kill(name)),
+        match tracked.last_order {
+            LastOrder::Run | LastOrder::Fail => {}
+            LastOrder::Stop => {
+                self.with_unit(name, |client| client.stop(name, tracked.stop_within));
+            }
+            LastOrder::End => self.with_unit(name, |client| client.kill(name)),
         }
     }
 
-    fn carry_out(&mut self, order: Order) {
+    fn execute(&mut self, order: Order) {
         match order {
             // Already sent to the monitors, and recorded in the links.
             Order::Prolong(_) => {}
@@ -448,11 +461,11 @@ impl Supervisor {
             Order::Stop(unit, within) => {
                 let name = name_of(&unit);
                 let Some(tracked) = self.units.get_mut(&name) else {
-                    return (self.tell)(Heard::News(News::Offline(unit)));
+                    return (self.emit)(MonitorEvent::News(News::Offline(unit)));
                 };
-                tracked.asked = Asked::Stop;
+                tracked.last_order = LastOrder::Stop;
                 tracked.stop_within = within;
-                if !self.forget_pending(&name) {
+                if !self.cancel_pending(&name) {
                     self.with_unit(&name, |client| client.stop(&name, within));
                 }
             }
@@ -463,7 +476,7 @@ impl Supervisor {
                 let mut late = false;
                 for name in names {
                     if let Some(tracked) = self.units.get_mut(&name) {
-                        tracked.thaws_until = Some(until);
+                        tracked.thaw_deadline = Some(until);
                         self.backstop.allow(&tracked.monitor, &name);
                     }
                     self.with_unit(&name, |client| {
@@ -474,22 +487,22 @@ impl Supervisor {
                 }
                 if late {
                     // The lease had expired when the order arrived. The next lease thaws the group.
-                    (self.tell)(Heard::News(News::Frozen(group, assignment)));
+                    (self.emit)(MonitorEvent::News(News::Frozen(group, assignment)));
                 }
             }
             Order::End(group, assignment) => {
                 let names = self.names_of(&group, assignment);
                 let mut units = names.iter().filter_map(|name| self.units.get(name));
                 if names.is_empty() {
-                    (self.tell)(Heard::News(News::Ended(group, assignment)));
-                } else if units.all(Tracked::is_still) {
-                    (self.tell)(Heard::News(News::Ending(group, assignment)));
+                    (self.emit)(MonitorEvent::News(News::Ended(group, assignment)));
+                } else if units.all(Tracked::is_inert) {
+                    (self.emit)(MonitorEvent::News(News::Ending(group, assignment)));
                 }
                 for name in names {
                     if let Some(tracked) = self.units.get_mut(&name) {
-                        tracked.asked = Asked::End;
+                        tracked.last_order = LastOrder::End;
                     }
-                    if !self.forget_pending(&name) {
+                    if !self.cancel_pending(&name) {
                         self.with_unit(&name, |client| client.kill(&name));
                     }
                 }
@@ -497,16 +510,16 @@ impl Supervisor {
         }
     }
 
-    fn with(&self, monitor: &str, act: impl FnOnce(&Client) -> Result<(), ClientError>) {
+    fn with_monitor(&self, monitor: &str, act: impl FnOnce(&Client) -> Result<(), ClientError>) {
         let done = self.links.client(monitor).map(|client| act(&client));
         if let Some(Err(why)) = done {
-            (self.tell)(Heard::Trouble(format!("the monitor: {why}")));
+            (self.emit)(MonitorEvent::Error(format!("the monitor: {why}")));
         }
     }
 
     fn with_unit(&self, name: &str, act: impl FnOnce(&Client) -> Result<(), ClientError>) {
         if let Some(tracked) = self.units.get(name) {
-            self.with(&tracked.monitor, act);
+            self.with_monitor(&tracked.monitor, act);
         }
     }
 
@@ -520,17 +533,19 @@ impl Supervisor {
         let name = name_of(&unit);
         if let Some(tracked) = self.units.get(&name) {
             // The unit was found so late that the node had already given up on it.
-            if tracked.unit == unit && (tracked.asked, tracked.frozen) == (Asked::Run, false) {
+            if tracked.unit == unit
+                && (tracked.last_order, tracked.frozen) == (LastOrder::Run, false)
+            {
                 if tracked.starting.is_none() {
-                    (self.tell)(Heard::News(News::Online(unit)));
+                    (self.emit)(MonitorEvent::News(News::Online(unit)));
                 }
                 return;
             }
             self.with_unit(&name, |client| client.kill(&name));
         }
-        let start = match start(&unit, spec, &self.surroundings, self.links.until()) {
+        let start = match start(&unit, spec, &self.context, self.links.until()) {
             Ok(start) => start,
-            Err(why) => return (self.tell)(Heard::News(News::Failed(unit, why.0))),
+            Err(why) => return (self.emit)(MonitorEvent::News(News::Failed(unit, why.0))),
         };
         let monitor = if spec.own_monitor {
             let number = crc32fast::hash(name.as_bytes());
@@ -542,7 +557,7 @@ impl Supervisor {
         tracked.starting = Some((spec.start_within, now() + spec.start_within));
         tracked.pending = Some(Box::new(start));
         self.units.insert(name, tracked);
-        self.links.reach(&monitor);
+        self.links.connect(&monitor);
         self.begin_pending(&monitor);
     }
 
@@ -575,7 +590,7 @@ impl Supervisor {
                 // A previous incarnation that the node no longer tracks is still exiting, so the
                 // start waits.
                 Err(ClientError::Refused(why @ Refusal::IsThere { .. })) => {
-                    let latest = now() + LEFT_MAX;
+                    let latest = now() + LEFTOVER_TIMEOUT;
                     if tracked.why.replace(why.to_string()).is_none()
                         && let Some((_, until)) = &mut tracked.starting
                     {
@@ -588,20 +603,20 @@ impl Supervisor {
         }
         for (name, why) in refused {
             if let Some(tracked) = self.units.remove(&name) {
-                (self.tell)(Heard::News(News::Failed(tracked.unit, why)));
+                (self.emit)(MonitorEvent::News(News::Failed(tracked.unit, why)));
             }
         }
     }
 
     /// Cancels a start that is still waiting for its monitor. Returns whether there was one.
-    fn forget_pending(&mut self, name: &str) -> bool {
+    fn cancel_pending(&mut self, name: &str) -> bool {
         let waits = |tracked: &Tracked| tracked.pending.is_some();
         if !self.units.get(name).is_some_and(waits) {
             return false;
         }
         if let Some(tracked) = self.units.remove(name) {
             let why = tracked.why.as_deref();
-            self.ended(
+            self.on_unit_gone(
                 &tracked,
                 why.unwrap_or("its monitor was not reached"),
                 false,
@@ -611,13 +626,13 @@ impl Supervisor {
     }
 
     /// Kills the units whose start has timed out.
-    fn end_late(&mut self) {
+    fn kill_timed_out_starts(&mut self) {
         let at = now();
         let is_late = |tracked: &Tracked| tracked.starting.is_some_and(|(_, until)| at >= until);
         let late = self.units.iter().filter(|(_, tracked)| is_late(tracked));
         let late: Vec<String> = late.map(|(name, _)| name.clone()).collect();
         for name in late {
-            if self.forget_pending(&name) {
+            if self.cancel_pending(&name) {
                 continue;
             }
             if let Some(tracked) = self.units.get_mut(&name)
@@ -633,16 +648,20 @@ impl Supervisor {
 
     /// Reports groups that are still frozen after their thaw deadline. On a stalled host a thaw can
     /// come too late without any report, and the group would stay frozen until it is terminated.
-    fn tell_of_lost_thaws(&mut self) {
+    fn report_lost_thaws(&mut self) {
         let at = now();
         let mut lost = BTreeSet::new();
         for tracked in self.units.values_mut().filter(|tracked| tracked.frozen) {
-            if tracked.thaws_until.take_if(|until| at >= *until).is_some() {
+            if tracked
+                .thaw_deadline
+                .take_if(|until| at >= *until)
+                .is_some()
+            {
                 lost.insert((tracked.unit.group.clone(), tracked.unit.assignment));
             }
         }
         for (group, assignment) in lost {
-            (self.tell)(Heard::News(News::Frozen(group, assignment)));
+            (self.emit)(MonitorEvent::News(News::Frozen(group, assignment)));
         }
     }
 
@@ -657,19 +676,19 @@ impl Supervisor {
         let groups: BTreeSet<String> = units.map(|one| one.unit.group.clone()).collect();
         if groups != self.old_monitor_groups {
             self.old_monitor_groups.clone_from(&groups);
-            (self.tell)(Heard::OldMonitorGroups(groups));
+            (self.emit)(MonitorEvent::OldMonitorGroups(groups));
         }
     }
 
     /// Disconnects from monitors without resources: dedicated ones, and those of an earlier
     /// program.
-    fn leave_idle(&mut self) {
+    fn disconnect_idle(&mut self) {
         let is_used = |name: &str| self.units.values().any(|tracked| tracked.monitor == name);
         let names = self.links.names();
         let idle = names.filter(|name| **name != self.common && !is_used(name));
         let idle: Vec<String> = idle.cloned().collect();
         for name in idle {
-            self.links.leave(&name);
+            self.links.disconnect(&name);
         }
     }
 }

@@ -8,8 +8,8 @@
 //! ```
 
 use super::documents::{Interface as InterfaceDocument, Network as NetworkDocument};
-use super::people::{Waiting, Whom};
-use super::{Letter, Service, clock, telling};
+use super::pending::{PendingChange, Requester};
+use super::{Event, Service, clock, event_text};
 use crate::kinds::address::{Changes, OnHost, on_host};
 use quorum_core::SharedMap;
 use quorum_core::change::Verb;
@@ -24,32 +24,32 @@ use std::time::Duration;
 
 /// Longest interval between scans of the interfaces. A change that the kernel reports triggers a
 /// scan too.
-const LOOK: Duration = Duration::from_secs(5);
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The scan interval on a host whose kernel does not report changes.
-const LOOK_UNTOLD: Duration = Duration::from_secs(1);
+const FALLBACK_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches this host's interfaces until the service exits. `notify` is called after each change.
-pub(super) fn watch(letters: Sender<Letter>, tell: impl Fn() + Send + 'static) -> io::Result<()> {
-    let look = move || {
+pub(super) fn watch(inbox: Sender<Event>, notify: impl Fn() + Send + 'static) -> io::Result<()> {
+    let scan = move || {
         let changes = Changes::listen();
         loop {
             // A failure to list the interfaces says nothing about the links, so just retry later.
             if let Ok(on_host) = on_host()
-                && letters.send(Letter::Interfaces(on_host)).is_err()
+                && inbox.send(Event::Interfaces(on_host)).is_err()
             {
                 return;
             }
             match &changes {
-                Ok(changes) if changes.wait(LOOK) => tell(),
+                Ok(changes) if changes.wait(SCAN_INTERVAL) => notify(),
                 Ok(_) => {}
-                Err(_) => std::thread::sleep(LOOK_UNTOLD),
+                Err(_) => std::thread::sleep(FALLBACK_SCAN_INTERVAL),
             }
         }
     };
     std::thread::Builder::new()
         .name("interfaces".into())
-        .spawn(look)
+        .spawn(scan)
         .map(drop)
 }
 
@@ -58,24 +58,24 @@ fn addresses(texts: &[String]) -> impl Iterator<Item = SocketAddr> {
 }
 
 impl Service {
-    pub(super) fn interfaces_seen(&mut self, on_host: Vec<OnHost>) {
-        self.look_for_links(&on_host);
+    pub(super) fn on_interfaces(&mut self, on_host: Vec<OnHost>) {
+        self.update_link_state(&on_host);
         self.net.on_host = on_host;
-        self.look_at_networks();
+        self.update_networks();
         self.apply_access();
     }
 
     /// Updates this node's state on each network, from its interfaces and the peers that are
     /// reachable there.
-    pub(super) fn look_at_networks(&mut self) {
+    pub(super) fn update_networks(&mut self) {
         let on_host = std::mem::take(&mut self.net.on_host);
-        self.look_at_networks_with(&on_host);
+        self.update_networks_with(&on_host);
         self.net.on_host = on_host;
     }
 
     /// Determines whether this node has any working link, at one of its own addresses or on a
     /// client network.
-    fn look_for_links(&mut self, on_host: &[OnHost]) {
+    fn update_link_state(&mut self, on_host: &[OnHost]) {
         let views = self.node.views();
         let me = views.nodes.values().find(|node| node.number == self.me);
         let known = me.into_iter().flat_map(|me| addresses(&me.addresses));
@@ -85,23 +85,23 @@ impl Service {
             .collect();
         let groups = views.groups.values();
         let resources = groups.flat_map(|group| group.resources.values());
-        let of_groups: Vec<IpAddr> = resources.filter_map(Resource::address).collect();
+        let group_addresses: Vec<IpAddr> = resources.filter_map(Resource::address).collect();
         let leads_here = |one: &&OnHost| {
             let named = views.network_of(one.address);
             own.contains(&one.address)
                 || named.is_some_and(|network| network.purpose.serves_clients())
-                || !one.is_single && of_groups.iter().any(|address| one.prefix.has(*address))
+                || !one.is_single && group_addresses.iter().any(|address| one.prefix.has(*address))
                 // The whole loopback network belongs to this host, although only one of its
                 // addresses is on an interface.
                 || one.is_loopback && own.iter().any(|address| one.prefix.has(*address))
         };
-        let mut ways = on_host.iter().filter(leads_here);
+        let mut links = on_host.iter().filter(leads_here);
         let listens_everywhere = own.iter().all(IpAddr::is_unspecified);
-        let is_reached = ways.any(|one| one.fault.is_none()) || listens_everywhere;
+        let is_reached = links.any(|one| one.fault.is_none()) || listens_everywhere;
         self.node.reached(clock(), is_reached);
     }
 
-    fn look_at_networks_with(&mut self, on_host: &[OnHost]) {
+    fn update_networks_with(&mut self, on_host: &[OnHost]) {
         let on_host: Vec<&OnHost> = on_host.iter().filter(|one| !one.is_single).collect();
         let views = self.node.views();
         let Some(me) = views.nodes.values().find(|node| node.number == self.me) else {
@@ -116,7 +116,7 @@ impl Service {
             own.contains(&one.address) && !known && !one.is_loopback
         });
         if let Some(one) = unnamed
-            && !self.people.is_asking()
+            && !self.pending.has_internal_request()
         {
             let network = free_name(&one.interface, &views.networks);
             self.name_network(network, one.prefix.to_string());
@@ -132,25 +132,29 @@ impl Service {
                 .nodes
                 .values()
                 .filter(|node| members.contains(&node.number));
-            let silent = peers.filter(|node| {
+            let unreachable = peers.filter(|node| {
                 let mut there = addresses(&node.addresses)
                     .filter(|address| network.prefix.has(address.ip()))
                     .peekable();
                 let talks = network.purpose.serves_cluster() && there.peek().is_some();
                 talks
-                    && !there
-                        .any(|address| self.callers.surveys.heard.contains(&(node.number, address)))
+                    && !there.any(|address| {
+                        self.callers
+                            .cluster_checks
+                            .reachable
+                            .contains(&(node.number, address))
+                    })
             });
             let interface = Interface {
                 name: one.map(|one| one.interface.clone()),
                 address: one.map(|one| one.address.to_string()),
                 fault: one.and_then(|one| one.fault.clone()),
-                silent: silent.map(|node| node.number).collect(),
+                silent: unreachable.map(|node| node.number).collect(),
             };
             (network.name.clone(), interface)
         });
         let mut networks: BTreeMap<String, Interface> = networks.collect();
-        self.tell_of_faults(&networks);
+        self.report_interface_faults(&networks);
         networks.extend(self.gaps.entries());
         self.node.networks(clock(), networks);
     }
@@ -162,12 +166,14 @@ impl Service {
         let reason = format!("{name} has an address in {prefix}");
         let verb = Verb::AddNetwork { network, prefix };
         let request = self.request(verb, name, reason, false, None);
-        let ticket = self.people.take(Waiting::new(Whom::Nobody, None, false));
+        let ticket = self
+            .pending
+            .insert(PendingChange::new(Requester::Internal, None, false));
         self.node.ask(clock(), ticket, request);
     }
 
     /// Logs the interface faults that have changed since the last scan.
-    fn tell_of_faults(&self, networks: &BTreeMap<String, Interface>) {
+    fn report_interface_faults(&self, networks: &BTreeMap<String, Interface>) {
         let before = self
             .node
             .states()
@@ -179,7 +185,7 @@ impl Service {
             let before = before.and_then(|before| before.fault.as_ref());
             if before != now.fault.as_ref() {
                 self.journal
-                    .tell(telling::interface(&node, network, now.fault.as_deref()));
+                    .tell(event_text::interface(&node, network, now.fault.as_deref()));
             }
         }
     }
@@ -217,7 +223,7 @@ fn document(node: &Node, network: &Network, members: &BTreeSet<NodeNumber>) -> N
         let state = node.states().get(&one.number);
         let state = state.filter(|_| members.contains(&one.number));
         let interface = state.and_then(|state| state.networks.get(&network.name));
-        let silent: Vec<String> = interface
+        let unreachable: Vec<String> = interface
             .map(|interface| interface.silent.iter().map(|one| name_of(*one)).collect())
             .unwrap_or_default();
         let peers = members.len() - 1;
@@ -236,7 +242,7 @@ fn document(node: &Node, network: &Network, members: &BTreeSet<NodeNumber>) -> N
                 interface: interface.name,
                 address: interface.address,
                 why: interface.fault,
-                silent,
+                silent: unreachable,
             },
         );
     }

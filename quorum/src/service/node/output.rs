@@ -1,6 +1,6 @@
 //! The last output of failed commands, read on every node from the files that monitors leave.
 
-use super::canvass::{Question, Replies};
+use super::peer_query::{Question, Replies};
 use super::{Places, Service};
 use crate::monitor::{has_home, output};
 use crate::service::admin::Ask;
@@ -15,7 +15,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// Timeout for the nodes' replies. `qctl status` waits for them, and must stay quick when a node
 /// has just died.
-const REPLY_MAX: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const LINES_MAX: usize = 10;
 const LINE_CHARS_MAX: usize = 300;
@@ -25,7 +25,12 @@ const RESOURCES_MAX: usize = 256;
 
 impl Service {
     pub(super) fn gather_output(&mut self, ask: Ask, GetOutput { group }: GetOutput) {
-        self.put_question(ask, &self.members(), Question::Output { group }, REPLY_MAX);
+        self.query_peers(
+            ask,
+            &self.members(),
+            Question::Output { group },
+            REPLY_TIMEOUT,
+        );
     }
 
     /// Returns a closure that reads this node's files, to be run on another thread.
@@ -33,13 +38,16 @@ impl Service {
         &self,
         group: Option<String>,
     ) -> impl FnOnce() -> Vec<FailedOutput> + Send + use<> {
-        let (places, node) = (self.canvass.places.clone(), self.name_of(self.me));
+        let (places, node) = (self.peer_queries.places.clone(), self.name_of(self.me));
         move || {
-            let (folder, rest) = (output::folder(&places.monitor()), rest(&places));
+            let (dir, rest) = (
+                output::directory(&places.monitor()),
+                full_output_location(&places),
+            );
             let mut found = Vec::new();
-            for group in group.map_or_else(|| names_in(&folder), |group| vec![group]) {
-                for resource in names_in(&folder.join(&group)) {
-                    let file = output::file(&folder, &group, &resource);
+            for group in group.map_or_else(|| names_in(&dir), |group| vec![group]) {
+                for resource in names_in(&dir.join(&group)) {
+                    let file = output::file(&dir, &group, &resource);
                     found.extend(file.and_then(|file| read(&file)).map(|(time, lines)| {
                         FailedOutput {
                             group: group.clone(),
@@ -73,7 +81,8 @@ pub(super) fn forget_deleted(places: &Places, transaction: &Transaction) {
 
 fn forget(places: &Places, key: &Key) {
     let names: Vec<&str> = key.names().collect();
-    let file = |group, resource| output::file(&output::folder(&places.monitor()), group, resource);
+    let file =
+        |group, resource| output::file(&output::directory(&places.monitor()), group, resource);
     // Ignore errors: most resources have never failed, and have no file to remove.
     match names[..] {
         ["groups", group] => {
@@ -107,8 +116,8 @@ pub(super) fn newest(replies: &Replies) -> Vec<FailedOutput> {
     newest.filter(|one| !one.lines.is_empty()).collect()
 }
 
-fn names_in(folder: &Path) -> Vec<String> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn names_in(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     names.collect()
 }
@@ -131,21 +140,21 @@ fn last_lines(bytes: &[u8]) -> Vec<String> {
 
 fn printable(line: &str) -> String {
     let mut plain = String::new();
-    let mut letters = line.chars().peekable();
-    while let Some(letter) = letters.next() {
-        if letter == '\x1b' && letters.next_if_eq(&'[').is_some() {
+    let mut chars = line.chars().peekable();
+    while let Some(c) = chars.next() {
+        if c == '\x1b' && chars.next_if_eq(&'[').is_some() {
             // Skip the escape sequence for a colour or a cursor movement, which ends at the first
             // letter.
-            letters.find(char::is_ascii_alphabetic);
+            chars.find(char::is_ascii_alphabetic);
         } else {
-            plain.push(if letter.is_control() { ' ' } else { letter });
+            plain.push(if c.is_control() { ' ' } else { c });
         }
     }
     plain.trim_end().chars().take(LINE_CHARS_MAX).collect()
 }
 
 /// Returns where to find the complete output. Monitors inherit this process's standard error.
-fn rest(places: &Places) -> String {
+fn full_output_location(places: &Places) -> String {
     match fs::read_link("/proc/self/fd/2") {
         Ok(file) if file.is_absolute() => file.display().to_string(),
         _ if *places == Places::of_host() && has_home() => "journalctl -u qctl-groups".to_owned(),

@@ -1,14 +1,14 @@
 //! The state of a [`Service`](super::Service), grouped by topic.
 
 use super::adoption::Adoption;
-use super::beforehand::Questions;
-use super::check::Surveys;
-use super::company::Company;
+use super::batching::Batcher;
+use super::check::ClusterChecks;
 use super::fitness::Fitness;
 use super::followed::Follower;
 use super::held::Held;
-use super::lives::Lives;
+use super::incarnations::Incarnations;
 use super::monitors::Monitors;
+use super::preflight::PendingPreflights;
 use super::refusals::Refusals;
 use super::rights::Rights;
 use super::watches::Watches;
@@ -29,7 +29,7 @@ pub(super) struct Net {
     pub(super) invitations: Invitations,
     /// The nodes that `beats` and `records` currently accept.
     pub(super) peers: Peers,
-    pub(super) lives: Lives,
+    pub(super) incarnations: Incarnations,
     /// The nodes that have replied that this node is not in their cluster.
     pub(super) refused_by: Refusals,
     /// The addresses that this host has from its own configuration.
@@ -56,11 +56,11 @@ pub(super) struct Callers {
     /// The server of the administration socket. Dropping it closes the socket.
     pub(super) admin: AdminServer,
     pub(super) https: HttpsServer,
-    pub(super) company: Company,
-    pub(super) surveys: Surveys,
+    pub(super) batcher: Batcher,
+    pub(super) cluster_checks: ClusterChecks,
     /// The version and the memory of each machine, for the pulse.
-    pub(super) gathered: super::pulse::Gathered,
-    pub(super) questions: Questions,
+    pub(super) machine_facts: super::pulse::MachineFacts,
+    pub(super) preflights: PendingPreflights,
     pub(super) watches: Watches,
 }
 

@@ -7,7 +7,7 @@
 
 pub use crate::service::documents::{Machine, Memory, Pulse};
 
-use super::{Letter, Service, clock};
+use super::{Event, Service, clock};
 use crate::service::admin::Ask;
 use crate::service::events::time_text;
 use quorum_core::Instant;
@@ -37,36 +37,37 @@ pub(super) struct Facts {
 
 /// The facts of each machine, with the incarnation that reported them.
 #[derive(Debug, Default)]
-pub(super) struct Gathered {
+pub(super) struct MachineFacts {
     facts: BTreeMap<NodeNumber, (Option<Life>, Facts)>,
-    again_at: Instant,
+    refresh_at: Instant,
     /// The nodes that wait for this machine's facts, which are being read.
-    askers: Vec<NodeNumber>,
+    requesters: Vec<NodeNumber>,
 }
 
 impl Service {
     pub(super) fn show_pulse(&mut self, ask: Ask) {
         let now = clock();
-        if now.at >= self.callers.gathered.again_at {
-            self.callers.gathered.again_at = now.at + GATHER_EVERY;
-            self.gather();
+        if now.at >= self.callers.machine_facts.refresh_at {
+            self.callers.machine_facts.refresh_at = now.at + GATHER_EVERY;
+            self.request_facts();
         }
         let others: BTreeMap<_, _> = self.node.others().map(|one| (one.node, one)).collect();
         let versions = self.versions();
         let nodes = self.node.views().nodes.values();
         let machines = nodes.filter(|node| !node.evicted).map(|node| {
             let other = others.get(&node.number);
-            let heard = node.number == self.me || other.is_some_and(|other| other.heard);
-            let silent = other.filter(|other| !heard && other.life.is_some());
-            let silent = silent.map(|other| now.at.saturating_since(other.since).as_millis());
-            let facts = self.callers.gathered.facts.get(&node.number);
+            let reachable = node.number == self.me || other.is_some_and(|other| other.heard);
+            let unreachable = other.filter(|other| !reachable && other.life.is_some());
+            let unreachable =
+                unreachable.map(|other| now.at.saturating_since(other.since).as_millis());
+            let facts = self.callers.machine_facts.facts.get(&node.number);
             let mut programs = versions.machines.iter();
             let program = programs.find(|one| one.name == node.name && one.level.is_some());
             let machine = Machine {
-                heard,
-                silent_ms: silent.and_then(|ms| u64::try_from(ms).ok()),
+                heard: reachable,
+                silent_ms: unreachable.and_then(|ms| u64::try_from(ms).ok()),
                 version: program.map(|one| one.version.clone().unwrap_or_else(|| one.label())),
-                memory: facts.and_then(|(_, facts)| facts.memory.filter(|_| heard)),
+                memory: facts.and_then(|(_, facts)| facts.memory.filter(|_| reachable)),
             };
             (node.name.clone(), machine)
         });
@@ -98,11 +99,11 @@ impl Service {
 
     /// Queries the members for their facts. An earlier version reads its disk for each reply, so it
     /// is queried only once.
-    fn gather(&mut self) {
-        let known = &self.callers.gathered.facts;
+    fn request_facts(&mut self) {
+        let known = &self.callers.machine_facts.facts;
         let asked = self.node.others().filter(|other| {
-            let is_final = |(life, facts): &(Option<Life>, Facts)| {
-                *life == other.life && facts.memory.is_none()
+            let is_final = |(incarnation, facts): &(Option<Life>, Facts)| {
+                *incarnation == other.life && facts.memory.is_none()
             };
             other.heard && !known.get(&other.node).is_some_and(is_final)
         });
@@ -112,45 +113,48 @@ impl Service {
     }
 
     /// Reads this machine's facts for a requester, on a separate thread.
-    pub(super) fn read_facts(&mut self, asker: NodeNumber) {
-        let askers = &mut self.callers.gathered.askers;
-        let is_reading = !askers.is_empty();
-        if !askers.contains(&asker) {
-            askers.push(asker);
+    pub(super) fn read_facts(&mut self, requester: NodeNumber) {
+        let requesters = &mut self.callers.machine_facts.requesters;
+        let is_reading = !requesters.is_empty();
+        if !requesters.contains(&requester) {
+            requesters.push(requester);
         }
         if is_reading {
             return;
         }
-        let letters = self.letters.clone();
+        let inbox = self.inbox_tx.clone();
         let read = move || {
             let meminfo = std::fs::read_to_string("/proc/meminfo");
-            let _ended = letters.send(Letter::Facts(Facts {
+            let _ended = inbox.send(Event::Facts(Facts {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 memory: meminfo.ok().and_then(|text| memory(&text)),
             }));
         };
         let thread = std::thread::Builder::new().name("facts".into()).spawn(read);
         if thread.is_err() {
-            askers.clear();
+            requesters.clear();
         }
     }
 
     /// Sends this machine's facts to the nodes that are waiting for them.
     pub(super) fn send_facts(&mut self, facts: &Facts) {
         let look = serde_json::to_vec(facts).unwrap_or_default();
-        self.take_facts(self.me, &look);
-        let mut askers = std::mem::take(&mut self.callers.gathered.askers);
-        askers.retain(|asker| *asker != self.me);
+        self.record_facts(self.me, &look);
+        let mut requesters = std::mem::take(&mut self.callers.machine_facts.requesters);
+        requesters.retain(|requester| *requester != self.me);
         let ticket = FACTS;
-        self.send(&askers, &Message::Looked { ticket, look });
+        self.send(&requesters, &Message::Looked { ticket, look });
     }
 
     /// Records the facts that a machine has reported.
-    pub(super) fn take_facts(&mut self, from: NodeNumber, bytes: &[u8]) {
+    pub(super) fn record_facts(&mut self, from: NodeNumber, bytes: &[u8]) {
         if let Ok(facts) = serde_json::from_slice::<Facts>(bytes) {
             let other = self.node.others().find(|other| other.node == from);
-            let life = other.and_then(|other| other.life);
-            self.callers.gathered.facts.insert(from, (life, facts));
+            let incarnation = other.and_then(|other| other.life);
+            self.callers
+                .machine_facts
+                .facts
+                .insert(from, (incarnation, facts));
         }
     }
 }

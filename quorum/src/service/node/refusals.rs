@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A refusal is confirmed if it is repeated after this time, by which all nodes know a new node.
-const LASTS_AFTER: Duration = Duration::from_secs(1);
+const CONFIRMED_AFTER: Duration = Duration::from_secs(1);
 
 /// The nodes that refuse this node, each with the time of its first refusal and whether that is
 /// confirmed.
@@ -19,48 +19,48 @@ pub(super) struct Refusals(BTreeMap<NodeNumber, (Instant, bool)>);
 
 impl Refusals {
     /// Records a refusal, and returns whether it has just become confirmed.
-    pub(super) fn is_news(&mut self, at: Instant, node: NodeNumber) -> bool {
-        let (since, lasts) = self.0.entry(node).or_insert((at, false));
-        let is_news = !*lasts && at.saturating_since(*since) >= LASTS_AFTER;
-        *lasts |= is_news;
-        is_news
+    pub(super) fn record(&mut self, at: Instant, node: NodeNumber) -> bool {
+        let (since, confirmed) = self.0.entry(node).or_insert((at, false));
+        let is_new = !*confirmed && at.saturating_since(*since) >= CONFIRMED_AFTER;
+        *confirmed |= is_new;
+        is_new
     }
 
     /// Records that `node` accepts this node. A cloned machine is accepted intermittently, so the
     /// next refusal counts immediately.
-    pub(super) fn end(&mut self, node: NodeNumber) {
-        if let Some((_, lasts)) = self.0.get_mut(&node) {
-            *lasts = false;
+    pub(super) fn clear(&mut self, node: NodeNumber) {
+        if let Some((_, confirmed)) = self.0.get_mut(&node) {
+            *confirmed = false;
         }
     }
 
     /// Returns whether any refusal is confirmed.
-    pub(super) fn is_any(&self) -> bool {
-        self.0.values().any(|(_, lasts)| *lasts)
+    pub(super) fn any_confirmed(&self) -> bool {
+        self.0.values().any(|(_, confirmed)| *confirmed)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{LASTS_AFTER, Refusals};
+    use super::{CONFIRMED_AFTER, Refusals};
     use quorum_core::Instant;
     use quorum_core::ids::NodeNumber;
 
     #[test]
     fn a_node_that_has_just_joined_is_not_taken_for_an_evicted_one() {
         let (mut refusals, at, b) = (Refusals::default(), Instant::ZERO, NodeNumber(2));
-        assert!(!refusals.is_news(at, b), "heartbeats");
-        assert!(!refusals.is_news(at, b), "and records");
-        assert!(!refusals.is_any());
-        refusals.end(b);
-        assert!(!refusals.is_any());
+        assert!(!refusals.record(at, b), "heartbeats");
+        assert!(!refusals.record(at, b), "and records");
+        assert!(!refusals.any_confirmed());
+        refusals.clear(b);
+        assert!(!refusals.any_confirmed());
         assert!(
-            refusals.is_news(at + LASTS_AFTER, b),
+            refusals.record(at + CONFIRMED_AFTER, b),
             "it was evicted since"
         );
-        assert!(refusals.is_any());
-        assert!(!refusals.is_news(at + LASTS_AFTER, b), "that was said");
-        refusals.end(b);
-        assert!(!refusals.is_any());
+        assert!(refusals.any_confirmed());
+        assert!(!refusals.record(at + CONFIRMED_AFTER, b), "that was said");
+        refusals.clear(b);
+        assert!(!refusals.any_confirmed());
     }
 }

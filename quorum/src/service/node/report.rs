@@ -1,6 +1,6 @@
 //! The support report: the state of every node, in one document that is safe to send off-site.
 
-use super::canvass::{Question, Replies};
+use super::peer_query::{Question, Replies};
 use super::{Service, clock, secrets};
 use crate::service::admin::Ask;
 use crate::service::events::time_text;
@@ -10,19 +10,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// Timeout for the nodes' replies. Each node has to read two journal files.
-const REPLY_MAX: Duration = Duration::from_secs(15);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Each node contributes its latest events, at most this many.
 const EVENTS_MAX: usize = 2000;
 
-const LEFT_OUT: &str = "(left out)";
+const REDACTED: &str = "(left out)";
 
 /// A shorter secret is not searched for in other texts, where it would match by chance.
 const SEARCHED_BYTES_MIN: usize = 4;
 
 impl Service {
     pub(super) fn gather_report(&mut self, ask: Ask) {
-        self.put_question(ask, &self.members(), Question::Report, REPLY_MAX);
+        self.query_peers(ask, &self.members(), Question::Report, REPLY_TIMEOUT);
     }
 
     /// Returns a closure that builds this node's part, to be run on another thread.
@@ -90,12 +90,12 @@ impl Service {
         let all = all
             .filter(|node| !node.evicted)
             .map(|node| node.name.clone());
-        let mut silent: Vec<String> = all.collect();
+        let mut unresponsive: Vec<String> = all.collect();
         move || {
             let values = database.below("");
             let values = values.map(|(key, value)| (key.to_string(), value.to_string()));
             let mut config = values.collect();
-            let hidden = leave_out_secrets(&mut config);
+            let hidden = redact_secrets(&mut config);
             config.values_mut().for_each(|text| erase(text, &hidden));
             let mut nodes = BTreeMap::new();
             for (node, reply) in replies.by_node {
@@ -104,14 +104,14 @@ impl Service {
                     nodes.insert(node, part);
                 }
             }
-            silent.retain(|node| !nodes.contains_key(node));
+            unresponsive.retain(|node| !nodes.contains_key(node));
             SupportReport {
                 cluster,
                 seen_by,
                 time: time_text(clock().clock.wall_ms),
                 config,
                 nodes,
-                silent,
+                silent: unresponsive,
             }
         }
     }
@@ -130,24 +130,24 @@ fn system() -> Option<String> {
 
 /// Redacts more than is hidden from local users, because the report goes to third parties. Returns
 /// the secrets that other texts may repeat.
-fn leave_out_secrets(config: &mut BTreeMap<String, String>) -> Vec<String> {
+fn redact_secrets(config: &mut BTreeMap<String, String>) -> Vec<String> {
     let mut hidden = Vec::new();
     for (key, value) in config {
         let names: Vec<&str> = key.split('/').collect();
         match names[..] {
-            ["apps", ..] | ["tokens", _, "sha256"] => LEFT_OUT.clone_into(value),
-            ["alerts", _, "to"] => hidden.push(std::mem::replace(value, LEFT_OUT.to_owned())),
+            ["apps", ..] | ["tokens", _, "sha256"] => REDACTED.clone_into(value),
+            ["alerts", _, "to"] => hidden.push(std::mem::replace(value, REDACTED.to_owned())),
             [.., "parameters", name] if secrets::is_secret(name) || has_login(value) => {
-                hidden.push(std::mem::replace(value, LEFT_OUT.to_owned()));
+                hidden.push(std::mem::replace(value, REDACTED.to_owned()));
             }
-            ["alerts", _, "parameters", _] => LEFT_OUT.clone_into(value),
+            ["alerts", _, "parameters", _] => REDACTED.clone_into(value),
             [.., "parameters", "command" | "program"] | ["types", _, "program"] => {
                 if let Some(end) = value.find([' ', ',']) {
-                    value.replace_range(end.., &format!(" {LEFT_OUT}"));
+                    value.replace_range(end.., &format!(" {REDACTED}"));
                 }
             }
             // Such as options=user=x,password=y.
-            [.., "parameters", _] if secrets::is_secret(value) => LEFT_OUT.clone_into(value),
+            [.., "parameters", _] if secrets::is_secret(value) => REDACTED.clone_into(value),
             _ => {}
         }
     }
@@ -167,7 +167,7 @@ fn has_login(value: &str) -> bool {
 fn erase(text: &mut String, secrets: &[String]) {
     for secret in secrets {
         if text.contains(secret) {
-            *text = text.replace(secret, LEFT_OUT);
+            *text = text.replace(secret, REDACTED);
         }
     }
 }
@@ -185,11 +185,11 @@ fn erase_below(value: &mut Value, secrets: &[String]) {
 
 #[cfg(test)]
 mod tests {
-    use super::leave_out_secrets;
+    use super::redact_secrets;
     use std::collections::BTreeMap;
 
     #[test]
-    fn what_may_be_a_secret_is_left_out_and_the_rest_stays() {
+    fn only_possible_secrets_are_redacted() {
         let parameter = |name| format!("groups/db/resources/server/parameters/{name}");
         let cases = [
             (
@@ -207,7 +207,7 @@ mod tests {
         ];
         let set = cases.iter().map(|case| (case.0.clone(), case.1.to_owned()));
         let mut config: BTreeMap<String, String> = set.collect();
-        let hidden = leave_out_secrets(&mut config);
+        let hidden = redact_secrets(&mut config);
         for (key, _, shown) in cases {
             assert_eq!(config[&key], shown, "{key}");
         }

@@ -6,7 +6,7 @@
 //!   since groups may have been reassigned;
 //! * the deadline does not advance while a group's file is out of date.
 
-use super::{Service, telling};
+use super::{Service, event_text};
 use crate::host::now;
 use crate::service::published::{self, Assigned, Notice, fence};
 use quorum_core::Instant;
@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 /// The published files and their contents. Like the groups, the files outlive the service.
 #[derive(Debug)]
 pub(super) struct Rights {
-    folder: PathBuf,
+    dir: PathBuf,
     until_file: Option<File>,
     until: Instant,
     /// The contents of each group's file, or `None` if an earlier incarnation of the service wrote
@@ -39,18 +39,18 @@ pub(super) struct Rights {
 impl Rights {
     /// Takes over the existing files under this directory.
     pub(super) fn open(run: &Path) -> Self {
-        let folder = run.join(published::FOLDER);
-        let names = fs::read_dir(&folder).into_iter().flatten().flatten();
+        let dir = run.join(published::DIR);
+        let names = fs::read_dir(&dir).into_iter().flatten().flatten();
         let names = names.filter_map(|entry| entry.file_name().into_string().ok());
         let groups = names.filter(|name| !name.starts_with('.'));
-        let until = File::open(folder.join(published::UNTIL)).ok();
+        let until = File::open(dir.join(published::UNTIL)).ok();
         Self {
             until: until
                 .as_ref()
                 .and_then(published::read_until)
                 .unwrap_or(Instant::ZERO),
             groups: groups.map(|name| (name, None)).collect(),
-            folder,
+            dir,
             until_file: None,
             is_trusted: false,
             written: None,
@@ -59,7 +59,7 @@ impl Rights {
     }
 
     /// Marks the groups' files as out of date after a change to the cluster.
-    pub(super) const fn outdate(&mut self) {
+    pub(super) const fn invalidate(&mut self) {
         self.written = None;
     }
 
@@ -84,7 +84,7 @@ impl Rights {
             .keys()
             .filter(|name| !groups.contains_key(*name))
         {
-            match fs::remove_file(self.folder.join(gone)) {
+            match fs::remove_file(self.dir.join(gone)) {
                 Err(why) if why.kind() != ErrorKind::NotFound => return Err(why),
                 Ok(()) | Err(_) => {}
             }
@@ -95,7 +95,7 @@ impl Rights {
                 let mut file = self.create(".new")?;
                 file.set_len(0)?;
                 io::Write::write_all(&mut file, &serde_json::to_vec(&assigned)?)?;
-                fs::rename(self.folder.join(".new"), self.folder.join(&name))?;
+                fs::rename(self.dir.join(".new"), self.dir.join(&name))?;
                 self.groups.insert(name, Some(assigned));
             }
         }
@@ -104,14 +104,14 @@ impl Rights {
 
     /// Opens a file that every user may read, whatever the umask is.
     fn create(&self, name: &str) -> io::Result<File> {
-        fs::create_dir_all(&self.folder)?;
-        fs::set_permissions(&self.folder, Permissions::from_mode(0o755))?;
+        fs::create_dir_all(&self.dir)?;
+        fs::set_permissions(&self.dir, Permissions::from_mode(0o755))?;
         let mut options = File::options();
         let file = options
             .write(true)
             .create(true)
             .truncate(false)
-            .open(self.folder.join(name))?;
+            .open(self.dir.join(name))?;
         file.set_permissions(Permissions::from_mode(0o644))?;
         Ok(file)
     }
@@ -122,7 +122,7 @@ impl Service {
     /// sees its notice.
     pub(super) fn publish_rights_before_order(&mut self) {
         if self.resources.rights.written != Some(self.node.copy().position()) {
-            self.resources.rights.outdate();
+            self.resources.rights.invalidate();
         }
         self.publish_rights();
     }
@@ -143,9 +143,9 @@ impl Service {
         if let (Err(why), false) = (published, had_failed) {
             let why = format!(
                 "programs cannot check their right to run: {}: {why}",
-                rights.folder.display()
+                rights.dir.display()
             );
-            self.journal.tell(telling::trouble("state", why));
+            self.journal.tell(event_text::trouble("state", why));
         }
     }
 }
@@ -171,7 +171,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_right_that_has_lapsed_comes_back_only_with_a_current_copy() {
+    fn lapsed_right_is_renewed_only_with_a_current_replica() {
         let run = std::env::temp_dir().join(format!("qctl-rights-{}", std::process::id()));
         let at = |seconds| Instant::since_zero(Duration::from_secs(seconds));
         let prolonged = |now, until, is_current| {

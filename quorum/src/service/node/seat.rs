@@ -72,8 +72,8 @@ impl Seat {
     ///
     /// # Errors
     /// When the file cannot be read or is invalid.
-    pub fn read(folder: &Path) -> io::Result<Option<Self>> {
-        let path = folder.join(FILE);
+    pub fn read(dir: &Path) -> io::Result<Option<Self>> {
+        let path = dir.join(FILE);
         match std::fs::metadata(&path) {
             Ok(found) if found.len() > BYTES_MAX => {
                 return Err(io::Error::other(format!("{} is no seat", path.display())));
@@ -85,7 +85,7 @@ impl Seat {
         let bytes = std::fs::read(&path)?;
         let seat: Self = serde_json::from_slice(&bytes)
             .map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?;
-        if !seat.is_whole() {
+        if !seat.is_valid() {
             return Err(io::Error::other(format!(
                 "{}: its cluster, mode or profile is none",
                 path.display()
@@ -98,27 +98,27 @@ impl Seat {
     ///
     /// # Errors
     /// When the file cannot be written. The previous seat is then unchanged.
-    pub fn write(&self, folder: &Path) -> io::Result<()> {
-        std::fs::create_dir_all(folder)?;
+    pub fn write(&self, dir: &Path) -> io::Result<()> {
+        std::fs::create_dir_all(dir)?;
         let text = serde_json::to_vec_pretty(self).map_err(io::Error::other)?;
-        files::replace(&folder.join(FILE), 0o644, &text)
+        files::replace(&dir.join(FILE), 0o644, &text)
     }
 
     /// Returns whether the addresses were changed on this machine and have not been announced yet.
-    pub(super) fn is_moved(folder: &Path) -> bool {
-        folder.join(MOVED).exists()
+    pub(super) fn has_unannounced_addresses(dir: &Path) -> bool {
+        dir.join(MOVED).exists()
     }
 
     /// Records whether an address change still has to be announced to the other nodes.
     ///
     /// # Errors
     /// When the marker file cannot be created or removed.
-    pub fn note_move(folder: &Path, is_moved: bool) -> io::Result<()> {
-        let note = folder.join(MOVED);
+    pub fn note_move(dir: &Path, is_moved: bool) -> io::Result<()> {
+        let marker = dir.join(MOVED);
         if is_moved {
-            return files::replace(&note, 0o644, b"");
+            return files::replace(&marker, 0o644, b"");
         }
-        match std::fs::remove_file(note) {
+        match std::fs::remove_file(marker) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
@@ -129,15 +129,15 @@ impl Seat {
     ///
     /// # Errors
     /// When the file cannot be removed.
-    pub fn forget(folder: &Path) -> io::Result<()> {
-        match std::fs::remove_file(folder.join(FILE)) {
+    pub fn forget(dir: &Path) -> io::Result<()> {
+        match std::fs::remove_file(dir.join(FILE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
     /// Returns whether a service can start with this seat.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         self.id().is_some() && self.mode().is_some() && self.profile().is_some()
     }
 
@@ -184,9 +184,9 @@ mod tests {
     use super::Seat;
 
     #[test]
-    fn a_seat_is_read_as_it_was_written_and_anything_else_is_told() {
-        let folder = std::env::temp_dir().join(format!("qctl-seat-{}", std::process::id()));
-        assert_eq!(Seat::read(&folder).expect("no seat is none"), None);
+    fn seat_round_trips_and_an_invalid_one_is_rejected() {
+        let dir = std::env::temp_dir().join(format!("qctl-seat-{}", std::process::id()));
+        assert_eq!(Seat::read(&dir).expect("no seat is none"), None);
         let seat = Seat {
             cluster: "0123456789abcdef0123456789abcdef".into(),
             name: "alpha".into(),
@@ -204,14 +204,14 @@ mod tests {
             chap_file: None,
             known: Vec::new(),
         };
-        seat.write(&folder).expect("a folder");
-        assert_eq!(Seat::read(&folder).expect("a seat"), Some(seat.clone()));
+        seat.write(&dir).expect("a folder");
+        assert_eq!(Seat::read(&dir).expect("a seat"), Some(seat.clone()));
         let wrong = Seat {
             profile: "hasty".into(),
             ..seat
         };
-        wrong.write(&folder).expect("a folder");
-        assert!(Seat::read(&folder).is_err());
-        std::fs::remove_dir_all(folder).expect("its own folder");
+        wrong.write(&dir).expect("a folder");
+        assert!(Seat::read(&dir).is_err());
+        std::fs::remove_dir_all(dir).expect("its own folder");
     }
 }

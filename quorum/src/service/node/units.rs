@@ -78,7 +78,7 @@ pub(super) fn value_of(settings: &[Setting], name: &str) -> Option<String> {
         .filter(|value| !value.is_empty())
 }
 
-pub(super) fn look(name: &str) -> UnitSeen {
+pub(super) fn inspect(name: &str) -> UnitSeen {
     let seen = UnitSeen {
         unit: name.to_owned(),
         ..UnitSeen::default()
@@ -98,7 +98,7 @@ pub(super) fn look(name: &str) -> UnitSeen {
 }
 
 /// Returns an error, with advice, if a service is missing or unusable on any node.
-pub(super) fn lacks(seen: &[(String, Vec<UnitSeen>)]) -> Option<Problem> {
+pub(super) fn unit_refusal(seen: &[(String, Vec<UnitSeen>)]) -> Option<Problem> {
     let all = seen
         .iter()
         .flat_map(|(node, units)| units.iter().map(move |unit| (node, unit)));
@@ -137,23 +137,23 @@ pub(super) fn lacks(seen: &[(String, Vec<UnitSeen>)]) -> Option<Problem> {
 }
 
 /// Returns a remark for each service that will no longer start at boot.
-pub(super) fn leaves_boot(seen: &[(String, Vec<UnitSeen>)]) -> Vec<String> {
+pub(super) fn boot_remarks(seen: &[(String, Vec<UnitSeen>)]) -> Vec<String> {
     let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (node, units) in seen {
         for unit in units.iter().filter(|unit| unit.is_enabled) {
             nodes.entry(&unit.unit).or_default().push(node);
         }
     }
-    let told = nodes.into_iter().map(|(unit, nodes)| {
+    let text = nodes.into_iter().map(|(unit, nodes)| {
         let nodes = nodes.join(", ");
         format!("{unit} does not start with the machine any more on {nodes}: the cluster starts it")
     });
-    told.collect()
+    text.collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{UnitSeen, lacks, leaves_boot};
+    use super::{UnitSeen, boot_remarks, unit_refusal};
 
     fn seen(unit: &str, is_there: bool, is_enabled: bool) -> UnitSeen {
         UnitSeen {
@@ -165,24 +165,24 @@ mod tests {
     }
 
     #[test]
-    fn whoever_lacks_a_service_is_named_and_so_are_those_that_have_it() {
+    fn refusal_names_the_nodes_with_and_without_the_service() {
         let all = [
             ("a".to_owned(), vec![seen("db@sales", true, true)]),
             ("b".to_owned(), vec![seen("db@sales", false, false)]),
             ("c".to_owned(), vec![seen("db@sales", true, true)]),
         ];
-        let problem = lacks(&all).unwrap();
+        let problem = unit_refusal(&all).unwrap();
         assert_eq!(problem.message, "b has no unit db@sales");
         assert!(problem.next.ends_with("only=a,c"), "{}", problem.next);
         let mut handed_on = seen("docker", true, true);
         handed_on.handed_on = Some(("another".to_owned(), "podman".to_owned()));
-        let problem = lacks(&[("a".to_owned(), vec![handed_on])]).unwrap();
-        let told = (problem.message.as_str(), problem.next.as_str());
-        assert_eq!(told, ("docker: another", "podman"));
+        let problem = unit_refusal(&[("a".to_owned(), vec![handed_on])]).unwrap();
+        let text = (problem.message.as_str(), problem.next.as_str());
+        assert_eq!(text, ("docker: another", "podman"));
         let able = [all[0].clone(), all[2].clone()];
-        assert_eq!(lacks(&able), None);
-        let told =
+        assert_eq!(unit_refusal(&able), None);
+        let text =
             "db@sales does not start with the machine any more on a, c: the cluster starts it";
-        assert_eq!(leaves_boot(&able), [told]);
+        assert_eq!(boot_remarks(&able), [text]);
     }
 }

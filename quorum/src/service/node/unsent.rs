@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// How long a message is kept. No query has a shorter timeout, so none is sent after its sender has
 /// reported the node as unresponsive.
-const WAITS_MAX: Duration = Duration::from_secs(2);
+const MESSAGE_TTL: Duration = Duration::from_secs(2);
 
 /// Maximum total size of the queued messages. A support report is the largest message.
 const BYTES_MAX: usize = 8 << 20;
@@ -21,11 +21,11 @@ pub(super) struct Unsent(Vec<(NodeNumber, Instant, Vec<u8>)>);
 
 impl Unsent {
     /// Queues a message, if there is room.
-    pub(super) fn keep(&mut self, now: Instant, to: NodeNumber, message: Vec<u8>) {
+    pub(super) fn push(&mut self, now: Instant, to: NodeNumber, message: Vec<u8>) {
         self.0.retain(|(_, until, _)| now < *until);
         let bytes: usize = self.0.iter().map(|(.., message)| message.len()).sum();
         if bytes + message.len() <= BYTES_MAX {
-            self.0.push((to, now + WAITS_MAX, message));
+            self.0.push((to, now + MESSAGE_TTL, message));
         }
     }
 
@@ -39,18 +39,18 @@ impl Unsent {
 
 #[cfg(test)]
 mod tests {
-    use super::{BYTES_MAX, Instant, NodeNumber, Unsent, WAITS_MAX};
+    use super::{BYTES_MAX, Instant, MESSAGE_TTL, NodeNumber, Unsent};
 
     #[test]
     fn a_message_is_sent_once_in_order_and_never_late() {
         let (a, b, start) = (NodeNumber(1), NodeNumber(2), Instant::ZERO);
         let mut unsent = Unsent::default();
         for (to, message) in [(a, 1), (b, 2), (a, 3)] {
-            unsent.keep(start, to, vec![message]);
+            unsent.push(start, to, vec![message]);
         }
-        unsent.keep(start, a, vec![0; BYTES_MAX]);
+        unsent.push(start, a, vec![0; BYTES_MAX]);
         assert_eq!(unsent.take(start, a), [[1], [3]]);
         assert!(unsent.take(start, a).is_empty());
-        assert!(unsent.take(start + WAITS_MAX, b).is_empty());
+        assert!(unsent.take(start + MESSAGE_TTL, b).is_empty());
     }
 }

@@ -56,8 +56,8 @@ pub(super) fn status(
         );
         problems.push(text);
     } else if owner.is_none() {
-        let goes_on = node.lease().runs(now.at);
-        let goes_on = if goes_on {
+        let continues = node.lease().runs(now.at);
+        let continues = if continues {
             "; running groups continue"
         } else {
             ""
@@ -66,7 +66,7 @@ pub(super) fn status(
         let unheld = || "no quorum: no node holds a majority of the quorum disks".to_owned();
         let lack = votes.now().map(|lack| lack.to_string());
         problems.splice(0..0, lack.or_else(|| has_set.then(unheld)));
-        problems.push(format!("nobody owns the quorum disk{goes_on}"));
+        problems.push(format!("nobody owns the quorum disk{continues}"));
     } else if node.lease().acts_until == Instant::ZERO {
         problems.push(Status::BEHIND.to_owned());
     }
@@ -186,7 +186,7 @@ fn gaps(seen: &Seen, votes: &Votes) -> Vec<String> {
 fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDocument> {
     let avoided = placement::avoided(node.copy().database(), seen, now.clock);
     let groups = node.views().groups.values();
-    let counts_room = super::guests::counts_room(node);
+    let counts_room = super::guests::tracks_capacity(node);
     let lagging: Vec<_> = node.lagging(now.at).collect();
     let mut nodes: Vec<NodeDocument> = Vec::new();
     for one in node.views().nodes.values().filter(|one| !one.evicted) {
@@ -231,7 +231,7 @@ pub(super) fn groups(node: &Node, seen: &Seen, now: Now) -> Vec<Group> {
             let next = next.get(&group.name).cloned().flatten();
             let mut resources = resources(node, group);
             super::guests::add_warnings(seen, group, &mut resources);
-            let (mut state, mut why) = told(&standing.state, &resources);
+            let (mut state, mut why) = describe_state(&standing.state, &resources);
             if let Some(on) = group.node().filter(|_| is_frozen(node, group)) {
                 why = format!(
                     "is frozen on {on} until that node reaches an owner of the quorum disk"
@@ -241,7 +241,7 @@ pub(super) fn groups(node: &Node, seen: &Seen, now: Now) -> Vec<Group> {
                 run.for_each(|one| one.state = state.to_owned());
             }
             if state == "online" {
-                why.extend(super::guests::moving(node, group));
+                why.extend(super::guests::migration_status(node, group));
             }
             let held_up = report(node, group).and_then(|report| report.why.as_ref());
             if let Some(by) = held_up.filter(|_| state == "stopping") {
@@ -270,7 +270,7 @@ fn obstacles(standing: &Standing) -> BTreeMap<String, String> {
 }
 
 /// Returns a group's state as one word.
-pub(super) const fn word(state: &State) -> &'static str {
+pub(super) const fn state_name(state: &State) -> &'static str {
     match state {
         State::Online(_) => "online",
         State::Starting(_) => "starting",
@@ -283,14 +283,14 @@ pub(super) const fn word(state: &State) -> &'static str {
 
 /// Returns a group's state as one word and as a phrase. A group with a tolerated failure stays
 /// online as long as other resources run.
-fn told(state: &State, resources: &BTreeMap<String, Resource>) -> (&'static str, String) {
+fn describe_state(state: &State, resources: &BTreeMap<String, Resource>) -> (&'static str, String) {
     let runs = resources.values().any(|one| one.state == "online");
     match (state, fault(resources)) {
         (State::Online(on), Some(fault)) if runs => {
             ("online", format!("is online on {on}, but {fault}"))
         }
         (State::Online(on), Some(fault)) => ("failed", format!("has failed on {on}: {fault}")),
-        (state, _) => (word(state), state.to_string()),
+        (state, _) => (state_name(state), state.to_string()),
     }
 }
 
@@ -321,7 +321,7 @@ pub(super) fn fault_of(node: &Node, group: &quorum_core::views::Group) -> Option
 }
 
 /// Returns whether any resource of the group is starting.
-pub(super) fn is_tried(node: &Node, group: &quorum_core::views::Group) -> bool {
+pub(super) fn is_starting(node: &Node, group: &quorum_core::views::Group) -> bool {
     let resources = resources(node, group);
     resources.values().any(|one| one.state == "starting")
 }
@@ -362,7 +362,7 @@ fn resources(node: &Node, group: &quorum_core::views::Group) -> BTreeMap<String,
             Some(resource::State::Failed(why)) => ("failed", Some(why.clone())),
             Some(resource::State::Leftover(what)) => ("left over", Some(what.clone())),
         };
-        let said = report.and_then(|report| report.said.get(&resource.name));
+        let message = report.and_then(|report| report.said.get(&resource.name));
         let warning = || {
             let handed_on = by_settings(&resource.kind, &resource.parameters);
             handed_on
@@ -372,7 +372,7 @@ fn resources(node: &Node, group: &quorum_core::views::Group) -> BTreeMap<String,
         Resource {
             kind: resource.kind.clone(),
             state: state.to_owned(),
-            why: why.or_else(|| said.cloned()).or_else(warning),
+            why: why.or_else(|| message.cloned()).or_else(warning),
             parameters: resource.parameters.clone(),
         }
     };
@@ -406,7 +406,7 @@ pub(super) fn plan(
     Plan {
         what: text,
         groups: fates.collect(),
-        absorbed: (is_of_node && super::guests::counts_room(node)).then_some(is_absorbed),
+        absorbed: (is_of_node && super::guests::tracks_capacity(node)).then_some(is_absorbed),
     }
 }
 

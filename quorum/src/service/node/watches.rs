@@ -22,14 +22,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Maximum number of updates queued for one watcher.
-const WAITING_MAX: usize = 64;
+const QUEUE_MAX: usize = 64;
 
 /// Maximum number of changes processed for one watcher before the service continues with other
 /// work.
-const AT_ONCE: usize = 1000;
+const BATCH_MAX: usize = 1000;
 
 /// Interval between checks that the client is still connected.
-const LOOK: Duration = Duration::from_secs(1);
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Seen {
     fn all(database: &Database, below: &str) -> Self {
@@ -38,7 +38,7 @@ impl Seen {
             position: database.position().to_string(),
             anew: true,
             set: here
-                .map(|(key, value)| (key.to_string(), shown(key, value)))
+                .map(|(key, value)| (key.to_string(), display_value(key, value)))
                 .collect(),
             ..Self::default()
         }
@@ -56,7 +56,7 @@ impl Seen {
         for effect in transaction.effects() {
             match effect {
                 Effect::Set(key, value) if is_watched(key, below) => {
-                    seen.set.insert(key.to_string(), shown(key, value));
+                    seen.set.insert(key.to_string(), display_value(key, value));
                 }
                 Effect::Set(..) => {}
                 Effect::Delete(key) => {
@@ -73,7 +73,7 @@ impl Seen {
 }
 
 /// Formats a value for clients. A node's fingerprint reads the same at every protocol level.
-pub(super) fn shown(key: &Key, value: &Value) -> String {
+pub(super) fn display_value(key: &Key, value: &Value) -> String {
     let is_fingerprint = || {
         key.below("nodes")
             .is_some_and(|rest| rest.ends_with("/fingerprint"))
@@ -96,23 +96,23 @@ fn is_at_or_below(key: &str, above: &str) -> bool {
 /// The next update for a watcher. It is formatted on the stream's thread, where that delays nothing
 /// else.
 #[derive(Debug)]
-enum Next {
+enum Update {
     /// A snapshot of the database.
-    All(Box<Database>),
+    Snapshot(Box<Database>),
     Change(Record),
 }
 
-impl Next {
+impl Update {
     fn position(&self) -> Position {
         match self {
-            Self::All(database) => database.position(),
+            Self::Snapshot(database) => database.position(),
             Self::Change(record) => record.position(),
         }
     }
 
     fn seen(&self, below: &str) -> Seen {
         match self {
-            Self::All(database) => Seen::all(database, below),
+            Self::Snapshot(database) => Seen::all(database, below),
             Self::Change(record) => Seen::of(record, below),
         }
     }
@@ -123,7 +123,7 @@ struct Watch {
     below: String,
     /// The watcher's position, or `None` if it needs a snapshot first.
     after: Option<Position>,
-    next: SyncSender<Next>,
+    next: SyncSender<Update>,
     reader: Weak<()>,
 }
 
@@ -135,8 +135,8 @@ impl Watches {
     /// Starts a watch.
     pub(super) fn add(&mut self, ask: Ask, below: String, after: Option<Position>) {
         let sees_secrets = ask.who.is_operator();
-        let (next, queue) = sync_channel::<Next>(WAITING_MAX);
-        let of_reader = below.clone();
+        let (next, queue) = sync_channel::<Update>(QUEUE_MAX);
+        let prefix = below.clone();
         let reader = Arc::new(());
         self.0.push(Watch {
             below,
@@ -147,8 +147,8 @@ impl Watches {
         ask.reply.stream(move |mut lines| {
             let _reader = reader;
             loop {
-                let next = queue.recv_timeout(LOOK);
-                let mut seen = next.map(|next| next.seen(&of_reader));
+                let next = queue.recv_timeout(LIVENESS_INTERVAL);
+                let mut seen = next.map(|next| next.seen(&prefix));
                 if let Ok(seen) = &mut seen
                     && !sees_secrets
                 {
@@ -164,27 +164,27 @@ impl Watches {
     }
 
     /// Sends each watcher its new changes, without blocking.
-    pub(super) fn go_on(&mut self, copy: &Copy) {
-        self.0.retain_mut(|watch| watch.go_on(copy));
+    pub(super) fn poll(&mut self, replica: &Copy) {
+        self.0.retain_mut(|watch| watch.poll(replica));
     }
 }
 
 impl Watch {
     /// Queues this watcher's new changes. Returns `false` once the client has disconnected.
-    fn go_on(&mut self, copy: &Copy) -> bool {
-        for _ in 0..AT_ONCE {
+    fn poll(&mut self, replica: &Copy) -> bool {
+        for _ in 0..BATCH_MAX {
             if self.reader.strong_count() == 0 {
                 return false;
             }
             let next = match self
                 .after
-                .map(|after| (after, copy.watch(after, &self.below, 1)))
+                .map(|after| (after, replica.watch(after, &self.below, 1)))
             {
                 None | Some((_, Watched::StartAnew)) => {
-                    Next::All(Box::new(copy.database().picture()))
+                    Update::Snapshot(Box::new(replica.database().picture()))
                 }
                 Some((after, Watched::Shown { records, upto })) => match records.first() {
-                    Some(record) => Next::Change(record.clone()),
+                    Some(record) => Update::Change(record.clone()),
                     None if upto == after => return true,
                     None => {
                         self.after = Some(upto);

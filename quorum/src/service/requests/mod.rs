@@ -14,11 +14,11 @@ mod cluster;
 mod config;
 mod copies;
 mod groups;
-mod looks;
 mod networks;
 mod nodes;
 pub mod openapi;
 mod plans;
+mod read_requests;
 mod resources;
 mod rights;
 mod routes;
@@ -43,15 +43,15 @@ pub use groups::{
     CreateGroup, DeleteGroup, HoldGroup, MoveGroup, ReleaseGroup, RestartGroup, SetGroup,
     StartGroup, StopGroup, UnholdGroup,
 };
-pub use looks::{
-    GetCheck, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus, GetWaiting, PlanDiskFails,
-    PlanNetworkFails, PlanNodeFails, SeeDisk, Waits,
-};
 pub use networks::{AddNetwork, RemoveNetwork, SetNetwork};
 pub use nodes::{ClearNode, EvictNode, LeaveNode, PauseNode, ResumeNode, SetNode};
 pub use plans::{
     Act, Action, ApplyStep, ChangePlan, CheckStep, Checked, ConfigFile, ConfigPlan, DRY_RUN,
     Difference, ExportConfig, Op, PlanConfig, PlannedValue, Revised,
+};
+pub use read_requests::{
+    GetCheck, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus, GetWaiting, PlanDiskFails,
+    PlanNetworkFails, PlanNodeFails, SeeDisk, Waits,
 };
 pub use resources::{
     AddResource, ClearResource, FollowFiles, NewResource, RedefineGuest, RemoveResource,
@@ -61,7 +61,7 @@ pub use rights::Need;
 pub use routes::Route;
 pub(super) use routes::field;
 #[cfg(feature = "cluster")]
-pub(super) use routes::names;
+pub(super) use routes::match_path;
 #[cfg(feature = "cluster")]
 pub use seat::{Reseat, Taken};
 pub use support::{

@@ -26,12 +26,12 @@ pub(in crate::service) fn field(part: &'static str) -> Option<&'static str> {
 /// Matches a path against a pattern. Returns the placeholders with their values, or `None` if the
 /// path does not match.
 #[cfg(feature = "cluster")]
-pub(in crate::service) fn names<'a>(
-    form: &'static str,
+pub(in crate::service) fn match_path<'a>(
+    pattern: &'static str,
     path: &'a str,
 ) -> Option<Vec<(&'static str, &'a str)>> {
     // Fast path: a request is compared with many patterns, nearly all of which begin differently.
-    let mut start = form
+    let mut start = pattern
         .bytes()
         .skip(1)
         .zip(path.trim_start_matches('/').bytes());
@@ -43,7 +43,7 @@ pub(in crate::service) fn names<'a>(
     }
     let mut names = Vec::new();
     let mut parts = path.trim_matches('/').split('/');
-    for wanted in form.split('/').skip(1) {
+    for wanted in pattern.split('/').skip(1) {
         let part = parts.next()?;
         match field(wanted) {
             Some(field) => names.push((field, part)),

@@ -14,10 +14,10 @@ use quorum_core::ids::ClusterId;
 use quorum_core::update::{Copy, Record};
 
 /// The magic bytes, which identify the format and its version.
-const MARK: &[u8; 9] = b"qctldb 1\n";
+const MAGIC: &[u8; 9] = b"qctldb 1\n";
 
 /// The magic bytes without the version.
-const FAMILY: &[u8] = b"qctldb ";
+const MAGIC_PREFIX: &[u8] = b"qctldb ";
 
 /// Why a file is not a usable replica for this node.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -42,8 +42,8 @@ pub enum Unusable {
 /// # Errors
 /// [`Unusable`].
 pub fn read(bytes: &[u8], cluster: Option<ClusterId>) -> Result<Copy, Unusable> {
-    let Some(rest) = bytes.strip_prefix(MARK) else {
-        return Err(if bytes.starts_with(FAMILY) {
+    let Some(rest) = bytes.strip_prefix(MAGIC) else {
+        return Err(if bytes.starts_with(MAGIC_PREFIX) {
             Unusable::Newer
         } else {
             Unusable::Foreign
@@ -55,26 +55,26 @@ pub fn read(bytes: &[u8], cluster: Option<ClusterId>) -> Result<Copy, Unusable> 
         snapshot.ok_or_else(|| Unusable::Damaged("its beginning is not whole".into()))?;
     let database =
         Database::from_bytes(snapshot).map_err(|why| Unusable::Damaged(why.to_string()))?;
-    let mut copy = Copy::new(database);
+    let mut replica = Copy::new(database);
     for record in frames {
         let Ok(record) = Record::from_bytes(record) else {
             break;
         };
         // The snapshot may already include some of the records that follow it.
-        let is_new = record.position().place > copy.position().place;
-        if is_new && copy.follow(record).is_err() {
+        let is_new = record.position().place > replica.position().place;
+        if is_new && replica.follow(record).is_err() {
             break;
         }
     }
-    match (copy.database().cluster(), cluster) {
+    match (replica.database().cluster(), cluster) {
         (Some(found), Some(wanted)) if found != wanted => Err(Unusable::OtherCluster(found)),
-        _ => Ok(copy),
+        _ => Ok(replica),
     }
 }
 
 /// Encodes a new file that contains this database.
 pub(super) fn snapshot(database: &Database) -> Vec<u8> {
-    let mut bytes = MARK.to_vec();
+    let mut bytes = MAGIC.to_vec();
     push_frame(&mut bytes, &database.to_bytes());
     bytes
 }

@@ -91,23 +91,23 @@ impl Store {
     /// # Errors
     /// When the directory cannot be used at all. Damaged files are reported as notices.
     pub fn open(
-        folder: &Path,
+        dir: &Path,
         cluster: Option<ClusterId>,
     ) -> io::Result<(Self, Copy, Vec<StoreNotice>)> {
-        std::fs::create_dir_all(folder)?;
-        let path = folder.join(FILE);
+        std::fs::create_dir_all(dir)?;
+        let path = dir.join(FILE);
         let mut notices = Vec::new();
-        let mut copy = use_file(&path, cluster, &mut notices)?;
-        if copy.is_none() {
+        let mut replica = load_or_set_aside(&path, cluster, &mut notices)?;
+        if replica.is_none() {
             // This also covers a crash between the two renames, which leaves only the previous
             // file.
-            copy = use_file(&last(&path), cluster, &mut notices)?;
-            if copy.is_some() && !notices.is_empty() {
+            replica = load_or_set_aside(&last(&path), cluster, &mut notices)?;
+            if replica.is_some() && !notices.is_empty() {
                 notices.push(StoreNotice::OlderCopy);
             }
         }
         let store = Self { path, open: None };
-        Ok((store, copy.unwrap_or_default(), notices))
+        Ok((store, replica.unwrap_or_default(), notices))
     }
 
     /// Stores new records in order. `database` must already include them.
@@ -145,7 +145,7 @@ impl Store {
     pub fn replace(&mut self, database: &Database) -> io::Result<()> {
         self.open = None;
         let bytes = file::snapshot(database);
-        let new = files::beside(&self.path, "new");
+        let new = files::with_suffix(&self.path, "new");
         let written = write_new(&new, &bytes);
         if written.is_err() {
             // A partial file would waste space, which is already short.
@@ -183,7 +183,7 @@ impl Store {
 }
 
 fn last(path: &Path) -> PathBuf {
-    files::beside(path, "last")
+    files::with_suffix(path, "last")
 }
 
 fn write_new(path: &Path, bytes: &[u8]) -> io::Result<File> {
@@ -206,13 +206,13 @@ fn write_new(path: &Path, bytes: &[u8]) -> io::Result<File> {
 ///
 /// # Errors
 /// When the file cannot be read.
-pub(super) fn look(folder: &Path, cluster: Option<ClusterId>) -> io::Result<Option<Copy>> {
-    let bytes = files::read(&folder.join(FILE), Frames::BYTES_MAX)?;
+pub(super) fn peek(dir: &Path, cluster: Option<ClusterId>) -> io::Result<Option<Copy>> {
+    let bytes = files::read(&dir.join(FILE), Frames::BYTES_MAX)?;
     Ok(bytes.and_then(|bytes| read(&bytes, cluster).ok()))
 }
 
 /// Loads a file, and sets it aside if it is unusable. Returns `None` if it is missing or unusable.
-fn use_file(
+fn load_or_set_aside(
     path: &Path,
     cluster: Option<ClusterId>,
     notices: &mut Vec<StoreNotice>,
@@ -225,7 +225,7 @@ fn use_file(
     };
     let read = bytes.and_then(|bytes| read(&bytes, cluster).map_err(|why| why.to_string()));
     match read {
-        Ok(copy) => Ok(Some(copy)),
+        Ok(replica) => Ok(Some(replica)),
         Err(why) => {
             let path = files::set_aside(path, "unusable")?;
             notices.push(StoreNotice::SetAside { path, why });

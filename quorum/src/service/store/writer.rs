@@ -15,10 +15,10 @@ use std::{io, thread};
 const QUEUE_MAX: usize = 8192;
 
 /// Records that arrive within this time are written as one batch.
-const GATHERING: Duration = Duration::from_millis(10);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// Interval between retries of a failed write.
-const TRY_AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 enum Task {
     Follow(Record),
@@ -54,7 +54,7 @@ impl StoreWriter {
             waiting: waiting.clone(),
             store,
             database,
-            late_until: None,
+            retry_at: None,
             on_notice: Box::new(on_notice),
         };
         let thread = thread::Builder::new()
@@ -126,7 +126,7 @@ struct Worker {
     store: Store,
     database: Database,
     /// When to retry, after a write has failed and been reported.
-    late_until: Option<Instant>,
+    retry_at: Option<Instant>,
     on_notice: Box<dyn Fn(StoreNotice) + Send>,
 }
 
@@ -134,7 +134,7 @@ impl Worker {
     fn run(mut self, queue: &Receiver<Task>) {
         let mut next = None;
         loop {
-            let order = match (next.take(), self.late_until) {
+            let order = match (next.take(), self.retry_at) {
                 (Some(order), _) => Ok(order),
                 (None, Some(then)) => {
                     queue.recv_timeout(then.saturating_duration_since(Instant::now()))
@@ -145,7 +145,7 @@ impl Worker {
             };
             match order {
                 Ok(Task::Follow(first)) => {
-                    thread::sleep(GATHERING);
+                    thread::sleep(BATCH_DELAY);
                     let mut records = vec![first];
                     while let Ok(order) = queue.try_recv() {
                         let Task::Follow(record) = order else {
@@ -154,16 +154,16 @@ impl Worker {
                         };
                         records.push(record);
                     }
-                    self.took(records.len());
+                    self.mark_dequeued(records.len());
                     self.follow(records);
                 }
                 Ok(Task::Replace(database)) => {
-                    self.took(1);
+                    self.mark_dequeued(1);
                     self.database = *database;
                     self.replace();
                 }
                 Ok(Task::SetAside(why)) => {
-                    self.took(1);
+                    self.mark_dequeued(1);
                     self.set_aside(&why);
                 }
                 Err(RecvTimeoutError::Timeout) => self.replace(),
@@ -173,7 +173,7 @@ impl Worker {
     }
 
     /// Records that this many tasks have left the queue.
-    fn took(&self, orders: usize) {
+    fn mark_dequeued(&self, orders: usize) {
         self.waiting.fetch_sub(orders, Ordering::Relaxed);
     }
 
@@ -183,20 +183,20 @@ impl Worker {
         if records.is_empty() {
             return;
         }
-        match self.late_until {
+        match self.retry_at {
             // Retry a full disk periodically, not with each change.
             Some(then) if Instant::now() < then => {}
             Some(_) => self.replace(),
             None => {
-                let kept = self.store.keep(&records, &self.database);
-                self.tell(kept);
+                let result = self.store.keep(&records, &self.database);
+                self.report_result(result);
             }
         }
     }
 
     fn replace(&mut self) {
-        let kept = self.store.replace(&self.database);
-        self.tell(kept);
+        let result = self.store.replace(&self.database);
+        self.report_result(result);
     }
 
     fn set_aside(&mut self, why: &str) {
@@ -204,20 +204,20 @@ impl Worker {
         match self.store.set_aside(why) {
             Ok(Some(notice)) => (self.on_notice)(notice),
             Ok(None) => {}
-            Err(error) => self.tell(Err(error)),
+            Err(error) => self.report_result(Err(error)),
         }
     }
 
-    fn tell(&mut self, kept: io::Result<()>) {
-        let was_late = self.late_until.is_some();
-        self.late_until = kept.is_err().then(|| Instant::now() + TRY_AGAIN);
-        match kept {
-            Err(error) if !was_late => {
+    fn report_result(&mut self, result: io::Result<()>) {
+        let was_failing = self.retry_at.is_some();
+        self.retry_at = result.is_err().then(|| Instant::now() + RETRY_INTERVAL);
+        match result {
+            Err(error) if !was_failing => {
                 let path = self.store.path.clone();
                 let why = error.to_string();
                 (self.on_notice)(StoreNotice::NotKept { path, why });
             }
-            Ok(()) if was_late => (self.on_notice)(StoreNotice::KeptAgain),
+            Ok(()) if was_failing => (self.on_notice)(StoreNotice::KeptAgain),
             Ok(()) | Err(_) => {}
         }
     }

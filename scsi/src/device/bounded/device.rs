@@ -1,6 +1,6 @@
 //! A device wrapper that enforces the caller's timeout.
 
-use super::worker::{Called, StartError, Worker};
+use super::worker::{CallOutcome, StartError, Worker};
 use crate::device::{Companion, Completion, Data, Device, DeviceError, ResetError};
 use crate::reservation::{ResetScope, Unsent};
 use crate::wire::cdb::Cdb;
@@ -31,15 +31,15 @@ impl BoundedDevice {
     }
 
     /// Converts the outcome of a call into its reply or an error.
-    fn called(&mut self, called: Called<Reply>) -> Result<Reply, DeviceError> {
+    fn finish_call(&mut self, called: CallOutcome<Reply>) -> Result<Reply, DeviceError> {
         // Discard any late reply: no caller wants its data, and its effect is found by reading the
         // state.
         drop(self.worker.take_late());
         match called {
-            Called::Back(reply) => Ok(reply),
-            Called::TimedOut => Err(DeviceError::TimedOut),
-            Called::Busy => Err(DeviceError::NotSent(Unsent::Busy)),
-            Called::Gone => Err(DeviceError::Transport(
+            CallOutcome::Replied(reply) => Ok(reply),
+            CallOutcome::TimedOut => Err(DeviceError::TimedOut),
+            CallOutcome::Busy => Err(DeviceError::NotSent(Unsent::Busy)),
+            CallOutcome::Gone => Err(DeviceError::Transport(
                 "the device's thread died".to_owned(),
             )),
         }
@@ -53,7 +53,7 @@ impl BoundedDevice {
         let called = self
             .worker
             .call(bound, move |device| Reply::Reset(job(device)));
-        match self.called(called)? {
+        match self.finish_call(called)? {
             Reply::Reset(outcome) => outcome,
             Reply::Executed(..) => unreachable!("a reply belongs to the call that it answers"),
         }
@@ -91,7 +91,7 @@ impl Device for BoundedDevice {
                 Reply::Executed(outcome, bytes)
             }
         });
-        match self.called(called)? {
+        match self.finish_call(called)? {
             Reply::Executed(outcome, bytes) => {
                 let completion = outcome?;
                 if let Some(buffer) = buffer {

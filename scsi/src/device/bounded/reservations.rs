@@ -1,7 +1,7 @@
 //! Enforces the caller's timeout on reservation verbs. For a read that takes several commands, the
 //! timeout covers them all.
 
-use super::worker::{Called, StartError, Worker};
+use super::worker::{CallOutcome, StartError, Worker};
 use crate::reservation::{Answer, Attention, Capabilities, Exchange, Uncertainty, Unsent, Verb};
 use crate::reservations::{Companion, Reservations};
 use std::convert::Infallible;
@@ -53,7 +53,7 @@ enum Sequencing {
     Preempt,
     Spc2Reserve,
     /// REGISTER of a key over the same key.
-    SayAgain,
+    Reregister,
     /// A change that must not be reordered with any other change.
     Strict,
 }
@@ -64,7 +64,7 @@ impl Sequencing {
             Verb::TestUnitReady | Verb::ReadState | Verb::ReadCapabilities => Self::Read,
             Verb::Preempt { .. } => Self::Preempt,
             Verb::Spc2Reserve => Self::Spc2Reserve,
-            Verb::Register { existing, new, .. } if existing == new => Self::SayAgain,
+            Verb::Register { existing, new, .. } if existing == new => Self::Reregister,
             Verb::Spc2Release
             | Verb::Register { .. }
             | Verb::RegisterIgnoringExisting { .. }
@@ -80,7 +80,7 @@ impl Sequencing {
 
     fn may_overtake(self, stuck: Self) -> bool {
         self == Self::Read
-            || matches!(stuck, Self::Read | Self::SayAgain)
+            || matches!(stuck, Self::Read | Self::Reregister)
             || (self == stuck && self != Self::Strict)
     }
 }
@@ -139,10 +139,10 @@ impl BoundedReservations {
     }
 
     /// Returns a handle on which a verb of this class may be sent now.
-    fn free(&mut self, order: Sequencing) -> Option<&mut Handle> {
+    fn free_handle(&mut self, order: Sequencing) -> Option<&mut Handle> {
         let mut free = None;
         for (at, handle) in self.handles.iter_mut().enumerate() {
-            if !handle.worker.owes() {
+            if !handle.worker.has_outstanding() {
                 free = free.or(Some(at));
             } else if !order.may_overtake(handle.sent) {
                 return None;
@@ -156,17 +156,17 @@ impl BoundedReservations {
         self.handles.get_mut(free?)
     }
 
-    fn call(&mut self, verb: &Verb, bound: Duration) -> Called<Exchange> {
+    fn call(&mut self, verb: &Verb, bound: Duration) -> CallOutcome<Exchange> {
         let capabilities = Arc::clone(&self.capabilities);
         let order = Sequencing::of(verb);
-        let Some(handle) = self.free(order) else {
-            return Called::Busy;
+        let Some(handle) = self.free_handle(order) else {
+            return CallOutcome::Busy;
         };
         handle.sent = order;
         let verb = verb.clone();
         handle.worker.call(bound, move |reservations| {
             let exchange = reservations.perform(&verb, bound);
-            note(&capabilities, reservations.as_ref());
+            merge_capabilities(&capabilities, reservations.as_ref());
             exchange
         })
     }
@@ -183,7 +183,7 @@ impl BoundedReservations {
 
 /// Merges a handle's capabilities into the cache. Each handle discovers them separately and
 /// initially knows less, so known values are kept.
-fn note(capabilities: &Mutex<Capabilities>, reservations: &dyn Reservations) {
+fn merge_capabilities(capabilities: &Mutex<Capabilities>, reservations: &dyn Reservations) {
     let mut known = capabilities.lock().unwrap_or_else(PoisonError::into_inner);
     *known = reservations.capabilities().or(&known);
 }
@@ -209,10 +209,10 @@ impl Reservations for BoundedReservations {
         let called = self.call(verb, bound);
         let mut attentions = self.late_attentions();
         let mut exchange = match called {
-            Called::Back(exchange) => exchange,
-            Called::TimedOut => Answer::OutcomeUnknown(Uncertainty::TimedOut).into(),
-            Called::Busy => Answer::NotSent(Unsent::Busy).into(),
-            Called::Gone => {
+            CallOutcome::Replied(exchange) => exchange,
+            CallOutcome::TimedOut => Answer::OutcomeUnknown(Uncertainty::TimedOut).into(),
+            CallOutcome::Busy => Answer::NotSent(Unsent::Busy).into(),
+            CallOutcome::Gone => {
                 let why = "the disk's thread died".to_owned();
                 Answer::OutcomeUnknown(Uncertainty::Transport(why)).into()
             }

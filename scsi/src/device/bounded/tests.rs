@@ -63,14 +63,14 @@ fn read(device: &mut BoundedDevice, bound: Duration) -> Result<Vec<u8>, DeviceEr
 }
 
 #[test]
-fn a_command_in_time_brings_its_data() {
+fn timely_command_returns_its_data() {
     let mut device = start(Scripted::good(b"hello"));
     assert_eq!(read(&mut device, LONG).unwrap(), b"hello");
     assert_eq!(device.reset(ResetScope::Lun, false, LONG), Ok(()));
 }
 
 #[test]
-fn at_the_bound_the_caller_goes_on_and_the_path_is_busy_until_the_command_comes_back() {
+fn path_is_busy_after_a_timeout_until_the_command_returns() {
     let (hanging, gate) = gated(Scripted::good(b"hello"));
     let mut device = start(hanging);
     assert_eq!(read(&mut device, SHORT), Err(DeviceError::TimedOut));
@@ -105,7 +105,7 @@ fn dropping_does_not_wait_for_a_stuck_command() {
 }
 
 #[test]
-fn opening_is_bounded_too() {
+fn opening_times_out() {
     let (gate, opened) = channel::<()>();
     let started = within("test", SHORT, move || {
         let _never = opened.recv();
@@ -116,7 +116,7 @@ fn opening_is_bounded_too() {
 }
 
 #[test]
-fn what_opening_says_is_passed_on() {
+fn result_of_opening_is_passed_on() {
     let started = within("test", LONG, || Err::<(), _>("no such disk"));
     assert!(matches!(started, Err(StartError::Open("no such disk"))));
     assert!(matches!(
@@ -153,12 +153,12 @@ fn a_thread_that_dies_is_an_unknown_outcome() {
 }
 
 /// A gated handle that reports an attention with each verb, and discovers a capability.
-struct Attentive {
+struct GatedHandle {
     gate: Receiver<()>,
     performed: u8,
 }
 
-impl Reservations for Attentive {
+impl Reservations for GatedHandle {
     fn capabilities(&self) -> Capabilities {
         let spc2 = if self.performed > 0 {
             Support::Yes
@@ -184,11 +184,11 @@ impl Reservations for Attentive {
 #[test]
 fn attentions_of_a_late_answer_come_with_the_next_exchange() {
     let (gate, gated) = channel::<()>();
-    let attentive = Attentive {
+    let handle = GatedHandle {
         gate: gated,
         performed: 0,
     };
-    let mut disk = BoundedReservations::start("test", Box::new(attentive)).unwrap();
+    let mut disk = BoundedReservations::start("test", Box::new(handle)).unwrap();
     assert_eq!(disk.capabilities().spc2, Support::Unknown);
     assert_eq!(
         disk.perform(&Verb::ReadState, SHORT).answer,
@@ -215,15 +215,15 @@ fn handles<const N: usize>() -> (BoundedReservations, [Sender<()>; N]) {
     let mut verbs: Vec<Box<dyn Reservations>> = Vec::new();
     let gates = std::array::from_fn(|_| {
         let (open, gate) = channel();
-        verbs.push(Box::new(Attentive { gate, performed: 0 }));
+        verbs.push(Box::new(GatedHandle { gate, performed: 0 }));
         open
     });
-    let way = BoundedReservations::over_handles("test", verbs).unwrap();
-    (way, gates)
+    let path = BoundedReservations::over_handles("test", verbs).unwrap();
+    (path, gates)
 }
 
-fn answer(way: &mut BoundedReservations, verb: &Verb) -> Answer {
-    way.perform(verb, SHORT).answer
+fn answer(path: &mut BoundedReservations, verb: &Verb) -> Answer {
+    path.perform(verb, SHORT).answer
 }
 
 fn timed_out() -> Answer {
@@ -235,11 +235,11 @@ fn busy() -> Answer {
 }
 
 #[test]
-fn while_a_reply_is_owed_the_next_command_goes_on_a_further_handle() {
-    let (mut way, [stuck, free]) = handles();
-    assert_eq!(answer(&mut way, &Verb::ReadState), timed_out());
+fn next_command_uses_another_handle_while_a_reply_is_outstanding() {
+    let (mut path, [stuck, free]) = handles();
+    assert_eq!(answer(&mut path, &Verb::ReadState), timed_out());
     drop(free);
-    let exchange = way.perform(&Verb::ReadState, LONG);
+    let exchange = path.perform(&Verb::ReadState, LONG);
     assert_eq!(exchange.answer, Answer::Done(Reply::Good));
     // The exchange contains nothing from the stuck command's reply.
     assert_eq!(exchange.attentions, [Attention::new(0x29, 1)]);
@@ -247,14 +247,14 @@ fn while_a_reply_is_owed_the_next_command_goes_on_a_further_handle() {
 }
 
 #[test]
-fn when_every_handle_is_stuck_the_way_is_busy_and_free_again_with_the_first_that_comes_back() {
-    let (mut way, [first, second, third, fourth]) = handles();
+fn path_is_busy_only_while_every_handle_is_stuck() {
+    let (mut path, [first, second, third, fourth]) = handles();
     for _ in 0..HANDLES_MAX {
-        assert_eq!(answer(&mut way, &Verb::ReadState), timed_out());
+        assert_eq!(answer(&mut path, &Verb::ReadState), timed_out());
     }
-    assert_eq!(answer(&mut way, &Verb::ReadState), busy());
+    assert_eq!(answer(&mut path, &Verb::ReadState), busy());
     drop(third);
-    while way.perform(&Verb::ReadState, LONG).answer == busy() {
+    while path.perform(&Verb::ReadState, LONG).answer == busy() {
         std::thread::yield_now();
     }
     drop((first, second, fourth));
@@ -269,49 +269,49 @@ fn no_change_overtakes_a_stuck_change_of_another_kind() {
         kind: crate::reservation::ReservationType::WriteExclusive,
         abort: true,
     };
-    let (mut way, [first, second, third]) = handles();
-    assert_eq!(answer(&mut way, &Verb::Spc2Release), timed_out());
-    assert_eq!(answer(&mut way, &Verb::Spc2Release), busy());
-    assert_eq!(answer(&mut way, &preempt), busy());
-    assert_eq!(answer(&mut way, &Verb::ReadState), timed_out());
+    let (mut path, [first, second, third]) = handles();
+    assert_eq!(answer(&mut path, &Verb::Spc2Release), timed_out());
+    assert_eq!(answer(&mut path, &Verb::Spc2Release), busy());
+    assert_eq!(answer(&mut path, &preempt), busy());
+    assert_eq!(answer(&mut path, &Verb::ReadState), timed_out());
     drop((first, second, third));
 
-    let (mut way, [first, second, third]) = handles();
-    assert_eq!(answer(&mut way, &preempt), timed_out());
-    assert_eq!(answer(&mut way, &preempt), timed_out());
-    assert_eq!(answer(&mut way, &Verb::Spc2Release), busy());
-    assert_eq!(answer(&mut way, &Verb::ReadState), timed_out());
+    let (mut path, [first, second, third]) = handles();
+    assert_eq!(answer(&mut path, &preempt), timed_out());
+    assert_eq!(answer(&mut path, &preempt), timed_out());
+    assert_eq!(answer(&mut path, &Verb::Spc2Release), busy());
+    assert_eq!(answer(&mut path, &Verb::ReadState), timed_out());
     drop((first, second, third));
 }
 
 /// Sends a signal when it is dropped.
-struct Told(Sender<()>);
+struct DropSignal(Sender<()>);
 
-impl Drop for Told {
+impl Drop for DropSignal {
     fn drop(&mut self) {
         let _the_test_may_be_over = self.0.send(());
     }
 }
 
 #[test]
-fn each_thread_has_its_companion_until_its_last_command_is_back() {
-    let (mut way, [stuck, free]) = handles();
+fn each_thread_keeps_its_companion_until_its_last_command_returns() {
+    let (mut path, [stuck, free]) = handles();
     let (made, is_made) = channel();
     let (dropped, is_dropped) = channel();
-    way.accompany(std::sync::Arc::new(move || {
+    path.accompany(std::sync::Arc::new(move || {
         made.send(std::thread::current().id()).unwrap();
-        Box::new(Told(dropped.clone()))
+        Box::new(DropSignal(dropped.clone()))
     }));
-    assert_eq!(answer(&mut way, &Verb::ReadState), timed_out());
+    assert_eq!(answer(&mut path, &Verb::ReadState), timed_out());
     drop(free);
     assert_eq!(
-        way.perform(&Verb::ReadState, LONG).answer,
+        path.perform(&Verb::ReadState, LONG).answer,
         Answer::Done(Reply::Good)
     );
     let (first, second) = (is_made.recv().unwrap(), is_made.recv().unwrap());
     assert_ne!(first, second, "one each, that of a later thread too");
 
-    drop(way);
+    drop(path);
     is_dropped.recv().unwrap();
     assert!(is_dropped.try_recv().is_err(), "one command is still out");
     drop(stuck);

@@ -38,9 +38,9 @@ pub enum StartError<E> {
 
 /// The outcome of a call.
 #[derive(Debug)]
-pub(super) enum Called<R> {
+pub(super) enum CallOutcome<R> {
     /// The job finished in time.
-    Back(R),
+    Replied(R),
     /// The job timed out, and its reply is outstanding.
     TimedOut,
     /// The job was not started, because an earlier reply is still outstanding.
@@ -71,7 +71,7 @@ pub(super) fn spawn<E>(
 #[derive(Debug)]
 pub(super) struct Worker<T, R> {
     orders: SyncSender<ToWorker<T, R>>,
-    owed: Option<Receiver<R>>,
+    outstanding: Option<Receiver<R>>,
     late: Option<R>,
 }
 
@@ -87,7 +87,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         })?;
         Ok(Self {
             orders,
-            owed: None,
+            outstanding: None,
             late: None,
         })
     }
@@ -97,9 +97,9 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         &mut self,
         bound: Duration,
         job: impl FnOnce(&mut T) -> R + Send + 'static,
-    ) -> Called<R> {
-        if self.owes() {
-            return Called::Busy;
+    ) -> CallOutcome<R> {
+        if self.has_outstanding() {
+            return CallOutcome::Busy;
         }
         let (reply, replies) = sync_channel(1);
         // This does not block: no job is running, so the thread is draining its queue.
@@ -108,15 +108,15 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
             .send(ToWorker::Job(Box::new(job), reply))
             .is_err()
         {
-            return Called::Gone;
+            return CallOutcome::Gone;
         }
         match replies.recv_timeout(bound) {
-            Ok(reply) => Called::Back(reply),
+            Ok(reply) => CallOutcome::Replied(reply),
             Err(RecvTimeoutError::Timeout) => {
-                self.owed = Some(replies);
-                Called::TimedOut
+                self.outstanding = Some(replies);
+                CallOutcome::TimedOut
             }
-            Err(RecvTimeoutError::Disconnected) => Called::Gone,
+            Err(RecvTimeoutError::Disconnected) => CallOutcome::Gone,
         }
     }
 
@@ -129,17 +129,17 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
 
     /// Returns whether a reply is still outstanding. One that has arrived meanwhile is stored as
     /// late.
-    pub(super) fn owes(&mut self) -> bool {
-        let Some(owed) = self.owed.take() else {
+    pub(super) fn has_outstanding(&mut self) -> bool {
+        let Some(outstanding) = self.outstanding.take() else {
             return false;
         };
-        match owed.try_recv() {
+        match outstanding.try_recv() {
             Ok(late) => self.late = Some(late),
-            Err(TryRecvError::Empty) => self.owed = Some(owed),
+            Err(TryRecvError::Empty) => self.outstanding = Some(outstanding),
             // The thread has died, which the next call will detect.
             Err(TryRecvError::Disconnected) => {}
         }
-        self.owed.is_some()
+        self.outstanding.is_some()
     }
 
     /// Takes the reply that arrived after its call had timed out, if there is one.

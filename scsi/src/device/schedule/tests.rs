@@ -25,12 +25,12 @@ fn fired(text: &str, subjects: &[Subject]) -> String {
     fired.join(" ")
 }
 
-fn complaint(text: &str) -> String {
+fn parse_error(text: &str) -> String {
     text.parse::<Schedule>().unwrap_err().to_string()
 }
 
 #[test]
-fn when_counts_the_matches_of_its_own_rule() {
+fn when_clause_counts_the_matches_of_its_own_rule() {
     let five = [pr_out(1); 5];
     assert_eq!(fired("after 3 PR-OUT: drop", &five), "- - - drop drop");
     assert_eq!(fired("first 2 PR-OUT: drop", &five), "drop drop - - -");
@@ -60,7 +60,7 @@ fn the_first_rule_that_fires_decides_and_the_others_still_count() {
 }
 
 #[test]
-fn a_service_action_tells_the_persistent_verbs_apart() {
+fn service_action_distinguishes_the_persistent_verbs() {
     let subjects = [pr_out(0), pr_out(1), pr_out(4), pr_out(5), pr_out(6)];
     assert_eq!(fired("REGISTER: drop", &subjects), "drop - - - drop");
     assert_eq!(fired("PREEMPT: drop", &subjects), "- - drop drop -");
@@ -88,51 +88,53 @@ fn comments_newlines_and_empty_rules_are_allowed() {
 }
 
 #[test]
-fn an_unknown_word_is_pointed_at() {
+fn error_gives_the_position_of_an_unknown_word() {
     assert!(
-        complaint("on TUR: delay 200ms; on WIRTE: drop")
+        parse_error("on TUR: delay 200ms; on WIRTE: drop")
             .starts_with("line 1, column 25: `WIRTE` is not a command's name; those are any, opcode, READ, WRITE,")
     );
-    assert!(complaint("\nTUR: explode").starts_with("line 2, column 6: `explode` is not a fault;"));
+    assert!(
+        parse_error("\nTUR: explode").starts_with("line 2, column 6: `explode` is not a fault;")
+    );
     assert_eq!(
-        complaint("TUR: delay 200"),
+        parse_error("TUR: delay 200"),
         "line 1, column 12: `200` is not a time: a number with us, ms or s"
     );
     assert_eq!(
-        complaint("TUR: sense 06/29"),
+        parse_error("TUR: sense 06/29"),
         "line 1, column 17: expected `/`: a sense is K/ASC/ASCQ, as 06/29/00"
     );
     assert_eq!(
-        complaint("TUR: sense 16/29/00"),
+        parse_error("TUR: sense 16/29/00"),
         "line 1, column 12: a sense key has one hexadecimal digit"
     );
     assert_eq!(
-        complaint("every 0: drop"),
+        parse_error("every 0: drop"),
         "line 1, column 7: it counts from 1"
     );
     assert_eq!(
-        complaint("TUR drop"),
+        parse_error("TUR drop"),
         "line 1, column 5: expected `:` and then what shall happen"
     );
     assert_eq!(
-        complaint("TUR: drop twice"),
+        parse_error("TUR: drop twice"),
         "line 1, column 11: `twice` is too much here"
     );
     assert_eq!(
-        complaint("TUR:"),
+        parse_error("TUR:"),
         "line 1, column 5: expected what shall happen"
     );
     assert_eq!(
-        complaint("TUR: reset universe"),
+        parse_error("TUR: reset universe"),
         "line 1, column 12: `universe` is not a scope: lun, target, bus or host"
     );
-    assert!(complaint("TUR: truncate 99999999999999999999").contains("is not a number"));
-    assert!(complaint("TUR: delay 99999999999999999999s").contains("is not a time"));
+    assert!(parse_error("TUR: truncate 99999999999999999999").contains("is not a number"));
+    assert!(parse_error("TUR: delay 99999999999999999999s").contains("is not a time"));
 }
 
 #[test]
 fn too_many_rules_are_refused() {
-    assert!(complaint(&"TUR: drop\n".repeat(257)).contains("more than 256 rules"));
+    assert!(parse_error(&"TUR: drop\n".repeat(257)).contains("more than 256 rules"));
 }
 
 fn actions() -> impl Strategy<Value = Action> {
@@ -183,7 +185,7 @@ fn rules() -> impl Strategy<Value = Rule> {
 
 proptest! {
     #[test]
-    fn what_is_printed_parses_to_the_same_schedule(rules in prop::collection::vec(rules(), 0..8)) {
+    fn printed_schedule_parses_to_the_same_schedule(rules in prop::collection::vec(rules(), 0..8)) {
         let schedule = Schedule::new(rules);
         prop_assert_eq!(schedule.to_string().parse::<Schedule>().unwrap(), schedule);
     }

@@ -22,7 +22,7 @@ const READ_BYTES: usize = 128 * 1024;
 
 /// Interval at which a blocked write checks its deadline. A write blocks only if the socket's
 /// buffer is full because the target is not reading.
-const WRITE_LOOK: Duration = Duration::from_millis(20);
+const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Maximum length of a data segment before negotiation (RFC 7143 13.12).
 const LOGIN_BYTES_MAX: usize = 8192;
@@ -110,7 +110,9 @@ impl Connection {
         SockRef::from(&stream)
             .set_linger(Some(Duration::ZERO))
             .map_err(lost)?;
-        stream.set_write_timeout(Some(WRITE_LOOK)).map_err(lost)?;
+        stream
+            .set_write_timeout(Some(WRITE_POLL_INTERVAL))
+            .map_err(lost)?;
         Ok(Self {
             stream,
             decoder: Decoder::new(LOGIN_BYTES_MAX),
@@ -122,13 +124,13 @@ impl Connection {
     }
 
     /// Closes the connection gracefully instead of resetting it, once both ends are done.
-    pub(super) fn part(self) {
+    pub(super) fn close_gracefully(self) {
         // The socket is closed even if this fails.
         drop(SockRef::from(&self.stream).set_linger(None));
     }
 
     /// Applies the negotiated parameters, starting with the next PDU.
-    pub(super) fn agree(&mut self, digests: Digests, receive_bytes_max: u32) {
+    pub(super) fn apply_negotiated(&mut self, digests: Digests, receive_bytes_max: u32) {
         self.digests = digests;
         self.decoder.agree(digests, receive_bytes_max as usize);
     }
@@ -151,7 +153,7 @@ impl Connection {
                     )));
                 }
                 Ok(count) => sent += count,
-                Err(error) if is_passing(&error) => {
+                Err(error) if is_transient(&error) => {
                     left(deadline).map_err(failed)?;
                 }
                 Err(error) => return Err(failed(lost(error))),
@@ -194,7 +196,7 @@ impl Connection {
                 self.decoder.push(&self.buffer[..count]);
                 Ok(())
             }
-            Err(error) if is_passing(&error) => left(deadline).map(drop),
+            Err(error) if is_transient(&error) => left(deadline).map(drop),
             Err(error) => Err(lost(error)),
         }
     }
@@ -213,7 +215,7 @@ impl Connection {
                 self.decoder.push(&self.buffer[..count]);
                 self.received()
             }
-            Err(error) if is_passing(&error) => Ok(None),
+            Err(error) if is_transient(&error) => Ok(None),
             Err(error) => Err(lost(error)),
         }
     }
@@ -221,7 +223,7 @@ impl Connection {
 
 /// Returns whether the error only means that the call was interrupted, would block, or reached the
 /// socket's timeout.
-fn is_passing(error: &std::io::Error) -> bool {
+fn is_transient(error: &std::io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::TimedOut
@@ -252,7 +254,7 @@ mod tests {
     use std::net::TcpListener;
 
     #[test]
-    fn what_was_queued_in_a_connection_that_is_given_up_never_arrives() {
+    fn queued_data_never_arrives_after_the_connection_is_dropped() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let soon = Instant::now() + Duration::from_secs(60);

@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 /// How long a dropped session waits for the logout response.
-const LOGOUT_BOUND: Duration = Duration::from_millis(500);
+const LOGOUT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// I_T NEXUS LOSS OCCURRED.
 const NEXUS_LOSS: Attention = Attention::new(0x29, 0x07);
@@ -88,14 +88,14 @@ pub(super) struct Nexus {
     /// The addresses at which every login starts, regardless of earlier redirects.
     pub(super) addresses: Vec<SocketAddr>,
     /// The only CHAP algorithm to offer, if the target does not accept a list.
-    pub(super) only: Option<Algorithm>,
+    pub(super) only_algorithm: Option<Algorithm>,
     /// The current link, or `None` before the first login and after the session is lost.
     pub(super) link: Option<Link>,
     /// Whether a lost session has been replaced and no caller has been notified yet.
-    pub(super) unreported: bool,
+    pub(super) loss_unreported: bool,
     /// The world-wide name that the unit must report. Set only until the first session is open
     /// ([`super::late`]).
-    pub(super) unproven: Option<String>,
+    pub(super) expected_wwid: Option<String>,
 }
 
 /// The session shared by all handles. A handle takes the nexus out for use, then puts it back.
@@ -126,18 +126,18 @@ impl IscsiDevice {
         let addresses = resolve(&options.portal, bound)?;
         let mut only = None;
         let link = Link::open(&options, &addresses, &mut only, deadline)?;
-        Self::of(Nexus {
+        Self::from_nexus(Nexus {
             options,
             addresses,
-            only,
+            only_algorithm: only,
             link: Some(link),
-            unreported: false,
-            unproven: None,
+            loss_unreported: false,
+            expected_wwid: None,
         })
     }
 
     /// Creates the device and starts its keep-alive thread.
-    pub(super) fn of(nexus: Nexus) -> Result<Self, ConnectError> {
+    pub(super) fn from_nexus(nexus: Nexus) -> Result<Self, ConnectError> {
         let initiator = TransportId::Iscsi {
             name: nexus.options.initiator.clone(),
             isid: Some(nexus.options.isid.0),
@@ -183,7 +183,7 @@ impl IscsiDevice {
     fn function(&mut self, function: TaskFunction, bound: Duration) -> Result<(), ResetError> {
         let deadline = Instant::now() + bound;
         let answer = self.with_nexus(deadline, |nexus| {
-            nexus.ready(deadline)?;
+            nexus.ensure_session(deadline)?;
             nexus.function(function, deadline)
         })?;
         match answer {
@@ -232,7 +232,7 @@ impl Drop for Shared {
     /// Logs out, so that the target need not detect the loss. Waits briefly for the response.
     fn drop(&mut self) {
         if let Some(nexus) = self.lock().take() {
-            nexus.log_out(Instant::now() + LOGOUT_BOUND);
+            nexus.log_out(Instant::now() + LOGOUT_TIMEOUT);
         }
     }
 }
@@ -247,7 +247,7 @@ fn keep_alive(shared: &Weak<Shared>, ended: &mpsc::Receiver<()>) {
         // A session that is in use needs no keep-alive.
         let taken = shared.lock().take();
         if let Some(mut nexus) = taken {
-            nexus.look_after();
+            nexus.poll_keep_alive();
             shared.put_back(nexus);
         }
     }
@@ -265,20 +265,25 @@ enum Failure {
 
 impl Nexus {
     /// Logs in if there is no session. A replaced session is flagged for reporting.
-    fn ready(&mut self, deadline: Instant) -> Result<(), DeviceError> {
+    fn ensure_session(&mut self, deadline: Instant) -> Result<(), DeviceError> {
         if self.link.as_ref().is_some_and(|link| link.ending) {
             self.close(deadline);
         }
         if self.link.is_some() {
             return Ok(());
         }
-        if self.unproven.is_some() {
-            return self.begin(deadline);
+        if self.expected_wwid.is_some() {
+            return self.first_login(deadline);
         }
-        match Link::open(&self.options, &self.addresses, &mut self.only, deadline) {
+        match Link::open(
+            &self.options,
+            &self.addresses,
+            &mut self.only_algorithm,
+            deadline,
+        ) {
             Ok(link) => {
                 self.link = Some(link);
-                self.unreported = true;
+                self.loss_unreported = true;
                 Ok(())
             }
             Err(error) => Err(DeviceError::NotSent(Unsent::NoPath(format!(
@@ -297,8 +302,8 @@ impl Nexus {
                 return;
             }
             while let Ok(response) = link.connection.receive(deadline) {
-                match link.take(response, &[], deadline) {
-                    Ok(Event::LoggedOut) => return link.connection.part(),
+                match link.handle_response(response, &[], deadline) {
+                    Ok(Event::LoggedOut) => return link.connection.close_gracefully(),
                     Err(_) => return,
                     Ok(_) => {}
                 }
@@ -322,9 +327,9 @@ impl Nexus {
             return Err(Failure::Unsent("there is no session".to_owned()));
         };
         start(&mut link.session, &mut link.connection);
-        if let Err((error, some_left)) = link.connection.flush(deadline) {
+        if let Err((error, partly_sent)) = link.connection.flush(deadline) {
             self.link = None;
-            return Err(if some_left {
+            return Err(if partly_sent {
                 Failure::Lost(error.to_string())
             } else {
                 Failure::Unsent(error.to_string())
@@ -334,7 +339,7 @@ impl Nexus {
             let taken = link
                 .connection
                 .receive(deadline)
-                .and_then(|response| link.take(response, data_out, deadline));
+                .and_then(|response| link.handle_response(response, data_out, deadline));
             match taken {
                 Ok(event) => {
                     if let Some(outcome) = ended(event) {
@@ -346,7 +351,7 @@ impl Nexus {
         };
         match failed {
             LinkError::TimedOut => {
-                self.give_up();
+                self.abandon_task();
                 Err(Failure::TimedOut)
             }
             LinkError::Lost(why) => {
@@ -357,21 +362,21 @@ impl Nexus {
     }
 
     /// Abandons the current task and asks the target to abort it, without waiting for a response.
-    fn give_up(&mut self) {
+    fn abandon_task(&mut self) {
         let Some(link) = &mut self.link else {
             return;
         };
         let (connection, session) = (&mut link.connection, &mut link.session);
         session.abandon(|request| connection.queue(&request));
         // Treat the target as dead if it completes no tasks or accepts no more bytes.
-        let a_moment = Instant::now() + Duration::from_millis(1);
-        if session.is_clogged() || connection.flush(a_moment).is_err() {
+        let flush_deadline = Instant::now() + Duration::from_millis(1);
+        if session.is_clogged() || connection.flush(flush_deadline).is_err() {
             self.link = None;
         }
     }
 
     /// Waits for room in the command window.
-    fn window(&mut self, deadline: Instant) -> Result<(), Failure> {
+    fn wait_for_window(&mut self, deadline: Instant) -> Result<(), Failure> {
         while let Some(link) = &mut self.link {
             if link.session.is_window_open() {
                 return Ok(());
@@ -379,7 +384,7 @@ impl Nexus {
             let taken = link
                 .connection
                 .receive(deadline)
-                .and_then(|response| link.take(response, &[], deadline));
+                .and_then(|response| link.handle_response(response, &[], deadline));
             match taken {
                 Ok(_) => {}
                 Err(LinkError::TimedOut) => {
@@ -402,7 +407,7 @@ impl Nexus {
         data: Data<'_>,
         deadline: Instant,
     ) -> Result<Completion, DeviceError> {
-        self.window(deadline)?;
+        self.wait_for_window(deadline)?;
         let (direction, data_out, buffer): (_, &[u8], &mut [u8]) = match data {
             Data::None => (Direction::None, &[], &mut []),
             Data::In(buffer) => (Direction::In(length_of(buffer)?), &[], buffer),
@@ -468,7 +473,7 @@ impl Nexus {
 
     /// Handles received PDUs and sends a ping. Drops the link if the target stops replying to
     /// pings.
-    fn look_after(&mut self) {
+    fn poll_keep_alive(&mut self) {
         if let Some(link) = &mut self.link
             && !link.is_alive()
         {
@@ -507,7 +512,7 @@ fn completion(status: Status, sense: &[u8], transferred: usize) -> Completion {
 
 /// Returns whether the command reports unit attentions. INQUIRY, REPORT LUNS and REQUEST SENSE do
 /// not (SAM-5 5.14).
-fn meets_attentions(cdb: &Cdb) -> bool {
+fn reports_attentions(cdb: &Cdb) -> bool {
     !matches!(cdb.as_bytes().first(), Some(0x03 | 0x12 | 0xa0))
 }
 
@@ -520,9 +525,9 @@ impl Device for IscsiDevice {
     ) -> Result<Completion, DeviceError> {
         let deadline = Instant::now() + bound;
         self.with_nexus(deadline, |nexus| {
-            nexus.ready(deadline)?;
-            if nexus.unreported && meets_attentions(cdb) {
-                nexus.unreported = false;
+            nexus.ensure_session(deadline)?;
+            if nexus.loss_unreported && reports_attentions(cdb) {
+                nexus.loss_unreported = false;
                 return Ok(Completion {
                     status: Status::CHECK_CONDITION,
                     sense: Some(Sense::unit_attention(NEXUS_LOSS)),

@@ -3,7 +3,7 @@
 use super::device::{ConnectError, IscsiDevice, Options as SessionOptions};
 use super::login::LoginError;
 use super::url::{Portal, Url};
-use super::{arbiter_isid, own_isid, verbs_isid, world};
+use super::{arbiter_isid, os, own_isid, verbs_isid};
 use crate::device::{Data, Device, DeviceError};
 use crate::disk::paths::over_device;
 use crate::disk::{Disk, Identity, OpenError, Options, Path, Purpose, Way};
@@ -24,7 +24,7 @@ const INQUIRY_BYTES: u16 = 1024;
 const UNIT_SERIAL: u8 = 0x80;
 const DEVICE_IDENTIFICATION: u8 = 0x83;
 /// PERIPHERAL QUALIFIER: there is no unit behind this LUN.
-const NOTHING_THERE: u8 = 3;
+const QUALIFIER_NO_UNIT: u8 = 3;
 const PERIPHERAL_QUALIFIER_SHIFT: u32 = 5;
 
 /// Opens a URL by logging in through every portal. An unreachable portal is skipped if another one
@@ -54,7 +54,7 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenE
         };
         let (device, found) = match session.open(options) {
             Ok(opened) => opened,
-            Err(error) if url.portals.len() > 1 && is_of_the_portal(&error) => {
+            Err(error) if url.portals.len() > 1 && is_portal_error(&error) => {
                 failed.push((session, error));
                 continue;
             }
@@ -67,11 +67,11 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenE
                 url.portals[0]
             )));
         }
-        let speaks_for = match options.purpose {
+        let nexus_isid = match options.purpose {
             Purpose::Look => isid(Purpose::Change, index)?,
             Purpose::Verb | Purpose::Change | Purpose::Arbitrate => session.isid,
         };
-        paths.push(path(&session.name(), device, speaks_for, options)?);
+        paths.push(path(&session.name(), device, nexus_isid, options)?);
     }
     let Some(identity) = identity else {
         // A URL has at least one portal, and each has either opened or failed.
@@ -83,8 +83,8 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenE
         match &identity.wwid {
             // A later login needs the WWID to verify that it has reached the same disk.
             Some(wwid) if options.purpose == Purpose::Arbitrate => {
-                let device = IscsiDevice::later(session.settings(options)?, wwid.clone())
-                    .map_err(|error| session.refused(error, options))?;
+                let device = IscsiDevice::deferred(session.settings(options)?, wwid.clone())
+                    .map_err(|error| session.open_error(error, options))?;
                 // Deferred paths come after the working ones.
                 paths.push(path(&session.name(), device, session.isid, options)?);
                 remarks.push(format!("a path is tried again later: {error}"));
@@ -103,7 +103,7 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenE
 }
 
 /// Returns whether the error concerns only one portal, so that the target's other portals may work.
-const fn is_of_the_portal(error: &OpenError) -> bool {
+const fn is_portal_error(error: &OpenError) -> bool {
     matches!(
         error,
         OpenError::Transport { .. } | OpenError::TimedOut { .. }
@@ -113,7 +113,7 @@ const fn is_of_the_portal(error: &OpenError) -> bool {
 /// Loads the CHAP secrets, if a file was given.
 fn keyring(url: &Url, options: &Options<'_>) -> Result<Keyring, OpenError> {
     match (options.chap_file, &url.user) {
-        (Some(file), _) => world::read_keyring(file).map_err(|why| OpenError::CannotOpen {
+        (Some(file), _) => os::read_keyring(file).map_err(|why| OpenError::CannotOpen {
             name: file.display().to_string(),
             why,
         }),
@@ -200,7 +200,7 @@ impl Session<'_> {
 
     fn open(&self, options: &Options<'_>) -> Result<(IscsiDevice, Identity), OpenError> {
         let device = IscsiDevice::connect(self.settings(options)?, options.bound)
-            .map_err(|error| self.refused(error, options))?;
+            .map_err(|error| self.open_error(error, options))?;
         let identity = self.identify(&device, options)?;
         Ok((device, identity))
     }
@@ -213,7 +213,7 @@ impl Session<'_> {
             .unwrap_or_else(bare)
     }
 
-    fn refused(&self, error: ConnectError, options: &Options<'_>) -> OpenError {
+    fn open_error(&self, error: ConnectError, options: &Options<'_>) -> OpenError {
         let name = self.name();
         match error {
             ConnectError::TimedOut => OpenError::TimedOut {
@@ -260,7 +260,7 @@ impl Session<'_> {
         })?;
         let standard = standard
             .and_then(|data| StandardInquiry::parse(&data).ok())
-            .filter(|inquiry| inquiry.qualifier != NOTHING_THERE)
+            .filter(|inquiry| inquiry.qualifier != QUALIFIER_NO_UNIT)
             .ok_or_else(|| OpenError::NoSuchLun {
                 target: self.url.target.clone(),
                 lun: format!("{:?}", self.url.lun),
@@ -288,9 +288,9 @@ impl Session<'_> {
 /// Builds an identity from the world-wide name alone, if the page has one. An arbiter needs no
 /// more, and opens faster with a single command.
 fn identity_for_an_arbiter(page: &[u8]) -> Option<Identity> {
-    let there = page.first()? >> PERIPHERAL_QUALIFIER_SHIFT == 0;
+    let present = page.first()? >> PERIPHERAL_QUALIFIER_SHIFT == 0;
     let wwid = DeviceIdentification::parse(page).ok()?.wwid()?;
-    there.then(|| Identity {
+    present.then(|| Identity {
         wwid: Some(wwid),
         transport: Some("iscsi".to_owned()),
         ..Identity::default()
@@ -318,12 +318,12 @@ fn inquire(
 fn path(
     name: &str,
     device: IscsiDevice,
-    speaks_for: Isid,
+    nexus_isid: Isid,
     options: &Options<'_>,
 ) -> Result<Path, OpenError> {
     let mut initiator = device.initiator().clone();
     if let TransportId::Iscsi { isid, .. } = &mut initiator {
-        *isid = Some(speaks_for.0);
+        *isid = Some(nexus_isid.0);
     }
     let nexus = NexusId::Scsi {
         initiator,

@@ -29,32 +29,37 @@ impl IscsiDevice {
     ///
     /// # Errors
     /// Fails if the keep-alive thread cannot be spawned.
-    pub(super) fn later(options: Options, wwid: String) -> Result<Self, ConnectError> {
-        Self::of(Nexus {
+    pub(super) fn deferred(options: Options, wwid: String) -> Result<Self, ConnectError> {
+        Self::from_nexus(Nexus {
             options,
             addresses: Vec::new(),
-            only: None,
+            only_algorithm: None,
             link: None,
-            unreported: false,
-            unproven: Some(wwid),
+            loss_unreported: false,
+            expected_wwid: Some(wwid),
         })
     }
 }
 
 impl Nexus {
     /// Performs the first login, and keeps the session only if it reaches the expected unit.
-    pub(super) fn begin(&mut self, deadline: Instant) -> Result<(), DeviceError> {
+    pub(super) fn first_login(&mut self, deadline: Instant) -> Result<(), DeviceError> {
         let left = deadline.saturating_duration_since(Instant::now());
         let link = resolve(&self.options.portal, left)
             .map_err(ConnectError::from)
             .and_then(|addresses| {
                 self.addresses = addresses;
-                Link::open(&self.options, &self.addresses, &mut self.only, deadline)
+                Link::open(
+                    &self.options,
+                    &self.addresses,
+                    &mut self.only_algorithm,
+                    deadline,
+                )
             });
         self.link = Some(link.map_err(|error| no_path(format!("the login failed: {error}")))?);
-        let found = self.name_of_unit(deadline);
-        if found.is_some() && found == self.unproven {
-            self.unproven = None;
+        let found = self.read_wwid(deadline);
+        if found.is_some() && found == self.expected_wwid {
+            self.expected_wwid = None;
             return Ok(());
         }
         self.close(deadline);
@@ -66,7 +71,7 @@ impl Nexus {
 
     /// Reads the unit's world-wide name with INQUIRY, which consumes no unit attention and is
     /// allowed under every reservation.
-    fn name_of_unit(&mut self, deadline: Instant) -> Option<String> {
+    fn read_wwid(&mut self, deadline: Instant) -> Option<String> {
         let inquiry = Command::Inquiry {
             vpd: Some(DEVICE_IDENTIFICATION),
             allocation_length: PAGE_BYTES,

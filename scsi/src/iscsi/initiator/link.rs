@@ -13,9 +13,9 @@
 use super::connection::{Connection, LinkError, resolve};
 use super::device::{ConnectError, Options};
 use super::login::{Identity, Login, LoginError, Step};
+use super::os;
 use super::session::{Event, Session};
 use super::url::Portal;
-use super::world;
 use crate::iscsi::chap::Algorithm;
 use crate::iscsi::pdu::{Request, Response};
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ const REDIRECTS_MAX: u32 = 4;
 
 /// Number of keep-alive checks for which a ping may stay unanswered, so that a briefly busy target
 /// is not considered dead.
-const SILENT_LOOKS_MAX: u32 = 3;
+const UNANSWERED_CHECKS_MAX: u32 = 3;
 
 /// A connection and the session on it.
 #[derive(Debug)]
@@ -36,20 +36,20 @@ pub(super) struct Link {
     /// Whether the target has announced that it will close the session.
     pub(super) ending: bool,
     /// Number of keep-alive checks that have found the last ping unanswered.
-    silent_looks: u32,
+    unanswered_checks: u32,
 }
 
 /// Why a login attempt failed, which determines whether to retry.
-enum Ended {
+enum AttemptError {
     /// The target redirected the login to this address.
     Moved(String),
     /// The login failed after a list of CHAP algorithms was offered.
-    AtTheList,
+    AlgorithmListRejected,
     /// A failure that is not retried.
     Failed(ConnectError),
 }
 
-impl<E: Into<ConnectError>> From<E> for Ended {
+impl<E: Into<ConnectError>> From<E> for AttemptError {
     fn from(error: E) -> Self {
         Self::Failed(error.into())
     }
@@ -69,20 +69,20 @@ impl Link {
         loop {
             match Self::log_in(options, &addresses, *only, deadline) {
                 Ok(link) => return Ok(link),
-                Err(Ended::Moved(_)) if redirects == REDIRECTS_MAX => {
+                Err(AttemptError::Moved(_)) if redirects == REDIRECTS_MAX => {
                     let why = format!("it sent us on {redirects} times, and serves nowhere");
                     return Err(LoginError::Protocol(why).into());
                 }
-                Err(Ended::Moved(address)) => {
+                Err(AttemptError::Moved(address)) => {
                     redirects += 1;
-                    let portal = Portal::of_target_address(&address).map_err(|why| {
+                    let portal = Portal::from_target_address(&address).map_err(|why| {
                         LoginError::Protocol(format!("it sends us to {address:?}: {why}"))
                     })?;
                     let left = deadline.saturating_duration_since(Instant::now());
                     addresses = resolve(&portal, left)?;
                 }
-                Err(Ended::AtTheList) => *only = Some(Algorithm::Md5),
-                Err(Ended::Failed(error)) => return Err(error),
+                Err(AttemptError::AlgorithmListRejected) => *only = Some(Algorithm::Md5),
+                Err(AttemptError::Failed(error)) => return Err(error),
             }
         }
     }
@@ -93,9 +93,9 @@ impl Link {
         addresses: &[SocketAddr],
         only: Option<Algorithm>,
         deadline: Instant,
-    ) -> Result<Self, Ended> {
+    ) -> Result<Self, AttemptError> {
         let challenge =
-            world::random().map_err(|error| ConnectError::Connection(error.to_string()))?;
+            os::random().map_err(|error| ConnectError::Connection(error.to_string()))?;
         let mut connection = Connection::open(addresses, deadline)?;
         let identity = Identity {
             initiator: options.initiator.clone(),
@@ -122,7 +122,7 @@ impl Link {
                 }
                 // Some targets close the connection instead of rejecting the list.
                 Err(LinkError::Lost(_)) if login.ended_at_the_list() => {
-                    return Err(Ended::AtTheList);
+                    return Err(AttemptError::AlgorithmListRejected);
                 }
                 Err(error) => return Err(error.into()),
             };
@@ -130,18 +130,18 @@ impl Link {
                 Ok(Step::Send(next)) => request = next,
                 Ok(Step::LoggedIn(logged_in)) => {
                     let digests = logged_in.parameters.digests;
-                    connection.agree(digests, options.wishes.receive_bytes_max);
+                    connection.apply_negotiated(digests, options.wishes.receive_bytes_max);
                     return Ok(Self {
                         connection,
                         session: Session::new(&logged_in, options.lun),
                         ending: false,
-                        silent_looks: 0,
+                        unanswered_checks: 0,
                     });
                 }
                 Err(error) => {
                     return Err(match login.moved_to() {
-                        Some(address) => Ended::Moved(address.to_owned()),
-                        None if login.ended_at_the_list() => Ended::AtTheList,
+                        Some(address) => AttemptError::Moved(address.to_owned()),
+                        None if login.ended_at_the_list() => AttemptError::AlgorithmListRejected,
                         None => error.into(),
                     });
                 }
@@ -150,7 +150,7 @@ impl Link {
     }
 
     /// Handles one response, and sends any requests that it triggers.
-    pub(super) fn take(
+    pub(super) fn handle_response(
         &mut self,
         response: Response,
         data_out: &[u8],
@@ -169,11 +169,11 @@ impl Link {
     /// lost.
     pub(super) fn is_alive(&mut self) -> bool {
         // A write blocks only if the buffer is full, and then gets a very short deadline.
-        let a_moment = Instant::now() + Duration::from_millis(1);
+        let flush_deadline = Instant::now() + Duration::from_millis(1);
         loop {
             match self.connection.poll() {
                 Ok(Some(response)) => {
-                    if self.take(response, &[], a_moment).is_err() {
+                    if self.handle_response(response, &[], flush_deadline).is_err() {
                         return false;
                     }
                 }
@@ -183,10 +183,10 @@ impl Link {
         }
         let (connection, session) = (&mut self.connection, &mut self.session);
         if session.ping(|request| connection.queue(&request)) {
-            self.silent_looks = 0;
-            return connection.flush(a_moment).is_ok();
+            self.unanswered_checks = 0;
+            return connection.flush(flush_deadline).is_ok();
         }
-        self.silent_looks += 1;
-        self.silent_looks < SILENT_LOOKS_MAX
+        self.unanswered_checks += 1;
+        self.unanswered_checks < UNANSWERED_CHECKS_MAX
     }
 }

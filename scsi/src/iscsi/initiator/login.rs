@@ -119,7 +119,7 @@ enum Phase {
 #[derive(Debug)]
 pub struct Login {
     identity: Identity,
-    wishes: Wishes,
+    preferences: Wishes,
     /// Random bytes for the challenge to the target.
     challenge: [u8; chap::CHALLENGE_BYTES],
     phase: Phase,
@@ -127,7 +127,7 @@ pub struct Login {
     exchanges: u32,
     gather: Gather,
     /// The only algorithm to offer, or `None` to offer all.
-    only: Option<Algorithm>,
+    only_algorithm: Option<Algorithm>,
     algorithm: Option<Algorithm>,
     /// The address to which the target redirected the login.
     moved_to: Option<String>,
@@ -140,7 +140,7 @@ impl Login {
     #[must_use]
     pub fn start(
         identity: Identity,
-        wishes: Wishes,
+        preferences: Wishes,
         challenge: [u8; chap::CHALLENGE_BYTES],
     ) -> (Self, LoginRequest) {
         let mut text = Pairs::new();
@@ -157,13 +157,13 @@ impl Login {
         );
         let mut login = Self {
             identity,
-            wishes,
+            preferences,
             challenge,
             phase: Phase::Method,
             parameters: Parameters::default(),
             exchanges: 0,
             gather: Gather::default(),
-            only: None,
+            only_algorithm: None,
             algorithm: None,
             moved_to: None,
             cmd_sn: Serial(1),
@@ -175,14 +175,14 @@ impl Login {
 
     /// Offers only this algorithm, because older versions of LIO reject a list.
     pub const fn offer_only(&mut self, algorithm: Algorithm) {
-        self.only = Some(algorithm);
+        self.only_algorithm = Some(algorithm);
     }
 
     /// Returns whether the login stopped after a list of algorithms was offered and before a secret
     /// was used. A retry with a single algorithm may then succeed.
     #[must_use]
     pub fn ended_at_the_list(&self) -> bool {
-        self.phase == Phase::Algorithm && self.only.is_none()
+        self.phase == Phase::Algorithm && self.only_algorithm.is_none()
     }
 
     /// Returns the TargetAddress of a redirect (RFC 7143 11.13.5, status class 1).
@@ -215,7 +215,7 @@ impl Login {
             {
                 self.moved_to = text.get("TargetAddress").map(str::to_owned);
             }
-            return Err(self.refused(response.status));
+            return Err(self.refusal_error(response.status));
         }
         if self.exchanges >= EXCHANGES_MAX {
             return Err(protocol("it does not come to an end"));
@@ -229,23 +229,26 @@ impl Login {
             return Ok(Step::Send(self.request(stage, None, &Pairs::new())));
         };
         match self.phase {
-            Phase::Method => self.method_answered(response, &answers),
-            Phase::Algorithm => self.challenged(&answers),
-            Phase::Proof => self.proof_answered(response, &answers),
-            Phase::Operational => self.operational_answered(response, &answers),
+            Phase::Method => self.handle_method_response(response, &answers),
+            Phase::Algorithm => self.handle_challenge(&answers),
+            Phase::Proof => self.handle_proof_response(response, &answers),
+            Phase::Operational => self.handle_operational_response(response, &answers),
         }
     }
 
     /// Converts a refusal to an error, without blaming a secret that has not been used yet.
-    fn refused(&self, status: LoginStatus) -> LoginError {
+    fn refusal_error(&self, status: LoginStatus) -> LoginError {
         let had_credentials = self.identity.credentials.is_some();
-        let unasked = match self.phase {
+        let required_method = match self.phase {
             Phase::Method => "something else than CHAP, or another initiator,",
             Phase::Algorithm => "another CHAP algorithm than MD5 or SHA-256",
             Phase::Proof | Phase::Operational => "",
         };
-        if status == LoginStatus::AUTHENTICATION_FAILURE && had_credentials && !unasked.is_empty() {
-            return LoginError::Method(unasked.to_owned());
+        if status == LoginStatus::AUTHENTICATION_FAILURE
+            && had_credentials
+            && !required_method.is_empty()
+        {
+            return LoginError::Method(required_method.to_owned());
         }
         LoginError::Refused {
             status,
@@ -253,7 +256,7 @@ impl Login {
         }
     }
 
-    fn method_answered(
+    fn handle_method_response(
         &mut self,
         response: &LoginResponse,
         answers: &Pairs,
@@ -263,7 +266,8 @@ impl Login {
                 let mut text = Pairs::new();
                 text.push(
                     "CHAP_A",
-                    self.only.map_or(Algorithm::OFFER, Algorithm::number),
+                    self.only_algorithm
+                        .map_or(Algorithm::OFFER, Algorithm::number),
                 );
                 self.phase = Phase::Algorithm;
                 Ok(Step::Send(self.request(Stage::Security, None, &text)))
@@ -278,14 +282,14 @@ impl Login {
     }
 
     /// Handles the target's choice of algorithm and its challenge.
-    fn challenged(&mut self, answers: &Pairs) -> Result<Step, LoginError> {
+    fn handle_challenge(&mut self, answers: &Pairs) -> Result<Step, LoginError> {
         let Some(credentials) = &self.identity.credentials else {
             return Err(protocol("CHAP without having been offered it"));
         };
         let algorithm = answers
             .get("CHAP_A")
             .and_then(Algorithm::from_number)
-            .filter(|chosen| self.only.is_none_or(|only| only == *chosen))
+            .filter(|chosen| self.only_algorithm.is_none_or(|only| only == *chosen))
             .ok_or_else(|| protocol("no CHAP_A that was offered"))?;
         let id = chap_id(answers).ok_or_else(|| protocol("no CHAP_I"))?;
         let challenge = answers
@@ -313,7 +317,7 @@ impl Login {
         )))
     }
 
-    fn proof_answered(
+    fn handle_proof_response(
         &mut self,
         response: &LoginResponse,
         answers: &Pairs,
@@ -341,7 +345,7 @@ impl Login {
             }
         }
         let mut text = Pairs::new();
-        negotiation::offer(&self.wishes, &mut text);
+        negotiation::offer(&self.preferences, &mut text);
         self.phase = Phase::Operational;
         Ok(Step::Send(self.request(
             Stage::Operational,
@@ -350,12 +354,12 @@ impl Login {
         )))
     }
 
-    fn operational_answered(
+    fn handle_operational_response(
         &mut self,
         response: &LoginResponse,
         answers: &Pairs,
     ) -> Result<Step, LoginError> {
-        negotiation::conclude(answers, &self.wishes, &mut self.parameters)?;
+        negotiation::conclude(answers, &self.preferences, &mut self.parameters)?;
         if response.next.is_none() {
             // The target is still negotiating. Its values so far are in `parameters`.
             return Ok(Step::Send(self.request(

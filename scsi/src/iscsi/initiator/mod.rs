@@ -40,24 +40,24 @@ pub use device::{ConnectError, IscsiDevice, Options};
 pub use login::LoginError;
 pub use url::{PORTALS_MAX, Portal, Url};
 
+use super::os;
 use super::pdu::Isid;
-use super::world;
 use std::io;
 
 /// The fixed first four bytes of an arbiter's ISIDs, of type "random" (RFC 7143 11.12.5).
-const ARBITER: [u8; 4] = [0x80, b'q', b'c', b't'];
+const ARBITER_ISID_PREFIX: [u8; 4] = [0x80, b'q', b'c', b't'];
 
 /// Returns the ISID that a host's single arbiter uses for the portal with this index.
 ///
 /// The ISID is fixed, so that a registration survives a re-login and a restart.
 #[must_use]
 pub fn arbiter_isid(portal: u8) -> Isid {
-    let [a, b, c, d] = ARBITER;
+    let [a, b, c, d] = ARBITER_ISID_PREFIX;
     Isid([a, b, c, d, 0, portal])
 }
 
 /// The first four bytes of the ISIDs of subcommands that change reservations.
-const VERBS: [u8; 4] = [0x80, b'q', b'c', b'v'];
+const MANUAL_ISID_PREFIX: [u8; 4] = [0x80, b'q', b'c', b'v'];
 
 /// Returns the ISID for manual changes to persistent reservations through the portal with this
 /// index. Only one process on a host uses it at a time.
@@ -65,7 +65,7 @@ const VERBS: [u8; 4] = [0x80, b'q', b'c', b'v'];
 /// The ISID is fixed, so that a registration made by one subcommand is available to the next.
 #[must_use]
 pub fn verbs_isid(portal: u8) -> Isid {
-    let [a, b, c, d] = VERBS;
+    let [a, b, c, d] = MANUAL_ISID_PREFIX;
     Isid([a, b, c, d, 0, portal])
 }
 
@@ -75,9 +75,9 @@ pub fn verbs_isid(portal: u8) -> Isid {
 /// # Errors
 /// Fails if no random bytes are available.
 pub fn own_isid() -> io::Result<Isid> {
-    let random: [u8; 5] = world::random()?;
+    let random: [u8; 5] = os::random()?;
     let mut isid = [0x80, random[0], random[1], random[2], random[3], random[4]];
-    if isid.starts_with(&ARBITER) || isid.starts_with(&VERBS) {
+    if isid.starts_with(&ARBITER_ISID_PREFIX) || isid.starts_with(&MANUAL_ISID_PREFIX) {
         isid[1] ^= 0x80;
     }
     Ok(Isid(isid))

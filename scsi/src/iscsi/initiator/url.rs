@@ -37,7 +37,7 @@ impl fmt::Display for Portal {
 
 impl Portal {
     /// Parses a TargetAddress: an address, with an optional port and portal group (RFC 7143 13.8).
-    pub(super) fn of_target_address(text: &str) -> Result<Self, String> {
+    pub(super) fn from_target_address(text: &str) -> Result<Self, String> {
         portal(text.split(',').next().unwrap_or(text))
     }
 }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn several_portals_are_several_ways() {
+    fn url_can_name_several_portals() {
         let url = Url::parse("iscsi://a,b:1,[::1]:2,[fe80::1]/iqn.a/0").unwrap();
         let portals: Vec<_> = url.portals.iter().map(Portal::to_string).collect();
         assert_eq!(portals, ["a:3260", "b:1", "[::1]:2", "[fe80::1]:3260"]);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn parse_errors_describe_the_problem() {
         for (text, word) in [
             ("iscsi:/h/iqn.a/0", "iscsi://"),
             ("iscsi://h", "/TARGET/LUN"),

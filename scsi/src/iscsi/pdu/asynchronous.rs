@@ -68,7 +68,7 @@ impl Async {
             | AsyncEvent::Negotiate
             | AsyncEvent::Other(_) => Vec::new(),
         };
-        let mut frame = Frame::closed(opcode::ASYNC, data);
+        let mut frame = Frame::new_final(opcode::ASYNC, data);
         frame.put(8, &self.lun.0);
         frame.put_u32(16, NO_TAG);
         self.counters.put(&mut frame);

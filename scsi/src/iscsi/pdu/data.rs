@@ -173,7 +173,7 @@ impl R2t {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::R2T, Vec::new());
+        let mut frame = Frame::new_final(opcode::R2T, Vec::new());
         frame.put(8, &self.lun.0);
         frame.put_u32(16, self.task_tag);
         frame.put_u32(20, self.transfer_tag);

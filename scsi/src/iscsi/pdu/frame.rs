@@ -80,7 +80,7 @@ impl Frame {
     }
 
     /// As [`Frame::new`], with the final bit that most PDUs have set.
-    pub(super) fn closed(opcode: u8, data: Vec<u8>) -> Self {
+    pub(super) fn new_final(opcode: u8, data: Vec<u8>) -> Self {
         let mut frame = Self::new(opcode, data);
         frame.header[1] = FINAL;
         frame
@@ -257,7 +257,7 @@ impl Decoder {
     pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         match self.broken {
             Some(error) => Err(error),
-            None => self.cut().inspect_err(|&error| {
+            None => self.decode_frame().inspect_err(|&error| {
                 self.broken = Some(error);
                 self.buffer = Vec::new();
                 self.at = 0;
@@ -265,7 +265,7 @@ impl Decoder {
         }
     }
 
-    fn cut(&mut self) -> Result<Option<Frame>, FrameError> {
+    fn decode_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         let bytes = &self.buffer[self.at..];
         let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);

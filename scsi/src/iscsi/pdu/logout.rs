@@ -49,7 +49,7 @@ impl LogoutRequest {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::LOGOUT_REQUEST, Vec::new());
+        let mut frame = Frame::new_final(opcode::LOGOUT_REQUEST, Vec::new());
         frame.set_immediate(self.immediate);
         frame.header[1] |= match self.reason {
             LogoutReason::CloseSession => 0,
@@ -92,7 +92,7 @@ impl LogoutResponse {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::LOGOUT_RESPONSE, Vec::new());
+        let mut frame = Frame::new_final(opcode::LOGOUT_RESPONSE, Vec::new());
         frame.header[2] = self.response;
         frame.put_u32(16, self.task_tag);
         self.counters.put(&mut frame);

@@ -37,7 +37,7 @@ impl NopOut {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::NOP_OUT, self.data.clone());
+        let mut frame = Frame::new_final(opcode::NOP_OUT, self.data.clone());
         frame.set_immediate(self.immediate);
         frame.put(8, &self.lun.0);
         frame.put_u32(16, self.task_tag);
@@ -75,7 +75,7 @@ impl NopIn {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::NOP_IN, self.data.clone());
+        let mut frame = Frame::new_final(opcode::NOP_IN, self.data.clone());
         frame.put(8, &self.lun.0);
         frame.put_u32(16, self.task_tag);
         frame.put_u32(20, self.transfer_tag);

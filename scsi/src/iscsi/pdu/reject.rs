@@ -76,7 +76,7 @@ impl Reject {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::REJECT, self.refused.to_vec());
+        let mut frame = Frame::new_final(opcode::REJECT, self.refused.to_vec());
         frame.header[2] = self.reason.0;
         frame.put_u32(16, NO_TAG);
         self.counters.put(&mut frame);

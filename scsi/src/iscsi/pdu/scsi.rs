@@ -116,14 +116,14 @@ impl ScsiCommand {
         frame.put_u32(20, self.expected_bytes);
         frame.put_u32(24, self.cmd_sn.0);
         frame.put_u32(28, self.exp_stat_sn.0);
-        let (here, beyond) = self.cdb.split_at(self.cdb.len().min(HEADER_CDB_BYTES));
+        let (here, extension) = self.cdb.split_at(self.cdb.len().min(HEADER_CDB_BYTES));
         frame.put(32, here);
-        if !beyond.is_empty() {
+        if !extension.is_empty() {
             // AHSLength counts from AHSSpecific on: one reserved byte and the rest of the CDB.
-            let length = u16::try_from(beyond.len() + 1).expect("bounded above");
+            let length = u16::try_from(extension.len() + 1).expect("bounded above");
             frame.additional.extend_from_slice(&length.to_be_bytes());
             frame.additional.extend_from_slice(&[EXTENDED_CDB, 0]);
-            frame.additional.extend_from_slice(beyond);
+            frame.additional.extend_from_slice(extension);
             let padded = frame.additional.len().next_multiple_of(4);
             frame.additional.resize(padded, 0);
         }
@@ -134,21 +134,21 @@ impl ScsiCommand {
 /// Extracts the CDB extension, which may be empty, from the additional headers. Returns `None` if
 /// the headers have inconsistent lengths or are unsupported (a bidirectional transfer).
 fn extended_cdb(mut additional: &[u8]) -> Option<&[u8]> {
-    let mut beyond: &[u8] = &[];
+    let mut extension: &[u8] = &[];
     while let Some((head, rest)) = additional.split_first_chunk::<4>() {
         let length = usize::from(u16::from_be_bytes([head[0], head[1]]));
         // The fourth byte is the first of the AHSLength bytes.
         let content = length.checked_sub(1)?;
         if head[2] != EXTENDED_CDB
-            || !beyond.is_empty()
+            || !extension.is_empty()
             || content > CDB_BYTES_MAX - HEADER_CDB_BYTES
         {
             return None;
         }
-        beyond = rest.get(..content)?;
+        extension = rest.get(..content)?;
         additional = rest.get(content.next_multiple_of(4)..)?;
     }
-    Some(beyond)
+    Some(extension)
 }
 
 /// The difference between the expected transfer length and the command's own (RFC 7143 11.4.5).
@@ -237,7 +237,7 @@ impl ScsiResponse {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::SCSI_RESPONSE, sense_segment(&self.sense));
+        let mut frame = Frame::new_final(opcode::SCSI_RESPONSE, sense_segment(&self.sense));
         frame.header[2] = self.response;
         frame.header[3] = self.status;
         frame.put_u32(16, self.task_tag);

@@ -89,7 +89,7 @@ impl TaskRequest {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::TASK_REQUEST, Vec::new());
+        let mut frame = Frame::new_final(opcode::TASK_REQUEST, Vec::new());
         frame.set_immediate(self.immediate);
         frame.header[1] |= self.function.code();
         frame.put(8, &self.lun.0);
@@ -163,7 +163,7 @@ impl TaskResponse {
     }
 
     pub(super) fn frame(&self) -> Frame {
-        let mut frame = Frame::closed(opcode::TASK_RESPONSE, Vec::new());
+        let mut frame = Frame::new_final(opcode::TASK_RESPONSE, Vec::new());
         frame.header[2] = self.answer.0;
         frame.put_u32(16, self.task_tag);
         self.counters.put(&mut frame);

@@ -37,7 +37,7 @@ const BOTH: Digests = Digests {
 
 /// RFC 7143 appendix A (RFC 3720 B.4): an iSCSI SCSI Read(10) command PDU and its CRC.
 #[test]
-fn the_read_command_of_the_standard_and_its_digest() {
+fn read_command_matches_the_rfc_vector() {
     let bytes = hex(
         "01c00000 00000000 00000000 00000000 14000000 00000400 00000014 00000018 \
          28000000 00000000 02000000 00000000 563a96d9",
@@ -63,7 +63,7 @@ fn the_read_command_of_the_standard_and_its_digest() {
 
 /// RFC 3720 B.4: 32 bytes of zeros, ones, counting up and counting down, as the data of a ping.
 #[test]
-fn the_digests_of_the_standard() {
+fn digests_match_the_rfc_vectors() {
     let up: Vec<u8> = (0..32).collect();
     let down: Vec<u8> = (0..32).rev().collect();
     for (data, digest) in [
@@ -109,7 +109,7 @@ fn a_long_cdb_travels_in_an_additional_header() {
 }
 
 #[test]
-fn an_additional_header_that_breaks_its_own_length_is_refused() {
+fn malformed_additional_header_is_rejected() {
     let emit = |additional: &[u8]| {
         let mut bytes = Vec::new();
         Request::ScsiCommand(ScsiCommand {
@@ -164,7 +164,7 @@ fn frames_come_out_whole_however_the_bytes_arrive() {
 }
 
 #[test]
-fn a_flipped_bit_is_found_by_its_digest_and_nothing_follows() {
+fn digest_detects_a_flipped_bit_and_stops_the_decoder() {
     let mut bytes = Vec::new();
     Request::DataOut(DataOut {
         data: vec![1, 2, 3, 4, 5],
@@ -227,7 +227,7 @@ fn a_lun_is_a_number_in_peripheral_or_flat_addressing() {
 }
 
 #[test]
-fn a_residual_cannot_be_both() {
+fn residual_cannot_be_both_overflow_and_underflow() {
     let mut bytes = Vec::new();
     Response::Scsi(ScsiResponse::default()).emit(NONE, &mut bytes);
     bytes[1] |= 0x06;
@@ -565,14 +565,14 @@ fn digests() -> impl Strategy<Value = Digests> {
 
 proptest! {
     #[test]
-    fn every_request_comes_back_from_its_bytes(pdu in request(), digests in digests()) {
+    fn every_request_round_trips(pdu in request(), digests in digests()) {
         let mut bytes = Vec::new();
         pdu.emit(digests, &mut bytes);
         prop_assert_eq!(Request::parse(decode_one(&bytes, digests)), Ok(pdu));
     }
 
     #[test]
-    fn every_response_comes_back_from_its_bytes(pdu in response(), digests in digests()) {
+    fn every_response_round_trips(pdu in response(), digests in digests()) {
         let mut bytes = Vec::new();
         pdu.emit(digests, &mut bytes);
         prop_assert_eq!(Response::parse(decode_one(&bytes, digests)), Ok(pdu));

@@ -77,14 +77,16 @@ impl<S: Store> Backend<S> {
 
     /// Executes a command whose data is complete.
     pub(super) fn execute(&mut self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> Outcome {
-        if self.quirks.contains(&Quirk::PreemptSpares) && self.spares(nexus, cdb, data_out) {
+        if self.quirks.contains(&Quirk::PreemptSpares)
+            && self.holder_preempts_non_holder(nexus, cdb, data_out)
+        {
             return GOOD;
         }
-        self.kept(cdb, |unit, store| unit.execute(nexus, cdb, data_out, store))
+        self.perform_and_persist(cdb, |unit, store| unit.execute(nexus, cdb, data_out, store))
     }
 
     /// Returns whether the command is a preemption of a non-holder by the holder.
-    fn spares(&self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> bool {
+    fn holder_preempts_non_holder(&self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> bool {
         let Ok(Command::PersistentReserveOut {
             action: PrOutAction::Preempt | PrOutAction::PreemptAndAbort,
             ..
@@ -105,7 +107,7 @@ impl<S: Store> Backend<S> {
     /// Executes a queued command whose data has arrived. Returns `None` if it was aborted.
     pub(super) fn run(&mut self, tag: Tag, cdb: &Cdb, data_out: Vec<u8>) -> Option<Outcome> {
         let mut outcome = None;
-        let kept = self.kept(cdb, |unit, store| {
+        let kept = self.perform_and_persist(cdb, |unit, store| {
             unit.supply(tag, data_out);
             outcome = unit.run(tag, store);
             outcome.clone().unwrap_or(GOOD)
@@ -115,7 +117,7 @@ impl<S: Store> Backend<S> {
 
     /// Runs `perform` and persists its changes before the response is sent. Rolls back if
     /// persisting fails.
-    fn kept(
+    fn perform_and_persist(
         &mut self,
         cdb: &Cdb,
         perform: impl FnOnce(&mut LogicalUnit, &mut S) -> Outcome,

@@ -9,8 +9,8 @@
 //! A command is admitted on arrival, and may be aborted during its data transfer.
 
 use super::backend::Store;
-use super::portal::{LATER_MAX, Later, Work};
-use super::quirks::passes_standby;
+use super::portal::{DEFERRED_MAX, Deferred, Work};
+use super::quirks::is_allowed_in_standby;
 use super::session::{Context, Effect, Session, TASKS_MAX, Task};
 use crate::device::schedule::{Action, Subject};
 use crate::iscsi::negotiation::Parameters;
@@ -42,7 +42,7 @@ pub(super) struct OutOfOrder;
 
 /// A command's outcome and transfer lengths.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Answer {
+pub(super) struct CommandResult {
     pub outcome: Outcome,
     /// Expected Data Transfer Length.
     expected: u32,
@@ -54,7 +54,7 @@ pub(super) struct Answer {
 
 /// A command that is still receiving its data.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Gathering {
+pub(super) struct PendingWrite {
     pub tag: Tag,
     command: ScsiCommand,
     cdb: Cdb,
@@ -63,7 +63,7 @@ pub(super) struct Gathering {
     wanted: u32,
     data: Vec<u8>,
     /// Number of bytes received. Bytes beyond `wanted` are counted and discarded.
-    came: u32,
+    received: u32,
     phase: Phase,
     r2t_sn: u32,
     data_sn: u32,
@@ -79,9 +79,9 @@ enum Phase {
     Solicited { transfer_tag: u32, end: u32 },
 }
 
-impl Gathering {
+impl PendingWrite {
     /// Accepts a Data-Out PDU, which must be the next in sequence.
-    pub(super) fn take(
+    pub(super) fn receive(
         &mut self,
         pdu: &DataOut,
         parameters: &Parameters,
@@ -97,9 +97,9 @@ impl Gathering {
             Phase::Idle => return Err(OutOfOrder),
         };
         let length = u32::try_from(pdu.data.len()).map_err(|_| OutOfOrder)?;
-        let fits = length <= end.saturating_sub(self.came);
+        let fits = length <= end.saturating_sub(self.received);
         if pdu.transfer_tag != transfer_tag
-            || pdu.offset != self.came
+            || pdu.offset != self.received
             || pdu.data_sn != self.data_sn
             || !fits
         {
@@ -107,7 +107,7 @@ impl Gathering {
         }
         self.add(&pdu.data, length);
         self.data_sn += 1;
-        let whole = self.came == end;
+        let whole = self.received == end;
         match (self.phase, pdu.is_final) {
             (Phase::Solicited { .. }, true) if !whole => Err(OutOfOrder),
             (Phase::Solicited { .. }, false) if whole => Err(OutOfOrder),
@@ -123,13 +123,13 @@ impl Gathering {
     fn add(&mut self, data: &[u8], length: u32) {
         let room = (self.wanted as usize).saturating_sub(self.data.len());
         self.data.extend_from_slice(&data[..data.len().min(room)]);
-        self.came += length;
+        self.received += length;
     }
 }
 
 /// Returns whether the command is COMPARE AND WRITE. Its data length must match the CDB exactly,
 /// because the length separates the compare half from the write half.
-fn compares(cdb: &Cdb) -> bool {
+fn is_compare_and_write(cdb: &Cdb) -> bool {
     matches!(
         Command::parse(cdb.as_bytes()),
         Ok(Command::CompareAndWrite { .. })
@@ -162,31 +162,31 @@ impl Session {
         context: &mut Context<'_, S>,
     ) -> Effect {
         let immediate = std::mem::take(&mut command.data);
-        let came = u32::try_from(immediate.len()).unwrap_or(u32::MAX);
+        let received = u32::try_from(immediate.len()).unwrap_or(u32::MAX);
         let first_burst = self
             .parameters
             .first_burst_bytes
             .min(command.expected_bytes);
         let unsolicited = command.write && !command.is_final;
-        let allowed = (came == 0 || self.parameters.immediate_data && command.write)
-            && came <= first_burst
+        let allowed = (received == 0 || self.parameters.immediate_data && command.write)
+            && received <= first_burst
             && !(unsolicited && self.parameters.initial_r2t);
         if !allowed {
             return Effect::Drop;
         }
         let Some(cdb) = Cdb::from_padded(&command.cdb) else {
             let outcome = check(Sense::new(0x05, 0x20, 0x00));
-            return self.end(&command, 0, outcome, context);
+            return self.complete_command(&command, 0, outcome, context);
         };
         if command.lun.number() != Some(super::LUN) {
-            let outcome = elsewhere(&cdb);
-            return self.end(&command, 0, outcome, context);
+            let outcome = missing_lun_outcome(&cdb);
+            return self.complete_command(&command, 0, outcome, context);
         }
         let needed = data_out_bytes(&cdb);
-        if self.in_standby && !passes_standby(command.cdb[0]) {
-            return self.end(&command, needed, check(IN_STANDBY), context);
+        if self.in_standby && !is_allowed_in_standby(command.cdb[0]) {
+            return self.complete_command(&command, needed, check(IN_STANDBY), context);
         }
-        if command.write && command.expected_bytes != needed && compares(&cdb) {
+        if command.write && command.expected_bytes != needed && is_compare_and_write(&cdb) {
             let outcome = match context.backend.unit.accept(&self.nexus, &cdb, &[]) {
                 Accepted::Ended(outcome) => outcome,
                 Accepted::Waits(tag) => {
@@ -194,32 +194,32 @@ impl Session {
                     check(Sense::new(0x05, 0x24, 0x00))
                 }
             };
-            return self.end(&command, needed, outcome, context);
+            return self.complete_command(&command, needed, outcome, context);
         }
         let wanted = if command.write {
             needed.min(command.expected_bytes)
         } else {
             0
         };
-        if !unsolicited && wanted <= came {
+        if !unsolicited && wanted <= received {
             let data = &immediate[..wanted as usize];
             return self.perform(&command, &cdb, needed, data, context);
         }
         if self.tasks.len() >= TASKS_MAX {
             let outcome = without_data(Status::TASK_SET_FULL);
-            return self.end(&command, needed, outcome, context);
+            return self.complete_command(&command, needed, outcome, context);
         }
         match context.backend.unit.accept(&self.nexus, &cdb, &[]) {
-            Accepted::Ended(outcome) => self.end(&command, needed, outcome, context),
+            Accepted::Ended(outcome) => self.complete_command(&command, needed, outcome, context),
             Accepted::Waits(tag) => {
                 let task_tag = command.task_tag;
-                let mut gathering = Gathering {
+                let mut pending = PendingWrite {
                     tag,
                     cdb,
                     needed,
                     wanted,
                     data: Vec::new(),
-                    came: 0,
+                    received: 0,
                     phase: if unsolicited {
                         Phase::Unsolicited
                     } else {
@@ -229,71 +229,71 @@ impl Session {
                     data_sn: 0,
                     command,
                 };
-                gathering.add(&immediate, came);
-                self.tasks.insert(task_tag, Task::Gathering(gathering));
-                self.go_on(task_tag, context)
+                pending.add(&immediate, received);
+                self.tasks.insert(task_tag, Task::Receiving(pending));
+                self.advance_write(task_tag, context)
             }
         }
     }
 
     /// Requests more of a command's data, or executes the command if the data is complete.
-    pub(super) fn go_on<S: Store>(
+    pub(super) fn advance_write<S: Store>(
         &mut self,
         task_tag: u32,
         context: &mut Context<'_, S>,
     ) -> Effect {
         let counters = self.counters();
-        let Some(Task::Gathering(gathering)) = self.tasks.get_mut(&task_tag) else {
+        let Some(Task::Receiving(pending)) = self.tasks.get_mut(&task_tag) else {
             return Effect::None;
         };
-        if gathering.phase != Phase::Idle {
+        if pending.phase != Phase::Idle {
             return Effect::None;
         }
-        if gathering.came < gathering.wanted {
-            let left = gathering.wanted - gathering.came;
+        if pending.received < pending.wanted {
+            let left = pending.wanted - pending.received;
             let desired_bytes = left.min(self.parameters.max_burst_bytes);
             let transfer_tag = self.next_transfer_tag;
             self.next_transfer_tag = (transfer_tag + 1) % NO_TAG;
             let ask = R2t {
-                lun: gathering.command.lun,
+                lun: pending.command.lun,
                 task_tag,
                 transfer_tag,
                 counters,
-                r2t_sn: gathering.r2t_sn,
-                offset: gathering.came,
+                r2t_sn: pending.r2t_sn,
+                offset: pending.received,
                 desired_bytes,
             };
-            gathering.r2t_sn += 1;
-            gathering.phase = Phase::Solicited {
+            pending.r2t_sn += 1;
+            pending.phase = Phase::Solicited {
                 transfer_tag,
-                end: gathering.came + desired_bytes,
+                end: pending.received + desired_bytes,
             };
             self.send(&Response::R2t(ask), context);
             return Effect::None;
         }
-        let Some(Task::Gathering(gathering)) = self.tasks.remove(&task_tag) else {
+        let Some(Task::Receiving(pending)) = self.tasks.remove(&task_tag) else {
             return Effect::None;
         };
-        self.run(gathering, context)
+        self.run(pending, context)
     }
 
     /// Fails a command whose data transfer violates the protocol. Later data for it is discarded.
-    pub(super) fn spoil<S: Store>(
+    pub(super) fn fail_data_phase<S: Store>(
         &mut self,
         task_tag: u32,
         context: &mut Context<'_, S>,
     ) -> Effect {
         match self.tasks.remove(&task_tag) {
-            Some(Task::Gathering(Gathering {
+            Some(Task::Receiving(PendingWrite {
                 tag,
                 command,
                 needed,
                 ..
             })) => {
                 context.backend.unit.abort(tag);
-                self.end(&command, needed, check(DATA_PHASE_ERROR), context)
+                self.complete_command(&command, needed, check(DATA_PHASE_ERROR), context)
             }
-            Some(Task::Waiting(_) | Task::Answering) | None => Effect::None,
+            Some(Task::Waiting(_) | Task::ResponsePending) | None => Effect::None,
         }
     }
 
@@ -308,13 +308,13 @@ impl Session {
     ) -> Effect {
         let Some(action) = context.backend.fault(&Subject::of_cdb(cdb)) else {
             let outcome = context.backend.execute(&self.nexus, cdb, data);
-            return self.end(command, needed, outcome, context);
+            return self.complete_command(command, needed, outcome, context);
         };
         if let Action::LateEffect(span) = action {
             return match context.backend.unit.accept(&self.nexus, cdb, data) {
-                Accepted::Ended(_) => self.never(command),
+                Accepted::Ended(_) => self.withhold_response(command),
                 Accepted::Waits(tag) => {
-                    self.wait(command, tag, cdb, data.to_vec(), span, context);
+                    self.defer_effect(command, tag, cdb, data.to_vec(), span, context);
                     Effect::None
                 }
             };
@@ -326,24 +326,24 @@ impl Session {
     }
 
     /// Performs a command that waited for its data.
-    fn run<S: Store>(&mut self, gathering: Gathering, context: &mut Context<'_, S>) -> Effect {
-        let Gathering {
+    fn run<S: Store>(&mut self, pending: PendingWrite, context: &mut Context<'_, S>) -> Effect {
+        let PendingWrite {
             tag,
             command,
             cdb,
             needed,
             data,
             ..
-        } = gathering;
+        } = pending;
         let Some(action) = context.backend.fault(&Subject::of_cdb(&cdb)) else {
             // An aborted command gets no response.
             return match context.backend.run(tag, &cdb, data) {
-                Some(outcome) => self.end(&command, needed, outcome, context),
+                Some(outcome) => self.complete_command(&command, needed, outcome, context),
                 None => Effect::None,
             };
         };
         if let Action::LateEffect(span) = action {
-            self.wait(&command, tag, &cdb, data, span, context);
+            self.defer_effect(&command, tag, &cdb, data, span, context);
             return Effect::None;
         }
         let performs = matches!(
@@ -366,7 +366,7 @@ impl Session {
     }
 
     /// Schedules a command to take effect later, without a response.
-    fn wait<S>(
+    fn defer_effect<S>(
         &mut self,
         command: &ScsiCommand,
         tag: Tag,
@@ -376,13 +376,13 @@ impl Session {
         context: &mut Context<'_, S>,
     ) {
         self.tasks.insert(command.task_tag, Task::Waiting(tag));
-        later(context, span, command.task_tag, Work::Run(tag, *cdb, data));
+        defer(context, span, command.task_tag, Work::Run(tag, *cdb, data));
     }
 
     /// Records a command that will never get a response.
-    fn never(&mut self, command: &ScsiCommand) -> Effect {
+    fn withhold_response(&mut self, command: &ScsiCommand) -> Effect {
         if self.tasks.len() < TASKS_MAX {
-            self.tasks.insert(command.task_tag, Task::Answering);
+            self.tasks.insert(command.task_tag, Task::ResponsePending);
         }
         Effect::None
     }
@@ -404,19 +404,19 @@ impl Session {
                 return Effect::Drop;
             }
             Action::TimeoutWithoutEffect | Action::Hang | Action::LateEffect(_) => {
-                return self.never(command);
+                return self.withhold_response(command);
             }
             Action::TimeoutWithEffect => {
                 perform(context);
-                return self.never(command);
+                return self.withhold_response(command);
             }
             Action::Delay(span) => {
                 let Some(outcome) = perform(context) else {
                     return Effect::None;
                 };
                 let answer = answer(command, needed, outcome);
-                self.tasks.insert(command.task_tag, Task::Answering);
-                later(context, span, command.task_tag, Work::Answer(answer));
+                self.tasks.insert(command.task_tag, Task::ResponsePending);
+                defer(context, span, command.task_tag, Work::Answer(answer));
                 return Effect::None;
             }
             Action::Sense { key, asc, ascq } => Some(check(Sense::new(key, asc, ascq))),
@@ -425,15 +425,15 @@ impl Session {
             Action::Lie => Some(Outcome {
                 status: Status::GOOD,
                 sense: None,
-                data_in: vec![0; lie_bytes(cdb, command.expected_bytes)],
+                data_in: vec![0; fake_data_len(cdb, command.expected_bytes)],
             }),
             Action::Truncate(bytes) => perform(context).map(|mut outcome| {
                 outcome.data_in.truncate(bytes);
                 outcome
             }),
             Action::Clear { byte, mask } => perform(context).map(|mut outcome| {
-                if let Some(there) = outcome.data_in.get_mut(byte) {
-                    *there &= !mask;
+                if let Some(value) = outcome.data_in.get_mut(byte) {
+                    *value &= !mask;
                 }
                 outcome
             }),
@@ -451,12 +451,12 @@ impl Session {
             }
         };
         match outcome {
-            Some(outcome) => self.end(command, needed, outcome, context),
+            Some(outcome) => self.complete_command(command, needed, outcome, context),
             None => Effect::None,
         }
     }
 
-    fn end<S: Store>(
+    fn complete_command<S: Store>(
         &mut self,
         command: &ScsiCommand,
         needed: u32,
@@ -472,10 +472,10 @@ impl Session {
     pub(super) fn answer<S: Store>(
         &mut self,
         task_tag: u32,
-        answer: &Answer,
+        answer: &CommandResult,
         context: &mut Context<'_, S>,
     ) {
-        let Answer {
+        let CommandResult {
             outcome,
             expected,
             needed,
@@ -562,9 +562,9 @@ impl Session {
 }
 
 /// Defers work. If the queue is full, the work is dropped and its command gets no response.
-fn later<S>(context: &mut Context<'_, S>, span: std::time::Duration, task_tag: u32, work: Work) {
-    if context.later.len() < LATER_MAX {
-        context.later.push(Later {
+fn defer<S>(context: &mut Context<'_, S>, span: std::time::Duration, task_tag: u32, work: Work) {
+    if context.later.len() < DEFERRED_MAX {
+        context.later.push(Deferred {
             due: context.now.saturating_add(span),
             connection: context.id,
             task_tag,
@@ -573,8 +573,8 @@ fn later<S>(context: &mut Context<'_, S>, span: std::time::Duration, task_tag: u
     }
 }
 
-fn answer(command: &ScsiCommand, needed: u32, outcome: Outcome) -> Answer {
-    Answer {
+fn answer(command: &ScsiCommand, needed: u32, outcome: Outcome) -> CommandResult {
+    CommandResult {
         outcome,
         expected: command.expected_bytes,
         needed,
@@ -583,7 +583,7 @@ fn answer(command: &ScsiCommand, needed: u32, outcome: Outcome) -> Answer {
 }
 
 /// Returns the length of a faked response: the initiator's buffer size, capped at one transfer.
-fn lie_bytes(cdb: &Cdb, expected: u32) -> usize {
+fn fake_data_len(cdb: &Cdb, expected: u32) -> usize {
     match Command::parse(cdb.as_bytes()) {
         Ok(Command::Write { .. } | Command::PersistentReserveOut { .. }) => 0,
         Ok(_) | Err(_) => expected.min(TRANSFER_BLOCKS_MAX * BLOCK_BYTES) as usize,
@@ -608,15 +608,15 @@ const fn check(sense: Sense) -> Outcome {
 
 /// Responds for a LUN that has no unit (SPC-4 6.6.1, SAM-5 4.8). A standard INQUIRY reports the
 /// absence in its first byte, and other commands are rejected.
-fn elsewhere(cdb: &Cdb) -> Outcome {
-    const NOTHING_HERE: u8 = 0x7f;
+fn missing_lun_outcome(cdb: &Cdb) -> Outcome {
+    const NO_UNIT_AT_LUN: u8 = 0x7f;
     match Command::parse(cdb.as_bytes()) {
         Ok(Command::Inquiry {
             vpd: None,
             allocation_length,
         }) => {
             let mut data_in = vec![0; 36];
-            data_in[0] = NOTHING_HERE;
+            data_in[0] = NO_UNIT_AT_LUN;
             data_in[2] = 6;
             data_in[4] = 31;
             data_in.truncate(allocation_length.into());

@@ -37,21 +37,21 @@ impl Session {
         context: &mut Context<'_, S>,
     ) -> (TaskAnswer, Effect) {
         let unit = &mut context.backend.unit;
-        let here = pdu.lun.number() == Some(super::LUN);
+        let lun_exists = pdu.lun.number() == Some(super::LUN);
         match pdu.function {
             TaskFunction::TargetWarmReset => {
                 unit.reset(ResetScope::Target);
-                (TaskAnswer::COMPLETE, Effect::TasksGone)
+                (TaskAnswer::COMPLETE, Effect::ClearAllTasks)
             }
             TaskFunction::TargetColdReset => {
                 unit.reset(ResetScope::Target);
-                (TaskAnswer::COMPLETE, Effect::AllEnd)
+                (TaskAnswer::COMPLETE, Effect::CloseAllSessions)
             }
             TaskFunction::AbortTask
             | TaskFunction::AbortTaskSet
             | TaskFunction::ClearTaskSet
             | TaskFunction::LogicalUnitReset
-                if !here =>
+                if !lun_exists =>
             {
                 (TaskAnswer::NO_LUN, Effect::None)
             }
@@ -63,11 +63,11 @@ impl Session {
             }
             TaskFunction::ClearTaskSet => {
                 unit.clear_task_set(&self.nexus);
-                (TaskAnswer::COMPLETE, Effect::TasksGone)
+                (TaskAnswer::COMPLETE, Effect::ClearAllTasks)
             }
             TaskFunction::LogicalUnitReset => {
                 unit.reset(ResetScope::Lun);
-                (TaskAnswer::COMPLETE, Effect::TasksGone)
+                (TaskAnswer::COMPLETE, Effect::ClearAllTasks)
             }
             TaskFunction::ClearAca | TaskFunction::Other(_) => {
                 (TaskAnswer::NOT_SUPPORTED, Effect::None)
@@ -77,7 +77,7 @@ impl Session {
 
     fn abort_task<S>(&mut self, pdu: &TaskRequest, context: &mut Context<'_, S>) -> TaskAnswer {
         match self.tasks.remove(&pdu.referenced_task_tag) {
-            Some(Task::Gathering(gathering)) => {
+            Some(Task::Receiving(gathering)) => {
                 context.backend.unit.abort(gathering.tag);
                 TaskAnswer::COMPLETE
             }
@@ -85,7 +85,7 @@ impl Session {
                 context.backend.unit.abort(tag);
                 TaskAnswer::COMPLETE
             }
-            Some(Task::Answering) => TaskAnswer::COMPLETE,
+            Some(Task::ResponsePending) => TaskAnswer::COMPLETE,
             None => TaskAnswer::NO_TASK,
         }
     }

@@ -65,13 +65,13 @@ pub(super) enum Verdict {
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Chap {
     /// No method has been negotiated yet.
-    Unspoken,
+    NotStarted,
     /// CHAP was chosen.
     Chosen,
     /// The challenge was sent.
     Challenged(Algorithm),
     /// The initiator has authenticated, or is not required to.
-    Proven,
+    Authenticated,
 }
 
 /// A login under way.
@@ -83,9 +83,9 @@ pub(super) struct Login {
     initiator: Option<String>,
     discovery: bool,
     /// Whether the portal group tag has been sent.
-    introduced: bool,
+    portal_group_sent: bool,
     /// Whether our MaxRecvDataSegmentLength has been sent.
-    declared: bool,
+    segment_length_sent: bool,
     parameters: Parameters,
     gather: Gather,
     exchanges: u32,
@@ -98,11 +98,11 @@ impl Login {
         Self {
             challenge,
             stage: Stage::Security,
-            chap: Chap::Unspoken,
+            chap: Chap::NotStarted,
             initiator: None,
             discovery: false,
-            introduced: false,
-            declared: false,
+            portal_group_sent: false,
+            segment_length_sent: false,
             parameters: Parameters::default(),
             gather: Gather::default(),
             exchanges: 0,
@@ -177,10 +177,10 @@ impl Login {
             return Err(LoginStatus::INITIATOR_ERROR);
         }
         if self.initiator.is_none() {
-            self.introduce(&offer, rules)?;
+            self.identify_initiator(&offer, rules)?;
         }
-        if !self.introduced {
-            self.introduced = true;
+        if !self.portal_group_sent {
+            self.portal_group_sent = true;
             if !self.discovery {
                 text.push("TargetPortalGroupTag", super::TARGET_PORT.to_string());
             }
@@ -188,20 +188,20 @@ impl Login {
         match request.current {
             Stage::Security => self.authenticate(&offer, rules, text)?,
             Stage::Operational | Stage::FullFeature => {
-                if self.chap != Chap::Proven && !rules.keyring.initiators.is_empty() {
+                if self.chap != Chap::Authenticated && !rules.keyring.initiators.is_empty() {
                     return Err(LoginStatus::AUTHENTICATION_FAILURE);
                 }
-                self.chap = Chap::Proven;
+                self.chap = Chap::Authenticated;
             }
         }
         negotiation::respond(&offer, rules.wishes, &mut self.parameters, text)
             .map_err(|_| LoginStatus::INITIATOR_ERROR)?;
-        if request.current == Stage::Operational && !self.declared {
-            self.declared = true;
+        if request.current == Stage::Operational && !self.segment_length_sent {
+            self.segment_length_sent = true;
             let bytes = rules.wishes.receive_bytes_max;
             text.push("MaxRecvDataSegmentLength", bytes.to_string());
         }
-        let next = request.next.filter(|_| self.chap == Chap::Proven);
+        let next = request.next.filter(|_| self.chap == Chap::Authenticated);
         if let Some(next) = next {
             self.stage = next;
         }
@@ -209,7 +209,7 @@ impl Login {
     }
 
     /// Validates the initiator name, session type and target name.
-    fn introduce(&mut self, offer: &Pairs, rules: &Rules<'_>) -> Result<(), LoginStatus> {
+    fn identify_initiator(&mut self, offer: &Pairs, rules: &Rules<'_>) -> Result<(), LoginStatus> {
         let initiator = offer
             .get("InitiatorName")
             .ok_or(LoginStatus::MISSING_PARAMETER)?;
@@ -239,18 +239,18 @@ impl Login {
         rules: &Rules<'_>,
         text: &mut Pairs,
     ) -> Result<(), LoginStatus> {
-        let wanted = !rules.keyring.initiators.is_empty();
+        let chap_required = !rules.keyring.initiators.is_empty();
         if let Some(methods) = offer.get("AuthMethod") {
             let offers = |method| methods.split(',').any(|known| known == method);
-            if self.chap != Chap::Unspoken {
+            if self.chap != Chap::NotStarted {
                 return Err(LoginStatus::INITIATOR_ERROR);
             }
-            if wanted && offers("CHAP") {
+            if chap_required && offers("CHAP") {
                 text.push("AuthMethod", "CHAP");
                 self.chap = Chap::Chosen;
-            } else if !wanted && offers("None") {
+            } else if !chap_required && offers("None") {
                 text.push("AuthMethod", "None");
-                self.chap = Chap::Proven;
+                self.chap = Chap::Authenticated;
             } else {
                 text.push("AuthMethod", REJECT);
                 return Err(LoginStatus::AUTHENTICATION_FAILURE);
@@ -272,11 +272,11 @@ impl Login {
                 return Err(LoginStatus::INITIATOR_ERROR);
             };
             self.check_proof(algorithm, offer, rules)?;
-            self.prove_oneself(algorithm, offer, rules, text)?;
-            self.chap = Chap::Proven;
+            self.respond_to_challenge(algorithm, offer, rules, text)?;
+            self.chap = Chap::Authenticated;
         }
-        if self.chap == Chap::Unspoken && !wanted {
-            self.chap = Chap::Proven;
+        if self.chap == Chap::NotStarted && !chap_required {
+            self.chap = Chap::Authenticated;
         }
         Ok(())
     }
@@ -305,7 +305,7 @@ impl Login {
     }
 
     /// Answers the initiator's own challenge, where there is one.
-    fn prove_oneself(
+    fn respond_to_challenge(
         &self,
         algorithm: Algorithm,
         offer: &Pairs,

@@ -12,7 +12,7 @@
 //! [`Target::connections`].
 
 use super::backend::{Backend, Store};
-use super::command::Answer;
+use super::command::CommandResult;
 use super::login::{self, Admitted, Login, Rules, Verdict};
 use super::quirks::{self, Quirk};
 use super::session::{Context, Effect, Session, nexus_of};
@@ -34,20 +34,20 @@ pub const SESSIONS_MAX: usize = 64;
 pub const CONNECTIONS_MAX: usize = 2 * SESSIONS_MAX;
 
 /// How long a login may take.
-const LOGIN_BOUND: Duration = Duration::from_secs(10);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Idle time after which a client is pinged. After a second such period it is disconnected.
-const SILENCE: Duration = Duration::from_secs(15);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a client may go without reading any queued output.
-const STALL_BOUND: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Amount of queued output at which the target stops reading from a client. One command's data may
 /// exceed it.
 const OUT_BYTES_MAX: usize = 256 * 1024;
 
 /// Maximum number of work items deferred by faults.
-pub(super) const LATER_MAX: usize = 256;
+pub(super) const DEFERRED_MAX: usize = 256;
 
 /// The standard's default data segment limit, which applies during login.
 const LOGIN_BYTES_MAX: usize = 8192;
@@ -71,7 +71,7 @@ pub struct ConnectionId(u64);
 
 /// Work deferred by an injected fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Later {
+pub(super) struct Deferred {
     pub due: Duration,
     pub connection: ConnectionId,
     pub task_tag: u32,
@@ -81,7 +81,7 @@ pub(super) struct Later {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Work {
     /// Send this response.
-    Answer(Answer),
+    Answer(CommandResult),
     /// Execute this command without sending a response.
     Run(Tag, Cdb, Vec<u8>),
 }
@@ -99,11 +99,11 @@ struct Connection {
     out: Vec<u8>,
     /// The target's addresses, starting with the one that this connection uses.
     portals: Vec<String>,
-    since: Duration,
+    connected_at: Duration,
     /// When data was last received.
-    heard: Duration,
+    last_received: Duration,
     /// When data was last sent, or the output queue was last seen empty.
-    moved: Duration,
+    last_sent: Duration,
     closing: bool,
     dropped: bool,
 }
@@ -127,7 +127,7 @@ pub struct Target<S> {
     connections: BTreeMap<ConnectionId, Connection>,
     next_connection: u64,
     next_tsih: u16,
-    later: Vec<Later>,
+    deferred: Vec<Deferred>,
     /// The address to which per-port quirks apply.
     first_address: String,
 }
@@ -141,7 +141,7 @@ impl<S: Store> Target<S> {
             connections: BTreeMap::new(),
             next_connection: 0,
             next_tsih: 1,
-            later: Vec::new(),
+            deferred: Vec::new(),
             first_address: String::new(),
         }
     }
@@ -175,9 +175,9 @@ impl<S: Store> Target<S> {
             decoder: Decoder::new(LOGIN_BYTES_MAX),
             out: Vec::new(),
             portals,
-            since: now,
-            heard: now,
-            moved: now,
+            connected_at: now,
+            last_received: now,
+            last_sent: now,
             closing: false,
             dropped: false,
         };
@@ -210,7 +210,7 @@ impl<S: Store> Target<S> {
     pub fn sent(&mut self, now: Duration, id: ConnectionId, bytes: usize) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.out.drain(..bytes.min(connection.out.len()));
-            connection.moved = now;
+            connection.last_sent = now;
             // Free the buffer after a large response.
             if connection.out.is_empty() && connection.out.capacity() > OUT_BYTES_MAX {
                 connection.out = Vec::new();
@@ -237,12 +237,12 @@ impl<S: Store> Target<S> {
             return;
         };
         connection.decoder.push(bytes);
-        connection.heard = now;
+        connection.last_received = now;
         if connection.out.is_empty() {
-            connection.moved = now;
+            connection.last_sent = now;
         }
         if let Phase::Session(session) = &mut connection.phase {
-            session.heard();
+            session.record_activity();
         }
         self.pump(now, id);
     }
@@ -258,7 +258,7 @@ impl<S: Store> Target<S> {
                 Ok(None) => return,
                 // Where the next PDU begins is not known; with error recovery level 0 the session
                 // ends.
-                Err(_) => self.end(id, Effect::Drop),
+                Err(_) => self.apply_effect(id, Effect::Drop),
             }
         }
     }
@@ -273,7 +273,7 @@ impl<S: Store> Target<S> {
             settings,
             backend,
             connections,
-            later,
+            deferred: later,
             first_address,
             ..
         } = self;
@@ -295,7 +295,7 @@ impl<S: Store> Target<S> {
                     } else {
                         login.handle(&request, &settings.rules())
                     };
-                    return self.logged_in(id, request.tsih, verdict);
+                    return self.apply_verdict(id, request.tsih, verdict);
                 }
                 Ok(_) | Err(_) => Effect::Drop,
             },
@@ -317,16 +317,16 @@ impl<S: Store> Target<S> {
                 }
             }
         };
-        self.end(id, effect);
+        self.apply_effect(id, effect);
     }
 
     /// Applies the verdict on a login request.
-    fn logged_in(&mut self, id: ConnectionId, tsih: u16, verdict: Verdict) {
+    fn apply_verdict(&mut self, id: ConnectionId, tsih: u16, verdict: Verdict) {
         match verdict {
             Verdict::Continue(response) => self.send(id, &response),
             Verdict::Refuse(response) => {
                 self.send(id, &response);
-                self.end(id, Effect::Close);
+                self.apply_effect(id, Effect::Close);
             }
             Verdict::Admit(admitted, mut response) => match self.admit(id, tsih, &admitted) {
                 Ok(tsih) => {
@@ -341,7 +341,7 @@ impl<S: Store> Target<S> {
                     response.status = status;
                     response.next = None;
                     self.send(id, &response);
-                    self.end(id, Effect::Close);
+                    self.apply_effect(id, Effect::Close);
                 }
             },
         }
@@ -369,7 +369,7 @@ impl<S: Store> Target<S> {
                 .map(|(other, _)| other)
                 .collect();
             for other in old {
-                self.lose(other);
+                self.drop_session(other);
             }
         }
         if self.sessions().count() >= SESSIONS_MAX {
@@ -392,7 +392,7 @@ impl<S: Store> Target<S> {
 
     /// Terminates a session. The nexus is lost immediately, and the driver closes the connection
     /// later.
-    fn lose(&mut self, id: ConnectionId) {
+    fn drop_session(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
@@ -429,7 +429,7 @@ impl<S: Store> Target<S> {
     }
 
     /// Applies a PDU's effects outside its own session.
-    fn end(&mut self, id: ConnectionId, effect: Effect) {
+    fn apply_effect(&mut self, id: ConnectionId, effect: Effect) {
         match effect {
             Effect::None => {}
             Effect::Close => {
@@ -437,12 +437,12 @@ impl<S: Store> Target<S> {
                     connection.closing = true;
                 }
             }
-            Effect::Drop => self.lose(id),
-            Effect::TasksGone | Effect::AllEnd => {
+            Effect::Drop => self.drop_session(id),
+            Effect::ClearAllTasks | Effect::CloseAllSessions => {
                 for connection in self.connections.values_mut() {
                     if let Phase::Session(session) = &mut connection.phase {
                         session.tasks.clear();
-                        connection.closing |= effect == Effect::AllEnd;
+                        connection.closing |= effect == Effect::CloseAllSessions;
                     }
                 }
             }
@@ -456,7 +456,7 @@ impl<S: Store> Target<S> {
     pub fn stop(&mut self) -> Result<(), MediaError> {
         let ids: Vec<ConnectionId> = self.connections.keys().copied().collect();
         for id in ids {
-            self.lose(id);
+            self.drop_session(id);
         }
         self.backend.sync()
     }
@@ -466,38 +466,42 @@ impl<S: Store> Target<S> {
     pub fn next_deadline(&self) -> Option<Duration> {
         let of_connections = self.connections.values().map(|connection| {
             let due = match connection.phase {
-                Phase::Login(_) => connection.since + LOGIN_BOUND,
-                Phase::Session(_) => connection.heard + self.silence(),
+                Phase::Login(_) => connection.connected_at + LOGIN_TIMEOUT,
+                Phase::Session(_) => connection.last_received + self.idle_timeout(),
             };
             if connection.out.is_empty() {
                 due
             } else {
-                due.min(connection.moved + STALL_BOUND)
+                due.min(connection.last_sent + STALL_TIMEOUT)
             }
         });
         of_connections
-            .chain(self.later.iter().map(|later| later.due))
+            .chain(self.deferred.iter().map(|deferred| deferred.due))
             .min()
     }
 
     /// Runs deferred work that is due, and checks timeouts.
     pub fn tick(&mut self, now: Duration) {
-        while let Some(at) = self.later.iter().position(|later| later.due <= now) {
-            let later = self.later.remove(at);
-            self.work(now, later);
+        while let Some(at) = self
+            .deferred
+            .iter()
+            .position(|deferred| deferred.due <= now)
+        {
+            let deferred = self.deferred.remove(at);
+            self.run_deferred(now, deferred);
         }
         let ids: Vec<ConnectionId> = self.connections.keys().copied().collect();
         for id in ids {
-            self.look(now, id);
+            self.check_timeouts(now, id);
         }
     }
 
-    fn work(&mut self, now: Duration, late: Later) {
+    fn run_deferred(&mut self, now: Duration, late: Deferred) {
         let Self {
             settings,
             backend,
             connections,
-            later,
+            deferred: later,
             ..
         } = self;
         let connection = connections.get_mut(&late.connection);
@@ -518,48 +522,48 @@ impl<S: Store> Target<S> {
                         portals: &connection.portals,
                         out: &mut connection.out,
                     };
-                    session.late(late.task_tag, &answer, &mut context);
+                    session.send_delayed_response(late.task_tag, &answer, &mut context);
                 }
             }
         }
     }
 
     /// Returns how long a client may be idle.
-    fn silence(&self) -> Duration {
-        if self.ends_silent() {
-            quirks::SILENCE
+    fn idle_timeout(&self) -> Duration {
+        if self.drops_idle_sessions() {
+            quirks::IDLE_TIMEOUT
         } else {
-            SILENCE
+            IDLE_TIMEOUT
         }
     }
 
-    fn ends_silent(&self) -> bool {
+    fn drops_idle_sessions(&self) -> bool {
         self.backend.quirks.contains(&Quirk::EndsSilent)
     }
 
     /// Pings an idle client, and disconnects one that has timed out.
-    fn look(&mut self, now: Duration, id: ConnectionId) {
-        let (silence, ends_silent) = (self.silence(), self.ends_silent());
+    fn check_timeouts(&mut self, now: Duration, id: ConnectionId) {
+        let (idle_timeout, drops_idle) = (self.idle_timeout(), self.drops_idle_sessions());
         let Self {
             settings,
             backend,
             connections,
-            later,
+            deferred: later,
             ..
         } = self;
         let Some(connection) = connections.get_mut(&id) else {
             return;
         };
-        let stalled = !connection.out.is_empty() && now >= connection.moved + STALL_BOUND;
+        let stalled = !connection.out.is_empty() && now >= connection.last_sent + STALL_TIMEOUT;
         let gone = stalled
             || match &mut connection.phase {
-                Phase::Login(_) => now >= connection.since + LOGIN_BOUND,
-                Phase::Session(_) if ends_silent => now >= connection.heard + silence,
-                Phase::Session(session) if now >= connection.heard + silence => {
+                Phase::Login(_) => now >= connection.connected_at + LOGIN_TIMEOUT,
+                Phase::Session(_) if drops_idle => now >= connection.last_received + idle_timeout,
+                Phase::Session(session) if now >= connection.last_received + idle_timeout => {
                     // Restart the idle timer.
-                    connection.heard = now;
+                    connection.last_received = now;
                     if connection.out.is_empty() {
-                        connection.moved = now;
+                        connection.last_sent = now;
                     }
                     let mut context = Context {
                         now,
@@ -575,7 +579,7 @@ impl<S: Store> Target<S> {
                 Phase::Session(_) => false,
             };
         if gone {
-            self.lose(id);
+            self.drop_session(id);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// Idle time after which [`Quirk::EndsSilent`] terminates a session.
-pub(super) const SILENCE: Duration = Duration::from_secs(5);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A quirk of a real array.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -74,7 +74,7 @@ pub(super) fn offers_a_list(text: &[u8]) -> bool {
 }
 
 /// Returns whether a standby port executes this operation code (SPC-4 5.15.2.4.4).
-pub(super) const fn passes_standby(operation_code: u8) -> bool {
+pub(super) const fn is_allowed_in_standby(operation_code: u8) -> bool {
     // REQUEST SENSE, INQUIRY, REPORT LUNS, and MAINTENANCE IN, which reports the groups of ports.
     matches!(operation_code, 0x03 | 0x12 | 0xa0 | 0xa3)
 }

@@ -9,7 +9,7 @@ use super::backend::{Backend, Store};
 use super::portal::{ConnectionId, Interest, Settings, Target};
 use super::quirks::Quirk;
 use crate::iscsi::chap::CHALLENGE_BYTES;
-use crate::iscsi::world;
+use crate::iscsi::os;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -101,7 +101,7 @@ impl<S: Store> Server<S> {
     /// # Errors
     /// [`ServeError::System`].
     pub fn serve(&mut self, stop: impl AsFd) -> Result<(), ServeError> {
-        while !self.turn(stop.as_fd())? {}
+        while !self.poll_once(stop.as_fd())? {}
         self.target
             .stop()
             .map_err(|error| ServeError::System(io::Error::other(error)))
@@ -112,7 +112,7 @@ impl<S: Store> Server<S> {
     }
 
     /// Waits for events and handles them. Returns `true` if the server should stop.
-    fn turn(&mut self, stop: BorrowedFd<'_>) -> Result<bool, ServeError> {
+    fn poll_once(&mut self, stop: BorrowedFd<'_>) -> Result<bool, ServeError> {
         let (interests, events) = {
             let interests: Vec<(ConnectionId, Interest)> = self.target.connections().collect();
             let mut fds = vec![PollFd::new(stop, PollFlags::POLLIN)];
@@ -145,7 +145,7 @@ impl<S: Store> Server<S> {
         if !events[0].is_empty() {
             return Ok(true);
         }
-        let (knocks, events) = events[1..].split_at(self.listeners.len());
+        let (listener_events, events) = events[1..].split_at(self.listeners.len());
         for ((id, _), event) in interests.iter().zip(events) {
             if event.intersects(PollFlags::POLLOUT) {
                 self.write(*id);
@@ -154,8 +154,8 @@ impl<S: Store> Server<S> {
                 self.read(*id);
             }
         }
-        for (listener, knock) in knocks.iter().enumerate() {
-            if !knock.is_empty() {
+        for (listener, listener_event) in listener_events.iter().enumerate() {
+            if !listener_event.is_empty() {
                 self.accept(listener);
             }
         }
@@ -163,7 +163,7 @@ impl<S: Store> Server<S> {
         if self.target.next_deadline().is_some_and(|due| due <= now) {
             self.target.tick(now);
         }
-        self.settle();
+        self.flush_and_close();
         Ok(false)
     }
 
@@ -178,7 +178,7 @@ impl<S: Store> Server<S> {
                 .set_nonblocking(true)
                 .and_then(|()| stream.set_nodelay(true))
                 .and_then(|()| stream.local_addr());
-            let (Ok(address), Ok(challenge)) = (ready, world::random::<CHALLENGE_BYTES>()) else {
+            let (Ok(address), Ok(challenge)) = (ready, os::random::<CHALLENGE_BYTES>()) else {
                 continue;
             };
             let now = self.now();
@@ -207,13 +207,13 @@ impl<S: Store> Server<S> {
             return;
         };
         match stream.read(&mut self.buffer) {
-            Ok(0) => self.gone(id),
+            Ok(0) => self.close_connection(id),
             Ok(count) => {
                 self.target.receive(now, id, &self.buffer[..count]);
                 self.write(id);
             }
-            Err(error) if is_passing(&error) => {}
-            Err(_) => self.gone(id),
+            Err(error) if is_transient(&error) => {}
+            Err(_) => self.close_connection(id),
         }
     }
 
@@ -229,26 +229,26 @@ impl<S: Store> Server<S> {
             }
             match stream.write(out) {
                 Ok(count) => self.target.sent(now, id, count),
-                Err(error) if is_passing(&error) => return,
-                Err(_) => return self.gone(id),
+                Err(error) if is_transient(&error) => return,
+                Err(_) => return self.close_connection(id),
             }
         }
     }
 
-    fn gone(&mut self, id: ConnectionId) {
+    fn close_connection(&mut self, id: ConnectionId) {
         self.streams.remove(&id);
         self.target.closed(id);
     }
 
     /// Sends all queued output, and closes finished connections.
-    fn settle(&mut self) {
+    fn flush_and_close(&mut self) {
         let interests: Vec<(ConnectionId, Interest)> = self.target.connections().collect();
         for (id, interest) in interests {
             if interest.write {
                 self.write(id);
             }
             if interest.close {
-                self.gone(id);
+                self.close_connection(id);
             }
         }
         // The writes above may have drained a closing connection.
@@ -258,7 +258,7 @@ impl<S: Store> Server<S> {
             .filter_map(|(id, interest)| interest.close.then_some(id))
             .collect();
         for id in closing {
-            self.gone(id);
+            self.close_connection(id);
         }
     }
 }
@@ -270,6 +270,6 @@ fn flags(interest: Interest) -> PollFlags {
     flags
 }
 
-fn is_passing(error: &io::Error) -> bool {
+fn is_transient(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
 }

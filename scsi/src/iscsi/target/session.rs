@@ -7,9 +7,9 @@
 //! * MaxCmdSN never decreases.
 
 use super::backend::{Backend, Store};
-use super::command::{Answer, Gathering};
+use super::command::{CommandResult, PendingWrite};
 use super::login::{self, Admitted};
-use super::portal::{ConnectionId, Later, Settings};
+use super::portal::{ConnectionId, Deferred, Settings};
 use crate::iscsi::negotiation::Parameters;
 use crate::iscsi::pdu::{
     Counters, DataOut, HEADER_BYTES, LogoutReason, LogoutRequest, LogoutResponse, Lun, NO_TAG,
@@ -31,7 +31,7 @@ pub(super) struct Context<'a, S> {
     pub id: ConnectionId,
     pub settings: &'a Settings,
     pub backend: &'a mut Backend<S>,
-    pub later: &'a mut Vec<Later>,
+    pub later: &'a mut Vec<Deferred>,
     /// The target's addresses, starting with the one that this connection uses.
     pub portals: &'a [String],
     /// The connection's output queue.
@@ -48,20 +48,20 @@ pub(super) enum Effect {
     /// This session ends at once.
     Drop,
     /// The tasks of all sessions are gone.
-    TasksGone,
+    ClearAllTasks,
     /// All sessions end.
-    AllEnd,
+    CloseAllSessions,
 }
 
 /// An outstanding command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Task {
     /// The command is still receiving data.
-    Gathering(Gathering),
+    Receiving(PendingWrite),
     /// The command is queued in the unit, delayed by an injected fault.
     Waiting(Tag),
     /// An injected fault delays or withholds the response.
-    Answering,
+    ResponsePending,
 }
 
 /// A session.
@@ -220,14 +220,14 @@ impl Session {
     }
 
     fn data_out<S: Store>(&mut self, pdu: &DataOut, context: &mut Context<'_, S>) -> Effect {
-        let Some(Task::Gathering(gathering)) = self.tasks.get_mut(&pdu.task_tag) else {
+        let Some(Task::Receiving(pending)) = self.tasks.get_mut(&pdu.task_tag) else {
             // The task has already been refused or aborted.
             return Effect::None;
         };
-        if gathering.take(pdu, &self.parameters).is_err() {
-            return self.spoil(pdu.task_tag, context);
+        if pending.receive(pdu, &self.parameters).is_err() {
+            return self.fail_data_phase(pdu.task_tag, context);
         }
-        self.go_on(pdu.task_tag, context)
+        self.advance_write(pdu.task_tag, context)
     }
 
     fn nop_out<S>(&mut self, pdu: NopOut, context: &mut Context<'_, S>) -> Effect {
@@ -270,7 +270,7 @@ impl Session {
     }
 
     /// Clears the outstanding ping, since any traffic shows that the client is alive.
-    pub(super) const fn heard(&mut self) {
+    pub(super) const fn record_activity(&mut self) {
         self.ping = false;
     }
 
@@ -328,10 +328,10 @@ impl Session {
     }
 
     /// Sends a delayed response, unless its task has been aborted.
-    pub(super) fn late<S: Store>(
+    pub(super) fn send_delayed_response<S: Store>(
         &mut self,
         task_tag: u32,
-        answer: &Answer,
+        answer: &CommandResult,
         context: &mut Context<'_, S>,
     ) {
         if self.tasks.remove(&task_tag).is_some() {

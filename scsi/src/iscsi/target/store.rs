@@ -98,10 +98,10 @@ impl FileStore {
         }
         let is = file.metadata().map_err(io)?.len();
         match (is, size) {
-            (0, Some(asked)) if is_size(asked) => {
+            (0, Some(asked)) if is_valid_size(asked) => {
                 // Make the new file durable, or a power cut could lose it with all later writes.
                 let made = file.set_len(asked).and_then(|()| file.sync_all());
-                made.and_then(|()| sync_folder_of(path)).map_err(io)?;
+                made.and_then(|()| sync_parent_dir(path)).map_err(io)?;
             }
             (is, Some(asked)) if is != 0 && is != asked => {
                 return Err(StoreError::Size {
@@ -110,7 +110,7 @@ impl FileStore {
                     asked,
                 });
             }
-            (is, _) if is_size(is) => {}
+            (is, _) if is_valid_size(is) => {}
             _ => {
                 return Err(StoreError::NoSize {
                     path: path.display().to_string(),
@@ -172,20 +172,20 @@ impl FileStore {
         file.write_all(image)?;
         file.sync_all()?;
         std::fs::rename(&new, &self.state)?;
-        sync_folder_of(&self.state)
+        sync_parent_dir(&self.state)
     }
 }
 
 /// Makes the file's directory entry durable.
-fn sync_folder_of(path: &Path) -> io::Result<()> {
-    let folder = match path.parent() {
+fn sync_parent_dir(path: &Path) -> io::Result<()> {
+    let dir = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         Some(_) | None => Path::new("."),
     };
-    File::open(folder)?.sync_all()
+    File::open(dir)?.sync_all()
 }
 
-const fn is_size(bytes: u64) -> bool {
+const fn is_valid_size(bytes: u64) -> bool {
     bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES as u64)
 }
 
@@ -225,7 +225,7 @@ impl Media for FileStore {
 mod tests {
     use super::*;
 
-    fn place(name: &str) -> PathBuf {
+    fn temp_path(name: &str) -> PathBuf {
         let place = std::env::temp_dir().join(format!("qctl-store-{}-{name}", std::process::id()));
         drop(std::fs::remove_file(&place));
         place
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn a_file_is_made_with_its_size_and_served_by_one_process() {
-        let path = place("made");
+        let path = temp_path("made");
         assert!(matches!(
             FileStore::open(&path, None),
             Err(StoreError::Io { .. })
@@ -258,8 +258,8 @@ mod tests {
     }
 
     #[test]
-    fn blocks_are_read_as_they_were_written_and_beyond_the_end_is_an_error() {
-        let path = place("blocks");
+    fn blocks_round_trip_and_reading_past_the_end_fails() {
+        let path = temp_path("blocks");
         let mut store = FileStore::open(&path, Some(4096)).unwrap();
         store.write(7, &[7; 512], true).unwrap();
         let mut block = [0; 512];
@@ -271,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_damaged_or_foreign_state_is_refused() {
-        let path = place("state");
+        let path = temp_path("state");
         let mut store = FileStore::open(&path, Some(4096)).unwrap();
         let config = Config {
             blocks: 8,

@@ -55,7 +55,7 @@ pub(super) trait Calls: Send {
 }
 
 /// Number of keys that the first read has room for, which is enough for a cluster.
-const KEYS_FIRST: usize = 64;
+const INITIAL_KEY_CAPACITY: usize = 64;
 /// `PR_KEYS_MAX` of the kernel.
 const KEYS_MAX: usize = 65_536;
 /// Maximum number of read attempts while the state keeps changing.
@@ -89,12 +89,12 @@ impl IocPr<BlockNode> {
         name: String,
         reader: Option<Box<dyn Reservations>>,
     ) -> Self {
-        Self::over(node, name, reader)
+        Self::with_calls(node, name, reader)
     }
 }
 
 impl<C: Calls> IocPr<C> {
-    fn over(calls: C, name: String, reader: Option<Box<dyn Reservations>>) -> Self {
+    fn with_calls(calls: C, name: String, reader: Option<Box<dyn Reservations>>) -> Self {
         let capabilities = Capabilities {
             spc2: Support::No,
             all_target_ports: Support::No,
@@ -121,7 +121,7 @@ impl<C: Calls> IocPr<C> {
     }
 
     fn read_state(&mut self, bound: Duration) -> Exchange {
-        match self.read_whole() {
+        match self.read_consistent_state() {
             Ok(state) => {
                 self.capabilities.persistent = Support::Yes;
                 Answer::Done(Reply::State(state)).into()
@@ -139,7 +139,7 @@ impl<C: Calls> IocPr<C> {
     }
 
     /// Reads the keys and the reservation from the same generation.
-    fn read_whole(&mut self) -> Result<PersistentState, Answer> {
+    fn read_consistent_state(&mut self) -> Result<PersistentState, Answer> {
         let mut last = Err(Answer::Refused(Refusal::Malformed(
             "the reservation state did not stand still while it was read".to_owned(),
         )));
@@ -166,7 +166,7 @@ impl<C: Calls> IocPr<C> {
     }
 
     fn read_keys(&mut self) -> Result<(u32, Vec<u64>), Answer> {
-        let mut room = KEYS_FIRST;
+        let mut room = INITIAL_KEY_CAPACITY;
         for _ in 0..READS_MAX {
             let mut keys = vec![0; room];
             let (result, header) = self
@@ -174,17 +174,17 @@ impl<C: Calls> IocPr<C> {
                 .read_keys(&mut keys)
                 .map_err(|error| self.read_error(error))?;
             self.check(result)?;
-            let there_are = usize::try_from(header.num_keys).unwrap_or(usize::MAX);
-            if there_are <= room {
-                keys.truncate(there_are);
+            let key_count = usize::try_from(header.num_keys).unwrap_or(usize::MAX);
+            if key_count <= room {
+                keys.truncate(key_count);
                 return Ok((header.generation, keys));
             }
-            if there_are > KEYS_MAX {
+            if key_count > KEYS_MAX {
                 return Err(Answer::Refused(Refusal::Malformed(format!(
-                    "{there_are} keys are said to be registered; the most that can be read is {KEYS_MAX}"
+                    "{key_count} keys are said to be registered; the most that can be read is {KEYS_MAX}"
                 ))));
             }
-            room = there_are;
+            room = key_count;
         }
         Err(Answer::Refused(Refusal::Malformed(
             "the number of registered keys did not stand still while it was read".to_owned(),
@@ -301,13 +301,13 @@ fn error_answer(error: Errno, name: &str) -> Answer {
         ))),
         Errno::ENOTTY | Errno::EOPNOTSUPP => Answer::Unsupported,
         Errno::EBADE => Answer::Conflict { holder: None },
-        Errno::ENXIO | Errno::ENODEV | Errno::ENOENT | Errno::EBUSY => {
-            Answer::NotSent(Unsent::NoPath(format!("{name}: {}", errno::words(error))))
-        }
+        Errno::ENXIO | Errno::ENODEV | Errno::ENOENT | Errno::EBUSY => Answer::NotSent(
+            Unsent::NoPath(format!("{name}: {}", errno::describe(error))),
+        ),
         Errno::ETIMEDOUT => Answer::OutcomeUnknown(Uncertainty::TimedOut),
         other => Answer::OutcomeUnknown(Uncertainty::Transport(format!(
             "{name}: {}",
-            errno::words(other)
+            errno::describe(other)
         ))),
     }
 }

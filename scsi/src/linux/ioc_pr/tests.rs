@@ -3,7 +3,7 @@
 use super::*;
 use std::collections::VecDeque;
 
-const BOUND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns scripted results and records the calls.
 #[derive(Default)]
@@ -62,8 +62,8 @@ impl Calls for Fake {
     fn read_keys(&mut self, room: &mut [u64]) -> Result<(i32, PrReadKeys), Errno> {
         self.asked.push(format!("read-keys room={}", room.len()));
         let (generation, keys) = self.keys.pop_front().unwrap()?;
-        let there = keys.len().min(room.len());
-        room[..there].copy_from_slice(&keys[..there]);
+        let count = keys.len().min(room.len());
+        room[..count].copy_from_slice(&keys[..count]);
         let num_keys = u32::try_from(keys.len()).unwrap();
         Ok((
             0,
@@ -88,16 +88,19 @@ impl Calls for Fake {
 }
 
 fn disk(fake: Fake) -> IocPr<Fake> {
-    IocPr::over(fake, "/dev/sdb".to_owned(), None)
+    IocPr::with_calls(fake, "/dev/sdb".to_owned(), None)
 }
 
 fn key(value: u64) -> Key {
     Key::new(value).unwrap()
 }
 
-fn asked(verb: &Verb) -> String {
+fn calls_for(verb: &Verb) -> String {
     let mut disk = disk(Fake::default());
-    assert_eq!(disk.perform(verb, BOUND).answer, Answer::Done(Reply::Good));
+    assert_eq!(
+        disk.perform(verb, TIMEOUT).answer,
+        Answer::Done(Reply::Good)
+    );
     disk.calls.asked.join("; ")
 }
 
@@ -106,25 +109,28 @@ fn changed(result: Result<i32, Errno>) -> Answer {
         changes: [result].into(),
         ..Fake::default()
     });
-    disk.perform(&Verb::Clear { key: key(1) }, BOUND).answer
+    disk.perform(&Verb::Clear { key: key(1) }, TIMEOUT).answer
 }
 
 #[test]
-fn of_preempts_two_keys_the_old_one_is_ours_and_the_new_one_the_victims() {
+fn preempt_passes_own_key_as_old_and_victim_as_new() {
     let verb = Verb::Preempt {
         key: key(0xaa),
         victim: Some(key(0xbb)),
         kind: ReservationType::WriteExclusiveRegistrantsOnly,
         abort: true,
     };
-    assert_eq!(asked(&verb), "preempt old=0xaa new=0xbb type=3 abort=true");
+    assert_eq!(
+        calls_for(&verb),
+        "preempt old=0xaa new=0xbb type=3 abort=true"
+    );
 }
 
 #[test]
-fn a_registration_passes_its_keys_and_only_the_operators_verb_ignores_the_old_one() {
+fn register_passes_its_keys_and_the_ignore_flag() {
     let options = RegisterOptions::default();
     assert_eq!(
-        asked(&Verb::Register {
+        calls_for(&Verb::Register {
             existing: Some(key(1)),
             new: None,
             options: options.clone()
@@ -132,7 +138,7 @@ fn a_registration_passes_its_keys_and_only_the_operators_verb_ignores_the_old_on
         "register old=0x1 new=0x0 flags=0"
     );
     assert_eq!(
-        asked(&Verb::RegisterIgnoringExisting {
+        calls_for(&Verb::RegisterIgnoringExisting {
             new: Some(key(2)),
             options
         }),
@@ -141,7 +147,7 @@ fn a_registration_passes_its_keys_and_only_the_operators_verb_ignores_the_old_on
 }
 
 #[test]
-fn what_the_kernel_cannot_pass_on_is_unsupported_and_not_called() {
+fn unsupported_operations_make_no_ioctl() {
     let mut disk = disk(Fake::default());
     let everywhere = RegisterOptions {
         all_target_ports: true,
@@ -157,7 +163,7 @@ fn what_the_kernel_cannot_pass_on_is_unsupported_and_not_called() {
         Verb::ClearTaskSet,
         Verb::TestUnitReady,
     ] {
-        assert_eq!(disk.perform(&verb, BOUND).answer, Answer::Unsupported);
+        assert_eq!(disk.perform(&verb, TIMEOUT).answer, Answer::Unsupported);
     }
     assert!(disk.calls.asked.is_empty());
 }
@@ -179,7 +185,7 @@ fn a_positive_result_is_never_success() {
 }
 
 #[test]
-fn errors_of_the_call_say_what_to_do() {
+fn ioctl_errors_are_classified() {
     assert!(matches!(
         changed(Err(Errno::EPERM)),
         Answer::NotSent(Unsent::NotPermitted(what)) if what.contains("CAP_SYS_ADMIN")
@@ -200,7 +206,7 @@ fn errors_of_the_call_say_what_to_do() {
 }
 
 fn state(fake: Fake) -> Answer {
-    disk(fake).perform(&Verb::ReadState, BOUND).answer
+    disk(fake).perform(&Verb::ReadState, TIMEOUT).answer
 }
 
 #[test]
@@ -219,7 +225,7 @@ fn the_state_is_keys_and_reservation_of_one_generation() {
 }
 
 #[test]
-fn a_state_that_never_stands_still_is_an_error_and_not_an_answer() {
+fn read_fails_if_the_state_keeps_changing() {
     let answer = state(Fake {
         keys: (0..3).map(|generation| Ok((generation, vec![1]))).collect(),
         held: (0..3).map(|_| (9, 1, 3)).collect(),
@@ -232,14 +238,14 @@ fn a_state_that_never_stands_still_is_an_error_and_not_an_answer() {
 }
 
 #[test]
-fn more_keys_than_there_was_room_for_are_read_again() {
+fn keys_are_read_again_with_a_larger_buffer() {
     let keys: Vec<u64> = (1..=100).collect();
     let mut disk = disk(Fake {
         keys: [Ok((1, keys.clone())), Ok((1, keys))].into(),
         held: [(0, 0, 0)].into(),
         ..Fake::default()
     });
-    let answer = disk.perform(&Verb::ReadState, BOUND).answer;
+    let answer = disk.perform(&Verb::ReadState, TIMEOUT).answer;
     let Answer::Done(Reply::State(state)) = answer else {
         panic!("{answer:?}");
     };
@@ -279,7 +285,7 @@ fn a_type_that_does_not_exist_is_malformed() {
 }
 
 #[test]
-fn on_an_old_kernel_the_missing_privilege_is_named_however_it_refuses_the_call() {
+fn read_on_an_old_kernel_names_the_missing_privilege() {
     for refusal in [Errno::ENOTTY, Errno::EINVAL] {
         let answer = state(Fake {
             keys: [Err(refusal)].into(),
@@ -293,7 +299,7 @@ fn on_an_old_kernel_the_missing_privilege_is_named_however_it_refuses_the_call()
 }
 
 #[test]
-fn on_an_old_kernel_a_reader_answers_where_there_is_one() {
+fn read_on_an_old_kernel_uses_the_fallback_reader() {
     struct Reader;
     impl Reservations for Reader {
         fn capabilities(&self) -> Capabilities {
@@ -308,9 +314,9 @@ fn on_an_old_kernel_a_reader_answers_where_there_is_one() {
         keys: [Err(Errno::ENOTTY)].into(),
         ..Fake::default()
     };
-    let mut disk = IocPr::over(fake, "/dev/sdb".to_owned(), Some(Box::new(Reader)));
+    let mut disk = IocPr::with_calls(fake, "/dev/sdb".to_owned(), Some(Box::new(Reader)));
     assert_eq!(
-        disk.perform(&Verb::ReadState, BOUND).answer,
+        disk.perform(&Verb::ReadState, TIMEOUT).answer,
         Answer::Done(Reply::State(PersistentState::default()))
     );
 }

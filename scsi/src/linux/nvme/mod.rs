@@ -61,7 +61,7 @@ const NAMESPACE: u32 = 0;
 const CONTROLLER: u32 = 1;
 
 /// Number of registrants that the first report has room for.
-const REGISTRANTS_FIRST: u16 = 32;
+const INITIAL_REGISTRANT_CAPACITY: u16 = 32;
 /// Maximum report size in bytes. Fits about 4,000 controllers, far more than any cluster has.
 const REPORT_BYTES_MAX: usize = 256 * 1024;
 /// Maximum number of attempts to read a report, each with a larger buffer.
@@ -85,12 +85,12 @@ pub(super) struct Nvme<C = NamespaceNode> {
 impl Nvme<NamespaceNode> {
     /// Creates a backend for this node. `name` is used in messages.
     pub(super) fn new(node: NamespaceNode, name: String) -> Self {
-        Self::over(node, name)
+        Self::with_calls(node, name)
     }
 }
 
 impl<C: Calls> Nvme<C> {
-    fn over(calls: C, name: String) -> Self {
+    fn with_calls(calls: C, name: String) -> Self {
         let capabilities = Capabilities {
             spc2: Support::No,
             all_target_ports: Support::No,
@@ -142,7 +142,7 @@ impl<C: Calls> Nvme<C> {
         })
     }
 
-    fn ended(&self, called: Result<i32, Errno>) -> Result<(), Answer> {
+    fn check_result(&self, called: Result<i32, Errno>) -> Result<(), Answer> {
         let status = called.map_err(|error| error_answer(error, &self.name))?;
         status_answer(status, &self.name).map_or(Ok(()), Err)
     }
@@ -152,11 +152,11 @@ impl<C: Calls> Nvme<C> {
         let data = wanted.data_out().unwrap_or_default();
         let command = self.prepared(passthrough(&wanted), bound)?;
         let called = self.calls.io(command, Transfer::Out(&data));
-        self.ended(called)
+        self.check_result(called)
     }
 
     fn read_state(&mut self, bound: Duration) -> Result<PersistentState, Answer> {
-        let mut room = self.form.length(REGISTRANTS_FIRST);
+        let mut room = self.form.length(INITIAL_REGISTRANT_CAPACITY);
         for _ in 0..REPORTS_MAX {
             let bytes = self.report(&mut room, bound)?;
             match ReservationReport::parse(self.form, &bytes) {
@@ -191,7 +191,7 @@ impl<C: Calls> Nvme<C> {
                 if NvmeStatus(status) == NvmeStatus::HOST_ID_INCONSISTENT =>
             {
                 self.form = other;
-                *room = other.length(REGISTRANTS_FIRST).max(*room);
+                *room = other.length(INITIAL_REGISTRANT_CAPACITY).max(*room);
                 self.report_in(other, *room, bound)
             }
             report => report,
@@ -211,7 +211,7 @@ impl<C: Calls> Nvme<C> {
         };
         let command = self.prepared(passthrough(&report), bound)?;
         let called = self.calls.io(command, Transfer::In(&mut bytes));
-        self.ended(called).map(|()| bytes)
+        self.check_result(called).map(|()| bytes)
     }
 
     fn probe(&mut self, bound: Duration) -> Result<Capabilities, Answer> {
@@ -249,7 +249,7 @@ impl<C: Calls> Nvme<C> {
             command.nsid = 0;
         }
         let called = self.calls.admin(command, Transfer::In(&mut data));
-        self.ended(called).map(|()| data)
+        self.check_result(called).map(|()| data)
     }
 }
 
@@ -289,14 +289,15 @@ fn error_answer(error: Errno, name: &str) -> Answer {
             "{name}: CAP_SYS_ADMIN (NVMe passthrough)"
         ))),
         Errno::ENOTTY | Errno::EOPNOTSUPP => Answer::Unsupported,
-        Errno::ENODEV | Errno::ENXIO | Errno::EINVAL => {
-            Answer::NotSent(Unsent::NoPath(format!("{name}: {}", errno::words(error))))
-        }
+        Errno::ENODEV | Errno::ENXIO | Errno::EINVAL => Answer::NotSent(Unsent::NoPath(format!(
+            "{name}: {}",
+            errno::describe(error)
+        ))),
         Errno::ETIMEDOUT => Answer::OutcomeUnknown(Uncertainty::TimedOut),
         // EINTR: the controller was reset, or the command was cancelled, while it was under way.
         other => Answer::OutcomeUnknown(Uncertainty::Transport(format!(
             "{name}: {}",
-            errno::words(other)
+            errno::describe(other)
         ))),
     }
 }

@@ -5,7 +5,7 @@ use crate::reservation::{HostId, Key, NexusId, RegisterOptions, ReservationType}
 use crate::wire::nvme::Registrant;
 use std::collections::VecDeque;
 
-const BOUND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 const LONG: ReportForm = ReportForm::Extended;
 const SHORT: ReportForm = ReportForm::Short;
 const WE: ReservationType = ReservationType::WriteExclusive;
@@ -65,7 +65,7 @@ fn disk(io: impl IntoIterator<Item = (Result<i32, Errno>, Vec<u8>)>) -> Nvme<Fak
         io: io.into_iter().collect(),
         ..Fake::default()
     };
-    Nvme::over(fake, "/dev/nvme0n7".to_owned())
+    Nvme::with_calls(fake, "/dev/nvme0n7".to_owned())
 }
 
 fn key(value: u64) -> Key {
@@ -74,7 +74,10 @@ fn key(value: u64) -> Key {
 
 fn sent(verb: &Verb) -> String {
     let mut disk = disk([]);
-    assert_eq!(disk.perform(verb, BOUND).answer, Answer::Done(Reply::Good));
+    assert_eq!(
+        disk.perform(verb, TIMEOUT).answer,
+        Answer::Done(Reply::Good)
+    );
     disk.calls.asked.join("; ")
 }
 
@@ -90,7 +93,7 @@ fn register(existing: Option<u64>, new: Option<u64>, aptpl: bool) -> Verb {
 }
 
 #[test]
-fn register_replace_and_unregister_are_told_apart_by_the_keys() {
+fn keys_select_register_replace_or_unregister() {
     assert_eq!(
         sent(&register(None, Some(2), true)),
         "0d ns7 c0000000 0 out 00 00 00 00 00 00 00 00 02 00 00 00 00 00 00 00"
@@ -106,7 +109,7 @@ fn register_replace_and_unregister_are_told_apart_by_the_keys() {
 }
 
 #[test]
-fn the_operators_register_ignores_the_existing_key() {
+fn register_and_ignore_sets_iekey() {
     let verb = Verb::RegisterIgnoringExisting {
         new: Some(key(2)),
         options: RegisterOptions::default(),
@@ -148,7 +151,7 @@ fn acquire_preempt_release_and_clear_carry_action_and_type() {
 }
 
 #[test]
-fn what_nvme_does_not_have_is_unsupported_and_not_sent() {
+fn unsupported_operations_are_not_sent() {
     let mut disk = disk([]);
     for verb in [
         Verb::TestUnitReady,
@@ -157,7 +160,7 @@ fn what_nvme_does_not_have_is_unsupported_and_not_sent() {
         register(None, None, false),
     ] {
         assert_eq!(
-            disk.perform(&verb, BOUND).answer,
+            disk.perform(&verb, TIMEOUT).answer,
             Answer::Unsupported,
             "{verb:?}"
         );
@@ -169,7 +172,7 @@ fn what_nvme_does_not_have_is_unsupported_and_not_sent() {
 fn a_status_is_never_success() {
     let ended = |status| {
         disk([(Ok(status), Vec::new())])
-            .perform(&Verb::Clear { key: key(1) }, BOUND)
+            .perform(&Verb::Clear { key: key(1) }, TIMEOUT)
             .answer
     };
     assert_eq!(ended(0x83), Answer::Conflict { holder: None });
@@ -186,10 +189,10 @@ fn a_status_is_never_success() {
 }
 
 #[test]
-fn errors_of_the_call_say_what_to_do() {
+fn ioctl_errors_are_classified() {
     let failed = |error| {
         disk([(Err(error), Vec::new())])
-            .perform(&Verb::Clear { key: key(1) }, BOUND)
+            .perform(&Verb::Clear { key: key(1) }, TIMEOUT)
             .answer
     };
     assert!(matches!(
@@ -218,7 +221,7 @@ fn report(form: ReportForm, kind: u8, persists: bool, hosts: &[(u8, u64, bool)])
 }
 
 fn state(disk: &mut Nvme<Fake>) -> PersistentState {
-    let answer = disk.perform(&Verb::ReadState, BOUND).answer;
+    let answer = disk.perform(&Verb::ReadState, TIMEOUT).answer;
     let Answer::Done(Reply::State(state)) = answer else {
         panic!("{answer:?}");
     };
@@ -243,7 +246,7 @@ fn a_report_names_hosts_keys_and_the_holder() {
 }
 
 #[test]
-fn a_controller_with_short_host_identifiers_is_asked_again_the_other_way_and_then_only_so() {
+fn fallback_to_short_host_identifiers_is_remembered() {
     let short = || (Ok(0), report(SHORT, 0, false, &[(3, 0x33, false)]));
     let mut disk = disk([(Ok(0x4018), Vec::new()), short(), short()]);
     let first = state(&mut disk);
@@ -264,7 +267,7 @@ fn a_controller_with_short_host_identifiers_is_asked_again_the_other_way_and_the
 }
 
 #[test]
-fn a_report_that_does_not_fit_is_asked_for_again_with_room_for_all() {
+fn truncated_report_is_read_again_with_a_larger_buffer() {
     let hosts: Vec<_> = (0..100).map(|n| (n, u64::from(n) + 1, false)).collect();
     let whole = || (Ok(0), report(LONG, 0, false, &hosts));
     let mut disk = disk([whole(), whole()]);
@@ -290,10 +293,10 @@ fn a_report_that_breaks_its_format_is_malformed() {
     no_key[64 + 8] = 0;
     let mut endless = report(LONG, 0, false, &[]);
     endless[5..7].fill(0xff);
-    let lies = [bad_type, no_key, endless];
-    for bytes in lies {
+    let bad_reports = [bad_type, no_key, endless];
+    for bytes in bad_reports {
         let answer = disk([(Ok(0), bytes.clone()), (Ok(0), bytes)])
-            .perform(&Verb::ReadState, BOUND)
+            .perform(&Verb::ReadState, TIMEOUT)
             .answer;
         assert!(
             matches!(answer, Answer::Refused(Refusal::Malformed(_))),
@@ -317,7 +320,7 @@ fn namespace(types: TypeMask) -> Vec<u8> {
 }
 
 #[test]
-fn identify_tells_types_and_persistence_and_that_a_registration_is_the_hosts() {
+fn identify_reports_types_persistence_and_host_registration() {
     let controller = IdentifyController {
         reservations: true,
         ..IdentifyController::default()
@@ -330,7 +333,7 @@ fn identify_tells_types_and_persistence_and_that_a_registration_is_the_hosts() {
     );
     let mut disk = disk([(Ok(0), report(LONG, 0, false, &[]))]);
     disk.calls.admin = [controller, namespace].into();
-    let answer = disk.perform(&Verb::ReadCapabilities, BOUND).answer;
+    let answer = disk.perform(&Verb::ReadCapabilities, TIMEOUT).answer;
     let Answer::Done(Reply::Capabilities(found)) = answer else {
         panic!("{answer:?}");
     };
@@ -345,13 +348,13 @@ fn identify_tells_types_and_persistence_and_that_a_registration_is_the_hosts() {
 }
 
 #[test]
-fn a_namespace_without_reservations_says_so() {
+fn namespace_without_reservations_is_detected() {
     let mut disk = disk([]);
     disk.calls.admin = [
         IdentifyController::default().emit(),
         namespace(TypeMask::default()),
     ]
     .into();
-    disk.perform(&Verb::ReadCapabilities, BOUND);
+    disk.perform(&Verb::ReadCapabilities, TIMEOUT);
     assert_eq!(disk.capabilities().persistent, Support::No);
 }

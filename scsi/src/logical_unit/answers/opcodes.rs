@@ -7,30 +7,30 @@ use crate::wire::cdb::{Command, OpcodeQuery, PrInAction, PrOutAction};
 
 /// A supported command: its service action, if any, and its CDB USAGE DATA (the CDB bits that the
 /// unit evaluates).
-struct Known {
+struct SupportedCommand {
     service_action: Option<u8>,
     usage: &'static [u8],
     absent: Option<Difference>,
 }
 
-const fn plain(usage: &'static [u8]) -> Known {
-    Known {
+const fn plain(usage: &'static [u8]) -> SupportedCommand {
+    SupportedCommand {
         service_action: None,
         usage,
         absent: None,
     }
 }
 
-const fn action(service_action: u8, usage: &'static [u8]) -> Known {
-    Known {
+const fn action(service_action: u8, usage: &'static [u8]) -> SupportedCommand {
+    SupportedCommand {
         service_action: Some(service_action),
         usage,
         absent: None,
     }
 }
 
-const fn unless(difference: Difference, known: Known) -> Known {
-    Known {
+const fn unless(difference: Difference, known: SupportedCommand) -> SupportedCommand {
+    SupportedCommand {
         absent: Some(difference),
         ..known
     }
@@ -44,7 +44,7 @@ const PR_IN_USAGE: &[u8] = &[PR_IN, 0x1f, 0, 0, 0, 0, 0, 0xff, 0xff, 0];
 const PR_OUT_USAGE: &[u8] = &[PR_OUT, 0x1f, 0xff, 0, 0, 0xff, 0xff, 0xff, 0xff, 0];
 
 /// All commands, by operation code.
-const TABLE: &[Known] = &[
+const TABLE: &[SupportedCommand] = &[
     plain(&[0x00, 0, 0, 0, 0, 0]),
     plain(&[0x03, 0x01, 0, 0, 0xff, 0]),
     plain(&[0x12, 0x01, 0xff, 0xff, 0xff, 0]),
@@ -115,13 +115,13 @@ const TABLE: &[Known] = &[
     ),
 ];
 
-impl Known {
+impl SupportedCommand {
     const fn opcode(&self) -> u8 {
         self.usage[0]
     }
 }
 
-fn of(behaviour: Behaviour) -> impl Iterator<Item = &'static Known> {
+fn supported_commands(behaviour: Behaviour) -> impl Iterator<Item = &'static SupportedCommand> {
     TABLE
         .iter()
         .filter(move |known| !known.absent.is_some_and(|absent| behaviour.has(absent)))
@@ -155,7 +155,7 @@ pub(in crate::logical_unit) fn check_supported(
         | Command::ModeSense10 { .. }
         | Command::Unknown { .. } => None,
     };
-    let mut same_code = of(behaviour)
+    let mut same_code = supported_commands(behaviour)
         .filter(|known| known.opcode() == command.opcode())
         .peekable();
     if same_code.peek().is_none() {
@@ -175,33 +175,39 @@ pub(in crate::logical_unit) fn data(
     timeouts: bool,
 ) -> Result<Vec<u8>, Refused> {
     let has_actions = |opcode: u8| {
-        of(behaviour).any(|known| known.opcode() == opcode && known.service_action.is_some())
+        supported_commands(behaviour)
+            .any(|known| known.opcode() == opcode && known.service_action.is_some())
     };
     let find = |opcode: u8, service_action: Option<u16>| {
-        of(behaviour).find(|known| {
+        supported_commands(behaviour).find(|known| {
             known.opcode() == opcode && known.service_action.map(u16::from) == service_action
         })
     };
     match query {
-        OpcodeQuery::All => Ok(all(behaviour, timeouts)),
+        OpcodeQuery::All => Ok(all_commands_data(behaviour, timeouts)),
         OpcodeQuery::Opcode(opcode) if has_actions(opcode) => Err(Refused::CDB_FIELD),
-        OpcodeQuery::Opcode(opcode) => Ok(one(find(opcode, None), timeouts)),
+        OpcodeQuery::Opcode(opcode) => Ok(one_command_data(find(opcode, None), timeouts)),
         OpcodeQuery::ServiceAction {
             opcode,
             service_action,
         } => {
             // SPC-4 6.35.1: an operation code without service actions is a field error here.
-            if of(behaviour).any(|known| known.opcode() == opcode) && !has_actions(opcode) {
+            if supported_commands(behaviour).any(|known| known.opcode() == opcode)
+                && !has_actions(opcode)
+            {
                 return Err(Refused::CDB_FIELD);
             }
-            Ok(one(find(opcode, Some(service_action)), timeouts))
+            Ok(one_command_data(
+                find(opcode, Some(service_action)),
+                timeouts,
+            ))
         }
         OpcodeQuery::Either {
             opcode,
             service_action,
         } => {
             let service_action = has_actions(opcode).then_some(service_action);
-            Ok(one(find(opcode, service_action), timeouts))
+            Ok(one_command_data(find(opcode, service_action), timeouts))
         }
     }
 }
@@ -209,9 +215,9 @@ pub(in crate::logical_unit) fn data(
 /// A command timeouts descriptor that specifies no timeouts.
 const TIMEOUTS: [u8; 12] = [0, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
-fn all(behaviour: Behaviour, timeouts: bool) -> Vec<u8> {
+fn all_commands_data(behaviour: Behaviour, timeouts: bool) -> Vec<u8> {
     let mut data = vec![0; 4];
-    for known in of(behaviour) {
+    for known in supported_commands(behaviour) {
         let length = u8::try_from(known.usage.len()).unwrap_or(0);
         let flags = u8::from(timeouts) << 1 | u8::from(known.service_action.is_some());
         data.extend([
@@ -233,7 +239,7 @@ fn all(behaviour: Behaviour, timeouts: bool) -> Vec<u8> {
     data
 }
 
-fn one(known: Option<&Known>, timeouts: bool) -> Vec<u8> {
+fn one_command_data(known: Option<&SupportedCommand>, timeouts: bool) -> Vec<u8> {
     let Some(known) = known else {
         // SUPPORT 001b: not supported.
         return vec![0, 0x01, 0, 0];

@@ -37,7 +37,7 @@ pub(in crate::logical_unit) fn data(
         PrInAction::ReadFullStatus => {
             let mut status = full_status(persistent);
             if behaviour.has(Difference::FullStatusCountsWhatFits) {
-                keep_what_fits(&mut status, allocation_length);
+                truncate_like_lio(&mut status, allocation_length);
             }
             status.emit()
         }
@@ -60,14 +60,14 @@ const RESERVATION_ROOM: usize = 22;
 
 /// Drops the descriptors that LIO would omit. LIO's size check counts only the next descriptor's
 /// TransportID and ignores the header, so the last descriptor may be truncated.
-fn keep_what_fits(status: &mut FullStatus, allocation_length: usize) {
+fn truncate_like_lio(status: &mut FullStatus, allocation_length: usize) {
     /// Size of a descriptor without its TransportID (SPC-4 6.15.5).
     const FIXED: usize = 24;
-    let mut told = 0;
+    let mut used_bytes = 0;
     let fits = status.entries.iter().take_while(|entry| {
         let id = entry.initiator.emit().len();
-        let does_fit = told + id <= allocation_length;
-        told += FIXED + id;
+        let does_fit = used_bytes + id <= allocation_length;
+        used_bytes += FIXED + id;
         does_fit
     });
     let count = fits.count();

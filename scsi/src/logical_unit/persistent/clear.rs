@@ -1,6 +1,6 @@
 //! CLEAR (SPC-4 5.13.11.2.7): removes the reservation and all registrations.
 
-use super::{Effects, Persistent, Surroundings};
+use super::{Context, Effects, Persistent};
 use crate::logical_unit::attention::RESERVATIONS_PREEMPTED;
 use crate::logical_unit::behaviour::Difference;
 use crate::logical_unit::nexus::Nexus;
@@ -12,18 +12,18 @@ impl Persistent {
         &mut self,
         nexus: &Nexus,
         key: Option<Key>,
-        around: &Surroundings<'_>,
+        context: &Context<'_>,
     ) -> Result<Effects, Refused> {
-        self.refuse_stranger(nexus, around)?;
+        self.require_registered(nexus, context)?;
         self.caller(nexus, key)?;
         let mut effects = Effects::default();
         effects.notify(self.others(nexus), RESERVATIONS_PREEMPTED);
         self.held = None;
         self.registrants.clear();
-        if around.has(Difference::ClearTurnsAptplOff) {
+        if context.has(Difference::ClearTurnsAptplOff) {
             self.aptpl = false;
         }
-        self.count();
+        self.increment_generation();
         Ok(effects)
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct Registrant {
     pub(super) orphaned: bool,
     /// Whether the nexus has an earlier registration, which takes precedence
     /// (`listed-ports-are-registered-again`).
-    pub(super) again: bool,
+    pub(super) duplicate: bool,
 }
 
 impl Registrant {
@@ -97,7 +97,9 @@ impl Held {
 
     /// Returns whether `registrant` is the recorded holder.
     pub(super) fn is_recorded(&self, registrant: &Registrant) -> bool {
-        self.holder == registrant.nexus && self.orphaned == registrant.orphaned && !registrant.again
+        self.holder == registrant.nexus
+            && self.orphaned == registrant.orphaned
+            && !registrant.duplicate
     }
 }
 
@@ -115,7 +117,7 @@ pub(super) struct Persistent {
 }
 
 /// The properties of the unit that the rules depend on.
-pub(super) struct Surroundings<'a> {
+pub(super) struct Context<'a> {
     /// The implementation being emulated.
     pub(super) behaviour: Behaviour,
     /// Number of target ports, which are numbered from 1.
@@ -124,7 +126,7 @@ pub(super) struct Surroundings<'a> {
     pub(super) known: &'a dyn Fn(&Nexus) -> bool,
 }
 
-impl Surroundings<'_> {
+impl Context<'_> {
     pub(super) fn has(&self, difference: Difference) -> bool {
         self.behaviour.has(difference)
     }
@@ -136,16 +138,20 @@ pub(super) struct Effects {
     /// Attentions to establish for every nexus that the registration covered.
     pub(super) attentions: Vec<(Registrant, Attention)>,
     /// Attentions to establish for every nexus that the registration did not cover.
-    pub(super) attentions_but: Vec<(Registrant, Attention)>,
+    pub(super) attentions_except: Vec<(Registrant, Attention)>,
     /// The registrants whose queued commands are aborted (PREEMPT AND ABORT).
     pub(super) aborted: Vec<Registrant>,
 }
 
 impl Effects {
     /// Queues `attention` for each recipient.
-    fn notify<'a>(&mut self, whom: impl IntoIterator<Item = &'a Registrant>, attention: Attention) {
+    fn notify<'a>(
+        &mut self,
+        recipients: impl IntoIterator<Item = &'a Registrant>,
+        attention: Attention,
+    ) {
         self.attentions
-            .extend(whom.into_iter().map(|one| (one.clone(), attention)));
+            .extend(recipients.into_iter().map(|one| (one.clone(), attention)));
     }
 }
 
@@ -212,14 +218,14 @@ impl Persistent {
     }
 
     /// Increments PRGENERATION modulo 2^32 (SPC-4 6.15.2).
-    fn count(&mut self) {
+    fn increment_generation(&mut self) {
         self.generation = self.generation.wrapping_add(1);
     }
 
     /// Returns all registrations except the effective one of `nexus`. Its duplicates are included.
     fn others<'a>(&'a self, nexus: &'a Nexus) -> impl Iterator<Item = &'a Registrant> {
         let others = self.registrants.iter();
-        others.filter(|one| one.again || !one.covers(nexus))
+        others.filter(|one| one.duplicate || !one.covers(nexus))
     }
 
     /// Returns the caller's registration if `key` matches it.
@@ -232,10 +238,10 @@ impl Persistent {
     }
 
     /// Rejects an unregistered nexus, for actions other than registering.
-    fn refuse_stranger(&self, nexus: &Nexus, around: &Surroundings<'_>) -> Result<(), Refused> {
+    fn require_registered(&self, nexus: &Nexus, context: &Context<'_>) -> Result<(), Refused> {
         if self.is_registered(nexus) {
             Ok(())
-        } else if self.held.is_none() && around.has(Difference::UnregisteredIsNotReady) {
+        } else if self.held.is_none() && context.has(Difference::UnregisteredIsNotReady) {
             Err(Refused::COMMUNICATION)
         } else {
             Err(Refused::Conflict)
@@ -243,20 +249,20 @@ impl Persistent {
     }
 
     /// Rejects a nexus that is not registered with `key`.
-    pub(super) fn refuse_other_key(
+    pub(super) fn require_key(
         &self,
         nexus: &Nexus,
         key: Option<Key>,
-        around: &Surroundings<'_>,
+        context: &Context<'_>,
     ) -> Result<(), Refused> {
-        self.refuse_stranger(nexus, around)?;
+        self.require_registered(nexus, context)?;
         self.caller(nexus, key).map(drop)
     }
 
     /// Removes and returns the chosen registrations. Removing the holder releases the reservation;
     /// under an All Registrants type, only removing the last registrant does (SPC-4 5.13.11.2.1).
     fn remove(&mut self, chosen: impl Fn(&Registrant) -> bool) -> Vec<Registrant> {
-        let (gone, kept) = std::mem::take(&mut self.registrants)
+        let (removed, kept) = std::mem::take(&mut self.registrants)
             .into_iter()
             .partition(|one| chosen(one));
         self.registrants = kept;
@@ -268,16 +274,16 @@ impl Persistent {
                 Some(_) | None => self.held = None,
             }
         }
-        self.let_the_next_count();
-        gone
+        self.promote_duplicates();
+        removed
     }
 
     /// Makes a duplicate registration effective once the nexus's earlier one has been removed.
-    fn let_the_next_count(&mut self) {
+    fn promote_duplicates(&mut self) {
         for at in 0..self.registrants.len() {
             let (earlier, rest) = self.registrants.split_at_mut(at);
-            if let Some(one) = rest.first_mut().filter(|one| one.again) {
-                one.again = earlier.iter().any(|other| other.covers(&one.nexus));
+            if let Some(one) = rest.first_mut().filter(|one| one.duplicate) {
+                one.duplicate = earlier.iter().any(|other| other.covers(&one.nexus));
             }
         }
     }
@@ -306,7 +312,7 @@ impl Persistent {
     }
 
     /// Panics if an invariant is violated, since the unit must not continue.
-    pub(super) fn assert_sound(&self) {
+    pub(super) fn assert_invariants(&self) {
         if let Some(held) = &self.held {
             assert!(
                 self.registrants.iter().any(|one| held.is_recorded(one)),
@@ -316,7 +322,7 @@ impl Persistent {
         for (at, one) in self.registrants.iter().enumerate() {
             assert!(
                 one.orphaned
-                    || one.again
+                    || one.duplicate
                     || !self.registrants[..at]
                         .iter()
                         .any(|earlier| earlier.covers(&one.nexus)),

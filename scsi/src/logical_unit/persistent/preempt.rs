@@ -10,7 +10,7 @@
 //!
 //! Under an All Registrants type, no key counts as the holder's.
 
-use super::{Effects, Held, Persistent, Registrant, Surroundings};
+use super::{Context, Effects, Held, Persistent, Registrant};
 use crate::logical_unit::attention::{
     REGISTRATIONS_PREEMPTED, RESERVATIONS_PREEMPTED, RESERVATIONS_RELEASED,
 };
@@ -38,25 +38,25 @@ impl Persistent {
     pub(in crate::logical_unit) fn preempt(
         &mut self,
         nexus: &Nexus,
-        asked: &Preempt,
-        around: &Surroundings<'_>,
+        request: &Preempt,
+        context: &Context<'_>,
     ) -> Result<Effects, Refused> {
-        if asked.kind.is_none() && around.has(Difference::PreemptLooksAtTheTypeFirst) {
+        if request.kind.is_none() && context.has(Difference::PreemptLooksAtTheTypeFirst) {
             return Err(Refused::CDB_FIELD);
         }
-        let own = self.caller(nexus, asked.key)?.clone();
-        if !asked.lu_scope && around.has(Difference::BadScopeIsListField) {
+        let own = self.caller(nexus, request.key)?.clone();
+        if !request.lu_scope && context.has(Difference::BadScopeIsListField) {
             return Err(Refused::LIST_FIELD);
         }
         let shared = self.kind().is_some_and(ReservationType::all_registrants);
-        let holder_falls = match asked.victim {
+        let preempts_holder = match request.victim {
             None if shared => true,
-            None if self.held.is_none() && around.has(Difference::PreemptOfNothingIsGood) => {
-                self.count();
+            None if self.held.is_none() && context.has(Difference::PreemptOfNothingIsGood) => {
+                self.increment_generation();
                 return Ok(Effects::default());
             }
             None => {
-                return Err(if around.has(Difference::BadListIsCdbField) {
+                return Err(if context.has(Difference::BadListIsCdbField) {
                     Refused::CDB_FIELD
                 } else {
                     Refused::LIST_FIELD
@@ -67,15 +67,15 @@ impl Persistent {
                     return Err(Refused::Conflict);
                 }
                 self.recorded_key() == Some(victim)
-                    && (!shared || around.has(Difference::FirstHolderFallsToPreempt))
+                    && (!shared || context.has(Difference::FirstHolderFallsToPreempt))
             }
         };
-        let mut effects = if holder_falls {
-            self.take_over(&own, asked, around)?
+        let mut effects = if preempts_holder {
+            self.take_over(&own, request, context)?
         } else {
-            self.remove_registrations(&own, asked, shared, around)
+            self.remove_registrations(&own, request, shared, context)
         };
-        if asked.abort {
+        if request.abort {
             effects.aborted.extend(
                 effects
                     .attentions
@@ -84,11 +84,11 @@ impl Persistent {
                     .map(|(one, _)| one.clone()),
             );
             // SPC-4 5.13.11.2.6: preempting the caller's own key also aborts its queued commands.
-            if asked.victim.is_none_or(|victim| victim == own.key) {
+            if request.victim.is_none_or(|victim| victim == own.key) {
                 effects.aborted.push(own);
             }
         }
-        self.count();
+        self.increment_generation();
         Ok(effects)
     }
 
@@ -96,20 +96,20 @@ impl Persistent {
     fn take_over(
         &mut self,
         own: &Registrant,
-        asked: &Preempt,
-        around: &Surroundings<'_>,
+        request: &Preempt,
+        context: &Context<'_>,
     ) -> Result<Effects, Refused> {
-        let kind = asked.kind.ok_or(Refused::CDB_FIELD)?;
-        if !asked.lu_scope {
+        let kind = request.kind.ok_or(Refused::CDB_FIELD)?;
+        if !request.lu_scope {
             return Err(Refused::CDB_FIELD);
         }
-        let was = self.kind();
-        let gone =
-            self.remove(|one| one != own && asked.victim.is_none_or(|victim| one.key == victim));
+        let previous_kind = self.kind();
+        let removed =
+            self.remove(|one| one != own && request.victim.is_none_or(|victim| one.key == victim));
         self.held = Some(Held::by(own, kind));
         let mut effects = Effects::default();
-        effects.notify(&gone, lost_registration(around));
-        if was != Some(kind) {
+        effects.notify(&removed, preempted_attention(context));
+        if previous_kind != Some(kind) {
             effects.notify(self.others(&own.nexus), RESERVATIONS_RELEASED);
         }
         Ok(effects)
@@ -119,24 +119,24 @@ impl Persistent {
     fn remove_registrations(
         &mut self,
         own: &Registrant,
-        asked: &Preempt,
+        request: &Preempt,
         shared: bool,
-        around: &Surroundings<'_>,
+        context: &Context<'_>,
     ) -> Effects {
-        let spared = around.has(Difference::PreemptSparesCaller)
-            || shared && around.has(Difference::SharedPreemptSparesCaller);
-        let gone = self.remove(|one| Some(one.key) == asked.victim && !(spared && one == own));
+        let spared = context.has(Difference::PreemptSparesCaller)
+            || shared && context.has(Difference::SharedPreemptSparesCaller);
+        let removed = self.remove(|one| Some(one.key) == request.victim && !(spared && one == own));
         let mut effects = Effects::default();
         effects.notify(
-            gone.iter().filter(|one| *one != own),
-            lost_registration(around),
+            removed.iter().filter(|one| *one != own),
+            preempted_attention(context),
         );
         effects
     }
 }
 
-fn lost_registration(around: &Surroundings<'_>) -> crate::reservation::Attention {
-    if around.has(Difference::PreemptedAttentionIsCleared) {
+fn preempted_attention(context: &Context<'_>) -> crate::reservation::Attention {
+    if context.has(Difference::PreemptedAttentionIsCleared) {
         RESERVATIONS_PREEMPTED
     } else {
         REGISTRATIONS_PREEMPTED

@@ -15,8 +15,8 @@
 //! With ALL_TG_PT, one registration covers the initiator port on every target port. It replaces the
 //! port's individual registrations, and is removed as a whole.
 
-use super::release::attend_release;
-use super::{Effects, Held, Persistent, REGISTRATIONS_MAX, Registrant, Surroundings};
+use super::release::notify_release;
+use super::{Context, Effects, Held, Persistent, REGISTRATIONS_MAX, Registrant};
 use crate::logical_unit::behaviour::Difference;
 use crate::logical_unit::nexus::Nexus;
 use crate::logical_unit::refused::Refused;
@@ -44,77 +44,77 @@ impl Persistent {
     pub(in crate::logical_unit) fn register(
         &mut self,
         nexus: &Nexus,
-        asked: &Register,
-        around: &Surroundings<'_>,
+        request: &Register,
+        context: &Context<'_>,
     ) -> Result<Effects, Refused> {
-        if asked.ignore_existing && asked.also.is_some() {
+        if request.ignore_existing && request.also.is_some() {
             return Err(Refused::LIST_FIELD);
         }
         match self.registration(nexus).cloned() {
-            None => self.register_stranger(nexus, asked, around),
+            None => self.register_new(nexus, request, context),
             Some(own) => {
-                if !asked.ignore_existing && asked.existing != Some(own.key) {
+                if !request.ignore_existing && request.existing != Some(own.key) {
                     return Err(Refused::Conflict);
                 }
-                if asked.also.is_some() {
+                if request.also.is_some() {
                     return Err(Refused::LIST_FIELD);
                 }
                 if own.all_target_ports
-                    && !asked.all_target_ports
-                    && around.has(Difference::PortsMustBeAllAgain)
+                    && !request.all_target_ports
+                    && context.has(Difference::PortsMustBeAllAgain)
                 {
                     return Err(Refused::CDB_FIELD);
                 }
-                match asked.new {
+                match request.new {
                     Some(key) => {
-                        self.replace_key(&own, key, asked, around);
+                        self.replace_key(&own, key, request, context);
                         Ok(Effects::default())
                     }
-                    None => Ok(self.unregister(&own, asked.aptpl, around)),
+                    None => Ok(self.unregister(&own, request.aptpl, context)),
                 }
             }
         }
     }
 
-    fn register_stranger(
+    fn register_new(
         &mut self,
         nexus: &Nexus,
-        asked: &Register,
-        around: &Surroundings<'_>,
+        request: &Register,
+        context: &Context<'_>,
     ) -> Result<Effects, Refused> {
-        if !asked.ignore_existing && asked.existing.is_some() {
+        if !request.ignore_existing && request.existing.is_some() {
             return Err(Refused::Conflict);
         }
-        let Some(key) = asked.new else {
-            if around.has(Difference::EmptyRegisterIsCounted) {
-                self.count();
+        let Some(key) = request.new else {
+            if context.has(Difference::EmptyRegisterIsCounted) {
+                self.increment_generation();
             }
             return Ok(Effects::default());
         };
-        let also = self.specified(nexus, asked, around)?;
+        let also = self.specified_nexuses(nexus, request, context)?;
         let new: Vec<Nexus> = std::iter::once(nexus.clone()).chain(also).collect();
         let mut grown = self.clone();
         for one in new {
             // The list may name a port twice, or the caller itself.
-            let again = grown.is_registered(&one);
-            if again && !around.has(Difference::ListedPortsAreRegisteredAgain) {
+            let duplicate = grown.is_registered(&one);
+            if duplicate && !context.has(Difference::ListedPortsAreRegisteredAgain) {
                 continue;
             }
             grown.add(Registrant {
                 nexus: one,
                 key,
-                all_target_ports: asked.all_target_ports,
+                all_target_ports: request.all_target_ports,
                 orphaned: false,
-                again,
+                duplicate,
             })?;
-            if around.has(Difference::EachPortIsCounted) {
-                grown.count();
+            if context.has(Difference::EachPortIsCounted) {
+                grown.increment_generation();
             }
         }
-        if !around.has(Difference::EachPortIsCounted) {
-            grown.count();
+        if !context.has(Difference::EachPortIsCounted) {
+            grown.increment_generation();
         }
-        grown.aptpl = asked.aptpl;
+        grown.aptpl = request.aptpl;
         *self = grown;
         Ok(Effects::default())
     }
@@ -122,37 +122,37 @@ impl Persistent {
     /// Returns the additional nexuses that SPEC_I_PT registers.
     ///
     /// SPC-4 5.13.7, table 67: if one is already registered, the whole command fails.
-    fn specified(
+    fn specified_nexuses(
         &self,
         nexus: &Nexus,
-        asked: &Register,
-        around: &Surroundings<'_>,
+        request: &Register,
+        context: &Context<'_>,
     ) -> Result<Vec<Nexus>, Refused> {
         let is_taken = |one: &Nexus| {
             self.is_registered(one)
-                || asked.all_target_ports
+                || request.all_target_ports
                     && self
                         .registrants
                         .iter()
                         .any(|other| !other.orphaned && other.nexus.initiator == one.initiator)
         };
         let mut new = Vec::new();
-        for port in asked.also.as_deref().unwrap_or_default() {
-            let one = listed(port, nexus, around);
+        for port in request.also.as_deref().unwrap_or_default() {
+            let one = resolve_listed_port(port, nexus, context);
             if one == *nexus {
                 // The caller itself, whom the command registers anyway.
-                if around.has(Difference::ListedPortsAreRegisteredAgain) {
+                if context.has(Difference::ListedPortsAreRegisteredAgain) {
                     new.push(one);
                 }
                 continue;
             }
             if is_taken(&one) {
-                if around.has(Difference::RegisteredPortsAreSkipped) {
+                if context.has(Difference::RegisteredPortsAreSkipped) {
                     continue;
                 }
                 return Err(Refused::LIST_FIELD);
             }
-            if around.has(Difference::DestinationsMustBeKnown) && !(around.known)(&one) {
+            if context.has(Difference::DestinationsMustBeKnown) && !(context.known)(&one) {
                 return Err(Refused::LIST_FIELD);
             }
             new.push(one);
@@ -163,7 +163,7 @@ impl Persistent {
     /// Adds a registration. With ALL_TG_PT, it replaces the initiator port's individual
     /// registrations and inherits any reservation that they held.
     pub(super) fn add(&mut self, new: Registrant) -> Result<(), Refused> {
-        let replaced = |one: &Registrant| !new.again && new.covers(&one.nexus) && !one.orphaned;
+        let replaced = |one: &Registrant| !new.duplicate && new.covers(&one.nexus) && !one.orphaned;
         if let Some(held) = &mut self.held
             && self
                 .registrants
@@ -184,12 +184,12 @@ impl Persistent {
         &mut self,
         own: &Registrant,
         key: Key,
-        asked: &Register,
-        around: &Surroundings<'_>,
+        request: &Register,
+        context: &Context<'_>,
     ) {
-        let widened = asked.all_target_ports
+        let widened = request.all_target_ports
             && !own.all_target_ports
-            && !around.has(Difference::PortsStayAsRegistered);
+            && !context.has(Difference::PortsStayAsRegistered);
         if widened {
             self.registrants.retain(|one| {
                 one.orphaned || one.nexus == own.nexus || one.nexus.initiator != own.nexus.initiator
@@ -202,41 +202,41 @@ impl Persistent {
             }
         }
         for one in &mut self.registrants {
-            if one.nexus == own.nexus && !one.orphaned && !one.again {
+            if one.nexus == own.nexus && !one.orphaned && !one.duplicate {
                 one.key = key;
                 one.all_target_ports = widened || own.all_target_ports;
             }
         }
-        self.aptpl = asked.aptpl;
-        self.count();
+        self.aptpl = request.aptpl;
+        self.increment_generation();
     }
 
-    fn unregister(&mut self, own: &Registrant, aptpl: bool, around: &Surroundings<'_>) -> Effects {
-        let was = self.held.clone();
+    fn unregister(&mut self, own: &Registrant, aptpl: bool, context: &Context<'_>) -> Effects {
+        let previous = self.held.clone();
         self.remove(|one| one == own);
         let mut effects = Effects::default();
-        if let Some(was) = was
+        if let Some(previous) = previous
             && self.held.is_none()
         {
-            if around.has(Difference::EmptyRegisterIsCounted) {
-                self.count();
+            if context.has(Difference::EmptyRegisterIsCounted) {
+                self.increment_generation();
             }
-            attend_release(self, was.kind, &own.nexus, around, true, &mut effects);
+            notify_release(self, previous.kind, &own.nexus, context, true, &mut effects);
         }
         self.aptpl = aptpl;
-        if !around.has(Difference::UnregisteringIsNotCounted) {
-            self.count();
+        if !context.has(Difference::UnregisteringIsNotCounted) {
+            self.increment_generation();
         }
         effects
     }
 }
 
 /// Resolves a SPEC_I_PT entry to a nexus, for a command received on the nexus `through`.
-fn listed(port: &TransportId, through: &Nexus, around: &Surroundings<'_>) -> Nexus {
+fn resolve_listed_port(port: &TransportId, through: &Nexus, context: &Context<'_>) -> Nexus {
     let at = |target_port| Nexus::new(port.clone(), target_port);
-    let mut anywhere = (1..=around.target_ports).map(at);
-    let found = around
+    let mut anywhere = (1..=context.target_ports).map(at);
+    let found = context
         .has(Difference::ListedPortsAreFoundAnywhere)
-        .then(|| anywhere.find(|one| (around.known)(one)));
+        .then(|| anywhere.find(|one| (context.known)(one)));
     found.flatten().unwrap_or_else(|| at(through.target_port))
 }

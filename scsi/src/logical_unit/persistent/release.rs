@@ -1,6 +1,6 @@
 //! RELEASE (SPC-4 5.13.11.2.2), and the attentions that a release raises.
 
-use super::{Effects, Persistent, Surroundings};
+use super::{Context, Effects, Persistent};
 use crate::logical_unit::attention::RESERVATIONS_RELEASED;
 use crate::logical_unit::behaviour::Difference;
 use crate::logical_unit::nexus::Nexus;
@@ -14,11 +14,11 @@ impl Persistent {
         key: Option<Key>,
         kind: Option<ReservationType>,
         lu_scope: bool,
-        around: &Surroundings<'_>,
+        context: &Context<'_>,
     ) -> Result<Effects, Refused> {
-        self.refuse_stranger(nexus, around)?;
+        self.require_registered(nexus, context)?;
         let idle = !self.is_holder(nexus);
-        if !(idle && around.has(Difference::IdleReleaseIgnoresKey)) {
+        if !(idle && context.has(Difference::IdleReleaseIgnoresKey)) {
             self.caller(nexus, key)?;
         }
         let held = match &self.held {
@@ -26,7 +26,7 @@ impl Persistent {
             Some(_) | None => return Ok(Effects::default()),
         };
         if kind != Some(held) || !lu_scope {
-            return Err(if around.has(Difference::WrongReleaseConflicts) {
+            return Err(if context.has(Difference::WrongReleaseConflicts) {
                 Refused::Conflict
             } else {
                 Refused::INVALID_RELEASE
@@ -34,37 +34,37 @@ impl Persistent {
         }
         self.held = None;
         let mut effects = Effects::default();
-        attend_release(self, held, nexus, around, false, &mut effects);
+        notify_release(self, held, nexus, context, false, &mut effects);
         Ok(effects)
     }
 }
 
 /// Raises 2A/04 for all other registrants, if the reservation type gave them access.
-pub(super) fn attend_release(
+pub(super) fn notify_release(
     persistent: &Persistent,
     kind: ReservationType,
     by: &Nexus,
-    around: &Surroundings<'_>,
+    context: &Context<'_>,
     by_unregistering: bool,
     effects: &mut Effects,
 ) {
-    let heard = match (
+    let notifies = match (
         by_unregistering,
-        around.has(Difference::ReleaseAttentionsReversed),
+        context.has(Difference::ReleaseAttentionsReversed),
     ) {
-        (true, _) if around.has(Difference::UnregisterAlwaysAttends) => true,
+        (true, _) if context.has(Difference::UnregisterAlwaysAttends) => true,
         // Under All Registrants, only the last unregistration releases, so no registrant is left to
         // notify.
         (true, _) | (false, false) => kind.admits_registrants(),
         (false, true) => !kind.admits_registrants(),
     };
-    if !heard {
+    if !notifies {
         return;
     }
     let others = persistent.others(by);
-    if around.has(Difference::ReleaseAttendsTheOthers) {
-        let but = others.map(|one| (one.clone(), RESERVATIONS_RELEASED));
-        effects.attentions_but.extend(but);
+    if context.has(Difference::ReleaseAttendsTheOthers) {
+        let excluded = others.map(|one| (one.clone(), RESERVATIONS_RELEASED));
+        effects.attentions_except.extend(excluded);
     } else {
         effects.notify(others, RESERVATIONS_RELEASED);
     }

@@ -1,7 +1,7 @@
 //! REGISTER AND MOVE (SPC-4 5.13.8): the holder registers another nexus and hands it the
 //! reservation.
 
-use super::{Effects, Held, Persistent, Registrant, Surroundings};
+use super::{Context, Effects, Held, Persistent, Registrant};
 use crate::logical_unit::behaviour::Difference;
 use crate::logical_unit::nexus::Nexus;
 use crate::logical_unit::refused::Refused;
@@ -26,29 +26,29 @@ impl Persistent {
     pub(in crate::logical_unit) fn relocate(
         &mut self,
         nexus: &Nexus,
-        asked: &Relocate,
-        around: &Surroundings<'_>,
+        request: &Relocate,
+        context: &Context<'_>,
     ) -> Result<Effects, Refused> {
-        if around.has(Difference::MoveToRegistrantsOnly) {
-            return self.relocate_to_registrant(nexus, asked);
+        if context.has(Difference::MoveToRegistrantsOnly) {
+            return self.relocate_to_registrant(nexus, request);
         }
-        if self.held.is_none() && !around.has(Difference::UnregisteredIsNotReady) {
+        if self.held.is_none() && !context.has(Difference::UnregisteredIsNotReady) {
             return Err(Refused::CDB_FIELD);
         }
-        self.refuse_stranger(nexus, around)?;
-        if around.has(Difference::MoveLooksAtTheListFirst) {
-            self.caller(nexus, asked.key)?;
-            asked.new.ok_or(Refused::LIST_FIELD)?;
-            self.check_destination(nexus, asked, around)?;
+        self.require_registered(nexus, context)?;
+        if context.has(Difference::MoveLooksAtTheListFirst) {
+            self.caller(nexus, request.key)?;
+            request.new.ok_or(Refused::LIST_FIELD)?;
+            self.check_destination(nexus, request, context)?;
         }
         // An All Registrants reservation cannot be moved, since every registrant holds it.
         let shared = self.kind().is_some_and(ReservationType::all_registrants);
         if self.held.is_some() && (shared || !self.is_holder(nexus)) {
             return Err(Refused::Conflict);
         }
-        let own = self.caller(nexus, asked.key)?.clone();
-        let new = asked.new.ok_or(Refused::LIST_FIELD)?;
-        self.check_destination(nexus, asked, around)?;
+        let own = self.caller(nexus, request.key)?.clone();
+        let new = request.new.ok_or(Refused::LIST_FIELD)?;
+        self.check_destination(nexus, request, context)?;
         let Some(kind) = self.kind() else {
             return Err(Refused::CDB_FIELD);
         };
@@ -57,7 +57,7 @@ impl Persistent {
         let destination = match moved
             .registrants
             .iter_mut()
-            .find(|one| one.covers(&asked.to))
+            .find(|one| one.covers(&request.to))
         {
             Some(known) => {
                 known.key = new;
@@ -65,22 +65,22 @@ impl Persistent {
             }
             None => {
                 let added = Registrant {
-                    nexus: asked.to.clone(),
+                    nexus: request.to.clone(),
                     key: new,
                     all_target_ports: false,
                     orphaned: false,
-                    again: false,
+                    duplicate: false,
                 };
                 moved.add(added.clone())?;
                 added
             }
         };
         moved.held = Some(Held::by(&destination, kind));
-        if asked.unregister {
+        if request.unregister {
             moved.remove(|one| *one == own);
         }
-        moved.aptpl = asked.aptpl;
-        moved.count();
+        moved.aptpl = request.aptpl;
+        moved.increment_generation();
         *self = moved;
         Ok(Effects::default())
     }
@@ -89,14 +89,14 @@ impl Persistent {
     fn check_destination(
         &self,
         nexus: &Nexus,
-        asked: &Relocate,
-        around: &Surroundings<'_>,
+        request: &Relocate,
+        context: &Context<'_>,
     ) -> Result<(), Refused> {
-        let port_exists = (1..=around.target_ports).contains(&asked.to.target_port);
-        let known = !around.has(Difference::DestinationsMustBeKnown)
-            || (around.known)(&asked.to)
-            || self.is_registered(&asked.to);
-        if asked.to.initiator == nexus.initiator || !port_exists || !known {
+        let port_exists = (1..=context.target_ports).contains(&request.to.target_port);
+        let known = !context.has(Difference::DestinationsMustBeKnown)
+            || (context.known)(&request.to)
+            || self.is_registered(&request.to);
+        if request.to.initiator == nexus.initiator || !port_exists || !known {
             return Err(Refused::LIST_FIELD);
         }
         Ok(())
@@ -106,9 +106,9 @@ impl Persistent {
     fn relocate_to_registrant(
         &mut self,
         nexus: &Nexus,
-        asked: &Relocate,
+        request: &Relocate,
     ) -> Result<Effects, Refused> {
-        if asked.aptpl {
+        if request.aptpl {
             return Err(Refused::CDB_FIELD);
         }
         let Some(own) = self.registration(nexus).cloned() else {
@@ -121,23 +121,23 @@ impl Persistent {
         if !self.is_holding(&own) {
             return Ok(Effects::default());
         }
-        if Some(own.key) != asked.key || asked.new.is_none() {
+        if Some(own.key) != request.key || request.new.is_none() {
             return Err(Refused::Conflict);
         }
         let destination = self
             .registrants
             .iter()
-            .find(|one| Some(one.key) == asked.new)
-            .filter(|one| one.nexus.initiator == asked.to.initiator)
+            .find(|one| Some(one.key) == request.new)
+            .filter(|one| one.nexus.initiator == request.to.initiator)
             .cloned()
             .ok_or(Refused::CDB_FIELD)?;
         if let Some(held) = &mut self.held {
             *held = Held::by(&destination, held.kind);
         }
-        if asked.unregister {
+        if request.unregister {
             self.remove(|one| *one == own);
         }
-        self.count();
+        self.increment_generation();
         Ok(Effects::default())
     }
 }

@@ -1,6 +1,6 @@
 //! RESERVE (SPC-4 5.13.9).
 
-use super::{Held, Persistent, Surroundings};
+use super::{Context, Held, Persistent};
 use crate::logical_unit::behaviour::Difference;
 use crate::logical_unit::nexus::Nexus;
 use crate::logical_unit::refused::Refused;
@@ -15,14 +15,14 @@ impl Persistent {
         key: Option<Key>,
         kind: Option<ReservationType>,
         lu_scope: bool,
-        around: &Surroundings<'_>,
+        context: &Context<'_>,
     ) -> Result<(), Refused> {
         let kind = kind.ok_or(Refused::CDB_FIELD)?;
-        if !lu_scope && !around.has(Difference::BadScopeIsListField) {
+        if !lu_scope && !context.has(Difference::BadScopeIsListField) {
             return Err(Refused::CDB_FIELD);
         }
-        self.refuse_stranger(nexus, around)?;
-        if !around.has(Difference::ReserveIgnoresKey) {
+        self.require_registered(nexus, context)?;
+        if !context.has(Difference::ReserveIgnoresKey) {
             self.caller(nexus, key)?;
         }
         if !lu_scope {

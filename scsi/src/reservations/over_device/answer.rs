@@ -24,8 +24,8 @@ pub(super) const INVALID_FIELD_IN_CDB: Sense = Sense::new(0x05, 0x24, 0x00);
 const COMMUNICATION_FAILURE: Sense = Sense::new(0x02, 0x08, 0x00);
 
 /// Maps a command's result to an `Answer`.
-pub(super) fn answer_of(verb: &Verb, ended: Result<Completion, DeviceError>) -> Answer {
-    let completion = match ended {
+pub(super) fn answer_of(verb: &Verb, result: Result<Completion, DeviceError>) -> Answer {
+    let completion = match result {
         Ok(completion) => completion,
         Err(error) => return error_answer(error),
     };
@@ -44,9 +44,11 @@ fn sense_answer(verb: &Verb, sense: Sense) -> Answer {
     if let Some(attention) = sense.attention() {
         return Answer::Attention(attention);
     }
-    let lacks = sense.is(INVALID_OPCODE)
-        || sense.is(INVALID_FIELD_IN_CDB) && may_be_lacking(verb) && is_about_the_action(&sense);
-    if lacks && !sense.deferred {
+    let unsupported = sense.is(INVALID_OPCODE)
+        || sense.is(INVALID_FIELD_IN_CDB)
+            && is_optional_action(verb)
+            && concerns_service_action(&sense);
+    if unsupported && !sense.deferred {
         Answer::Unsupported
     } else {
         Answer::Refused(Refusal::Sense(sense))
@@ -54,7 +56,7 @@ fn sense_answer(verb: &Verb, sense: Sense) -> Answer {
 }
 
 /// Returns whether some disks with persistent reservations are known to lack this service action.
-fn may_be_lacking(verb: &Verb) -> bool {
+fn is_optional_action(verb: &Verb) -> bool {
     matches!(
         verb,
         Verb::Preempt { abort: true, .. } | Verb::Move { .. } | Verb::ReplaceLost { .. }
@@ -62,7 +64,7 @@ fn may_be_lacking(verb: &Verb) -> bool {
 }
 
 /// Returns whether the field pointer is absent or points at SERVICE ACTION.
-fn is_about_the_action(sense: &Sense) -> bool {
+fn concerns_service_action(sense: &Sense) -> bool {
     sense
         .field
         .is_none_or(|field| field.in_cdb && field.byte == 1)
@@ -78,8 +80,8 @@ pub(super) fn error_answer(error: DeviceError) -> Answer {
 }
 
 /// Maps the result of a reset or CLEAR TASK SET to an `Answer`.
-pub(super) fn reset_answer(ended: Result<(), ResetError>) -> Answer {
-    match ended {
+pub(super) fn reset_answer(result: Result<(), ResetError>) -> Answer {
+    match result {
         Ok(()) => Answer::Done(Reply::Good),
         Err(ResetError::Unsupported) => Answer::Unsupported,
         Err(ResetError::Refused(why)) => Answer::Refused(Refusal::Function(why)),

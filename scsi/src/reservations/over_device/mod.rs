@@ -63,7 +63,7 @@ pub struct OverDevice<D> {
 }
 
 /// A read's per-command timeout, and the attentions drained so far.
-struct Reading {
+struct ReadContext {
     bound: Duration,
     attentions: Vec<Attention>,
 }
@@ -100,7 +100,7 @@ impl<D: Device> OverDevice<D> {
         verb: &Verb,
         command: &Command,
         buffer: &mut [u8],
-        reading: &mut Reading,
+        reading: &mut ReadContext,
     ) -> Result<Completion, Answer> {
         loop {
             let data = if buffer.is_empty() {
@@ -108,9 +108,9 @@ impl<D: Device> OverDevice<D> {
             } else {
                 Data::In(buffer)
             };
-            let ended = self.device.execute(&command.cdb(), data, reading.bound);
-            match answer_of(verb, ended.clone()) {
-                Answer::Done(_) => return ended.map_err(answer::error_answer),
+            let result = self.device.execute(&command.cdb(), data, reading.bound);
+            match answer_of(verb, result.clone()) {
+                Answer::Done(_) => return result.map_err(answer::error_answer),
                 Answer::Attention(attention) if reading.attentions.len() < ATTENTIONS_MAX => {
                     reading.attentions.push(attention);
                 }
@@ -127,12 +127,12 @@ impl<D: Device> OverDevice<D> {
         }
     }
 
-    fn reading(
+    fn with_read_context(
         &mut self,
         bound: Duration,
-        read: impl FnOnce(&mut Self, &mut Reading) -> Answer,
+        read: impl FnOnce(&mut Self, &mut ReadContext) -> Answer,
     ) -> Exchange {
-        let mut reading = Reading {
+        let mut reading = ReadContext {
             bound,
             attentions: Vec::new(),
         };
@@ -146,8 +146,8 @@ impl<D: Device> OverDevice<D> {
     /// RESERVE or RELEASE of SPC-2.
     fn spc2(&mut self, verb: &Verb, ten: Command, six: Command, bound: Duration) -> Answer {
         let mut send = |command: Command| {
-            let ended = self.device.execute(&command.cdb(), Data::None, bound);
-            answer_of(verb, ended)
+            let result = self.device.execute(&command.cdb(), Data::None, bound);
+            answer_of(verb, result)
         };
         let mut answer = match self.spc2_form {
             Spc2Form::Ten => send(ten),
@@ -157,7 +157,7 @@ impl<D: Device> OverDevice<D> {
             self.spc2_form = Spc2Form::Six;
             answer = send(six);
         }
-        learn(&mut self.capabilities.spc2, &answer);
+        record_support(&mut self.capabilities.spc2, &answer);
         answer
     }
 
@@ -166,18 +166,18 @@ impl<D: Device> OverDevice<D> {
         let Some(out) = commands::pr_out(verb) else {
             return Answer::Unsupported;
         };
-        let ended = self
+        let result = self
             .device
             .execute(&out.command.cdb(), Data::Out(&out.list), bound);
-        let answer = answer_of(verb, ended);
+        let answer = answer_of(verb, result);
         if matches!(answer, Answer::Done(_)) {
             self.capabilities.persistent = Support::Yes;
         }
         if matches!(verb, Verb::Preempt { abort: true, .. }) {
-            learn(&mut self.capabilities.preempt_and_abort, &answer);
+            record_support(&mut self.capabilities.preempt_and_abort, &answer);
         }
         if matches!(verb, Verb::ReplaceLost { .. }) {
-            learn(&mut self.capabilities.replace_lost, &answer);
+            record_support(&mut self.capabilities.replace_lost, &answer);
         }
         answer
     }
@@ -191,14 +191,14 @@ impl<D: Device> OverDevice<D> {
             ResetScope::Bus => &mut resets.bus,
             ResetScope::Host => &mut resets.host,
         };
-        learn(support, &answer);
+        record_support(support, &answer);
         answer
     }
 }
 
 /// Records support after a success, and its absence after `Unsupported`. Other outcomes prove
 /// nothing.
-fn learn(support: &mut Support, answer: &Answer) {
+fn record_support(support: &mut Support, answer: &Answer) {
     match answer {
         Answer::Done(_) => *support = Support::Yes,
         Answer::Unsupported => *support = Support::No,
@@ -217,14 +217,18 @@ impl<D: Device> Reservations for OverDevice<D> {
 
     fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange {
         match verb {
-            Verb::TestUnitReady => self.reading(bound, |this, reading| {
+            Verb::TestUnitReady => self.with_read_context(bound, |this, reading| {
                 match this.read(verb, &Command::TestUnitReady, &mut [], reading) {
                     Ok(_) => Answer::Done(Reply::Good),
                     Err(answer) => answer,
                 }
             }),
-            Verb::ReadState => self.reading(bound, |this, reading| this.read_state(reading)),
-            Verb::ReadCapabilities => self.reading(bound, |this, reading| this.probe(reading)),
+            Verb::ReadState => {
+                self.with_read_context(bound, |this, reading| this.read_state(reading))
+            }
+            Verb::ReadCapabilities => {
+                self.with_read_context(bound, |this, reading| this.probe(reading))
+            }
             Verb::Spc2Reserve => self
                 .spc2(verb, Command::Reserve10, Command::Reserve6, bound)
                 .into(),
@@ -241,7 +245,7 @@ impl<D: Device> Reservations for OverDevice<D> {
             | Verb::ReplaceLost { .. } => self.persistent(verb, bound).into(),
             Verb::ClearTaskSet => {
                 let answer = reset_answer(self.device.clear_task_set(bound));
-                learn(&mut self.capabilities.clear_task_set, &answer);
+                record_support(&mut self.capabilities.clear_task_set, &answer);
                 answer.into()
             }
             Verb::Reset { scope, escalate } => self.reset(*scope, *escalate, bound).into(),

@@ -15,7 +15,7 @@
 
 use super::answer::INVALID_FIELD_IN_CDB;
 use super::read_state::malformed;
-use super::{Opcodes, OverDevice, Reading, Spc2Form};
+use super::{Opcodes, OverDevice, ReadContext, Spc2Form};
 use crate::device::Device;
 use crate::reservation::{Answer, Refusal, Reply, Support, Verb};
 use crate::wire::cdb::{Command, OpcodeQuery, PrInAction, PrOutAction};
@@ -26,17 +26,17 @@ use crate::wire::persistent_in::ReportedCapabilities;
 const PR_OUT: u8 = 0x5f;
 
 impl<D: Device> OverDevice<D> {
-    pub(super) fn probe(&mut self, reading: &mut Reading) -> Answer {
+    pub(super) fn probe(&mut self, reading: &mut ReadContext) -> Answer {
         match self.probe_persistent(reading) {
             Ok(()) => {}
             Err(answer) => return answer,
         }
-        let asks = match self.opcodes {
+        let should_query = match self.opcodes {
             Opcodes::Unasked => true,
             Opcodes::OnlyWithoutPersistent => self.capabilities.persistent != Support::Yes,
             Opcodes::Asked => false,
         };
-        if asks {
+        if should_query {
             match self.probe_opcodes(reading) {
                 Ok(()) => self.opcodes = Opcodes::Asked,
                 Err(answer) => return answer,
@@ -45,7 +45,7 @@ impl<D: Device> OverDevice<D> {
         Answer::Done(Reply::Capabilities(self.capabilities))
     }
 
-    fn probe_persistent(&mut self, reading: &mut Reading) -> Result<(), Answer> {
+    fn probe_persistent(&mut self, reading: &mut ReadContext) -> Result<(), Answer> {
         let command = Command::PersistentReserveIn {
             action: PrInAction::ReportCapabilities,
             allocation_length: 8,
@@ -53,8 +53,8 @@ impl<D: Device> OverDevice<D> {
         let mut buffer = [0; ReportedCapabilities::LENGTH];
         match self.read(&Verb::ReadCapabilities, &command, &mut buffer, reading) {
             Ok(done) => {
-                let arrived = &buffer[..done.transferred.min(buffer.len())];
-                ReportedCapabilities::parse(arrived)
+                let received = &buffer[..done.transferred.min(buffer.len())];
+                ReportedCapabilities::parse(received)
                     .map_err(|error| malformed(format!("REPORT CAPABILITIES: {error}")))?
                     .tell(&mut self.capabilities);
             }
@@ -68,15 +68,15 @@ impl<D: Device> OverDevice<D> {
             Err(answer) => return Err(answer),
         }
         // An arbiter reads the state next, which reveals READ FULL STATUS support.
-        let found_out_soon = self.opcodes == Opcodes::OnlyWithoutPersistent
+        let skip_full_status = self.opcodes == Opcodes::OnlyWithoutPersistent
             && self.capabilities.persistent == Support::Yes;
         match self.capabilities.full_status {
-            Support::Unknown if !found_out_soon => self.read_full_status(reading).map(drop),
+            Support::Unknown if !skip_full_status => self.read_full_status(reading).map(drop),
             Support::Unknown | Support::Yes | Support::No => Ok(()),
         }
     }
 
-    fn probe_opcodes(&mut self, reading: &mut Reading) -> Result<(), Answer> {
+    fn probe_opcodes(&mut self, reading: &mut ReadContext) -> Result<(), Answer> {
         match self.supports(OpcodeQuery::Opcode(0x56), reading)? {
             Support::Yes => self.capabilities.spc2 = Support::Yes,
             // A disk that does not report on the ten-byte form will not report on the six-byte
@@ -107,7 +107,11 @@ impl<D: Device> OverDevice<D> {
     }
 
     /// Queries one command with REPORT SUPPORTED OPERATION CODES.
-    fn supports(&mut self, query: OpcodeQuery, reading: &mut Reading) -> Result<Support, Answer> {
+    fn supports(
+        &mut self,
+        query: OpcodeQuery,
+        reading: &mut ReadContext,
+    ) -> Result<Support, Answer> {
         let mut buffer = vec![0; ALLOCATION_LENGTH_ONE as usize];
         let command = Command::ReportSupportedOperationCodes {
             query,
@@ -116,8 +120,8 @@ impl<D: Device> OverDevice<D> {
         };
         match self.read(&Verb::ReadCapabilities, &command, &mut buffer, reading) {
             Ok(done) => {
-                let arrived = &buffer[..done.transferred.min(buffer.len())];
-                Ok(match OneCommand::parse(arrived).map(|one| one.support) {
+                let received = &buffer[..done.transferred.min(buffer.len())];
+                Ok(match OneCommand::parse(received).map(|one| one.support) {
                     Ok(CommandSupport::No) => Support::No,
                     Ok(CommandSupport::Standard | CommandSupport::Vendor) => Support::Yes,
                     // The query is optional, so a malformed response is not fatal.

@@ -17,7 +17,7 @@
 //! the last read.
 
 use super::answer::INVALID_FIELD_IN_CDB;
-use super::{OverDevice, Reading};
+use super::{OverDevice, ReadContext};
 use crate::device::Device;
 use crate::reservation::{Answer, PersistentState, Refusal, Registration, Reply, Support, Verb};
 use crate::wire::ParameterError;
@@ -32,10 +32,10 @@ pub(super) const READS_MAX: usize = 3;
 
 /// Maximum number of attempts to read one list. The buffer at least doubles each time, so a correct
 /// disk never reaches this limit.
-const QUESTIONS_MAX: usize = 6;
+const LIST_ATTEMPTS_MAX: usize = 6;
 
 impl<D: Device> OverDevice<D> {
-    pub(super) fn read_state(&mut self, reading: &mut Reading) -> Answer {
+    pub(super) fn read_state(&mut self, reading: &mut ReadContext) -> Answer {
         for last in [false, false, true] {
             match self.read_once(last, reading) {
                 Ok(Some(state)) => return Answer::Done(Reply::State(state)),
@@ -52,7 +52,7 @@ impl<D: Device> OverDevice<D> {
     fn read_once(
         &mut self,
         last: bool,
-        reading: &mut Reading,
+        reading: &mut ReadContext,
     ) -> Result<Option<PersistentState>, Answer> {
         let full = if self.capabilities.full_status == Support::No {
             None
@@ -68,17 +68,17 @@ impl<D: Device> OverDevice<D> {
         if names_nexuses && state.registrations.is_empty() {
             return Ok(Some(state));
         }
-        let told = state.reservation;
-        if told.is_some_and(|held| !held.kind.all_registrants()) {
+        let reported = state.reservation;
+        if reported.is_some_and(|held| !held.kind.all_registrants()) {
             return Ok(Some(state));
         }
         let held = self.read_pr_in(PrInAction::ReadReservation, reading, HeldReservation::parse)?;
         // Some disks omit the generation if nothing is reserved.
-        let silent = held.reservation.is_none() && held.generation == 0;
-        if held.generation != state.generation && !silent {
+        let omits_generation = held.reservation.is_none() && held.generation == 0;
+        if held.generation != state.generation && !omits_generation {
             return Ok(None);
         }
-        if names_nexuses && held.reservation != told {
+        if names_nexuses && held.reservation != reported {
             // A RESERVE or RELEASE came between the two reads. On the last attempt, assume instead
             // that the disk does not set R_HOLDER.
             return Ok(last.then(|| without_holder_marks(state, &held)));
@@ -94,7 +94,7 @@ impl<D: Device> OverDevice<D> {
     /// a tenth of the space.
     pub(super) fn read_full_status(
         &mut self,
-        reading: &mut Reading,
+        reading: &mut ReadContext,
     ) -> Result<Option<FullStatus>, Answer> {
         match self.read_list(PrInAction::ReadFullStatus, reading, FullStatus::parse) {
             Ok(full) => {
@@ -109,7 +109,7 @@ impl<D: Device> OverDevice<D> {
         }
     }
 
-    fn read_keys(&mut self, reading: &mut Reading) -> Result<PersistentState, Answer> {
+    fn read_keys(&mut self, reading: &mut ReadContext) -> Result<PersistentState, Answer> {
         let read = self.read_pr_in(PrInAction::ReadKeys, reading, RegisteredKeys::parse)?;
         let registrations = read.keys.into_iter().map(|key| Registration {
             key,
@@ -128,7 +128,7 @@ impl<D: Device> OverDevice<D> {
     fn read_pr_in<T>(
         &mut self,
         action: PrInAction,
-        reading: &mut Reading,
+        reading: &mut ReadContext,
         parse: impl Fn(&[u8], u16) -> Result<T, ParameterError>,
     ) -> Result<T, Answer> {
         self.read_list(action, reading, parse)?.ok_or_else(|| {
@@ -144,11 +144,11 @@ impl<D: Device> OverDevice<D> {
     fn read_list<T>(
         &mut self,
         action: PrInAction,
-        reading: &mut Reading,
+        reading: &mut ReadContext,
         parse: impl Fn(&[u8], u16) -> Result<T, ParameterError>,
     ) -> Result<Option<T>, Answer> {
         let mut allocation_length = FIRST_ALLOCATION;
-        for _ in 0..QUESTIONS_MAX {
+        for _ in 0..LIST_ATTEMPTS_MAX {
             let command = Command::PersistentReserveIn {
                 action,
                 allocation_length,
@@ -157,8 +157,8 @@ impl<D: Device> OverDevice<D> {
             let read = self.read(&Verb::ReadState, &command, &mut buffer, reading);
             self.learn_persistent(&read);
             let completion = read?;
-            let arrived = &buffer[..completion.transferred.min(buffer.len())];
-            let next = match parse(arrived, allocation_length) {
+            let received = &buffer[..completion.transferred.min(buffer.len())];
+            let next = match parse(received, allocation_length) {
                 Ok(value) => return Ok(Some(value)),
                 Err(ParameterError::Incomplete { needed }) => {
                     next_allocation(allocation_length, needed)

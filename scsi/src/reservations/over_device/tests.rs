@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::device::DeviceError;
-use crate::device::scripted::{Asked, Say, Scripted};
+use crate::device::scripted::{CommandLog, Scripted, ScriptedReply};
 use crate::reservation::{
     Attention, Key, NexusId, PersistentState, RegisterOptions, Reservation, ReservationType,
     Uncertainty, Unsent,
@@ -14,33 +14,36 @@ use crate::wire::sense::Sense;
 use crate::wire::status::Status;
 use crate::wire::transport_id::TransportId;
 
-const BOUND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 const WE_RO: ReservationType = ReservationType::WriteExclusiveRegistrantsOnly;
 
 fn key(value: u64) -> Key {
     Key::new(value).unwrap()
 }
 
-fn disk(script: impl IntoIterator<Item = Say>) -> (OverDevice<Scripted>, Asked) {
+fn disk(script: impl IntoIterator<Item = ScriptedReply>) -> (OverDevice<Scripted>, CommandLog) {
     let device = Scripted::new(script);
-    let asked = device.asked();
+    let asked = device.commands();
     (OverDevice::new(device), asked)
 }
 
-fn asked(asked: &Asked) -> Vec<String> {
+fn logged_commands(asked: &CommandLog) -> Vec<String> {
     asked.lock().unwrap().clone()
 }
 
 /// Returns the commands that `verb` sends to a disk that always returns GOOD.
 fn sent(verb: &Verb) -> String {
-    let (mut disk, log) = disk([Say::Good(Vec::new())]);
-    assert_eq!(disk.perform(verb, BOUND).answer, Answer::Done(Reply::Good));
-    asked(&log).join("; ")
+    let (mut disk, log) = disk([ScriptedReply::Good(Vec::new())]);
+    assert_eq!(
+        disk.perform(verb, TIMEOUT).answer,
+        Answer::Done(Reply::Good)
+    );
+    logged_commands(&log).join("; ")
 }
 
 /// Returns the outcome of `verb` for a scripted response.
-fn answered(verb: &Verb, say: Say) -> Answer {
-    disk([say]).0.perform(verb, BOUND).answer
+fn outcome_for(verb: &Verb, response: ScriptedReply) -> Answer {
+    disk([response]).0.perform(verb, TIMEOUT).answer
 }
 
 fn reserve() -> Verb {
@@ -120,59 +123,68 @@ fn move_sends_its_own_list_with_the_destination() {
 
 #[test]
 fn a_conflict_is_a_value_and_the_holder_is_not_looked_up() {
-    let (mut disk, log) = disk([Say::Status(Status::RESERVATION_CONFLICT)]);
+    let (mut disk, log) = disk([ScriptedReply::Status(Status::RESERVATION_CONFLICT)]);
     assert_eq!(
-        disk.perform(&reserve(), BOUND).answer,
+        disk.perform(&reserve(), TIMEOUT).answer,
         Answer::Conflict { holder: None }
     );
-    assert_eq!(asked(&log).len(), 1);
+    assert_eq!(logged_commands(&log).len(), 1);
 }
 
 #[test]
-fn a_change_that_meets_an_attention_is_not_repeated() {
-    let (mut disk, log) = disk([Say::Sense(6, 0x2a, 0x05), Say::Good(Vec::new())]);
-    let exchange = disk.perform(&reserve(), BOUND);
+fn change_is_not_retried_after_an_attention() {
+    let (mut disk, log) = disk([
+        ScriptedReply::Sense(6, 0x2a, 0x05),
+        ScriptedReply::Good(Vec::new()),
+    ]);
+    let exchange = disk.perform(&reserve(), TIMEOUT);
     assert_eq!(exchange.answer, Answer::Attention(Attention::new(0x2a, 5)));
-    assert_eq!(asked(&log).len(), 1);
+    assert_eq!(logged_commands(&log).len(), 1);
 }
 
 #[test]
 fn a_command_without_a_status_is_an_unknown_outcome_or_not_sent() {
     assert_eq!(
-        answered(&reserve(), Say::Error(DeviceError::TimedOut)),
+        outcome_for(&reserve(), ScriptedReply::Error(DeviceError::TimedOut)),
         Answer::OutcomeUnknown(Uncertainty::TimedOut)
     );
     assert_eq!(
-        answered(&reserve(), Say::Error(DeviceError::NotSent(Unsent::Busy))),
+        outcome_for(
+            &reserve(),
+            ScriptedReply::Error(DeviceError::NotSent(Unsent::Busy))
+        ),
         Answer::NotSent(Unsent::Busy)
     );
 }
 
 #[test]
-fn a_service_action_that_the_disk_lacks_is_unsupported_but_a_bad_field_elsewhere_is_refused() {
-    let invalid = Say::Sense(5, 0x24, 0);
+fn invalid_field_means_unsupported_only_for_optional_actions() {
+    let invalid = ScriptedReply::Sense(5, 0x24, 0);
     assert_eq!(
-        answered(&preempt_and_abort(), invalid.clone()),
+        outcome_for(&preempt_and_abort(), invalid.clone()),
         Answer::Unsupported
     );
-    assert!(matches!(answered(&reserve(), invalid), Answer::Refused(_)));
+    assert!(matches!(
+        outcome_for(&reserve(), invalid),
+        Answer::Refused(_)
+    ));
     assert_eq!(
-        answered(&reserve(), Say::Sense(5, 0x20, 0)),
+        outcome_for(&reserve(), ScriptedReply::Sense(5, 0x20, 0)),
         Answer::Unsupported
     );
 }
 
 #[test]
-fn busy_and_the_like_are_refusals_by_their_status() {
+fn task_set_full_is_a_refusal_with_its_status() {
     assert_eq!(
-        answered(&reserve(), Say::Status(Status::TASK_SET_FULL)),
+        outcome_for(&reserve(), ScriptedReply::Status(Status::TASK_SET_FULL)),
         Answer::Refused(Refusal::Status(0x28))
     );
 }
 
 #[test]
 fn lios_answer_to_an_unregistered_nexus_is_explained() {
-    let Answer::Refused(refusal) = answered(&reserve(), Say::Sense(2, 8, 0)) else {
+    let Answer::Refused(refusal) = outcome_for(&reserve(), ScriptedReply::Sense(2, 8, 0)) else {
         panic!("it is a refusal, not a lost path");
     };
     assert!(
@@ -184,28 +196,34 @@ fn lios_answer_to_an_unregistered_nexus_is_explained() {
 }
 
 #[test]
-fn what_a_preempt_and_abort_shows_is_remembered() {
-    let (mut disk, _) = disk([Say::Sense(5, 0x24, 0)]);
+fn preempt_and_abort_support_is_recorded() {
+    let (mut disk, _) = disk([ScriptedReply::Sense(5, 0x24, 0)]);
     assert_eq!(disk.capabilities().preempt_and_abort, Support::Unknown);
-    disk.perform(&preempt_and_abort(), BOUND);
+    disk.perform(&preempt_and_abort(), TIMEOUT);
     assert_eq!(disk.capabilities().preempt_and_abort, Support::No);
 }
 
 #[test]
-fn resets_do_not_escalate_unless_asked_and_teach_what_there_is() {
-    let (mut disk, log) = disk([Say::Good(Vec::new()), Say::Status(Status::GOOD)]);
+fn resets_do_not_escalate_and_their_support_is_recorded() {
+    let (mut disk, log) = disk([
+        ScriptedReply::Good(Vec::new()),
+        ScriptedReply::Status(Status::GOOD),
+    ]);
     let lun = Verb::Reset {
         scope: ResetScope::Lun,
         escalate: false,
     };
-    assert_eq!(disk.perform(&lun, BOUND).answer, Answer::Done(Reply::Good));
+    assert_eq!(
+        disk.perform(&lun, TIMEOUT).answer,
+        Answer::Done(Reply::Good)
+    );
     let bus = Verb::Reset {
         scope: ResetScope::Bus,
         escalate: false,
     };
-    assert_eq!(disk.perform(&bus, BOUND).answer, Answer::Unsupported);
+    assert_eq!(disk.perform(&bus, TIMEOUT).answer, Answer::Unsupported);
     assert_eq!(
-        asked(&log),
+        logged_commands(&log),
         ["reset Lun escalate=false", "reset Bus escalate=false"]
     );
     assert_eq!(disk.capabilities().resets.lun, Support::Yes);
@@ -216,17 +234,20 @@ fn resets_do_not_escalate_unless_asked_and_teach_what_there_is() {
 // SPC-2.
 
 #[test]
-fn a_disk_without_the_ten_byte_reserve_gets_the_six_byte_one_and_is_not_asked_again() {
-    let (mut disk, log) = disk([Say::Sense(5, 0x20, 0), Say::Good(Vec::new())]);
+fn fallback_to_six_byte_reserve_is_remembered() {
+    let (mut disk, log) = disk([
+        ScriptedReply::Sense(5, 0x20, 0),
+        ScriptedReply::Good(Vec::new()),
+    ]);
     for _ in 0..2 {
         assert_eq!(
-            disk.perform(&Verb::Spc2Reserve, BOUND).answer,
+            disk.perform(&Verb::Spc2Reserve, TIMEOUT).answer,
             Answer::Done(Reply::Good)
         );
     }
-    disk.perform(&Verb::Spc2Release, BOUND);
+    disk.perform(&Verb::Spc2Release, TIMEOUT);
     assert_eq!(
-        asked(&log),
+        logged_commands(&log),
         [
             "56 00 00 00 00 00 00 00 00 00",
             "16 00 00 00 00 00",
@@ -239,9 +260,9 @@ fn a_disk_without_the_ten_byte_reserve_gets_the_six_byte_one_and_is_not_asked_ag
 
 #[test]
 fn a_disk_without_either_reserve_is_unsupported() {
-    let (mut disk, _) = disk([Say::Sense(5, 0x20, 0)]);
+    let (mut disk, _) = disk([ScriptedReply::Sense(5, 0x20, 0)]);
     assert_eq!(
-        disk.perform(&Verb::Spc2Reserve, BOUND).answer,
+        disk.perform(&Verb::Spc2Reserve, TIMEOUT).answer,
         Answer::Unsupported
     );
     assert_eq!(disk.capabilities().spc2, Support::No);
@@ -249,12 +270,12 @@ fn a_disk_without_either_reserve_is_unsupported() {
 
 #[test]
 fn an_attention_is_no_reason_to_fall_back() {
-    let (mut disk, log) = disk([Say::Sense(6, 0x29, 0)]);
+    let (mut disk, log) = disk([ScriptedReply::Sense(6, 0x29, 0)]);
     assert_eq!(
-        disk.perform(&Verb::Spc2Reserve, BOUND).answer,
+        disk.perform(&Verb::Spc2Reserve, TIMEOUT).answer,
         Answer::Attention(Attention::new(0x29, 0))
     );
-    assert_eq!(asked(&log).len(), 1);
+    assert_eq!(logged_commands(&log).len(), 1);
 }
 
 // Reads.
@@ -268,9 +289,9 @@ fn registrant(value: u64, holds: Option<ReservationType>) -> FullStatusEntry {
     }
 }
 
-fn full(generation: u32, entries: &[FullStatusEntry]) -> Say {
+fn full(generation: u32, entries: &[FullStatusEntry]) -> ScriptedReply {
     let entries = entries.to_vec();
-    Say::Good(
+    ScriptedReply::Good(
         FullStatus {
             generation,
             entries,
@@ -279,12 +300,12 @@ fn full(generation: u32, entries: &[FullStatusEntry]) -> Say {
     )
 }
 
-fn held(generation: u32, reservation: Option<(Option<u64>, ReservationType)>) -> Say {
+fn held(generation: u32, reservation: Option<(Option<u64>, ReservationType)>) -> ScriptedReply {
     let reservation = reservation.map(|(holder, kind)| Reservation {
         key: holder.and_then(Key::new),
         kind,
     });
-    Say::Good(
+    ScriptedReply::Good(
         HeldReservation {
             generation,
             reservation,
@@ -294,15 +315,18 @@ fn held(generation: u32, reservation: Option<(Option<u64>, ReservationType)>) ->
     )
 }
 
-fn keys(generation: u32, values: &[u64]) -> Say {
+fn keys(generation: u32, values: &[u64]) -> ScriptedReply {
     let keys = values.iter().copied().map(key).collect();
-    Say::Good(RegisteredKeys { generation, keys }.emit())
+    ScriptedReply::Good(RegisteredKeys { generation, keys }.emit())
 }
 
-fn read(script: impl IntoIterator<Item = Say>) -> (Exchange, Vec<String>) {
+fn read(script: impl IntoIterator<Item = ScriptedReply>) -> (Exchange, Vec<String>) {
     let (mut disk, log) = disk(script);
-    let exchange = disk.perform(&Verb::ReadState, BOUND);
-    let actions = asked(&log).iter().map(|cdb| cdb[..5].to_owned()).collect();
+    let exchange = disk.perform(&Verb::ReadState, TIMEOUT);
+    let actions = logged_commands(&log)
+        .iter()
+        .map(|cdb| cdb[..5].to_owned())
+        .collect();
     (exchange, actions)
 }
 
@@ -337,7 +361,7 @@ fn without_a_visible_holder_the_reservation_is_read_as_well() {
 }
 
 #[test]
-fn where_nobody_is_registered_nobody_holds() {
+fn no_registrations_implies_no_reservation() {
     let (exchange, asked) = read([full(4, &[])]);
     assert_eq!(asked, ["5e 03"]);
     let state = state(exchange);
@@ -364,7 +388,7 @@ fn under_all_registrants_the_reservation_is_read_and_names_no_holder() {
 }
 
 #[test]
-fn a_reserve_between_the_two_reads_makes_it_read_again() {
+fn reserve_between_reads_causes_a_retry() {
     let (exchange, asked) = read([
         full(4, &[registrant(1, None)]),
         held(4, Some((Some(1), WE_RO))),
@@ -377,7 +401,7 @@ fn a_reserve_between_the_two_reads_makes_it_read_again() {
 }
 
 #[test]
-fn a_disk_that_never_marks_the_holder_is_believed_about_the_reservation_alone() {
+fn read_reservation_is_trusted_if_r_holder_is_never_set() {
     let unmarked = || full(4, &[registrant(1, None)]);
     let taken = || held(4, Some((Some(1), WE_RO)));
     let (exchange, _) = read([
@@ -394,7 +418,7 @@ fn a_disk_that_never_marks_the_holder_is_believed_about_the_reservation_alone() 
 }
 
 #[test]
-fn a_new_generation_between_the_two_reads_makes_it_read_again() {
+fn generation_change_between_reads_causes_a_retry() {
     let (exchange, asked) = read([
         full(4, &[registrant(1, None)]),
         held(5, None),
@@ -406,7 +430,7 @@ fn a_new_generation_between_the_two_reads_makes_it_read_again() {
 }
 
 #[test]
-fn a_state_that_never_stands_still_is_an_error_and_not_an_answer() {
+fn read_fails_if_the_state_keeps_changing() {
     let one = || [registrant(1, None)];
     let script = (0..3).flat_map(|n| [full(n * 2 + 1, &one()), held(n * 2 + 2, None)]);
     let (exchange, asked) = read(script);
@@ -418,34 +442,37 @@ fn a_state_that_never_stands_still_is_an_error_and_not_an_answer() {
 }
 
 #[test]
-fn a_disk_without_full_status_is_read_by_keys_and_reservation_and_not_asked_again() {
+fn fallback_to_read_keys_is_remembered() {
     let (mut disk, log) = disk([
-        Say::Sense(5, 0x24, 0),
+        ScriptedReply::Sense(5, 0x24, 0),
         keys(7, &[1, 2, 2]),
         held(7, Some((Some(2), WE_RO))),
         keys(7, &[1]),
         held(7, None),
     ]);
-    let first = state(disk.perform(&Verb::ReadState, BOUND));
+    let first = state(disk.perform(&Verb::ReadState, TIMEOUT));
     assert_eq!(first.registrations.len(), 3);
     assert_eq!(first.registrations[0].nexus, None);
     assert!(first.is_held_by(key(2)));
     assert_eq!(
-        state(disk.perform(&Verb::ReadState, BOUND))
+        state(disk.perform(&Verb::ReadState, TIMEOUT))
             .registrations
             .len(),
         1
     );
-    let actions: Vec<_> = asked(&log).iter().map(|cdb| cdb[..5].to_owned()).collect();
+    let actions: Vec<_> = logged_commands(&log)
+        .iter()
+        .map(|cdb| cdb[..5].to_owned())
+        .collect();
     assert_eq!(actions, ["5e 03", "5e 00", "5e 01", "5e 00", "5e 01"]);
     assert_eq!(disk.capabilities().full_status, Support::No);
 }
 
 #[test]
-fn more_registrants_than_there_was_room_for_are_asked_for_again_until_all_are_there() {
+fn truncated_key_list_is_read_again_with_a_larger_buffer() {
     let many: Vec<u64> = (1..=600).collect();
     let (exchange, asked) = read([
-        Say::Sense(5, 0x24, 0),
+        ScriptedReply::Sense(5, 0x24, 0),
         keys(7, &many),
         keys(7, &many),
         held(7, None),
@@ -481,11 +508,11 @@ fn nine_hundred_registrants_are_read_by_their_keys() {
 }
 
 #[test]
-fn a_disk_whose_list_grows_with_every_question_is_given_up() {
+fn read_fails_if_the_list_never_fits() {
     let claims = |bytes: u32| {
         let mut list = vec![0; 65_528];
         list[4..8].copy_from_slice(&bytes.to_be_bytes());
-        Say::Good(list)
+        ScriptedReply::Good(list)
     };
     let (exchange, asked) = read([claims(u32::MAX)]);
     assert!(asked.len() <= 12, "{asked:?}");
@@ -498,7 +525,7 @@ fn a_disk_whose_list_grows_with_every_question_is_given_up() {
 #[test]
 fn a_reply_that_is_cut_short_is_malformed() {
     for bytes in [vec![], vec![0; 7], vec![0, 0, 0, 1, 0, 0, 0, 24, 9]] {
-        let (exchange, _) = read([Say::Good(bytes)]);
+        let (exchange, _) = read([ScriptedReply::Good(bytes)]);
         assert!(
             matches!(exchange.answer, Answer::Refused(Refusal::Malformed(_))),
             "{:?}",
@@ -510,8 +537,8 @@ fn a_reply_that_is_cut_short_is_malformed() {
 #[test]
 fn a_read_drains_attentions_and_reports_every_one() {
     let (exchange, asked) = read([
-        Say::Sense(6, 0x29, 0x00),
-        Say::Sense(6, 0x2a, 0x05),
+        ScriptedReply::Sense(6, 0x29, 0x00),
+        ScriptedReply::Sense(6, 0x2a, 0x05),
         full(4, &[registrant(1, Some(WE_RO))]),
     ]);
     assert_eq!(asked.len(), 3);
@@ -523,28 +550,28 @@ fn a_read_drains_attentions_and_reports_every_one() {
 }
 
 #[test]
-fn a_disk_that_never_stops_attending_is_given_up_after_eight() {
-    let (mut disk, log) = disk([Say::Sense(6, 0x29, 0)]);
-    let exchange = disk.perform(&Verb::TestUnitReady, BOUND);
+fn read_fails_after_eight_attentions() {
+    let (mut disk, log) = disk([ScriptedReply::Sense(6, 0x29, 0)]);
+    let exchange = disk.perform(&Verb::TestUnitReady, TIMEOUT);
     assert_eq!(exchange.attentions.len(), ATTENTIONS_MAX);
     assert_eq!(
         exchange.answer,
         Answer::Refused(Refusal::Sense(Sense::new(6, 0x29, 0)))
     );
-    assert_eq!(asked(&log).len(), ATTENTIONS_MAX + 1);
+    assert_eq!(logged_commands(&log).len(), ATTENTIONS_MAX + 1);
 }
 
 #[test]
-fn under_an_spc2_reservation_of_another_even_reading_conflicts() {
-    let (exchange, _) = read([Say::Status(Status::RESERVATION_CONFLICT)]);
+fn read_conflicts_with_a_foreign_spc2_reservation() {
+    let (exchange, _) = read([ScriptedReply::Status(Status::RESERVATION_CONFLICT)]);
     assert_eq!(exchange.answer, Answer::Conflict { holder: None });
 }
 
 #[test]
 fn a_disk_without_persistent_reservations_is_unsupported() {
-    let (mut disk, _) = disk([Say::Sense(5, 0x20, 0)]);
+    let (mut disk, _) = disk([ScriptedReply::Sense(5, 0x20, 0)]);
     assert_eq!(
-        disk.perform(&Verb::ReadState, BOUND).answer,
+        disk.perform(&Verb::ReadState, TIMEOUT).answer,
         Answer::Unsupported
     );
     assert_eq!(disk.capabilities().persistent, Support::No);
@@ -552,8 +579,8 @@ fn a_disk_without_persistent_reservations_is_unsupported() {
 
 // Capabilities.
 
-fn reported() -> Say {
-    Say::Good(
+fn reported() -> ScriptedReply {
+    ScriptedReply::Good(
         ReportedCapabilities {
             aptpl_capable: true,
             ..ReportedCapabilities::default()
@@ -563,22 +590,22 @@ fn reported() -> Say {
     )
 }
 
-fn supported(code: u8) -> Say {
-    Say::Good(vec![0, code, 0, 0])
+fn supported(code: u8) -> ScriptedReply {
+    ScriptedReply::Good(vec![0, code, 0, 0])
 }
 
 #[test]
-fn the_probe_asks_without_changing_anything_and_remembers_the_answers() {
+fn probe_only_reads_and_records_the_capabilities() {
     let (mut disk, log) = disk([
         reported(),
         full(1, &[]),
         supported(1),
         supported(3),
         supported(1),
-        Say::Good(Vec::new()),
+        ScriptedReply::Good(Vec::new()),
     ]);
     let Answer::Done(Reply::Capabilities(found)) =
-        disk.perform(&Verb::ReadCapabilities, BOUND).answer
+        disk.perform(&Verb::ReadCapabilities, TIMEOUT).answer
     else {
         panic!("it answers");
     };
@@ -590,36 +617,39 @@ fn the_probe_asks_without_changing_anything_and_remembers_the_answers() {
     assert_eq!(found.preempt_and_abort, Support::No);
     assert_eq!(found.attentions, Support::Yes);
     assert!(!found.host_registration);
-    let asked_so_far = asked(&log);
+    let asked_so_far = logged_commands(&log);
     assert_eq!(asked_so_far[0], "5e 02 00 00 00 00 00 00 08 00");
     assert_eq!(asked_so_far[4], "a3 0c 02 5f 00 05 00 00 02 00 00 00");
     // The probe has detected that only the six-byte RESERVE is supported.
-    disk.perform(&Verb::Spc2Reserve, BOUND);
-    assert_eq!(asked(&log).last().unwrap(), "16 00 00 00 00 00");
+    disk.perform(&Verb::Spc2Reserve, TIMEOUT);
+    assert_eq!(logged_commands(&log).last().unwrap(), "16 00 00 00 00 00");
 }
 
 #[test]
-fn what_a_disk_is_made_of_is_asked_once_and_what_can_change_again() {
+fn second_probe_only_repeats_report_capabilities() {
     let probe = [reported(), full(1, &[]), supported(3), supported(3)];
     let (mut disk, log) = disk(probe.into_iter().chain([reported()]));
-    disk.perform(&Verb::ReadCapabilities, BOUND);
-    let before = asked(&log).len();
-    let again = disk.perform(&Verb::ReadCapabilities, BOUND).answer;
+    disk.perform(&Verb::ReadCapabilities, TIMEOUT);
+    let before = logged_commands(&log).len();
+    let again = disk.perform(&Verb::ReadCapabilities, TIMEOUT).answer;
     assert!(
         matches!(again, Answer::Done(Reply::Capabilities(found)) if found.spc2 == Support::Yes)
     );
-    assert_eq!(asked(&log)[before..], ["5e 02 00 00 00 00 00 00 08 00"]);
+    assert_eq!(
+        logged_commands(&log)[before..],
+        ["5e 02 00 00 00 00 00 00 08 00"]
+    );
 }
 
 #[test]
-fn for_an_arbiter_operation_codes_are_asked_only_where_there_is_nothing_better() {
-    for (says, expected) in [(reported(), 0), (Say::Sense(5, 0x20, 0), 1)] {
-        let device = Scripted::new([says, full(1, &[])]);
-        let log = device.asked();
+fn arbiter_queries_opcodes_only_without_persistent_reservations() {
+    for (first_response, expected) in [(reported(), 0), (ScriptedReply::Sense(5, 0x20, 0), 1)] {
+        let device = Scripted::new([first_response, full(1, &[])]);
+        let log = device.commands();
         let mut disk = OverDevice::new(device).for_an_arbiter();
-        disk.perform(&Verb::ReadCapabilities, BOUND);
+        disk.perform(&Verb::ReadCapabilities, TIMEOUT);
         let sent = |start: &str| {
-            let sent = asked(&log);
+            let sent = logged_commands(&log);
             sent.iter().filter(|cdb| cdb.starts_with(start)).count()
         };
         assert_eq!(sent("a3 0c"), expected);
@@ -629,9 +659,9 @@ fn for_an_arbiter_operation_codes_are_asked_only_where_there_is_nothing_better()
 }
 
 #[test]
-fn a_disk_that_does_not_tell_its_commands_leaves_them_unknown() {
-    let (mut disk, _) = disk([reported(), full(1, &[]), Say::Sense(5, 0x20, 0)]);
-    disk.perform(&Verb::ReadCapabilities, BOUND);
+fn support_stays_unknown_without_an_opcode_report() {
+    let (mut disk, _) = disk([reported(), full(1, &[]), ScriptedReply::Sense(5, 0x20, 0)]);
+    disk.perform(&Verb::ReadCapabilities, TIMEOUT);
     assert_eq!(disk.capabilities().spc2, Support::Unknown);
     assert_eq!(disk.capabilities().preempt_and_abort, Support::Unknown);
     assert_eq!(disk.capabilities().persistent, Support::Yes);
@@ -639,13 +669,13 @@ fn a_disk_that_does_not_tell_its_commands_leaves_them_unknown() {
 
 #[test]
 fn a_disk_without_persistent_reservations_is_still_asked_for_spc2() {
-    let (mut disk, log) = disk([Say::Sense(5, 0x20, 0), supported(3)]);
-    let answer = disk.perform(&Verb::ReadCapabilities, BOUND).answer;
+    let (mut disk, log) = disk([ScriptedReply::Sense(5, 0x20, 0), supported(3)]);
+    let answer = disk.perform(&Verb::ReadCapabilities, TIMEOUT).answer;
     assert!(matches!(answer, Answer::Done(Reply::Capabilities(_))));
     assert_eq!(disk.capabilities().persistent, Support::No);
     assert_eq!(disk.capabilities().spc2, Support::Yes);
     assert!(
-        asked(&log)
+        logged_commands(&log)
             .iter()
             .skip(1)
             .all(|cdb| cdb.starts_with("a3 0c"))
@@ -653,9 +683,12 @@ fn a_disk_without_persistent_reservations_is_still_asked_for_spc2() {
 }
 
 #[test]
-fn a_probe_that_gets_no_status_says_so() {
+fn probe_reports_a_timeout() {
     assert_eq!(
-        answered(&Verb::ReadCapabilities, Say::Error(DeviceError::TimedOut)),
+        outcome_for(
+            &Verb::ReadCapabilities,
+            ScriptedReply::Error(DeviceError::TimedOut)
+        ),
         Answer::OutcomeUnknown(Uncertainty::TimedOut)
     );
 }

@@ -33,7 +33,7 @@ impl Command {
             opcode::INQUIRY => checked(cdb, parse_inquiry),
             opcode::RESERVE_6 => checked(cdb, |cdb| {
                 whole_unit_6(cdb)?;
-                refuse(be16(cdb, 3) != 0, 3, 7, "PARAMETER LIST LENGTH")?;
+                reject_if(be16(cdb, 3) != 0, 3, 7, "PARAMETER LIST LENGTH")?;
                 Ok(Self::Reserve6)
             }),
             opcode::RELEASE_6 => checked(cdb, |cdb| whole_unit_6(cdb).map(|()| Self::Release6)),
@@ -103,12 +103,12 @@ fn checked(
     // queue.
     let control = expected - 1;
     let at = u8::try_from(control).unwrap_or(u8::MAX);
-    refuse(bit(cdb, control, 2), at, 2, "NACA")?;
+    reject_if(bit(cdb, control, 2), at, 2, "NACA")?;
     parse(cdb)
 }
 
 /// Returns an error that names the field if `bad` is true.
-const fn refuse(bad: bool, byte: u8, bit: u8, name: &'static str) -> Result<(), CdbError> {
+const fn reject_if(bad: bool, byte: u8, bit: u8, name: &'static str) -> Result<(), CdbError> {
     if bad {
         return Err(CdbError::Field { byte, bit, name });
     }
@@ -117,24 +117,24 @@ const fn refuse(bad: bool, byte: u8, bit: u8, name: &'static str) -> Result<(), 
 
 /// Rejects the obsolete third-party and extent forms of RESERVE (6) and RELEASE (6).
 fn whole_unit_6(cdb: &[u8]) -> Result<(), CdbError> {
-    refuse(bit(cdb, 1, 4), 1, 4, "3RDPTY")?;
-    refuse(bit(cdb, 1, 0), 1, 0, "EXTENT")
+    reject_if(bit(cdb, 1, 4), 1, 4, "3RDPTY")?;
+    reject_if(bit(cdb, 1, 0), 1, 0, "EXTENT")
 }
 
 /// Accepts only the whole-unit form of RESERVE (10) and RELEASE (10).
 fn whole_unit_10(cdb: &[u8]) -> Result<(), CdbError> {
-    refuse(bit(cdb, 1, 4), 1, 4, "3RDPTY")?;
-    refuse(bit(cdb, 1, 1), 1, 1, "LONGID")?;
-    refuse(bit(cdb, 1, 0), 1, 0, "EXTENT")?;
-    refuse(be16(cdb, 7) != 0, 7, 7, "PARAMETER LIST LENGTH")
+    reject_if(bit(cdb, 1, 4), 1, 4, "3RDPTY")?;
+    reject_if(bit(cdb, 1, 1), 1, 1, "LONGID")?;
+    reject_if(bit(cdb, 1, 0), 1, 0, "EXTENT")?;
+    reject_if(be16(cdb, 7) != 0, 7, 7, "PARAMETER LIST LENGTH")
 }
 
 fn parse_inquiry(cdb: &[u8]) -> Result<Command, CdbError> {
     let evpd = bit(cdb, 1, 0);
     let page = byte(cdb, 2);
-    refuse(bit(cdb, 1, 1), 1, 1, "CMDDT")?;
+    reject_if(bit(cdb, 1, 1), 1, 1, "CMDDT")?;
     // SPC-4 6.6.1: a page without EVPD is INVALID FIELD IN CDB.
-    refuse(!evpd && page != 0, 2, 7, "PAGE CODE without EVPD")?;
+    reject_if(!evpd && page != 0, 2, 7, "PAGE CODE without EVPD")?;
     Ok(Command::Inquiry {
         vpd: evpd.then_some(page),
         allocation_length: be16(cdb, 3),

@@ -215,7 +215,7 @@ fn a_padded_field_is_cut_to_the_cdb_in_it() {
 }
 
 #[test]
-fn what_is_not_understood_is_named_with_its_place() {
+fn errors_name_and_locate_the_invalid_field() {
     let cases: [(&[u8], FieldPointer, &str); 9] = [
         (
             &[0x16, 0x10, 0, 0, 0, 0],
@@ -288,7 +288,7 @@ mod properties {
 
     proptest! {
         #[test]
-        fn what_parses_is_emitted_to_the_same_command(
+        fn parsed_commands_round_trip(
             vector in 0..vectors().len(),
             noise in proptest::collection::vec(any::<u8>(), 32),
         ) {

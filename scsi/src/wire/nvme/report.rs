@@ -113,13 +113,13 @@ impl ReservationReport {
     /// # Errors
     /// [`ParameterError::Incomplete`] if a larger buffer is needed. Any other error means that the
     /// report is malformed.
-    pub fn parse(form: ReportForm, arrived: &[u8]) -> Result<Self, ParameterError> {
-        ParameterError::at_least(form.header_length(), arrived)?;
-        let needed = form.length(le16(arrived, header::REGISTRANTS));
-        let list = arrived
+    pub fn parse(form: ReportForm, received: &[u8]) -> Result<Self, ParameterError> {
+        ParameterError::at_least(form.header_length(), received)?;
+        let needed = form.length(le16(received, header::REGISTRANTS));
+        let list = received
             .get(form.header_length()..needed)
             .ok_or(ParameterError::Incomplete { needed })?;
-        let kind = match byte(arrived, header::KIND) {
+        let kind = match byte(received, header::KIND) {
             0 => None,
             code => Some(
                 ReservationType::from_nvme_code(code).ok_or(ParameterError::Field {
@@ -136,9 +136,9 @@ impl ReservationReport {
                     parse_registrant(form, entry, at)
                 });
         Ok(Self {
-            generation: le32(arrived, header::GENERATION),
+            generation: le32(received, header::GENERATION),
             kind,
-            persists: byte(arrived, header::PERSISTS) & 1 == 1,
+            persists: byte(received, header::PERSISTS) & 1 == 1,
             registrants: registrants.collect::<Result<_, _>>()?,
         })
     }

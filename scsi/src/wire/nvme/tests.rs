@@ -82,7 +82,7 @@ fn the_commands_have_their_known_dwords_and_data() {
 }
 
 #[test]
-fn a_reserved_action_type_or_a_short_list_is_no_command() {
+fn reserved_values_and_short_data_are_rejected() {
     let parse = ReservationCommand::parse;
     assert_eq!(parse(0x0d, 3, 0, &[0; 16]), None);
     assert_eq!(parse(0x0d, 1 << 30, 0, &[0; 16]), None);
@@ -120,7 +120,7 @@ fn report(form: ReportForm) -> ReservationReport {
 }
 
 #[test]
-fn the_short_report_as_a_controller_writes_it() {
+fn short_report_matches_the_controller_layout() {
     let mut data = vec![9, 0, 0, 0, 1, 3, 0, 0, 0, 1];
     data.resize(24, 0);
     for (controller, holder, n) in [([1, 0], 1, 0xa), ([2, 0], 1, 0xa), ([0xff, 0xff], 0, 0xb)] {
@@ -152,7 +152,7 @@ fn the_extended_report_has_key_before_host() {
 }
 
 #[test]
-fn a_report_with_more_registrants_than_were_read_is_asked_for_again() {
+fn truncated_or_invalid_report_is_an_error() {
     let data = report(ReportForm::Short).emit(ReportForm::Short);
     assert_eq!(
         ReservationReport::parse(ReportForm::Short, &data[..48]),
@@ -214,7 +214,7 @@ fn identify_namespace_names_size_and_reservations() {
 }
 
 #[test]
-fn a_block_size_that_cannot_be_is_refused() {
+fn impossible_block_size_is_rejected() {
     let mut data = vec![0; IDENTIFY_LENGTH];
     for shift in [0, 8, 17, 32, 255] {
         data[130] = shift;
@@ -252,7 +252,7 @@ fn identify_controller_names_model_and_reservations() {
 }
 
 #[test]
-fn status_in_words() {
+fn status_displays_its_description() {
     let conflict = NvmeStatus(0x4083);
     assert_eq!(conflict.code(), NvmeStatus::RESERVATION_CONFLICT);
     assert_eq!(
@@ -268,7 +268,7 @@ mod properties {
 
     proptest! {
         #[test]
-        fn what_parses_is_emitted_to_the_same_value(
+        fn parsed_values_round_trip(
             bytes in proptest::collection::vec(any::<u8>(), 0..400),
             count in 0u8..5, kind in 0u8..8,
         ) {
@@ -282,7 +282,7 @@ mod properties {
         }
 
         #[test]
-        fn dwords_come_back(opcode in proptest::sample::select(vec![0x0du8, 0x0e, 0x11, 0x15]), cdw10: u32, cdw11: u32, data: [u8; 16]) {
+        fn commands_round_trip(opcode in proptest::sample::select(vec![0x0du8, 0x0e, 0x11, 0x15]), cdw10: u32, cdw11: u32, data: [u8; 16]) {
             if let Some(command) = ReservationCommand::parse(opcode, cdw10, cdw11, &data) {
                 let data = command.data_out().unwrap_or_default();
                 prop_assert_eq!(
@@ -293,7 +293,7 @@ mod properties {
         }
 
         #[test]
-        fn identify_comes_back(start in proptest::collection::vec(any::<u8>(), 640), shift in 8u8..18) {
+        fn identify_data_round_trips(start in proptest::collection::vec(any::<u8>(), 640), shift in 8u8..18) {
             let mut data = start;
             data.resize(IDENTIFY_LENGTH, 0);
             data[25..27].copy_from_slice(&[0, 0]);

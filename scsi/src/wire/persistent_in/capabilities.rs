@@ -62,9 +62,9 @@ impl ReportedCapabilities {
     ///
     /// # Errors
     /// [`ParameterError`] if the actual or declared length is too short.
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        ParameterError::at_least(field::LENGTH, arrived)?;
-        if usize::from(be16(arrived, field::LENGTH_FIELD)) < field::LENGTH {
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        ParameterError::at_least(field::LENGTH, received)?;
+        if usize::from(be16(received, field::LENGTH_FIELD)) < field::LENGTH {
             return Err(ParameterError::Field {
                 at: field::LENGTH_FIELD,
                 what: "LENGTH is below eight",
@@ -72,18 +72,18 @@ impl ReportedCapabilities {
         }
         let types = ReservationType::ALL.into_iter().filter(|&kind| {
             let (at, position) = mask_bit(kind);
-            bit(arrived, at, position)
+            bit(received, at, position)
         });
         let types = types.fold(TypeMask::default(), TypeMask::with);
         Ok(Self {
-            replace_lost: bit(arrived, field::FLAGS, field::RLR_C),
-            compatible_handling: bit(arrived, field::FLAGS, field::CRH),
-            specify_initiator_ports: bit(arrived, field::FLAGS, field::SIP_C),
-            all_target_ports: bit(arrived, field::FLAGS, field::ATP_C),
-            aptpl_capable: bit(arrived, field::FLAGS, field::PTPL_C),
-            aptpl_active: bit(arrived, field::MORE_FLAGS, field::PTPL_A),
-            allow_commands: byte(arrived, field::MORE_FLAGS) >> 4 & 0x07,
-            types: bit(arrived, field::MORE_FLAGS, field::TMV).then_some(types),
+            replace_lost: bit(received, field::FLAGS, field::RLR_C),
+            compatible_handling: bit(received, field::FLAGS, field::CRH),
+            specify_initiator_ports: bit(received, field::FLAGS, field::SIP_C),
+            all_target_ports: bit(received, field::FLAGS, field::ATP_C),
+            aptpl_capable: bit(received, field::FLAGS, field::PTPL_C),
+            aptpl_active: bit(received, field::MORE_FLAGS, field::PTPL_A),
+            allow_commands: byte(received, field::MORE_FLAGS) >> 4 & 0x07,
+            types: bit(received, field::MORE_FLAGS, field::TMV).then_some(types),
         })
     }
 

@@ -51,8 +51,8 @@ impl FullStatus {
     /// # Errors
     /// [`ParameterError::Incomplete`] if a larger buffer is needed (see the [module](super)). Any
     /// other error means that the data is malformed.
-    pub fn parse(arrived: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
-        let list = whole_list(arrived, allocation_length, field::LENGTH_MAX)?;
+    pub fn parse(received: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
+        let list = whole_list(received, allocation_length, field::LENGTH_MAX)?;
         let mut entries = Vec::new();
         let mut at = 0;
         while at < list.len() {
@@ -61,7 +61,7 @@ impl FullStatus {
             at += length;
         }
         Ok(Self {
-            generation: generation(arrived),
+            generation: generation(received),
             entries,
         })
     }

@@ -24,8 +24,8 @@ impl RegisteredKeys {
     /// # Errors
     /// [`ParameterError::Incomplete`] if a larger buffer is needed (see the [module](super)). Any
     /// other error means that the data is malformed.
-    pub fn parse(arrived: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
-        let list = whole_list(arrived, allocation_length, KEY_LENGTH)?;
+    pub fn parse(received: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
+        let list = whole_list(received, allocation_length, KEY_LENGTH)?;
         if !list.len().is_multiple_of(KEY_LENGTH) {
             return Err(ParameterError::Field {
                 at: header::ADDITIONAL_LENGTH,
@@ -39,7 +39,7 @@ impl RegisteredKeys {
             })
         });
         Ok(Self {
-            generation: generation(arrived),
+            generation: generation(received),
             keys: keys.collect::<Result<_, _>>()?,
         })
     }

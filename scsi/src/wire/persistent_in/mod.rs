@@ -65,40 +65,40 @@ pub fn next_allocation(asked: u16, needed: usize) -> Option<u16> {
 /// another entry is therefore treated as incomplete, unless the allocation length is at its
 /// maximum.
 fn whole_list(
-    arrived: &[u8],
+    received: &[u8],
     allocation_length: u16,
     entry_length_max: usize,
 ) -> Result<&[u8], ParameterError> {
     let asked = usize::from(allocation_length);
-    let arrived = &arrived[..arrived.len().min(asked)];
-    ParameterError::at_least(header::LENGTH, arrived)?;
-    let told = length(be32(arrived, header::ADDITIONAL_LENGTH));
-    let needed = told.saturating_add(header::LENGTH);
+    let received = &received[..received.len().min(asked)];
+    ParameterError::at_least(header::LENGTH, received)?;
+    let declared_len = length(be32(received, header::ADDITIONAL_LENGTH));
+    let needed = declared_len.saturating_add(header::LENGTH);
     if needed > asked {
         return Err(ParameterError::Incomplete { needed });
     }
     // The buffer was large enough, so a retry would not return the missing bytes.
-    ParameterError::at_least(needed, arrived)?;
+    ParameterError::at_least(needed, received)?;
     let with_one_more = needed + entry_length_max;
     if with_one_more > asked && allocation_length < LAST_ALLOCATION {
         return Err(ParameterError::Incomplete {
             needed: with_one_more,
         });
     }
-    Ok(&arrived[header::LENGTH..needed])
+    Ok(&received[header::LENGTH..needed])
 }
 
-fn generation(arrived: &[u8]) -> u32 {
-    be32(arrived, header::GENERATION)
+fn generation(received: &[u8]) -> u32 {
+    be32(received, header::GENERATION)
 }
 
 /// Returns `entries` with a header prepended.
 fn emit_header(generation: u32, entries: &[u8]) -> Vec<u8> {
     // Our unit's registration limit keeps the list far below 4 GiB.
-    let told = u32::try_from(entries.len()).unwrap_or(u32::MAX);
+    let declared_len = u32::try_from(entries.len()).unwrap_or(u32::MAX);
     let mut bytes = Vec::with_capacity(header::LENGTH + entries.len());
     bytes.extend(generation.to_be_bytes());
-    bytes.extend(told.to_be_bytes());
+    bytes.extend(declared_len.to_be_bytes());
     bytes.extend(entries);
     bytes
 }

@@ -30,9 +30,9 @@ impl HeldReservation {
     /// # Errors
     /// [`ParameterError::Incomplete`] if the allocation length was below [`Self::LENGTH_MAX`]. Any
     /// other error means that the data is malformed.
-    pub fn parse(arrived: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
-        let list = whole_list(arrived, allocation_length, 0)?;
-        let generation = generation(arrived);
+    pub fn parse(received: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
+        let list = whole_list(received, allocation_length, 0)?;
+        let generation = generation(received);
         if list.is_empty() {
             return Ok(Self {
                 generation,

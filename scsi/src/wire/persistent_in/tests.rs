@@ -11,7 +11,7 @@ fn bytes(parts: &[&[u8]]) -> Vec<u8> {
 }
 
 #[test]
-fn read_keys_as_a_disk_answers() {
+fn read_keys_matches_the_wire_format() {
     let answer = bytes(&[
         &[0, 0, 0, 5, 0, 0, 0, 16],
         &0x12_3abcu64.to_be_bytes(),
@@ -26,30 +26,30 @@ fn read_keys_as_a_disk_answers() {
 }
 
 #[test]
-fn a_list_that_goes_beyond_what_was_asked_is_asked_for_again() {
+fn truncated_list_is_read_again_with_a_larger_allocation() {
     let keys = RegisteredKeys {
         generation: 1,
         keys: (1..=1000).map(key).collect(),
     };
     let whole = keys.emit();
     let mut asked = FIRST_ALLOCATION;
-    let mut questions = vec![asked];
+    let mut allocations = vec![asked];
     let parsed = loop {
         let arrived = &whole[..whole.len().min(asked.into())];
         match RegisteredKeys::parse(arrived, asked) {
             Err(ParameterError::Incomplete { needed }) => {
                 asked = next_allocation(asked, needed).unwrap();
-                questions.push(asked);
+                allocations.push(asked);
             }
             other => break other,
         }
     };
     assert_eq!(parsed, Ok(keys));
-    assert_eq!(questions, [4096, 8192]);
+    assert_eq!(allocations, [4096, 8192]);
 }
 
 #[test]
-fn no_more_can_be_asked_for_than_sixteen_bits_say() {
+fn allocation_length_is_capped_at_sixteen_bits() {
     assert_eq!(next_allocation(4096, 4100), Some(8192));
     assert_eq!(next_allocation(4096, 20_001), Some(20_008));
     assert_eq!(next_allocation(4096, usize::MAX - 8), Some(LAST_ALLOCATION));
@@ -80,7 +80,7 @@ fn a_target_that_reports_the_truncated_length_is_asked_again() {
 }
 
 #[test]
-fn additional_length_is_believed_only_as_far_as_bytes_arrived() {
+fn additional_length_is_checked_against_the_received_data() {
     let answer = bytes(&[&[0, 0, 0, 1, 0, 0, 0, 16], &key(1).get().to_be_bytes()]);
     assert_eq!(
         RegisteredKeys::parse(&answer, 4096),
@@ -113,7 +113,7 @@ fn a_zero_key_and_a_broken_length_are_errors() {
 }
 
 #[test]
-fn read_reservation_held_and_free() {
+fn read_reservation_round_trips_when_held_and_free() {
     let free = [0, 0, 0, 9, 0, 0, 0, 0];
     let value = HeldReservation {
         generation: 9,
@@ -160,7 +160,7 @@ fn all_registrants_hold_without_a_key() {
 }
 
 #[test]
-fn an_unknown_type_scope_or_a_zero_holder_is_no_reservation() {
+fn unknown_type_or_scope_and_zero_holder_are_rejected() {
     let answer = |key: u64, scope_type: u8| {
         bytes(&[
             &[0, 0, 0, 9, 0, 0, 0, 16],
@@ -178,7 +178,7 @@ fn an_unknown_type_scope_or_a_zero_holder_is_no_reservation() {
 }
 
 #[test]
-fn capabilities_as_lio_reports_them() {
+fn lio_capabilities_round_trip() {
     // CRH, SIP_C, ATP_C, PTPL_C; TMV, ALLOW COMMANDS 001b; all six types.
     let answer = [0, 8, 0x1d, 0x90, 0xea, 0x01, 0, 0];
     let value = ReportedCapabilities::parse(&answer).unwrap();
@@ -205,7 +205,7 @@ fn capabilities_as_lio_reports_them() {
 }
 
 #[test]
-fn a_type_mask_that_is_not_valid_tells_nothing() {
+fn type_mask_is_ignored_without_tmv() {
     let value = ReportedCapabilities::parse(&[0, 8, 0, 0, 0xff, 0xff, 0, 0]).unwrap();
     assert_eq!(value.types, None);
     assert!(ReportedCapabilities::parse(&[0, 8, 0, 0]).is_err());
@@ -236,7 +236,7 @@ fn two_registrants() -> FullStatus {
 }
 
 #[test]
-fn full_status_as_a_disk_answers() {
+fn full_status_matches_the_wire_format() {
     let mut iscsi = vec![0x45, 0, 0, 36];
     iscsi.extend(b"iqn.2026-01.x:n,i,0x800000000001\0\0\0\0");
     let answer = bytes(&[
@@ -254,7 +254,7 @@ fn full_status_as_a_disk_answers() {
 }
 
 #[test]
-fn full_status_tells_the_whole_state() {
+fn full_status_converts_to_the_whole_state() {
     let state = two_registrants().into_state();
     assert_eq!(state.generation, 3);
     assert!(state.is_held_by(key(0xa)));
@@ -312,13 +312,13 @@ mod properties {
 
     proptest! {
         #[test]
-        fn keys_come_back(generation: u32, keys in proptest::collection::vec(any_key(), 0..600)) {
+        fn keys_round_trip(generation: u32, keys in proptest::collection::vec(any_key(), 0..600)) {
             let value = RegisteredKeys { generation, keys };
             prop_assert_eq!(RegisteredKeys::parse(&value.emit(), LAST_ALLOCATION), Ok(value));
         }
 
         #[test]
-        fn full_status_comes_back(
+        fn full_status_round_trips(
             generation: u32,
             entries in proptest::collection::vec(
                 (any_key(), proptest::option::of(any_kind()), any::<Option<u16>>(), any::<[u8; 8]>()),

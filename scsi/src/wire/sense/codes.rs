@@ -91,7 +91,7 @@ impl Sense {
     pub const MISCOMPARE: Self = Self::new(key::MISCOMPARE, 0x1d, 0x00);
 }
 
-pub(super) const fn key_words(key: u8) -> &'static str {
+pub(super) const fn key_name(key: u8) -> &'static str {
     match key {
         key::NO_SENSE => "NO SENSE",
         key::RECOVERED_ERROR => "RECOVERED ERROR",
@@ -114,7 +114,7 @@ pub(super) const fn key_words(key: u8) -> &'static str {
 
 /// Describes the additional sense codes seen from shared disks (SPC-4 E.2, reworded where that
 /// helps operators). Returns `None` for other codes, which are printed as numbers.
-pub(super) const fn code_words(asc: u8, ascq: u8) -> Option<&'static str> {
+pub(super) const fn code_description(asc: u8, ascq: u8) -> Option<&'static str> {
     Some(match (asc, ascq) {
         (0x02, 0x00) => "no seek complete",
         (0x03, _) => "peripheral device write fault",

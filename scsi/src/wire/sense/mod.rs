@@ -171,29 +171,29 @@ impl Sense {
     }
 
     fn parse_fixed(sense_data: &[u8], deferred: bool) -> Self {
-        let told = if sense_data.len() > fixed::ADDITIONAL_SENSE_LENGTH {
+        let declared_len = if sense_data.len() > fixed::ADDITIONAL_SENSE_LENGTH {
             8 + usize::from(byte(sense_data, fixed::ADDITIONAL_SENSE_LENGTH))
         } else {
             sense_data.len()
         };
-        let data = &sense_data[..told.min(sense_data.len())];
+        let data = &sense_data[..declared_len.min(sense_data.len())];
         let key = byte(data, fixed::SENSE_KEY) & 0x0f;
-        let informs = bit(data, 0, 7) && data.len() >= fixed::INFORMATION + 4;
+        let has_information = bit(data, 0, 7) && data.len() >= fixed::INFORMATION + 4;
         let specific = data.get(fixed::SENSE_KEY_SPECIFIC..fixed::LENGTH);
         Self {
             key,
             asc: byte(data, fixed::ASC),
             ascq: byte(data, fixed::ASCQ),
             deferred,
-            information: informs.then(|| be32(data, fixed::INFORMATION).into()),
+            information: has_information.then(|| be32(data, fixed::INFORMATION).into()),
             field: specific.and_then(|specific| field_of(key, specific)),
         }
     }
 
     fn parse_descriptors(sense_data: &[u8], deferred: bool) -> Self {
-        let told = descriptor::HEADER_LENGTH
+        let declared_len = descriptor::HEADER_LENGTH
             + usize::from(byte(sense_data, descriptor::ADDITIONAL_SENSE_LENGTH));
-        let data = &sense_data[..told.min(sense_data.len())];
+        let data = &sense_data[..declared_len.min(sense_data.len())];
         let mut sense = Self {
             key: byte(data, descriptor::SENSE_KEY) & 0x0f,
             asc: byte(data, descriptor::ASC),
@@ -292,8 +292,8 @@ impl fmt::Display for Sense {
         if self.deferred {
             f.write_str("about an earlier command: ")?;
         }
-        f.write_str(codes::key_words(self.key))?;
-        if let Some(words) = codes::code_words(self.asc, self.ascq) {
+        f.write_str(codes::key_name(self.key))?;
+        if let Some(words) = codes::code_description(self.asc, self.ascq) {
             write!(f, ": {words}")?;
         }
         write!(f, " ({:02x}/{:02x}/{:02x})", self.key, self.asc, self.ascq)?;

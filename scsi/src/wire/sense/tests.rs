@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn fixed_form_as_a_disk_sends_it() {
+fn fixed_form_matches_the_wire_format() {
     // The 18-byte power-on attention that every disk returns for the first TEST UNIT READY.
     let data = [
         0x70, 0, 0x06, 0, 0, 0, 0, 0x0a, 0, 0, 0, 0, 0x29, 0x01, 0, 0, 0, 0,
@@ -17,7 +17,7 @@ fn fixed_form_as_a_disk_sends_it() {
 }
 
 #[test]
-fn descriptor_form_with_information_and_field_pointer() {
+fn descriptor_form_carries_information_and_field_pointer() {
     // SPC-4 4.5.2: 05/24/00, information descriptor, sense key specific: CDB byte 1 bit 4.
     let data = [
         0x72, 0x05, 0x24, 0x00, 0, 0, 0, 0x14, // header, 20 bytes follow
@@ -59,7 +59,7 @@ fn deferred_sense_is_not_an_attention_of_this_command() {
 }
 
 #[test]
-fn what_was_cut_off_reads_as_no_information() {
+fn truncated_codes_read_as_zero() {
     let whole = Sense::INVALID_FIELD_IN_CDB.fixed();
     assert_eq!(Sense::parse(&whole[..2]), None);
     assert_eq!(Sense::parse(&whole[..8]), Some(Sense::new(5, 0, 0)));
@@ -71,7 +71,7 @@ fn what_was_cut_off_reads_as_no_information() {
 }
 
 #[test]
-fn a_form_that_is_not_known_is_no_sense_data() {
+fn unknown_format_is_rejected() {
     assert_eq!(Sense::parse(&[]), None);
     assert_eq!(Sense::parse(&[0x7f; 18]), None);
     assert_eq!(Sense::parse(&[0x00; 18]), None);
@@ -104,7 +104,7 @@ mod properties {
 
     proptest! {
         #[test]
-        fn both_forms_parse_to_what_was_emitted(sense in any_sense()) {
+        fn both_forms_round_trip(sense in any_sense()) {
             prop_assert_eq!(Sense::parse(&sense.fixed()), Some(sense));
             prop_assert_eq!(Sense::parse(&sense.descriptor()), Some(sense));
         }

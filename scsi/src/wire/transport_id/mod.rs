@@ -92,15 +92,15 @@ impl TransportId {
             let id = &list[..field::LENGTH];
             return Ok((Self::parse_fixed(id), field::LENGTH));
         }
-        let told = be16(list, field::ISCSI_ADDITIONAL_LENGTH);
+        let declared_len = be16(list, field::ISCSI_ADDITIONAL_LENGTH);
         // SPC-4 7.6.4.6: at least 20, and a multiple of four.
-        if told < 20 || !told.is_multiple_of(4) {
+        if declared_len < 20 || !declared_len.is_multiple_of(4) {
             return Err(ParameterError::Field {
                 at: field::ISCSI_ADDITIONAL_LENGTH,
                 what: "the iSCSI ADDITIONAL LENGTH is below 20 or not a multiple of four",
             });
         }
-        let length = field::ISCSI_NAME + usize::from(told);
+        let length = field::ISCSI_NAME + usize::from(declared_len);
         ParameterError::at_least(length, list)?;
         let id = Self::parse_iscsi(&list[..length]).ok_or(ParameterError::Field {
             at: field::ISCSI_NAME,
@@ -120,9 +120,10 @@ impl TransportId {
             // LIO before Linux 5.9 sends a NUL before the separator and only half of the ISID, so
             // only the name is reliable. Short names that are not padded to 20 bytes also end up
             // here.
-            let told = field::ISCSI_NAME + usize::from(be16(area, field::ISCSI_ADDITIONAL_LENGTH));
-            let id = &area[..told.min(area.len())];
-            let name = id.get(field::ISCSI_NAME..).and_then(terminated);
+            let declared_len =
+                field::ISCSI_NAME + usize::from(be16(area, field::ISCSI_ADDITIONAL_LENGTH));
+            let id = &area[..declared_len.min(area.len())];
+            let name = id.get(field::ISCSI_NAME..).and_then(until_nul);
             let name = name.map(|name| {
                 name.split_once(ISID_SEPARATOR)
                     .map_or(name, |(name, _)| name)
@@ -145,7 +146,7 @@ impl TransportId {
         let mut ids = Vec::new();
         let mut at = 0;
         while at < list.len() {
-            let (id, length) = Self::parse(&list[at..]).map_err(|error| moved(error, at))?;
+            let (id, length) = Self::parse(&list[at..]).map_err(|error| offset_error(error, at))?;
             ids.push(id);
             at += length;
         }
@@ -216,7 +217,7 @@ impl TransportId {
 
     /// Parses a complete iSCSI identifier. Returns `None` if the name or ISID is invalid.
     fn parse_iscsi(id: &[u8]) -> Option<Self> {
-        let name = terminated(id.get(field::ISCSI_NAME..)?)?;
+        let name = until_nul(id.get(field::ISCSI_NAME..)?)?;
         match byte(id, 0) >> 6 {
             0 => text::is_iscsi_name(name).then(|| Self::Iscsi {
                 name: name.to_owned(),
@@ -229,13 +230,13 @@ impl TransportId {
 }
 
 /// The text up to the first NUL ("without regard for the ADDITIONAL LENGTH", SPC-4 7.6.4.6).
-fn terminated(field: &[u8]) -> Option<&str> {
+fn until_nul(field: &[u8]) -> Option<&str> {
     let end = field.iter().position(|&byte| byte == 0)?;
     std::str::from_utf8(&field[..end]).ok()
 }
 
 /// Adds `by` to an error's offsets, making them relative to the enclosing list.
-pub(super) const fn moved(error: ParameterError, by: usize) -> ParameterError {
+pub(super) const fn offset_error(error: ParameterError, by: usize) -> ParameterError {
     match error {
         ParameterError::Incomplete { needed } => ParameterError::Incomplete {
             needed: needed + by,
@@ -264,11 +265,11 @@ fn emit_iscsi(name: &str, isid: Option<[u8; 6]>) -> Vec<u8> {
     bytes.push(0);
     let length = bytes.len().next_multiple_of(4).max(field::LENGTH);
     bytes.resize(length, 0);
-    let told = u16::try_from(length - field::ISCSI_NAME).unwrap_or(u16::MAX);
+    let declared_len = u16::try_from(length - field::ISCSI_NAME).unwrap_or(u16::MAX);
     put(
         &mut bytes,
         field::ISCSI_ADDITIONAL_LENGTH,
-        &told.to_be_bytes(),
+        &declared_len.to_be_bytes(),
     );
     bytes
 }

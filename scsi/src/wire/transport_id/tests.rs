@@ -72,7 +72,7 @@ fn each_protocol_has_its_known_bytes_and_its_text() {
 }
 
 #[test]
-fn an_iscsi_device_and_an_iscsi_port() {
+fn iscsi_device_and_port_formats_round_trip() {
     let device = iscsi("iqn.1993-08.org.debian:01:a", None);
     let mut bytes = vec![0x05, 0, 0, 28];
     bytes.extend(b"iqn.1993-08.org.debian:01:a\0");
@@ -93,7 +93,7 @@ fn an_iscsi_device_and_an_iscsi_port() {
 }
 
 #[test]
-fn a_short_name_is_padded_to_the_least_length() {
+fn short_name_is_padded_to_the_minimum_length() {
     let id = iscsi("naa.5", None);
     assert_eq!(id.emit().len(), 24);
     assert_eq!(TransportId::parse(&id.emit()), Ok((id, 24)));
@@ -107,7 +107,7 @@ fn a_name_without_the_usual_prefix_is_marked_in_text() {
 }
 
 #[test]
-fn text_that_is_no_initiator_port_is_refused() {
+fn invalid_text_is_rejected() {
     for text in [
         "",
         "fc:",
@@ -153,7 +153,7 @@ fn a_list_is_walked_by_each_identifiers_own_length() {
 }
 
 #[test]
-fn bad_iscsi_identifiers_are_refused_in_a_list_with_their_place() {
+fn invalid_iscsi_identifier_is_rejected_with_its_offset() {
     let mut bytes = iscsi("iqn.2026-01.x:name-of-a", None).emit();
     bytes[3] = 19;
     let error = TransportId::parse_list(&[TransportId::Sop(1).emit(), bytes.clone()].concat());
@@ -165,7 +165,7 @@ fn bad_iscsi_identifiers_are_refused_in_a_list_with_their_place() {
 }
 
 #[test]
-fn an_area_keeps_what_it_cannot_read() {
+fn parse_area_preserves_unparsable_bytes() {
     assert_eq!(TransportId::parse_area(&[]), TransportId::Other(vec![]));
     assert_eq!(
         TransportId::parse_area(&[6, 0, 1]),
@@ -212,7 +212,7 @@ mod properties {
 
     proptest! {
         #[test]
-        fn bytes_and_text_bring_back_the_identifier(id in any_id()) {
+        fn identifiers_round_trip_as_bytes_and_as_text(id in any_id()) {
             let bytes = id.emit();
             prop_assert_eq!(TransportId::parse(&bytes), Ok((id.clone(), bytes.len())));
             prop_assert_eq!(TransportId::parse_area(&bytes), id.clone());

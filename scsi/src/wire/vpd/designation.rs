@@ -158,19 +158,19 @@ impl Designator {
         }
         Some(match &self.value {
             DesignatorValue::Name(name) if !name.is_empty() => (9, name.clone()),
-            DesignatorValue::Naa16(naa) if naa[0] >> 4 == 6 => (8, named("naa.", naa)),
-            DesignatorValue::Eui16(eui) => (7, named("eui.", eui)),
-            DesignatorValue::Eui12(eui) => (6, named("eui.", eui)),
+            DesignatorValue::Naa16(naa) if naa[0] >> 4 == 6 => (8, hex_name("naa.", naa)),
+            DesignatorValue::Eui16(eui) => (7, hex_name("eui.", eui)),
+            DesignatorValue::Eui12(eui) => (6, hex_name("eui.", eui)),
             DesignatorValue::Naa8(naa) => match naa[0] >> 4 {
-                5 => (5, named("naa.", naa)),
-                4 => (4, named("naa.", naa)),
-                3 => (1, named("naa.", naa)),
-                2 => (0, named("naa.", naa)),
+                5 => (5, hex_name("naa.", naa)),
+                4 => (4, hex_name("naa.", naa)),
+                3 => (1, hex_name("naa.", naa)),
+                2 => (0, hex_name("naa.", naa)),
                 _ => return None,
             },
-            DesignatorValue::Eui8(eui) => (3, named("eui.", eui)),
+            DesignatorValue::Eui8(eui) => (3, hex_name("eui.", eui)),
             DesignatorValue::T10 { vendor, id } => (1, t10_name(vendor, id)),
-            DesignatorValue::Uuid(uuid) => (0, named("uuid.", uuid)),
+            DesignatorValue::Uuid(uuid) => (0, hex_name("uuid.", uuid)),
             DesignatorValue::Name(_)
             | DesignatorValue::Naa16(_)
             | DesignatorValue::RelativeTargetPort(_)
@@ -207,11 +207,11 @@ impl DeviceIdentification {
     ///
     /// # Errors
     /// [`ParameterError`]: see the [module](super).
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        let mut rest = body(arrived, DEVICE_IDENTIFICATION)?;
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        let mut rest = body(received, DEVICE_IDENTIFICATION)?;
         let mut designators = Vec::new();
         while !rest.is_empty() {
-            let at = arrived.len() - rest.len();
+            let at = received.len() - rest.len();
             let length = field::DESIGNATOR + usize::from(byte(rest, field::LENGTH));
             let Some(one) = rest.get(..length) else {
                 return Err(ParameterError::Field {
@@ -374,7 +374,7 @@ fn emit_designator(designator: &Designator) -> Vec<u8> {
     descriptor
 }
 
-fn named(prefix: &str, bytes: &[u8]) -> String {
+fn hex_name(prefix: &str, bytes: &[u8]) -> String {
     let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
     std::iter::once(prefix.to_owned()).chain(digits).collect()
 }

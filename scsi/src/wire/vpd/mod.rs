@@ -37,16 +37,16 @@ pub const DEVICE_IDENTIFICATION: u8 = 0x83;
 pub const BLOCK_LIMITS: u8 = 0xb0;
 
 /// Validates the header and returns the rest of the page.
-fn body(arrived: &[u8], page: u8) -> Result<&[u8], ParameterError> {
-    ParameterError::at_least(header::LENGTH, arrived)?;
-    if byte(arrived, header::PAGE_CODE) != page {
+fn body(received: &[u8], page: u8) -> Result<&[u8], ParameterError> {
+    ParameterError::at_least(header::LENGTH, received)?;
+    if byte(received, header::PAGE_CODE) != page {
         return Err(ParameterError::Field {
             at: header::PAGE_CODE,
             what: "another page than was asked for",
         });
     }
-    let needed = header::LENGTH + usize::from(be16(arrived, header::PAGE_LENGTH));
-    arrived
+    let needed = header::LENGTH + usize::from(be16(received, header::PAGE_LENGTH));
+    received
         .get(header::LENGTH..needed)
         .ok_or(ParameterError::Incomplete { needed })
 }
@@ -71,8 +71,8 @@ impl SupportedPages {
     ///
     /// # Errors
     /// [`ParameterError`]: see the [module](self).
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        let pages = body(arrived, SUPPORTED_PAGES)?.to_vec();
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        let pages = body(received, SUPPORTED_PAGES)?.to_vec();
         Ok(Self { pages })
     }
 
@@ -95,8 +95,8 @@ impl UnitSerial {
     ///
     /// # Errors
     /// [`ParameterError`]: see the [module](self).
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        let serial = text(body(arrived, UNIT_SERIAL)?);
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        let serial = text(body(received, UNIT_SERIAL)?);
         Ok(Self { serial })
     }
 
@@ -136,9 +136,9 @@ impl BlockLimits {
     ///
     /// # Errors
     /// [`ParameterError`]: see the [module](self).
-    pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
-        let length = body(arrived, BLOCK_LIMITS)?.len() + header::LENGTH;
-        let page = &arrived[..length];
+    pub fn parse(received: &[u8]) -> Result<Self, ParameterError> {
+        let length = body(received, BLOCK_LIMITS)?.len() + header::LENGTH;
+        let page = &received[..length];
         ParameterError::at_least(limits::LENGTH_MIN, page)?;
         Ok(Self {
             compare_and_write_blocks_max: byte(page, limits::COMPARE_AND_WRITE),

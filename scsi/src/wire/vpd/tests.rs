@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn supported_pages_and_serial_number() {
+fn supported_pages_and_serial_number_round_trip() {
     let answer = [0, 0, 0, 4, 0x00, 0x80, 0x83, 0xb0];
     let pages = SupportedPages {
         pages: vec![0x00, 0x80, 0x83, 0xb0],
@@ -18,7 +18,7 @@ fn supported_pages_and_serial_number() {
 }
 
 #[test]
-fn another_page_than_was_asked_for_is_refused() {
+fn wrong_page_code_is_rejected() {
     // Standard INQUIRY data, from a device that does not know EVPD.
     let answer = [0, 0, 5, 2, 31, 0, 0, 0];
     assert!(matches!(
@@ -28,7 +28,7 @@ fn another_page_than_was_asked_for_is_refused() {
 }
 
 #[test]
-fn a_page_that_did_not_arrive_whole_says_how_long_it_is() {
+fn truncated_page_reports_its_full_length() {
     let page = SupportedPages {
         pages: (0..100).collect(),
     };
@@ -44,7 +44,7 @@ fn a_page_that_did_not_arrive_whole_says_how_long_it_is() {
 }
 
 #[test]
-fn block_limits_with_the_compare_and_write_limit() {
+fn block_limits_round_trip() {
     let mut answer = vec![0; 64];
     answer[1] = 0xb0;
     answer[3] = 60;
@@ -81,7 +81,7 @@ fn lio_page() -> Vec<u8> {
 }
 
 #[test]
-fn designators_of_unit_and_port() {
+fn unit_and_port_designators_are_parsed() {
     let page = lio_page();
     let identification = DeviceIdentification::parse(&page).unwrap();
     assert_eq!(identification.emit(), page);
@@ -124,7 +124,7 @@ fn t10(id: &[u8]) -> Designator {
 }
 
 #[test]
-fn the_name_is_picked_in_the_order_of_linux() {
+fn wwid_follows_the_linux_ranking() {
     let mut naa6 = [0x11; 16];
     naa6[0] = 0x60;
     let name = "iqn.2026-01.x:lun1";
@@ -162,7 +162,7 @@ fn the_name_is_picked_in_the_order_of_linux() {
 }
 
 #[test]
-fn among_equals_the_last_counts_but_no_text_after_a_longer_designator() {
+fn last_designator_wins_a_tie_unless_it_is_shorter_text() {
     let text = Some("t10.ACME    longer".to_owned());
     assert_eq!(wwid(vec![t10(b"short"), t10(b"longer")]), text);
     assert_eq!(wwid(vec![t10(b"longer"), t10(b"short")]), text);
@@ -178,7 +178,7 @@ fn among_equals_the_last_counts_but_no_text_after_a_longer_designator() {
 }
 
 #[test]
-fn what_linux_does_not_look_at_names_the_unit_when_nothing_else_does() {
+fn unranked_designator_is_the_last_resort() {
     let naa = Some("naa.2002020202020202".to_owned());
     assert_eq!(wwid(vec![naa8(0x20)]), naa);
     let text = Some("t10.ACME    x".to_owned());
@@ -186,7 +186,7 @@ fn what_linux_does_not_look_at_names_the_unit_when_nothing_else_does() {
 }
 
 #[test]
-fn what_names_a_port_does_not_name_the_unit() {
+fn port_designator_is_not_a_wwid() {
     let page = DeviceIdentification {
         designators: vec![Designator::new(
             Association::Port,
@@ -216,7 +216,7 @@ mod properties {
 
     proptest! {
         #[test]
-        fn what_parses_is_emitted_to_the_same_value(
+        fn parsed_values_round_trip(
             bytes in proptest::collection::vec(any::<u8>(), 0..120),
             page in proptest::sample::select(vec![0x00u8, 0x80, 0x83, 0xb0]),
         ) {
@@ -237,7 +237,7 @@ mod properties {
         }
 
         #[test]
-        fn designators_come_back(
+        fn designators_round_trip(
             descriptors in proptest::collection::vec(
                 (any::<(u8, u8)>(), proptest::sample::select(vec![0usize, 4, 8, 12, 16, 18, 20, 255]), any::<u8>()),
                 0..8,

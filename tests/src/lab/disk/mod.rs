@@ -23,7 +23,7 @@ pub(crate) struct Disk(Option<Server>);
 #[derive(Debug)]
 struct Server {
     socket: PathBuf,
-    is_over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
 }
 
 impl Disk {
@@ -63,14 +63,14 @@ impl Disk {
 impl Server {
     fn start(socket: &Path, bytes: usize) -> Result<Self> {
         let listener = UnixListener::bind(socket)?;
-        let is_over = Arc::new(AtomicBool::new(false));
-        let ends = Arc::clone(&is_over);
+        let stopped = Arc::new(AtomicBool::new(false));
+        let stop_flag = Arc::clone(&stopped);
         let mut medium = MemoryStorage::new(bytes, 512);
         std::thread::Builder::new()
             .name("disk".to_owned())
             .spawn(move || {
                 for machine in listener.incoming().map_while(Result::ok) {
-                    if ends.load(Ordering::Acquire) {
+                    if stop_flag.load(Ordering::Acquire) {
                         return;
                     }
                     // Ignore errors: killing the guest breaks the connection, and QEMU reports any
@@ -81,14 +81,14 @@ impl Server {
             })?;
         Ok(Self {
             socket: socket.to_owned(),
-            is_over,
+            stopped,
         })
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Release);
+        self.stopped.store(true, Ordering::Release);
         // Wakes the thread.
         drop(UnixStream::connect(&self.socket));
         drop(std::fs::remove_file(&self.socket));
@@ -100,13 +100,13 @@ mod tests {
     use super::*;
     use std::io::{Read as _, Write as _};
 
-    const SOCKET_ENDS: &str = "lab-disk-test";
+    const SOCKET_PREFIX: &str = "lab-disk-test";
 
     /// A machine that speaks NBD as QEMU does.
     struct Machine(UnixStream);
 
     impl Machine {
-        fn at(socket: &Path) -> Self {
+        fn connect(socket: &Path) -> Self {
             let mut stream = UnixStream::connect(socket).unwrap();
             let mut greeting = [0; 18];
             stream.read_exact(&mut greeting).unwrap();
@@ -124,7 +124,7 @@ mod tests {
             Self(stream)
         }
 
-        fn asks(&mut self, kind: u16, offset: u64, length: u32, data: &[u8]) -> Vec<u8> {
+        fn request(&mut self, kind: u16, offset: u64, length: u32, data: &[u8]) -> Vec<u8> {
             let mut request = 0x2560_9513_u32.to_be_bytes().to_vec();
             request.extend([0, 0]);
             request.extend(kind.to_be_bytes());
@@ -143,19 +143,19 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_flushed_is_lost_with_the_machine() {
-        let name = format!("{SOCKET_ENDS}-{}", std::process::id());
+    fn unflushed_writes_are_lost_on_disconnect() {
+        let name = format!("{SOCKET_PREFIX}-{}", std::process::id());
         let socket = std::env::temp_dir().join(name);
         let server = Server::start(&socket, 4096).unwrap();
-        let mut machine = Machine::at(&socket);
-        machine.asks(1, 512, 512, &[1; 512]);
-        machine.asks(3, 0, 0, &[]);
-        machine.asks(1, 1024, 512, &[2; 512]);
-        assert_eq!(machine.asks(0, 1024, 512, &[]), [2; 512]);
+        let mut machine = Machine::connect(&socket);
+        machine.request(1, 512, 512, &[1; 512]);
+        machine.request(3, 0, 0, &[]);
+        machine.request(1, 1024, 512, &[2; 512]);
+        assert_eq!(machine.request(0, 1024, 512, &[]), [2; 512]);
         drop(machine);
-        let mut machine = Machine::at(&socket);
-        assert_eq!(machine.asks(0, 512, 512, &[]), [1; 512]);
-        assert_eq!(machine.asks(0, 1024, 512, &[]), [0; 512]);
+        let mut machine = Machine::connect(&socket);
+        assert_eq!(machine.request(0, 512, 512, &[]), [1; 512]);
+        assert_eq!(machine.request(0, 1024, 512, &[]), [0; 512]);
         drop((machine, server));
         assert!(!socket.exists());
     }

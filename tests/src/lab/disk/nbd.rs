@@ -32,7 +32,7 @@ const BYTES_MAX: u32 = 32 << 20;
 
 /// Serves the medium until the client disconnects.
 pub(super) fn serve(mut machine: UnixStream, medium: &dyn Storage) -> Result<()> {
-    greet(&mut machine, medium.region_bytes())?;
+    handshake(&mut machine, medium.region_bytes())?;
     loop {
         ensure!(u32::from_be_bytes(read(&mut machine)?) == REQUEST);
         let [_, _, high, low] = read(&mut machine)?;
@@ -63,7 +63,7 @@ pub(super) fn serve(mut machine: UnixStream, medium: &dyn Storage) -> Result<()>
 }
 
 /// Performs the handshake, refusing every option except GO, which all clients support.
-fn greet(machine: &mut UnixStream, bytes: u64) -> Result<()> {
+fn handshake(machine: &mut UnixStream, bytes: u64) -> Result<()> {
     machine.write_all(b"NBDMAGIC")?;
     machine.write_all(&OPTION.to_be_bytes())?;
     machine.write_all(&HANDSHAKE.to_be_bytes())?;

@@ -34,22 +34,22 @@ impl Lines {
         clippy::wildcard_enum_match_arm,
         reason = "ErrorKind is foreign and open"
     )]
-    pub(crate) fn read(&mut self, bound: Duration) -> Result<String> {
-        let deadline = Instant::now() + bound;
-        let mut looked_at = 0;
+    pub(crate) fn read(&mut self, timeout: Duration) -> Result<String> {
+        let deadline = Instant::now() + timeout;
+        let mut scanned = 0;
         loop {
-            if let Some(end) = self.pending[looked_at..]
+            if let Some(end) = self.pending[scanned..]
                 .iter()
                 .position(|&byte| byte == b'\n')
             {
-                let line: Vec<u8> = self.pending.drain(..=looked_at + end).collect();
+                let line: Vec<u8> = self.pending.drain(..=scanned + end).collect();
                 return Ok(String::from_utf8_lossy(&line).trim_end().to_owned());
             }
-            looked_at = self.pending.len();
-            ensure!(looked_at <= LINE_BYTES_MAX, "a line that does not end");
+            scanned = self.pending.len();
+            ensure!(scanned <= LINE_BYTES_MAX, "a line that does not end");
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                bail!("no answer within {} s", bound.as_secs());
+                bail!("no answer within {} s", timeout.as_secs());
             }
             self.socket.set_read_timeout(Some(left))?;
             let mut chunk = [0; 1 << 16];
@@ -70,18 +70,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_come_one_at_a_time_and_a_silent_peer_is_not_waited_for_for_ever() {
+    fn read_returns_one_line_or_times_out() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let mut lines = Lines::new(ours);
         theirs.write_all(b"one\ntwo\nthr").unwrap();
-        let bound = Duration::from_secs(60);
-        assert_eq!(lines.read(bound).unwrap(), "one");
-        assert_eq!(lines.read(bound).unwrap(), "two");
+        let timeout = Duration::from_secs(60);
+        assert_eq!(lines.read(timeout).unwrap(), "one");
+        assert_eq!(lines.read(timeout).unwrap(), "two");
         let silence = lines.read(Duration::from_millis(20)).unwrap_err();
         assert!(silence.to_string().contains("no answer"));
         theirs.write_all(b"ee\n").unwrap();
-        assert_eq!(lines.read(bound).unwrap(), "three");
+        assert_eq!(lines.read(timeout).unwrap(), "three");
         drop(theirs);
-        assert!(lines.read(bound).unwrap_err().to_string().contains("gone"));
+        assert!(
+            lines
+                .read(timeout)
+                .unwrap_err()
+                .to_string()
+                .contains("gone")
+        );
     }
 }

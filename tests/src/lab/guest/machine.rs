@@ -16,7 +16,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-const KERNEL_WORDS: &str = "console=ttyS0 quiet panic=-1 mitigations=off nokaslr no_timer_check \
+const KERNEL_ARGS: &str = "console=ttyS0 quiet panic=-1 mitigations=off nokaslr no_timer_check \
      cryptomgr.notests random.trust_cpu=on audit=0 8250.nr_uarts=1 raid=noautodetect apparmor=0 tsc=reliable";
 
 /// A machine configuration. A saved state can be restored only with the same kernel, memory and
@@ -61,7 +61,7 @@ impl Machine {
             .arg("-initrd")
             .arg(&self.initramfs)
             .arg("-append")
-            .arg(kernel_words())
+            .arg(kernel_args())
             .arg("-serial")
             .arg(format!("file:{}", console.display()))
             .arg("-chardev")
@@ -85,10 +85,10 @@ impl Machine {
     }
 }
 
-fn kernel_words() -> String {
+fn kernel_args() -> String {
     match counter_khz() {
-        Some(khz) => format!("{KERNEL_WORDS} tsc_early_khz={khz}"),
-        None => KERNEL_WORDS.to_owned(),
+        Some(khz) => format!("{KERNEL_ARGS} tsc_early_khz={khz}"),
+        None => KERNEL_ARGS.to_owned(),
     }
 }
 

@@ -23,7 +23,7 @@ mod qmp;
 mod served;
 
 pub(crate) use machine::Machine;
-pub(crate) use served::Served;
+pub(crate) use served::HostTarget;
 
 use ::tests::protocol::{Answer, Ended, Request};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -38,9 +38,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// How long a boot may take. 3 to 7 s when nothing else runs; a loaded machine needed 33 s once.
-const BOOT: Duration = Duration::from_secs(120);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long QEMU may take to connect to our sockets.
-const CONNECT: Duration = Duration::from_secs(30);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Extra time allowed for a reply, beyond the timeout given to the agent.
 const MARGIN: Duration = Duration::from_secs(20);
 /// The interval over which the guest's clock is compared with the host's.
@@ -56,25 +56,21 @@ pub(crate) struct Guest {
     qmp: Qmp,
     console: PathBuf,
     /// The iSCSI target that the guest uses, which stops after the guest.
-    served: Option<Served>,
+    served: Option<HostTarget>,
 }
 
 impl Guest {
     /// Ties the target's lifetime to the guest's.
-    pub(crate) fn with(mut self, served: Option<Served>) -> Self {
+    pub(crate) fn with_target(mut self, served: Option<HostTarget>) -> Self {
         self.served = served;
         self
     }
 
     /// Boots a guest, retrying if it dies or its clock is wrong. Adds a remark for each retry.
-    pub(crate) fn boot(
-        machine: &Machine,
-        folder: &Path,
-        remarks: &mut Vec<String>,
-    ) -> Result<Self> {
+    pub(crate) fn boot(machine: &Machine, dir: &Path, remarks: &mut Vec<String>) -> Result<Self> {
         for boot in 1.. {
-            let attempt = Self::start(machine, folder, None).and_then(|mut guest| {
-                let answered = guest.ask_within(&Request::Ping, BOOT);
+            let attempt = Self::start(machine, dir, None).and_then(|mut guest| {
+                let answered = guest.ask_within(&Request::Ping, BOOT_TIMEOUT);
                 match answered.and_then(|_| guest.check_clock()) {
                     Ok(()) => Ok(guest),
                     Err(error) => Err(guest.explain(error)),
@@ -92,8 +88,8 @@ impl Guest {
     }
 
     /// Restores a saved state.
-    pub(crate) fn restore(machine: &Machine, saved: &Path, folder: &Path) -> Result<Self> {
-        let mut guest = Self::start(machine, folder, Some(saved))?;
+    pub(crate) fn restore(machine: &Machine, saved: &Path, dir: &Path) -> Result<Self> {
+        let mut guest = Self::start(machine, dir, Some(saved))?;
         let answered = guest
             .qmp
             .resume()
@@ -110,26 +106,28 @@ impl Guest {
     }
 
     /// Sends a request to the agent. `timeout` covers the work; the reply gets an extra margin.
-    pub(crate) fn ask(&mut self, request: &Request, bound: Duration) -> Result<Answer> {
-        self.ask_within(request, bound + MARGIN)
+    pub(crate) fn ask(&mut self, request: &Request, timeout: Duration) -> Result<Answer> {
+        self.ask_within(request, timeout + MARGIN)
             .map_err(|error| self.explain(error))
     }
 
     /// Runs a program to completion.
-    pub(crate) fn run(&mut self, argv: &[String], stdin: &str, bound: Duration) -> Result<Ended> {
+    pub(crate) fn run(&mut self, argv: &[String], stdin: &str, timeout: Duration) -> Result<Ended> {
         let request = Request::Run {
             argv: argv.to_vec(),
             stdin: stdin.to_owned(),
-            bound_ms: u64::try_from(bound.as_millis())?,
+            bound_ms: u64::try_from(timeout.as_millis())?,
         };
         let began = Instant::now();
-        match self.ask(&request, bound)? {
+        match self.ask(&request, timeout)? {
             // The guest measures the timeout. If it expired much too early by the host's clock, the
             // guest's clock has jumped, which is a failure of the machine rather than the test.
-            Answer::Ended(ended) if ended.status.is_none() && began.elapsed() < bound / 2 => bail!(
-                "the guest's clock jumped: {bound:?} of it went by in {:?}",
-                began.elapsed()
-            ),
+            Answer::Ended(ended) if ended.status.is_none() && began.elapsed() < timeout / 2 => {
+                bail!(
+                    "the guest's clock jumped: {timeout:?} of it went by in {:?}",
+                    began.elapsed()
+                )
+            }
             Answer::Ended(ended) => Ok(ended),
             other => bail!("{}: {other:?}", argv.join(" ")),
         }
@@ -141,14 +139,14 @@ impl Guest {
         let (before, first, first_read) = self.uptime()?;
         sleep(CLOCK_CHECK);
         let (second_asked, second, after) = self.uptime()?;
-        let here_at_least = second_asked - first_read;
-        let here_at_most = after - before;
-        let there = second.saturating_sub(first);
+        let host_min = second_asked - first_read;
+        let host_max = after - before;
+        let guest_elapsed = second.saturating_sub(first);
         // /proc/uptime counts hundredths of a second.
-        let tolerated = here_at_most / 10 + Duration::from_millis(20);
+        let tolerated = host_max / 10 + Duration::from_millis(20);
         ensure!(
-            there + tolerated >= here_at_least && there <= here_at_most + tolerated,
-            "its clock runs wrong: {there:?} in {here_at_least:?} to {here_at_most:?}"
+            guest_elapsed + tolerated >= host_min && guest_elapsed <= host_max + tolerated,
+            "its clock runs wrong: {guest_elapsed:?} in {host_min:?} to {host_max:?}"
         );
         Ok(())
     }
@@ -168,12 +166,12 @@ impl Guest {
     }
 
     /// Resumes a paused machine, as if no time had passed.
-    pub(crate) fn go_on(&mut self) -> Result<()> {
-        self.qmp.go_on()
+    pub(crate) fn unpause(&mut self) -> Result<()> {
+        self.qmp.unpause()
     }
 
     /// Returns the iSCSI target that the guest uses.
-    pub(crate) fn served(&mut self) -> Result<&mut Served> {
+    pub(crate) fn served(&mut self) -> Result<&mut HostTarget> {
         self.served
             .as_mut()
             .context("only a group with a target of ours has an outside")
@@ -187,8 +185,8 @@ impl Guest {
     }
 
     /// Waits for the machine to exit (watchdog or power-off), and returns whether it did.
-    pub(crate) fn wait_for_end(&mut self, bound: Duration) -> Result<bool> {
-        let deadline = Instant::now() + bound;
+    pub(crate) fn wait_for_exit(&mut self, timeout: Duration) -> Result<bool> {
+        let deadline = Instant::now() + timeout;
         while self.process.try_wait()?.is_none() {
             if Instant::now() >= deadline {
                 return Ok(false);
@@ -206,35 +204,35 @@ impl Guest {
         lines[lines.len().saturating_sub(12)..].join("\n")
     }
 
-    fn ask_within(&mut self, request: &Request, bound: Duration) -> Result<Answer> {
+    fn ask_within(&mut self, request: &Request, timeout: Duration) -> Result<Answer> {
         self.agent.write(&serde_json::to_string(request)?)?;
-        let line = self.agent.read(bound)?;
+        let line = self.agent.read(timeout)?;
         Ok(serde_json::from_str(&line)?)
     }
 
     /// Adds QEMU's stderr and the console output to an error.
     fn explain(&mut self, error: anyhow::Error) -> anyhow::Error {
-        let mut said = String::new();
+        let mut stderr = String::new();
         if matches!(self.process.try_wait(), Ok(Some(_)))
             && let Some(mut pipe) = self.process.stderr.take()
         {
             // Best effort: this is only for diagnostics.
-            drop(pipe.read_to_string(&mut said));
+            drop(pipe.read_to_string(&mut stderr));
         }
         let console = self.console_tail();
-        if console.is_empty() && said.is_empty() {
+        if console.is_empty() && stderr.is_empty() {
             return error;
         }
-        anyhow!("{error:#}; the machine said: {}{console}", said.trim())
+        anyhow!("{error:#}; the machine said: {}{console}", stderr.trim())
     }
 
-    fn start(machine: &Machine, folder: &Path, saved: Option<&Path>) -> Result<Self> {
+    fn start(machine: &Machine, dir: &Path, saved: Option<&Path>) -> Result<Self> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
         // Not in `target`: the path of a socket has room for 107 bytes only.
         let sockets = std::env::temp_dir().join(format!("lab-{}-{serial}", std::process::id()));
         std::fs::create_dir_all(&sockets)?;
-        let started = Self::start_with_sockets(machine, folder, saved, &sockets, serial);
+        let started = Self::start_with_sockets(machine, dir, saved, &sockets, serial);
         // The socket files are no longer needed, whether or not QEMU connected.
         drop(std::fs::remove_dir_all(&sockets));
         started
@@ -242,14 +240,14 @@ impl Guest {
 
     fn start_with_sockets(
         machine: &Machine,
-        folder: &Path,
+        dir: &Path,
         saved: Option<&Path>,
         sockets: &Path,
         serial: u64,
     ) -> Result<Self> {
         let agent = UnixListener::bind(sockets.join("agent"))?;
         let qmp = UnixListener::bind(sockets.join("qmp"))?;
-        let console = folder.join(format!("console-{serial}"));
+        let console = dir.join(format!("console-{serial}"));
         let mut process = machine.start(
             &sockets.join("agent"),
             &sockets.join("qmp"),
@@ -290,7 +288,7 @@ impl Drop for Guest {
 /// Accepts QEMU's connection. Fails if QEMU exits first.
 fn accept(listener: &UnixListener, process: &mut Child) -> Result<UnixStream> {
     listener.set_nonblocking(true)?;
-    let deadline = Instant::now() + CONNECT;
+    let deadline = Instant::now() + CONNECT_TIMEOUT;
     loop {
         match listener.accept() {
             Ok((socket, _)) => {
@@ -304,7 +302,7 @@ fn accept(listener: &UnixListener, process: &mut Child) -> Result<UnixStream> {
             bail!("QEMU ended with {status}");
         }
         if Instant::now() >= deadline {
-            bail!("QEMU did not connect within {CONNECT:?}");
+            bail!("QEMU did not connect within {CONNECT_TIMEOUT:?}");
         }
         sleep(Duration::from_millis(5));
     }

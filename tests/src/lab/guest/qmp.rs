@@ -9,9 +9,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// How long QEMU may take to reply.
-const ANSWER: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long saving or loading a state may take.
-const MOVE: Duration = Duration::from_secs(60);
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
 
 /// A connection in command mode.
@@ -20,7 +20,7 @@ pub(crate) struct Qmp(Lines);
 impl Qmp {
     pub(crate) fn new(socket: UnixStream) -> Result<Self> {
         let mut qmp = Self(Lines::new(socket));
-        qmp.0.read(ANSWER).context("QEMU did not greet")?;
+        qmp.0.read(REPLY_TIMEOUT).context("QEMU did not greet")?;
         qmp.command("qmp_capabilities", &json!({}))?;
         Ok(qmp)
     }
@@ -35,7 +35,7 @@ impl Qmp {
         )?;
         let uri = format!("exec:cat > '{}'", to.display());
         self.command("migrate", &json!({ "uri": uri }))?;
-        let deadline = Instant::now() + MOVE;
+        let deadline = Instant::now() + MIGRATION_TIMEOUT;
         loop {
             let state = self.command("query-migrate", &json!({}))?;
             match state["status"].as_str() {
@@ -43,7 +43,7 @@ impl Qmp {
                 Some("failed" | "cancelled") => bail!("the state could not be saved: {state}"),
                 _ => ensure!(
                     Instant::now() < deadline,
-                    "the state was not saved in {MOVE:?}"
+                    "the state was not saved in {MIGRATION_TIMEOUT:?}"
                 ),
             }
             sleep(POLL);
@@ -56,17 +56,17 @@ impl Qmp {
     }
 
     /// Resumes a paused machine, as if no time had passed.
-    pub(crate) fn go_on(&mut self) -> Result<()> {
+    pub(crate) fn unpause(&mut self) -> Result<()> {
         self.command("cont", &json!({})).map(drop)
     }
 
     /// Waits until the saved state has loaded, then starts the machine.
     pub(crate) fn resume(&mut self) -> Result<()> {
-        let deadline = Instant::now() + MOVE;
+        let deadline = Instant::now() + MIGRATION_TIMEOUT;
         while self.command("query-status", &json!({}))?["status"] == "inmigrate" {
             ensure!(
                 Instant::now() < deadline,
-                "the state was not read in {MOVE:?}"
+                "the state was not read in {MIGRATION_TIMEOUT:?}"
             );
             sleep(POLL);
         }
@@ -79,7 +79,7 @@ impl Qmp {
         loop {
             let line = self
                 .0
-                .read(ANSWER)
+                .read(REPLY_TIMEOUT)
                 .with_context(|| format!("QEMU did not answer {name}"))?;
             let mut answer: Value = serde_json::from_str(&line)?;
             if let Some(error) = answer.get("error") {

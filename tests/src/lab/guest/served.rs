@@ -24,19 +24,19 @@ const NAME: &str = "iqn.2026-01.lab:ours";
 
 /// A target process, which is killed on drop.
 #[derive(Debug)]
-pub(crate) struct Served {
+pub(crate) struct HostTarget {
     process: Child,
     qctl: PathBuf,
     file: PathBuf,
     portals: Vec<String>,
 }
 
-impl Served {
+impl HostTarget {
     /// Starts the target on a new file in this directory.
-    pub(crate) fn start(qctl: &Path, folder: &Path) -> Result<Self> {
+    pub(crate) fn start(qctl: &Path, dir: &Path) -> Result<Self> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
-        let file = folder.join(format!("served-{}-{serial}", std::process::id()));
+        let file = dir.join(format!("served-{}-{serial}", std::process::id()));
         let any = ["127.0.0.1:0", "127.0.0.1:0"].map(str::to_owned);
         let mut served = Self {
             process: serve(qctl, &file, &any)?,
@@ -44,7 +44,7 @@ impl Served {
             file,
             portals: Vec::new(),
         };
-        served.portals = served.listens()?;
+        served.portals = served.wait_for_portals()?;
         Ok(served)
     }
 
@@ -53,11 +53,11 @@ impl Served {
         self.process.kill()?;
         self.process.wait()?;
         self.process = serve(&self.qctl, &self.file, &self.portals)?;
-        self.listens().map(drop)
+        self.wait_for_portals().map(drop)
     }
 
     /// Waits until the target is listening, and returns its portals.
-    fn listens(&mut self) -> Result<Vec<String>> {
+    fn wait_for_portals(&mut self) -> Result<Vec<String>> {
         let mut line = String::new();
         let stdout = self.process.stdout.take().context("it was asked for")?;
         BufReader::new(stdout).read_line(&mut line)?;
@@ -87,7 +87,7 @@ impl Served {
 
     /// Returns the QEMU arguments for a network, and for one disk per initiator.
     pub(crate) fn devices(&self, drives: &[String]) -> Vec<String> {
-        let mut words = vec![
+        let mut args = vec![
             "-netdev".to_owned(),
             "user,id=net".to_owned(),
             "-device".to_owned(),
@@ -98,7 +98,7 @@ impl Served {
         ];
         let portal = &self.portals[0];
         for (index, name) in drives.iter().enumerate() {
-            words.extend([
+            args.extend([
                 "-blockdev".to_owned(),
                 format!(
                     "driver=iscsi,node-name=drive{index},transport=tcp,portal={portal},target={NAME},lun=0,\
@@ -108,7 +108,7 @@ impl Served {
                 format!("scsi-block,drive=drive{index},bus=scsi.0,share-rw=on"),
             ]);
         }
-        words
+        args
     }
 
     /// Returns the start of the guest's setup script: variables with the target's name and ports.
@@ -139,12 +139,12 @@ fn serve(qctl: &Path, file: &Path, portals: &[String]) -> Result<Child> {
     command.spawn().context("start qctl target serve")
 }
 
-impl Drop for Served {
+impl Drop for HostTarget {
     fn drop(&mut self) {
         let _gone = self.process.kill();
         let _ended = self.process.wait();
         let _best_effort = std::fs::remove_file(&self.file);
-        let _where_it_was_made = std::fs::remove_file(self.file.with_extension("aptpl"));
-        let _where_it_was_made = std::fs::remove_dir_all(self.host_files());
+        let _may_not_exist = std::fs::remove_file(self.file.with_extension("aptpl"));
+        let _may_not_exist = std::fs::remove_dir_all(self.host_files());
     }
 }

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-const FOLDER: u32 = 0o040_755;
+const DIRECTORY: u32 = 0o040_755;
 const PROGRAM: u32 = 0o100_755;
 const LINK: u32 = 0o120_777;
 
@@ -26,7 +26,7 @@ pub(crate) struct Cpio {
 
 impl Cpio {
     /// Adds a directory and its parents.
-    pub(crate) fn folder(&mut self, path: &str) {
+    pub(crate) fn directory(&mut self, path: &str) {
         let path = path.trim_matches('/');
         let mut end = 0;
         while end < path.len() {
@@ -35,7 +35,7 @@ impl Cpio {
                 .map_or(path.len(), |at| end + 1 + at);
             self.entries
                 .entry(path[..end].to_owned())
-                .or_insert((FOLDER, Vec::new()));
+                .or_insert((DIRECTORY, Vec::new()));
         }
     }
 
@@ -52,7 +52,7 @@ impl Cpio {
     fn put(&mut self, path: &str, mode: u32, content: Vec<u8>) {
         let path = path.trim_matches('/');
         if let Some((parent, _)) = path.rsplit_once('/') {
-            self.folder(parent);
+            self.directory(parent);
         }
         self.entries.insert(path.to_owned(), (mode, content));
     }
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_a_header_of_110_characters_a_padded_name_and_padded_data() {
+    fn entry_has_a_110_byte_header_and_padded_name_and_data() {
         let mut cpio = Cpio::default();
         cpio.file("a", b"hello".to_vec());
         let bytes = cpio.finish();
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_come_before_what_is_in_them() {
+    fn directories_precede_their_contents() {
         let mut cpio = Cpio::default();
         cpio.file("/usr/bin/x", Vec::new());
         cpio.link("bin/sh", "busybox");
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn the_archive_is_what_cpio_itself_reads_back() {
+    fn cpio_can_list_the_archive() {
         // Skipped if `cpio` is not installed. The byte-level test above also covers the format.
         let mut cpio = Cpio::default();
         cpio.file("d/f", vec![7; 4097]);

@@ -45,7 +45,7 @@ fn parse(elf: &[u8]) -> Option<Vec<String>> {
             .chunks_exact(16)
             .filter_map(entry)
             .find(|&(tag, _)| tag == TAG_STRING_TABLE)
-            .and_then(|(_, address)| in_file(&segments, address))?;
+            .and_then(|(_, address)| file_offset(&segments, address))?;
         for (tag, value) in entries.chunks_exact(16).filter_map(entry) {
             if tag == TAG_NEEDED {
                 names.push(text(
@@ -76,7 +76,7 @@ fn segments(elf: &[u8]) -> Option<Vec<Segment>> {
 }
 
 /// Converts a virtual address to a file offset.
-fn in_file(segments: &[Segment], address: u64) -> Option<usize> {
+fn file_offset(segments: &[Segment], address: u64) -> Option<usize> {
     segments
         .iter()
         .filter(|segment| segment.kind == LOAD)
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_very_program_needs_the_c_library_and_a_loader() {
+    fn test_binary_needs_libc_and_a_loader() {
         let own = std::fs::read(std::env::current_exe().unwrap()).unwrap();
         let names = needed(&own);
         assert!(names.iter().any(|name| name == "libc.so.6"), "{names:?}");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_file_or_none_at_all_needs_nothing() {
+    fn truncated_or_non_elf_file_has_no_dependencies() {
         let own = std::fs::read(std::env::current_exe().unwrap()).unwrap();
         assert!(needed(b"#!/bin/sh").is_empty());
         assert!(needed(&own[..70]).is_empty());

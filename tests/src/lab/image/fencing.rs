@@ -34,14 +34,14 @@ const PYTHON: [&str; 2] = ["usr/bin/python3.11", "usr/bin/python3"];
 
 /// Returns the files to install, as a map from guest path to host path.
 pub(super) fn files(paths: &Paths, tools: &Tools) -> Result<BTreeMap<String, PathBuf>> {
-    let folders = Suite::open(paths, "bookworm")?.unpack(&PACKAGES)?;
-    let tools = tools.with(&folders);
+    let dirs = Suite::open(paths, "bookworm")?.unpack(&PACKAGES)?;
+    let tools = tools.with_dirs(&dirs);
     let mut files = BTreeMap::new();
-    for folder in &folders {
+    for dir in &dirs {
         for part in PARTS {
-            add(folder, Path::new(part), &mut files)?;
+            add(dir, Path::new(part), &mut files)?;
         }
-        let python = folder.join(PYTHON[0]);
+        let python = dir.join(PYTHON[0]);
         if python.is_file() {
             files.insert(PYTHON[1].to_owned(), python);
         }
@@ -62,14 +62,14 @@ pub(super) fn files(paths: &Paths, tools: &Tools) -> Result<BTreeMap<String, Pat
 
 /// Adds a file, or a directory's files recursively.
 fn add(root: &Path, part: &Path, files: &mut BTreeMap<String, PathBuf>) -> Result<()> {
-    let here = root.join(part);
-    if here.is_dir() {
-        for entry in std::fs::read_dir(&here)? {
+    let host_path = root.join(part);
+    if host_path.is_dir() {
+        for entry in std::fs::read_dir(&host_path)? {
             add(root, &part.join(entry?.file_name()), files)?;
         }
-    } else if here.is_file() {
-        let inside = part.to_str().context("a path that is no text")?;
-        files.insert(inside.to_owned(), here);
+    } else if host_path.is_file() {
+        let guest_path = part.to_str().context("a path that is no text")?;
+        files.insert(guest_path.to_owned(), host_path);
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::modinfo;
 use super::tools::Tools;
-use super::vmlinux::{self, Packing};
+use super::vmlinux::{self, Compression};
 use crate::packages::Suite;
 use crate::paths::Paths;
 use anyhow::{Context as _, Result};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// A kernel that groups can ask for.
-struct Known {
+struct KernelSpec {
     name: &'static str,
     suite: &'static str,
     /// The series of an older kernel that the suite still carries, or `None` for the newest.
@@ -19,20 +19,20 @@ struct Known {
     optional: Option<&'static str>,
 }
 
-const KERNELS: [Known; 3] = [
-    Known {
+const KERNELS: [KernelSpec; 3] = [
+    KernelSpec {
         name: "debian12",
         suite: "bookworm",
         series: None,
         optional: None,
     },
-    Known {
+    KernelSpec {
         name: "newer",
         suite: "trixie-backports",
         series: None,
         optional: Some("a kernel that Debian 12 itself does not have"),
     },
-    Known {
+    KernelSpec {
         name: "unmended_nvmet",
         suite: "trixie-backports",
         series: Some("6.18"),
@@ -92,24 +92,24 @@ impl Kernel {
             packages.push(image.clone());
         }
         let asked: Vec<&str> = packages.iter().map(String::as_str).collect();
-        let folders = suite.unpack(&asked)?;
+        let dirs = suite.unpack(&asked)?;
         let version = image.trim_start_matches("linux-image-").to_owned();
 
-        let key = folders
+        let key = dirs
             .iter()
-            .find_map(|folder| folder.file_name())
+            .find_map(|dir| dir.file_name())
             .context("a package without a name")?;
-        let place = paths.kernels().join(key);
-        let decompressed = place.join("modules");
+        let kernel_dir = paths.kernels().join(key);
+        let decompressed = kernel_dir.join("modules");
         std::fs::create_dir_all(&decompressed)?;
-        let vmlinux = place.join("vmlinux");
+        let vmlinux = kernel_dir.join("vmlinux");
         if !vmlinux.exists() {
-            extract(tools, &find_image(&folders, &version)?, &vmlinux)?;
+            extract(tools, &find_image(&dirs, &version)?, &vmlinux)?;
         }
         let mut modules = BTreeMap::new();
-        for folder in &folders {
+        for dir in &dirs {
             for root in ["lib/modules", "usr/lib/modules"] {
-                index(&folder.join(root), &mut modules)?;
+                index(&dir.join(root), &mut modules)?;
             }
         }
         Ok(Self {
@@ -140,8 +140,8 @@ impl Kernel {
         }
         let plain = self.decompressed.join(format!("{name}.ko"));
         if !plain.exists() {
-            let bytes = tools.decompress(Packing::Xz, &std::fs::read(file)?)?;
-            write_whole(&plain, &bytes)?;
+            let bytes = tools.decompress(Compression::Xz, &std::fs::read(file)?)?;
+            write_atomically(&plain, &bytes)?;
         }
         Ok(Some(std::fs::read(plain)?))
     }
@@ -163,13 +163,12 @@ fn newest_of(series: &str, packages: &[String]) -> Option<String> {
     newest.max_by_key(|name| patch(name)).cloned()
 }
 
-fn find_image(folders: &[PathBuf], version: &str) -> Result<PathBuf> {
-    folders
-        .iter()
-        .flat_map(|folder| {
+fn find_image(dirs: &[PathBuf], version: &str) -> Result<PathBuf> {
+    dirs.iter()
+        .flat_map(|dir| {
             [
-                folder.join(format!("boot/vmlinuz-{version}")),
-                folder.join(format!("usr/lib/modules/{version}/vmlinuz")),
+                dir.join(format!("boot/vmlinuz-{version}")),
+                dir.join(format!("usr/lib/modules/{version}/vmlinuz")),
             ]
         })
         .find(|file| file.is_file())
@@ -186,19 +185,19 @@ fn extract(tools: &Tools, image: &Path, to: &Path) -> Result<()> {
         "the payload of {} is no ELF",
         image.display()
     );
-    write_whole(to, &elf)
+    write_atomically(to, &elf)
 }
 
 /// Writes a file atomically, by renaming a temporary file.
-fn write_whole(to: &Path, bytes: &[u8]) -> Result<()> {
-    let beside = to.with_extension(format!("part{}", std::process::id()));
-    std::fs::write(&beside, bytes)?;
-    std::fs::rename(&beside, to)?;
+fn write_atomically(to: &Path, bytes: &[u8]) -> Result<()> {
+    let temp = to.with_extension(format!("part{}", std::process::id()));
+    std::fs::write(&temp, bytes)?;
+    std::fs::rename(&temp, to)?;
     Ok(())
 }
 
-fn index(folder: &Path, modules: &mut BTreeMap<String, PathBuf>) -> Result<()> {
-    let Ok(entries) = std::fs::read_dir(folder) else {
+fn index(dir: &Path, modules: &mut BTreeMap<String, PathBuf>) -> Result<()> {
+    let Ok(entries) = std::fs::read_dir(dir) else {
         return Ok(());
     };
     for entry in entries {
@@ -211,7 +210,7 @@ fn index(folder: &Path, modules: &mut BTreeMap<String, PathBuf>) -> Result<()> {
         } else if let Some(name) = path.file_name().and_then(|name| name.to_str()) {
             let name = name.strip_suffix(".xz").unwrap_or(name);
             if let Some(name) = name.strip_suffix(".ko") {
-                modules.insert(modinfo::plain(name), path.clone());
+                modules.insert(modinfo::normalise(name), path.clone());
             }
         }
     }

@@ -40,7 +40,7 @@ pub(crate) fn build(
     to: &Path,
 ) -> Result<()> {
     let mut cpio = Cpio::default();
-    for folder in [
+    for dir in [
         "proc",
         "sys",
         "dev",
@@ -53,19 +53,19 @@ pub(crate) fn build(
         "var/target/alua",
         "m",
     ] {
-        cpio.folder(folder);
+        cpio.directory(dir);
     }
     add_busybox(&mut cpio, tools)?;
     let mut files = tools.guest_files()?;
     for (program, _) in programs {
         tools.add_libraries(program, &mut files)?;
     }
-    for (inside, file) in files {
-        cpio.file(&inside, read(&file)?);
+    for (guest_path, file) in files {
+        cpio.file(&guest_path, read(&file)?);
     }
     if fence_scsi {
-        for (inside, file) in fencing::files(paths, tools)? {
-            cpio.file(&inside, read(&file)?);
+        for (guest_path, file) in fencing::files(paths, tools)? {
+            cpio.file(&guest_path, read(&file)?);
         }
     }
     for (file, name) in programs {

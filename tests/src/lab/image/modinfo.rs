@@ -21,19 +21,23 @@ pub(crate) fn values(module: &[u8], key: &str) -> Vec<String> {
 pub(crate) fn dependencies(module: &[u8]) -> Vec<String> {
     let mut names = Vec::new();
     for list in values(module, "depends") {
-        names.extend(list.split(',').filter(|name| !name.is_empty()).map(plain));
+        names.extend(
+            list.split(',')
+                .filter(|name| !name.is_empty())
+                .map(normalise),
+        );
     }
     for soft in values(module, "softdep") {
         if let Some(before) = soft.strip_prefix("pre:") {
             let before = before.split("post:").next().unwrap_or_default();
-            names.extend(before.split_whitespace().map(plain));
+            names.extend(before.split_whitespace().map(normalise));
         }
     }
     names
 }
 
 /// Normalises a module name, in which `-` and `_` are interchangeable.
-pub(crate) fn plain(name: &str) -> String {
+pub(crate) fn normalise(name: &str) -> String {
     name.replace('-', "_")
 }
 
@@ -46,7 +50,7 @@ pub(crate) fn load_order(
     let mut order = Vec::new();
     let mut seen = BTreeMap::new();
     for name in wanted {
-        visit(&plain(name), dependencies_of, &mut seen, &mut order)?;
+        visit(&normalise(name), dependencies_of, &mut seen, &mut order)?;
     }
     Ok(order)
 }
@@ -78,7 +82,7 @@ mod tests {
         b"\x7fELF\0\0depends=\0license=GPL\0depends=scsi_mod,target-core-mod\0softdep=pre: crc32c post: zstd\0rest";
 
     #[test]
-    fn dependencies_are_hard_and_soft_ones_under_their_plain_names() {
+    fn hard_and_soft_dependencies_have_normalised_names() {
         assert_eq!(values(MODULE, "license"), ["GPL"]);
         assert_eq!(
             dependencies(MODULE),
@@ -87,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_module_is_loaded_after_what_it_depends_on_once_and_built_in_ones_not_at_all() {
+    fn load_order_puts_dependencies_first_and_skips_built_ins() {
         let mut graph = |name: &str| {
             Ok(match name {
                 "tcm_loop" => Some(vec!["target_core_mod".to_owned(), "scsi_mod".to_owned()]),

@@ -4,7 +4,7 @@
 //! decompressors run on the host through the packaged loader, so they need not be installed.
 
 use super::elf;
-use super::vmlinux::Packing;
+use super::vmlinux::Compression;
 use crate::packages::Suite;
 use crate::paths::Paths;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -90,13 +90,13 @@ const PROGRAMS: [&str; 21] = [
 /// Libraries that mpathpersist loads while it runs, below `/lib`.
 const PLUGINS: [&str; 2] = ["multipath/libchecktur.so", "multipath/libprioconst.so"];
 
-const LIBRARY_FOLDERS: [&str; 3] = ["lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu", "lib"];
-const PROGRAM_FOLDERS: [&str; 4] = ["usr/bin", "usr/sbin", "bin", "sbin"];
+const LIBRARY_DIRS: [&str; 3] = ["lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu", "lib"];
+const PROGRAM_DIRS: [&str; 4] = ["usr/bin", "usr/sbin", "bin", "sbin"];
 
 /// The unpacked userland.
 #[derive(Debug)]
 pub(crate) struct Tools {
-    folders: Vec<PathBuf>,
+    dirs: Vec<PathBuf>,
     /// Notes on fallbacks, for the final report.
     pub(crate) remarks: Vec<String>,
 }
@@ -106,7 +106,7 @@ impl Tools {
         let suite = Suite::open(paths, "bookworm")?;
         let packages: Vec<&str> = PACKAGES.iter().chain(&MORE_LIBRARIES).copied().collect();
         Ok(Self {
-            folders: suite.unpack(&packages)?,
+            dirs: suite.unpack(&packages)?,
             remarks: suite.remarks,
         })
     }
@@ -134,9 +134,9 @@ impl Tools {
     }
 
     /// Returns a copy that also searches these package directories for libraries.
-    pub(super) fn with(&self, folders: &[PathBuf]) -> Self {
+    pub(super) fn with_dirs(&self, dirs: &[PathBuf]) -> Self {
         Self {
-            folders: self.folders.iter().chain(folders).cloned().collect(),
+            dirs: self.dirs.iter().chain(dirs).cloned().collect(),
             remarks: Vec::new(),
         }
     }
@@ -164,20 +164,20 @@ impl Tools {
         Ok(())
     }
 
-    pub(crate) fn decompress(&self, packing: Packing, bytes: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn decompress(&self, packing: Compression, bytes: &[u8]) -> Result<Vec<u8>> {
         let program = self.program(match packing {
-            Packing::Xz => "xz",
-            Packing::Zstd => "zstd",
+            Compression::Xz => "xz",
+            Compression::Zstd => "zstd",
         })?;
         let loader = self
             .library("ld-linux-x86-64.so.2")
             .context("libc6 has no loader")?;
         let library_path: Vec<String> = self
-            .folders
+            .dirs
             .iter()
-            .flat_map(|folder| LIBRARY_FOLDERS.map(|name| folder.join(name)))
-            .filter(|folder| folder.is_dir())
-            .map(|folder| folder.display().to_string())
+            .flat_map(|dir| LIBRARY_DIRS.map(|name| dir.join(name)))
+            .filter(|dir| dir.is_dir())
+            .map(|dir| dir.display().to_string())
             .collect();
         let mut child = Command::new(loader)
             .args(["--library-path", &library_path.join(":")])
@@ -203,9 +203,9 @@ impl Tools {
     }
 
     fn program(&self, name: &str) -> Result<PathBuf> {
-        for folder in &self.folders {
-            for inside in PROGRAM_FOLDERS {
-                let file = folder.join(inside).join(name);
+        for dir in &self.dirs {
+            for inside in PROGRAM_DIRS {
+                let file = dir.join(inside).join(name);
                 if file.is_file() {
                     return Ok(file);
                 }
@@ -215,9 +215,9 @@ impl Tools {
     }
 
     fn library(&self, name: &str) -> Option<PathBuf> {
-        self.folders
+        self.dirs
             .iter()
-            .flat_map(|folder| LIBRARY_FOLDERS.map(|inside| folder.join(inside).join(name)))
+            .flat_map(|dir| LIBRARY_DIRS.map(|inside| dir.join(inside).join(name)))
             .find(|file| file.is_file())
     }
 }

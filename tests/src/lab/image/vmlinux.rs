@@ -17,13 +17,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 /// A payload's compression format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Packing {
+pub(crate) enum Compression {
     Xz,
     Zstd,
 }
 
 /// The compressed kernel inside a bzImage.
-pub(crate) fn payload(image: &[u8]) -> Result<(Packing, &[u8])> {
+pub(crate) fn payload(image: &[u8]) -> Result<(Compression, &[u8])> {
     ensure!(
         image.get(0x202..0x206) == Some(b"HdrS"),
         "not a bzImage: no boot header"
@@ -47,9 +47,9 @@ pub(crate) fn payload(image: &[u8]) -> Result<(Packing, &[u8])> {
         .get(..payload.len().saturating_sub(4))
         .unwrap_or_default();
     if stream.starts_with(b"\xFD7zXZ\0") {
-        Ok((Packing::Xz, stream))
+        Ok((Compression::Xz, stream))
     } else if stream.starts_with(b"\x28\xB5\x2F\xFD") {
-        Ok((Packing::Zstd, stream))
+        Ok((Compression::Zstd, stream))
     } else {
         bail!("the payload is neither XZ nor ZSTD");
     }
@@ -71,21 +71,21 @@ mod tests {
     }
 
     #[test]
-    fn the_payload_lies_behind_the_setup_sectors_without_the_size_behind_it() {
+    fn payload_follows_the_setup_sectors_and_excludes_the_size() {
         let image = image(2, b"\xFD7zXZ\0");
         let (packing, payload) = payload(&image).unwrap();
-        assert_eq!((packing, payload.len()), (Packing::Xz, 96));
+        assert_eq!((packing, payload.len()), (Compression::Xz, 96));
     }
 
     #[test]
-    fn a_zstd_payload_is_told_by_its_first_bytes() {
+    fn zstd_payload_is_detected_by_its_magic() {
         let image = image(2, b"\x28\xB5\x2F\xFD");
         let (packing, payload) = payload(&image).unwrap();
-        assert_eq!((packing, payload.len()), (Packing::Zstd, 96));
+        assert_eq!((packing, payload.len()), (Compression::Zstd, 96));
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn invalid_images_are_rejected() {
         assert!(payload(b"short").is_err());
         assert!(payload(&image(2, b"gzip")).is_err());
         let mut far = image(2, b"\xFD7zXZ\0");

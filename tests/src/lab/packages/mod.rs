@@ -37,8 +37,7 @@ pub(crate) struct Suite {
 /// Checks for the required host programs, and explains how to install missing ones.
 pub(crate) fn check_host() -> Result<()> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let found =
-        |program: &str| std::env::split_paths(&path).any(|folder| folder.join(program).is_file());
+    let found = |program: &str| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
     let missing: Vec<&str> = HOST_PROGRAMS
         .iter()
         .filter(|(program, _)| !found(program))
@@ -58,8 +57,8 @@ impl Suite {
     /// Opens a suite, fetching its lists when they are missing or old.
     pub(crate) fn open(paths: &Paths, suite: &str) -> Result<Self> {
         let root = paths.apt(suite);
-        for folder in ["lists/partial", "cache/archives/partial"] {
-            std::fs::create_dir_all(root.join(folder))?;
+        for dir in ["lists/partial", "cache/archives/partial"] {
+            std::fs::create_dir_all(root.join(dir))?;
         }
         std::fs::write(root.join("status"), "")?;
         let mut suite_lists = Self {
@@ -110,7 +109,7 @@ impl Suite {
         let mut arguments = vec!["download", "--print-uris"];
         arguments.extend(packages);
         let uris = self.apt("apt-get", &arguments)?;
-        let mut folders = vec![None; packages.len()];
+        let mut dirs = vec![None; packages.len()];
         for (file, bytes) in uris.lines().filter_map(parse_uri_line) {
             let deb = self.paths.debs().join(&file);
             let package = file.split('_').next().unwrap_or_default();
@@ -121,13 +120,12 @@ impl Suite {
                 .iter()
                 .position(|&asked| asked == package)
                 .with_context(|| format!("apt offers {file}, which nobody asked for"))?;
-            folders[index] = Some(self.unpack_file(&deb)?);
+            dirs[index] = Some(self.unpack_file(&deb)?);
         }
-        folders
-            .into_iter()
+        dirs.into_iter()
             .zip(packages)
-            .map(|(folder, package)| {
-                folder.with_context(|| format!("the mirror does not serve {package}"))
+            .map(|(dir, package)| {
+                dir.with_context(|| format!("the mirror does not serve {package}"))
             })
             .collect()
     }
@@ -144,17 +142,17 @@ impl Suite {
 
     fn unpack_file(&self, deb: &Path) -> Result<PathBuf> {
         let name = deb.file_stem().context("a package without a name")?;
-        let place = self.paths.unpacked().join(name);
-        if place.is_dir() {
-            return Ok(place);
+        let destination = self.paths.unpacked().join(name);
+        if destination.is_dir() {
+            return Ok(destination);
         }
-        let beside = place.with_extension("part");
-        drop(std::fs::remove_dir_all(&beside));
-        std::fs::create_dir_all(&beside)?;
+        let temp = destination.with_extension("part");
+        drop(std::fs::remove_dir_all(&temp));
+        std::fs::create_dir_all(&temp)?;
         let status = Command::new("dpkg-deb")
             .arg("-x")
             .arg(deb)
-            .arg(&beside)
+            .arg(&temp)
             .status()
             .context("run dpkg-deb")?;
         ensure!(
@@ -162,8 +160,8 @@ impl Suite {
             "dpkg-deb could not unpack {}",
             deb.display()
         );
-        std::fs::rename(&beside, &place)?;
-        Ok(place)
+        std::fs::rename(&temp, &destination)?;
+        Ok(destination)
     }
 
     fn apt(&self, program: &str, arguments: &[&str]) -> Result<String> {
@@ -171,10 +169,10 @@ impl Suite {
     }
 
     /// Runs apt on the lab's own lists.
-    fn apt_in(&self, folder: &Path, program: &str, arguments: &[&str]) -> Result<String> {
+    fn apt_in(&self, dir: &Path, program: &str, arguments: &[&str]) -> Result<String> {
         let option = |name: &str, value: &Path| format!("{name}={}", value.display());
         let output = Command::new(program)
-            .current_dir(folder)
+            .current_dir(dir)
             .env("LC_ALL", "C")
             .arg("-o")
             .arg(option(
@@ -258,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_apt_would_download_is_read_from_its_own_words() {
+    fn apt_uri_line_is_parsed() {
         let line =
             "'http://m.example/debian/pool/b_1%2b1_amd64.deb' b_1+1_amd64.deb 1900 SHA256:00";
         assert_eq!(

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn security_updates_are_another_archive_and_other_projects_are_passed_over() {
+    fn only_the_requested_archive_matches() {
         let security = "URIs: http://a.example/debian-security\n";
         assert_eq!(debian_mirror(security, MAIN), None);
         assert_eq!(

@@ -83,11 +83,11 @@ impl Case {
 
     /// Returns whether the case mostly waits rather than using the CPU, as cases with an arbiter
     /// do.
-    pub(crate) fn waits(&self) -> bool {
+    pub(crate) fn mostly_waits(&self) -> bool {
         let is_arbiter = |word: &String| word.contains("arbitrate") || word.contains("daemon ");
         let arbitrates = |argv: &[String]| argv.iter().any(is_arbiter);
         (self.steps.iter())
-            .any(|step| matches!(&step.act, Act::Start { argv, .. } if arbitrates(argv)))
+            .any(|step| matches!(&step.action, Action::Start { argv, .. } if arbitrates(argv)))
     }
 
     /// Returns whether the case runs twice, with qctl and with the standard tools.
@@ -103,7 +103,7 @@ pub(crate) struct Step {
     pub(crate) line: usize,
     /// The source text, for messages.
     pub(crate) text: String,
-    pub(crate) act: Act,
+    pub(crate) action: Action,
     /// How long to retry the step until its expectations hold.
     pub(crate) until: Option<Duration>,
     pub(crate) expects: Vec<Expect>,
@@ -113,7 +113,7 @@ pub(crate) struct Step {
 
 /// A step's action.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Act {
+pub(crate) enum Action {
     Run {
         node: String,
         argv: Vec<String>,

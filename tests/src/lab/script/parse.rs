@@ -1,12 +1,12 @@
 //! Parses the text of a case into steps.
 
-use super::words::{byte, field, key, span, split};
-use super::{Act, Case, Expect, OUTSIDE, Step};
+use super::words::{byte, duration, field, key, split};
+use super::{Action, Case, Expect, OUTSIDE, Step};
 use anyhow::{Context as _, Result, bail, ensure};
 use std::time::Duration;
 
 /// The default timeout for a case.
-const BOUND: Duration = Duration::from_secs(60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads a case.
 pub(crate) fn parse(group: &str, name: &str, text: &str) -> Result<Case> {
@@ -14,7 +14,7 @@ pub(crate) fn parse(group: &str, name: &str, text: &str) -> Result<Case> {
         group: group.to_owned(),
         name: name.to_owned(),
         title: title(text)?,
-        bound: BOUND,
+        bound: DEFAULT_TIMEOUT,
         only_all: false,
         times: 1,
         steps: Vec::new(),
@@ -67,7 +67,7 @@ fn add(
     }
     let words = split(text)?;
     match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["bound", bound] => case.bound = span(bound)?,
+        ["bound", bound] => case.bound = duration(bound)?,
         ["only", "all"] => case.only_all = true,
         ["times", count] => case.times = count.parse()?,
         ["repeat", count] => {
@@ -92,26 +92,26 @@ fn step(line: usize, text: &str) -> Result<Step> {
                 .trim()
                 .split_once(' ')
                 .context("until when, and what?")?;
-            (Some(span(bound)?), rest.trim())
+            (Some(duration(bound)?), rest.trim())
         }
         None => (None, text),
     };
     Ok(Step {
         line,
         text: text.to_owned(),
-        act: act(rest)?,
+        action: parse_action(rest)?,
         until,
         expects: Vec::new(),
         peer: None,
     })
 }
 
-fn act(text: &str) -> Result<Act> {
+fn parse_action(text: &str) -> Result<Action> {
     // `a: command`: the node is one word before the first colon.
     if let Some((node, command)) = text.split_once(':')
         && !node.contains(' ')
     {
-        return Ok(Act::Run {
+        return Ok(Action::Run {
             node: node.to_owned(),
             argv: split(command)?,
             bound: None,
@@ -119,12 +119,16 @@ fn act(text: &str) -> Result<Act> {
     }
     if let Some(rest) = text.strip_prefix("within ") {
         let (bound, command) = rest.split_once(' ').context("within SPAN NODE: COMMAND")?;
-        let mut act = act(command.trim())?;
-        let Act::Run { bound: of_act, .. } = &mut act else {
-            bail!("only a command is bounded so, not {act:?}");
+        let mut action = parse_action(command.trim())?;
+        let Action::Run {
+            bound: command_timeout,
+            ..
+        } = &mut action
+        else {
+            bail!("only a command is bounded so, not {action:?}");
         };
-        *of_act = Some(span(bound)?);
-        return Ok(act);
+        *command_timeout = Some(duration(bound)?);
+        return Ok(action);
     }
     if let Some(rest) = text.strip_prefix("start ") {
         let (head, command) = rest
@@ -136,7 +140,7 @@ fn act(text: &str) -> Result<Act> {
             [name, node] if node == OUTSIDE => (name, node),
             _ => bail!("start NAME on NODE: COMMAND"),
         };
-        return Ok(Act::Start {
+        return Ok(Action::Start {
             name: name.clone(),
             node: node.clone(),
             argv: split(command)?,
@@ -146,49 +150,49 @@ fn act(text: &str) -> Result<Act> {
     let fields = |words: &[&str]| words.iter().map(|word| field(word)).collect::<Result<_>>();
     Ok(
         match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["signal", name, signal] => Act::Signal {
+            ["signal", name, signal] => Action::Signal {
                 name: name.to_owned(),
                 signal: signal.to_owned(),
             },
-            ["wait", name, bound] => Act::Wait {
+            ["wait", name, bound] => Action::Wait {
                 name: name.to_owned(),
-                bound: span(bound)?,
+                bound: duration(bound)?,
             },
-            ["event", name, bound, ref rest @ ..] => Act::Event {
-                name: name.to_owned(),
-                fields: fields(rest)?,
-                bound: span(bound)?,
-            },
-            ["never", name, ref rest @ ..] => Act::Never {
+            ["event", name, bound, ref rest @ ..] => Action::Event {
                 name: name.to_owned(),
                 fields: fields(rest)?,
+                bound: duration(bound)?,
             },
-            ["prints", name, word] => Act::Prints {
+            ["never", name, ref rest @ ..] => Action::Never {
+                name: name.to_owned(),
+                fields: fields(rest)?,
+            },
+            ["prints", name, word] => Action::Prints {
                 name: name.to_owned(),
                 word: word.to_owned(),
             },
-            ["observe", node] => Act::Observe {
+            ["observe", node] => Action::Observe {
                 node: node.to_owned(),
             },
-            ["write", node, block, value, blocks] => Act::Write {
-                node: node.to_owned(),
-                block: block.parse()?,
-                byte: byte(value)?,
-                blocks: blocks.parse()?,
-            },
-            ["media", node, block, value, blocks] => Act::Media {
+            ["write", node, block, value, blocks] => Action::Write {
                 node: node.to_owned(),
                 block: block.parse()?,
                 byte: byte(value)?,
                 blocks: blocks.parse()?,
             },
-            ["sleep", bound] => Act::Sleep(span(bound)?),
-            ["gone", bound] => Act::Gone(span(bound)?),
-            ["power-cut"] => Act::PowerCut,
-            ["machine", "stop"] => Act::MachineStop,
-            ["machine", "continue"] => Act::MachineContinue,
-            ["target", "power-cycle"] => Act::TargetPowerCycle,
-            ["print"] => Act::Print,
+            ["media", node, block, value, blocks] => Action::Media {
+                node: node.to_owned(),
+                block: block.parse()?,
+                byte: byte(value)?,
+                blocks: blocks.parse()?,
+            },
+            ["sleep", bound] => Action::Sleep(duration(bound)?),
+            ["gone", bound] => Action::Gone(duration(bound)?),
+            ["power-cut"] => Action::PowerCut,
+            ["machine", "stop"] => Action::MachineStop,
+            ["machine", "continue"] => Action::MachineContinue,
+            ["target", "power-cycle"] => Action::TargetPowerCycle,
+            ["print"] => Action::Print,
             _ => bail!("no such step"),
         },
     )
@@ -247,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_case_reads_as_it_is_written() {
+    fn case_file_is_parsed() {
         let text = "# B is refused. It matters.\nbound 5s\n\na: qctl 'x y' {sd}\n  same as: sg_raw {sd} 16\n\
                     until 3s b: t\n  exit 24\n  err not yours\nobserve c\n  keys 0xb2 0xa1\n  holder none\n  full a=0xa1,holder\n";
         let case = parse("lio", "refused", text).unwrap();
@@ -255,8 +259,8 @@ mod tests {
         assert_eq!(case.bound, Duration::from_secs(5));
         assert!(case.is_comparison());
         assert_eq!(
-            case.steps[0].act,
-            Act::Run {
+            case.steps[0].action,
+            Action::Run {
                 node: "a".into(),
                 argv: vec!["qctl".into(), "x y".into(), "{sd}".into()],
                 bound: None,
@@ -283,9 +287,11 @@ mod tests {
                     wait owner 1s\n  exit 137\n";
         let case = parse("lio", "t", text).unwrap();
         assert!(
-            matches!(&case.steps[0].act, Act::Start { name, node, .. } if name == "owner" && node == "a")
+            matches!(&case.steps[0].action, Action::Start { name, node, .. } if name == "owner" && node == "a")
         );
-        assert!(matches!(&case.steps[1].act, Act::Event { fields, .. } if fields[0].1 == "owner"));
+        assert!(
+            matches!(&case.steps[1].action, Action::Event { fields, .. } if fields[0].1 == "owner")
+        );
     }
 
     #[test]
@@ -299,14 +305,14 @@ mod tests {
         let texts: Vec<&str> = case.steps.iter().map(|step| step.text.as_str()).collect();
         let thrice = ["a: y", "power-cut"].repeat(3);
         assert_eq!(texts, [vec!["a: x"], thrice, vec!["a: z"]].concat());
-        assert_eq!(case.steps[2].act, Act::PowerCut);
+        assert_eq!(case.steps[2].action, Action::PowerCut);
         for wrong in ["# T\nrepeat 2\na: x\n", "# T\na: x\nend\n"] {
             assert!(parse("g", "c", wrong).is_err());
         }
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_with_its_line() {
+    fn invalid_case_is_rejected_with_its_line_number() {
         for (text, wanted) in [
             ("a: x\n", "comment"),
             ("# T\n  exit 0\n", "line 2"),

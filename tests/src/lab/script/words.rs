@@ -24,7 +24,7 @@ pub(crate) fn split(text: &str) -> Result<Vec<String>> {
 }
 
 /// Parses a duration such as `500ms` or `20s`.
-pub(crate) fn span(word: &str) -> Result<Duration> {
+pub(crate) fn duration(word: &str) -> Result<Duration> {
     if let Some(number) = word.strip_suffix("ms") {
         return Ok(Duration::from_millis(number.parse()?));
     }
@@ -73,10 +73,10 @@ mod tests {
     }
 
     #[test]
-    fn spans_bytes_and_keys_have_one_spelling() {
-        assert_eq!(span("500ms").unwrap(), Duration::from_millis(500));
-        assert_eq!(span("20s").unwrap(), Duration::from_secs(20));
-        assert!(span("20").is_err());
+    fn durations_bytes_and_keys_are_parsed_strictly() {
+        assert_eq!(duration("500ms").unwrap(), Duration::from_millis(500));
+        assert_eq!(duration("20s").unwrap(), Duration::from_secs(20));
+        assert!(duration("20").is_err());
         assert_eq!(byte("0x5a").unwrap(), 0x5A);
         assert_eq!(key("0x00a1").unwrap(), "0xa1");
         assert!(key("a1").is_err());

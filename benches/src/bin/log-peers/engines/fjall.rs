@@ -15,18 +15,18 @@ use crate::{
 
 pub(super) struct Fjall;
 
-struct Open {
+struct OpenLog {
     database: Database,
     records: Keyspace,
     next: AtomicU64,
 }
 
-fn open(dir: &Path) -> Result<Open> {
+fn open(dir: &Path) -> Result<OpenLog> {
     let database = Database::builder(dir)
         .journal_compression(CompressionType::None)
         .open()?;
     let records = database.keyspace("log", KeyspaceCreateOptions::default)?;
-    Ok(Open {
+    Ok(OpenLog {
         database,
         records,
         next: AtomicU64::new(0),
@@ -61,13 +61,13 @@ impl Engine for Fjall {
     }
 }
 
-impl Open {
+impl OpenLog {
     fn key(&self) -> [u8; 8] {
         self.next.fetch_add(1, Ordering::Relaxed).to_be_bytes()
     }
 }
 
-impl Log for Open {
+impl Log for OpenLog {
     fn append(&self, record: &[u8]) -> Result<()> {
         self.records.insert(self.key(), record)?;
         self.database.persist(PersistMode::SyncData)?;

@@ -18,7 +18,7 @@ use crate::{
 
 pub(super) struct OkayWal;
 
-struct Open(WriteAheadLog);
+struct OpenLog(WriteAheadLog);
 
 /// Reads all records on open, and lets a checkpoint discard the entries that it covers.
 #[derive(Debug, Default)]
@@ -73,17 +73,17 @@ impl Engine for OkayWal {
     }
 
     fn create(&self, dir: &Path) -> Result<Box<dyn Log>> {
-        Ok(Box::new(Open(open(dir)?.0)))
+        Ok(Box::new(OpenLog(open(dir)?.0)))
     }
 
     fn open(&self, dir: &Path) -> Result<(Box<dyn Log>, Tally)> {
         let (log, tally) = open(dir)?;
         let tally = *tally.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok((Box::new(Open(log)), tally))
+        Ok((Box::new(OpenLog(log)), tally))
     }
 }
 
-impl Log for Open {
+impl Log for OpenLog {
     fn append(&self, record: &[u8]) -> Result<()> {
         let mut entry = self.0.begin_entry()?;
         entry.write_chunk(record)?;

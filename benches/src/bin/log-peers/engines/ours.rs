@@ -16,7 +16,7 @@ use crate::{
 
 pub(super) struct Ours;
 
-struct Open(Qlog<FileStorage>);
+struct OpenLog(Qlog<FileStorage>);
 
 /// Ring size for the append-heavy rows. All but two segments hold data.
 const SEGMENTS: u32 = 16;
@@ -34,7 +34,7 @@ impl Replay for Tally {
     }
 }
 
-fn create(dir: &Path, format: Format) -> Result<Open> {
+fn create(dir: &Path, format: Format) -> Result<OpenLog> {
     let path = dir.join(FILE);
     let storage = FileStorage::create(&path, format.region_bytes)?;
     qlog::create(&storage, format, Cluster::default(), &mut |_| {})?;
@@ -43,12 +43,12 @@ fn create(dir: &Path, format: Format) -> Result<Open> {
 }
 
 /// Replays the log and claims it for writing, because every other engine's open does both.
-fn open(dir: &Path) -> Result<(Open, Tally)> {
+fn open(dir: &Path) -> Result<(OpenLog, Tally)> {
     let storage = FileStorage::open_for_writing(&dir.join(FILE))?;
     let mut tally = Tally::default();
     let found = qlog::open(storage, &mut tally)?;
     let log = found.claim(Claim::new(Owner::default(), Fencing::Unfenced))?;
-    Ok((Open(log), tally))
+    Ok((OpenLog(log), tally))
 }
 
 /// Returns a format that gives most of the region to a large ring.
@@ -99,9 +99,12 @@ impl Engine for Ours {
     }
 }
 
-impl Open {
+impl OpenLog {
     /// Runs `act`. If the log is full, writes a checkpoint and retries, as any application would.
-    fn with_room<T>(&self, act: impl Fn(&Qlog<FileStorage>) -> Result<T, WriteError>) -> Result<T> {
+    fn retry_if_full<T>(
+        &self,
+        act: impl Fn(&Qlog<FileStorage>) -> Result<T, WriteError>,
+    ) -> Result<T> {
         match act(&self.0) {
             Err(WriteError::Full { .. }) => {
                 let durable = self.0.position().durable;
@@ -113,16 +116,16 @@ impl Open {
     }
 }
 
-impl Log for Open {
+impl Log for OpenLog {
     fn append(&self, record: &[u8]) -> Result<()> {
-        self.with_room(|log| log.append_durable(record))?;
+        self.retry_if_full(|log| log.append_durable(record))?;
         Ok(())
     }
 
     fn append_batch(&self, records: &[Vec<u8>]) -> Result<()> {
         let mut last = None;
         for record in records {
-            last = Some(self.with_room(|log| log.append(record))?);
+            last = Some(self.retry_if_full(|log| log.append(record))?);
         }
         last.map_or(Ok(()), |ticket| Ok(self.0.commit(ticket)?))
     }

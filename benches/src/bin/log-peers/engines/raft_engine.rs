@@ -20,7 +20,7 @@ pub(super) struct RaftEngine;
 /// replay would read them twice.
 const GROUP: u64 = 1;
 
-struct Open {
+struct OpenLog {
     engine: raft_engine::Engine,
     next: AtomicU64,
 }
@@ -48,7 +48,7 @@ impl Engine for RaftEngine {
     }
 
     fn create(&self, dir: &Path) -> Result<Box<dyn Log>> {
-        Ok(Box::new(Open {
+        Ok(Box::new(OpenLog {
             engine: raft_engine::Engine::open(config(dir))?,
             next: AtomicU64::new(0),
         }))
@@ -62,7 +62,7 @@ impl Engine for RaftEngine {
             true
         })?;
         Ok((
-            Box::new(Open {
+            Box::new(OpenLog {
                 engine,
                 next: AtomicU64::new(tally.records),
             }),
@@ -71,14 +71,14 @@ impl Engine for RaftEngine {
     }
 }
 
-impl Open {
+impl OpenLog {
     fn put(&self, batch: &mut LogBatch, record: &[u8]) -> Result<()> {
         let key = self.next.fetch_add(1, Ordering::Relaxed).to_be_bytes();
         Ok(batch.put(GROUP, key.to_vec(), record.to_vec())?)
     }
 }
 
-impl Log for Open {
+impl Log for OpenLog {
     fn append(&self, record: &[u8]) -> Result<()> {
         let mut batch = LogBatch::default();
         self.put(&mut batch, record)?;

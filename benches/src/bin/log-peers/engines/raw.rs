@@ -77,10 +77,10 @@ pub(crate) enum Memory {
 
 /// Reads the file to its end with O_DIRECT, 1 MiB at a time.
 pub(crate) fn read_direct(path: &Path, memory: Memory) -> Result<u64> {
-    const PIECE: usize = 1 << 20;
+    const CHUNK_BYTES: usize = 1 << 20;
     match memory {
-        Memory::Ordinary => read_into(path, AlignedBuffer::new(PIECE).get()),
-        Memory::Huge => read_into(path, &mut qlog::Aligned::zeroed(PIECE)),
+        Memory::Ordinary => read_into(path, AlignedBuffer::new(CHUNK_BYTES).get()),
+        Memory::Huge => read_into(path, &mut qlog::Aligned::zeroed(CHUNK_BYTES)),
     }
 }
 

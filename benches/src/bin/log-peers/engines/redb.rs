@@ -17,7 +17,7 @@ pub(super) struct Redb;
 
 const RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 
-struct Open {
+struct OpenLog {
     database: Database,
     next: AtomicU64,
 }
@@ -35,7 +35,7 @@ impl Engine for Redb {
     }
 
     fn create(&self, dir: &Path) -> Result<Box<dyn Log>> {
-        Ok(Box::new(Open {
+        Ok(Box::new(OpenLog {
             database: Database::create(dir.join("log.redb"))?,
             next: AtomicU64::new(0),
         }))
@@ -48,7 +48,7 @@ impl Engine for Redb {
             tally.add(pair?.1.value());
         }
         Ok((
-            Box::new(Open {
+            Box::new(OpenLog {
                 database,
                 next: AtomicU64::new(tally.records),
             }),
@@ -57,7 +57,7 @@ impl Engine for Redb {
     }
 }
 
-impl Open {
+impl OpenLog {
     fn insert<'a>(&self, records: impl IntoIterator<Item = &'a [u8]>) -> Result<()> {
         let transaction = self.database.begin_write()?;
         {
@@ -71,7 +71,7 @@ impl Open {
     }
 }
 
-impl Log for Open {
+impl Log for OpenLog {
     fn append(&self, record: &[u8]) -> Result<()> {
         self.insert([record])
     }

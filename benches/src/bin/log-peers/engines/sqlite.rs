@@ -14,7 +14,7 @@ pub(super) struct Sqlite;
 
 /// One connection that the threads share: SQLite has one writer at a time, and waiting for a mutex
 /// is cheaper than its busy handler.
-struct Open(Mutex<Connection>);
+struct OpenLog(Mutex<Connection>);
 
 const INSERT: &str = "INSERT INTO log (record) VALUES (?1)";
 
@@ -43,7 +43,7 @@ impl Engine for Sqlite {
         let connection = connect(dir)?;
         connection
             .execute_batch("CREATE TABLE log (id INTEGER PRIMARY KEY, record BLOB NOT NULL)")?;
-        Ok(Box::new(Open(Mutex::new(connection))))
+        Ok(Box::new(OpenLog(Mutex::new(connection))))
     }
 
     fn open(&self, dir: &Path) -> Result<(Box<dyn Log>, Tally)> {
@@ -56,11 +56,11 @@ impl Engine for Sqlite {
                 tally.add(row.get_ref(0)?.as_blob()?);
             }
         }
-        Ok((Box::new(Open(Mutex::new(connection))), tally))
+        Ok((Box::new(OpenLog(Mutex::new(connection))), tally))
     }
 }
 
-impl Log for Open {
+impl Log for OpenLog {
     fn append(&self, record: &[u8]) -> Result<()> {
         let connection = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         connection.prepare_cached(INSERT)?.execute([record])?;

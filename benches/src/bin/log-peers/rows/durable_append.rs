@@ -6,11 +6,11 @@ use anyhow::Result;
 
 use crate::{
     engines::raw::RawFile,
-    goals::{Goal, Other},
+    goals::{Goal, Reference},
     payload,
     report::{Row, Unit},
     rounds::{Contender, median},
-    rows::{Bench, RAW, Subject},
+    rows::{Bench, NamedLog, RAW},
     system_calls,
 };
 
@@ -19,15 +19,15 @@ const APPENDS_PER_TURN: usize = 200;
 
 /// Goals for both record sizes.
 const GOALS: &[Goal] = &[
-    Goal::TimeAtMost(1.10, Other::Raw),
-    Goal::TimeAtMost(1.05, Other::BestPeer),
+    Goal::TimeAtMost(1.10, Reference::Raw),
+    Goal::TimeAtMost(1.05, Reference::BestPeer),
 ];
 
 /// Additional goals for 4 KiB records.
 const GOALS_4096: &[Goal] = &[
-    Goal::SpeedAtLeast(1.5, Other::Peer("raft-engine")),
-    Goal::SpeedAtLeast(1.7, Other::Peer("sqlite")),
-    Goal::SpeedAtLeast(1.7, Other::Peer("redb")),
+    Goal::SpeedAtLeast(1.5, Reference::Peer("raft-engine")),
+    Goal::SpeedAtLeast(1.7, Reference::Peer("sqlite")),
+    Goal::SpeedAtLeast(1.7, Reference::Peer("redb")),
 ];
 
 pub(super) fn measure(bench: &mut Bench<'_>, len: usize) -> Result<Vec<Row>> {
@@ -41,7 +41,7 @@ pub(super) fn measure(bench: &mut Bench<'_>, len: usize) -> Result<Vec<Row>> {
         name: RAW.into(),
         turn: Box::new(|| time_each(&records, |record| raw.write_and_flush(record))),
     }];
-    for Subject { name, log } in &logs {
+    for NamedLog { name, log } in &logs {
         contenders.push(Contender {
             name: (*name).into(),
             turn: Box::new(|| time_each(&records, |record| log.append(record))),

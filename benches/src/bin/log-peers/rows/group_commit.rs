@@ -18,19 +18,19 @@ use anyhow::{Result, anyhow};
 use crate::{
     engine::Log,
     engines::raw::{BLOCK_BYTES, RawFile},
-    goals::{Goal, Other},
+    goals::{Goal, Reference},
     payload,
     report::{Row, Unit},
     rounds::Contender,
-    rows::{Bench, MEETING, RAW, Subject},
+    rows::{Bench, NamedLog, RAW, RENDEZVOUS},
 };
 
 const THREADS: usize = 8;
 const RECORD_BYTES: usize = 256;
 const TURN: Duration = Duration::from_millis(400);
 const GOALS: &[Goal] = &[
-    Goal::SpeedAtLeast(0.85, Other::Raw),
-    Goal::SpeedAtLeast(1.8, Other::BestPeer),
+    Goal::SpeedAtLeast(0.85, Reference::Raw),
+    Goal::SpeedAtLeast(1.8, Reference::BestPeer),
 ];
 
 pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
@@ -38,7 +38,7 @@ pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
     let records = payload::records(bench.seed, THREADS, RECORD_BYTES);
     let block = payload::records(bench.seed, 1, BLOCK_BYTES).concat();
     let mut raw = RawFile::create(&dir.join(RAW), 64 << 20)?;
-    let mut meeting = RawFile::create(&dir.join(MEETING), 64 << 20)?;
+    let mut rendezvous_file = RawFile::create(&dir.join(RENDEZVOUS), 64 << 20)?;
     let logs = bench.create_logs(&dir)?;
 
     let mut contenders = vec![
@@ -47,11 +47,11 @@ pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
             turn: Box::new(|| raw_turn(&mut raw, &block)),
         },
         Contender {
-            name: MEETING.into(),
-            turn: Box::new(|| meeting_turn(&mut meeting, &block)),
+            name: RENDEZVOUS.into(),
+            turn: Box::new(|| rendezvous_turn(&mut rendezvous_file, &block)),
         },
     ];
-    for Subject { name, log } in &logs {
+    for NamedLog { name, log } in &logs {
         contenders.push(Contender {
             name: (*name).into(),
             turn: Box::new(|| turn(log.as_ref(), &records)),
@@ -115,7 +115,7 @@ fn raw_turn(raw: &mut RawFile, block: &[u8]) -> Result<f64> {
     Ok(appended / began.elapsed().as_secs_f64())
 }
 
-struct Met<'a> {
+struct Rendezvous<'a> {
     file: &'a mut RawFile,
     present: usize,
     writes: u32,
@@ -123,8 +123,8 @@ struct Met<'a> {
 }
 
 /// Measures a bare rendezvous: the last thread to arrive writes for all and wakes the others.
-fn meeting_turn(file: &mut RawFile, block: &[u8]) -> Result<f64> {
-    let met = Mutex::new(Met {
+fn rendezvous_turn(file: &mut RawFile, block: &[u8]) -> Result<f64> {
+    let state = Mutex::new(Rendezvous {
         file,
         present: 0,
         writes: 0,
@@ -132,30 +132,30 @@ fn meeting_turn(file: &mut RawFile, block: &[u8]) -> Result<f64> {
     });
     let written = Condvar::new();
     let began = Instant::now();
-    let lock = || met.lock().unwrap_or_else(PoisonError::into_inner);
-    let attend = || -> Result<()> {
-        let mut met: MutexGuard<'_, Met<'_>> = lock();
-        while !met.is_over {
-            met.present += 1;
-            if met.present < THREADS {
-                let writes = met.writes;
-                let woken = written.wait_while(met, |met| met.writes == writes);
-                met = woken.unwrap_or_else(PoisonError::into_inner);
+    let lock = || state.lock().unwrap_or_else(PoisonError::into_inner);
+    let worker = || -> Result<()> {
+        let mut state: MutexGuard<'_, Rendezvous<'_>> = lock();
+        while !state.is_over {
+            state.present += 1;
+            if state.present < THREADS {
+                let writes = state.writes;
+                let woken = written.wait_while(state, |state| state.writes == writes);
+                state = woken.unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
-            let result = met.file.write_and_flush(&block[..THREADS * RECORD_BYTES]);
-            met.present = 0;
-            met.writes += 1;
-            met.is_over = result.is_err() || began.elapsed() >= TURN;
-            drop(met);
+            let result = state.file.write_and_flush(&block[..THREADS * RECORD_BYTES]);
+            state.present = 0;
+            state.writes += 1;
+            state.is_over = result.is_err() || began.elapsed() >= TURN;
+            drop(state);
             written.notify_all();
             result?;
-            met = lock();
+            state = lock();
         }
         Ok(())
     };
     thread::scope(|scope| {
-        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(attend)).collect();
+        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(worker)).collect();
         threads.into_iter().try_for_each(|thread| {
             thread
                 .join()

@@ -25,13 +25,13 @@ pub(crate) const RAW: &str = "raw";
 
 /// Name of the raw write with as many threads as a group commit. The threads only wait for and wake
 /// each other.
-const MEETING: &str = "raw, meeting";
+const RENDEZVOUS: &str = "raw, meeting";
 
 /// Name of the raw read into huge pages.
 const HUGE: &str = "raw, huge";
 
 /// The contenders that keep no log.
-pub(crate) const FLOORS: [&str; 3] = [RAW, MEETING, HUGE];
+pub(crate) const BASELINES: [&str; 3] = [RAW, RENDEZVOUS, HUGE];
 
 /// The context shared by all rows.
 pub(crate) struct Bench<'a> {
@@ -92,13 +92,13 @@ impl Bench<'_> {
     }
 
     /// Creates a log with each engine.
-    fn create_logs(&self, dir: &Path) -> Result<Vec<Subject>> {
+    fn create_logs(&self, dir: &Path) -> Result<Vec<NamedLog>> {
         let mut logs = Vec::new();
         for engine in self.engines {
             let name = engine.name();
             let dir = dir.join(name);
             fs::create_dir(&dir).with_context(|| dir.display().to_string())?;
-            logs.push(Subject {
+            logs.push(NamedLog {
                 name,
                 log: engine.create(&dir).context(name)?,
             });
@@ -108,7 +108,7 @@ impl Bench<'_> {
 }
 
 /// An engine's log that a row appends to.
-struct Subject {
+struct NamedLog {
     name: &'static str,
     log: Box<dyn Log>,
 }

@@ -8,16 +8,16 @@ use anyhow::Result;
 use crate::{
     engine::BATCH_RECORDS,
     engines::raw::RawFile,
-    goals::{Goal, Other},
+    goals::{Goal, Reference},
     payload,
     report::{Row, Unit},
     rounds::{Contender, median},
-    rows::{Bench, RAW, Subject},
+    rows::{Bench, NamedLog, RAW},
 };
 
 const RECORD_BYTES: usize = 256;
 const BATCHES_PER_TURN: usize = 100;
-const GOALS: &[Goal] = &[Goal::SpeedAtLeast(0.70, Other::Raw)];
+const GOALS: &[Goal] = &[Goal::SpeedAtLeast(0.70, Reference::Raw)];
 
 pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
     let dir = bench.row_dir("pipelined")?;
@@ -30,7 +30,7 @@ pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
         name: RAW.into(),
         turn: Box::new(|| rate(|| raw.write_and_flush(&bytes))),
     }];
-    for Subject { name, log } in &logs {
+    for NamedLog { name, log } in &logs {
         contenders.push(Contender {
             name: (*name).into(),
             turn: Box::new(|| rate(|| log.append_batch(&records))),

@@ -10,11 +10,10 @@ use anyhow::{Result, ensure};
 
 use crate::{
     child::{self, Opened, Shape},
-    cold,
     engine::{BATCH_RECORDS, Tally},
     engines::raw::{Memory, read_direct},
-    goals::{Goal, Other},
-    payload,
+    goals::{Goal, Reference},
+    page_cache, payload,
     report::{Row, Unit},
     rounds::Contender,
     rows::{Bench, HUGE, RAW},
@@ -23,8 +22,8 @@ use crate::{
 const RECORDS: usize = 100_000;
 const RECORD_BYTES: usize = 256;
 const GOALS: &[Goal] = &[
-    Goal::TimeAtMost(1.5, Other::Raw),
-    Goal::SpeedAtLeast(1.0, Other::BestPeer),
+    Goal::TimeAtMost(1.5, Reference::Raw),
+    Goal::SpeedAtLeast(1.0, Reference::BestPeer),
 ];
 
 /// Generates the records of the log.
@@ -82,7 +81,7 @@ pub(super) fn turn(
 ) -> Result<Opened> {
     let dir = dir.join(engine);
     child::start_write(engine, &dir, shape, seed)?;
-    cold::evict(&dir)?;
+    page_cache::evict(&dir)?;
     let opened = child::start_open(engine, &dir)?;
     let read = opened.tally();
     ensure!(
@@ -96,7 +95,7 @@ pub(super) fn turn(
 /// Measures the baseline: the time to read the records' bytes from the disk, in milliseconds.
 fn raw_turn(file: &Path, bytes: &[u8], memory: Memory) -> Result<f64> {
     fs::write(file, bytes)?;
-    cold::evict_file(file)?;
+    page_cache::evict_file(file)?;
     let start = Instant::now();
     let read = read_direct(file, memory)?;
     let elapsed = start.elapsed();

@@ -1,7 +1,7 @@
 //! File systems that this host mounts when it boots: fstab(5), and enabled mount units
 //! (systemd.mount(5)).
 
-use super::text_of;
+use super::read_lossy;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ pub(super) struct Mount {
     /// The mount source, as written in the configuration.
     pub(super) source: String,
     /// The mount point.
-    pub(super) place: String,
+    pub(super) mount_point: String,
     /// Whether this is an automount, which is mounted only on access.
     pub(super) on_access: bool,
 }
@@ -34,14 +34,14 @@ pub(super) fn parse(text: &str) -> Vec<Mount> {
         .filter(is_entry)
         .filter_map(|line| {
             let mut fields = line.split_whitespace().map(unescaped);
-            let (source, place) = (fields.next()?, fields.next()?);
+            let (source, mount_point) = (fields.next()?, fields.next()?);
             let options = fields.nth(1).unwrap_or_default();
             let has = |wanted: &str| options.split(',').any(|option| option == wanted);
             // With an automount, noauto only prevents the immediate mount at boot.
             let on_access = has("x-systemd.automount") || has("comment=systemd.automount");
             (on_access || !has("noauto")).then_some(Mount {
                 source,
-                place,
+                mount_point,
                 on_access,
             })
         })
@@ -72,7 +72,7 @@ fn unescaped(field: &str) -> String {
 pub(super) fn node(source: &str, dev: &Path) -> PathBuf {
     for (tag, directory) in TAGS {
         if let Some(name) = source.strip_prefix(tag) {
-            let name = linked(name.trim_matches('"'));
+            let name = udev_escape(name.trim_matches('"'));
             return dev.join("disk").join(directory).join(name);
         }
     }
@@ -83,7 +83,7 @@ pub(super) fn node(source: &str, dev: &Path) -> PathBuf {
 }
 
 /// Escapes a name as udev does in link names, for example a space as `\x20`.
-fn linked(name: &str) -> String {
+fn udev_escape(name: &str) -> String {
     let mut link = String::with_capacity(name.len());
     for character in name.chars() {
         if character.is_ascii_alphanumeric()
@@ -101,12 +101,12 @@ fn linked(name: &str) -> String {
 /// Returns the mount units that a systemd target on this host depends on.
 pub(super) fn enabled_units(etc: &Path) -> Vec<Mount> {
     let system = etc.join("systemd/system");
-    let wants = |folder: &PathBuf| {
-        let kind = folder.extension().and_then(|kind| kind.to_str());
+    let wants = |dir: &PathBuf| {
+        let kind = dir.extension().and_then(|kind| kind.to_str());
         kind.is_some_and(|kind| REQUIREMENTS.contains(&kind))
     };
     let links = entries(&system).into_iter().filter(wants);
-    let units: BTreeSet<PathBuf> = links.flat_map(|folder| entries(&folder)).collect();
+    let units: BTreeSet<PathBuf> = links.flat_map(|dir| entries(&dir)).collect();
     units
         .iter()
         .filter_map(|unit| {
@@ -119,12 +119,12 @@ pub(super) fn enabled_units(etc: &Path) -> Vec<Mount> {
             // The mount unit is next to the link's target, unless the host overrides it.
             let there = std::fs::canonicalize(unit).ok()?.with_file_name(&name);
             let own = system.join(&name);
-            let mut text = text_of(if own.exists() { &own } else { &there })?;
+            let mut text = read_lossy(if own.exists() { &own } else { &there })?;
             let mut more = system.join(&name).into_os_string();
             more.push(".d");
             for part in entries(Path::new(&more)) {
                 text.push('\n');
-                text.push_str(&text_of(&part).unwrap_or_default());
+                text.push_str(&read_lossy(&part).unwrap_or_default());
             }
             // The last assignment wins.
             let last = |key: &str| {
@@ -135,7 +135,7 @@ pub(super) fn enabled_units(etc: &Path) -> Vec<Mount> {
             };
             Some(Mount {
                 source: last("What=")?,
-                place: last("Where=").unwrap_or_default(),
+                mount_point: last("Where=").unwrap_or_default(),
                 on_access,
             })
         })
@@ -143,8 +143,8 @@ pub(super) fn enabled_units(etc: &Path) -> Vec<Mount> {
 }
 
 /// Returns a directory's entries sorted by name, or an empty list if it cannot be read.
-pub(super) fn entries(folder: &Path) -> Vec<PathBuf> {
-    let mut found: Vec<PathBuf> = std::fs::read_dir(folder)
+pub(super) fn entries(dir: &Path) -> Vec<PathBuf> {
+    let mut found: Vec<PathBuf> = std::fs::read_dir(dir)
         .into_iter()
         .flatten()
         .filter_map(|entry| Some(entry.ok()?.path()))
@@ -167,10 +167,11 @@ mod tests {
                     alone\n";
         let found: Vec<_> = parse(text)
             .into_iter()
-            .map(|mount| (mount.source, mount.place, mount.on_access))
+            .map(|mount| (mount.source, mount.mount_point, mount.on_access))
             .collect();
-        let entry =
-            |source: &str, place: &str, on_access| (source.to_owned(), place.to_owned(), on_access);
+        let entry = |source: &str, mount_point: &str, on_access| {
+            (source.to_owned(), mount_point.to_owned(), on_access)
+        };
         assert_eq!(
             found,
             [

@@ -25,10 +25,10 @@ impl Host {
     /// Returns the boot-time risks to a disk, given its block device nodes (disk and partitions)
     /// and its first bytes.
     pub(super) fn dangers(&self, disk: &Disk, nodes: &[PathBuf], head: &[u8]) -> Vec<String> {
-        self.of(&disk.identity, &disk.usages, nodes, head)
+        self.dangers_for(&disk.identity, &disk.usages, nodes, head)
     }
 
-    fn of(
+    fn dangers_for(
         &self,
         identity: &Identity,
         usages: &[Usage],
@@ -57,7 +57,7 @@ impl Host {
 
     /// Describes the configured mounts of this disk.
     fn mounts(&self, nodes: &[PathBuf]) -> Vec<String> {
-        let text = text_of(&self.etc.join("fstab")).unwrap_or_default();
+        let text = read_lossy(&self.etc.join("fstab")).unwrap_or_default();
         let by_fstab = fstab::parse(&text).into_iter().map(|mount| {
             (
                 mount,
@@ -78,7 +78,7 @@ impl Host {
                     "at boot"
                 };
                 nodes.contains(&node).then(|| {
-                    let (place, source) = (mount.place, mount.source);
+                    let (place, source) = (mount.mount_point, mount.source);
                     format!("{who} mounts it on {place} {when} ({source}); {instead}")
                 })
             })
@@ -98,7 +98,7 @@ impl Host {
 }
 
 /// Reads a text file lossily, so that invalid UTF-8 affects only the name that contains it.
-fn text_of(file: &Path) -> Option<String> {
+fn read_lossy(file: &Path) -> Option<String> {
     let bytes = std::fs::read(file).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -136,14 +136,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_happens_at_boot_is_told() {
+    fn boot_time_dangers_are_reported() {
         let root = std::env::temp_dir().join(format!("qctl-boot-{}", std::process::id()));
         let (etc, dev) = (root.join("etc"), root.join("dev"));
         let wants = etc.join("systemd/system/multi-user.target.wants");
         std::fs::create_dir_all(&wants).unwrap();
         std::fs::create_dir_all(etc.join("multipath/conf.d")).unwrap();
-        for folder in ["by-uuid", "by-label"] {
-            std::fs::create_dir_all(dev.join("disk").join(folder)).unwrap();
+        for dir in ["by-uuid", "by-label"] {
+            std::fs::create_dir_all(dev.join("disk").join(dir)).unwrap();
         }
         std::fs::write(dev.join("sdb1"), "").unwrap();
         for link in ["by-uuid/12-34", "by-label/a#1"] {
@@ -173,13 +173,13 @@ mod tests {
         head[512..520].copy_from_slice(b"LABELONE");
 
         let host = Host { etc, dev };
-        let dangers = host.of(&Identity::default(), &[], &nodes, &head);
-        let told: Vec<&str> = dangers
+        let dangers = host.dangers_for(&Identity::default(), &[], &nodes, &head);
+        let reported: Vec<&str> = dangers
             .iter()
             .map(|danger| danger.split([';', ':']).next().unwrap())
             .collect();
         assert_eq!(
-            told[..4],
+            reported[..4],
             [
                 "fstab mounts it on /srv at boot (UUID=12-34)",
                 "fstab mounts it on /hash when somebody looks there (LABEL=a#1)",
@@ -188,8 +188,8 @@ mod tests {
             ]
         );
         assert!(
-            told[4].contains("keys.conf has the reservation key 0xabc"),
-            "{told:?}"
+            reported[4].contains("keys.conf has the reservation key 0xabc"),
+            "{reported:?}"
         );
         std::fs::remove_dir_all(root).unwrap();
     }

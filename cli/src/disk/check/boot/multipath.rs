@@ -2,12 +2,12 @@
 //! `reservation_key`).
 
 use super::fstab::entries;
-use super::text_of;
+use super::read_lossy;
 use scsi::disk::Identity;
 use std::path::{Path, PathBuf};
 
 /// The `reservation_key` value that refers to the `prkeys` file.
-const IN_THE_FILE: &str = "file";
+const USE_PRKEYS: &str = "file";
 
 /// A key that multipath would register, and the file that configures it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -18,13 +18,13 @@ pub(super) struct Configured {
 
 /// Returns the configured key for the disk with these names.
 pub(super) fn key_for(names: &[String], etc: &Path) -> Option<Configured> {
-    let folder = entries(&etc.join("multipath/conf.d"));
+    let drop_ins = entries(&etc.join("multipath/conf.d"));
     let is_read = |file: &PathBuf| file.extension().is_some_and(|kind| kind == "conf");
     let files =
-        std::iter::once(etc.join("multipath.conf")).chain(folder.into_iter().filter(is_read));
+        std::iter::once(etc.join("multipath.conf")).chain(drop_ins.into_iter().filter(is_read));
     let (mut general, mut own) = (None, None);
     for file in files {
-        let text = text_of(&file).unwrap_or_default();
+        let text = read_lossy(&file).unwrap_or_default();
         let found = parse(&text, names);
         let configured = |key| Configured {
             key,
@@ -35,11 +35,11 @@ pub(super) fn key_for(names: &[String], etc: &Path) -> Option<Configured> {
         own = found.own.map(configured).or(own);
     }
     let configured = own.or(general)?;
-    if configured.key != IN_THE_FILE {
+    if configured.key != USE_PRKEYS {
         return Some(configured);
     }
     let file = etc.join("multipath/prkeys");
-    let key = in_file(&text_of(&file)?, names)?;
+    let key = find_in_prkeys(&read_lossy(&file)?, names)?;
     Some(Configured { key, file })
 }
 
@@ -135,7 +135,7 @@ fn words(line: &str) -> Vec<String> {
 }
 
 /// Looks up a disk's key in the `prkeys` file, where each line has a key and a WWID.
-fn in_file(text: &str, names: &[String]) -> Option<String> {
+fn find_in_prkeys(text: &str, names: &[String]) -> Option<String> {
     text.lines().find_map(|line| {
         let words = words(line);
         let [key, wwid, ..] = words.as_slice() else {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_counts_for_the_disk_that_it_is_for() {
+    fn per_disk_key_applies_only_to_its_disk() {
         let text = "defaults {\n  # reservation_key 0x1\n  reservation_key \"0xabc\"\n}\n\
                     multipaths {\n multipath {\n  reservation_key 0x7 ! ours\n  wwid 36001\n }\n \
                     multipath {\n  wwid \"other\"\n  reservation_key 0x9\n }\n}\n";
@@ -169,10 +169,10 @@ mod tests {
     }
 
     #[test]
-    fn the_file_of_keys_has_a_key_and_a_wwid_a_line() {
+    fn prkeys_file_maps_wwids_to_keys() {
         let text = "# made by multipath\n0x5 other\n0x6 36001\n";
-        assert_eq!(in_file(text, &ours()).as_deref(), Some("0x6"));
-        assert_eq!(in_file("0x5 other\n", &ours()), None);
+        assert_eq!(find_in_prkeys(text, &ours()).as_deref(), Some("0x6"));
+        assert_eq!(find_in_prkeys("0x5 other\n", &ours()), None);
     }
 
     #[test]

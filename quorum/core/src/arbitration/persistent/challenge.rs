@@ -36,7 +36,7 @@
 use super::super::guards::Guard;
 use super::super::{CommandId, Input, KeyMarks, KeyParts, ParkedMark};
 use super::leave::After;
-use super::win::How;
+use super::win::TakeMethod;
 use super::{
     Answer, Event, Instant, Key, KeyOwner, NORMAL_NOW, Output, Persistent, PersistentState, Phase,
     Refusal, Refused, Reservation, Stopped, Support, Verb, normal,
@@ -49,7 +49,7 @@ const TAKES_MAX: u32 = 4;
 
 /// Number of parked mark reads per defend interval while waiting. Frequent reads speed up a
 /// hand-over.
-const MARK_LOOKS: u32 = 10;
+const MARK_READS: u32 = 10;
 
 /// Number of times per defend interval that a challenger peeks at the keys or checks whether it
 /// must still defer.
@@ -64,7 +64,7 @@ pub(super) struct Challenge {
     key: Key,
     registered_at: Instant,
     /// When the wait is over.
-    look_at: Instant,
+    check_at: Instant,
     /// A previous incarnation's key that the REGISTER replaced.
     replaced: Option<Key>,
     noted: Option<Reservation>,
@@ -106,7 +106,7 @@ impl Challenge {
         Self {
             key,
             registered_at,
-            look_at: registered_at + wait,
+            check_at: registered_at + wait,
             replaced,
             noted: None,
             mark_at: None,
@@ -135,7 +135,7 @@ impl Challenge {
     /// would have seen and removed this node's key. Returns `None` without a full wait or a parked
     /// mark, in which case only this node's first round gives a bound.
     fn earlier_owner_until(&self, now: Instant) -> Option<Instant> {
-        let waited = now >= self.look_at;
+        let waited = now >= self.check_at;
         self.parked_at
             .or_else(|| waited.then_some(self.registered_at))
     }
@@ -146,16 +146,19 @@ impl Challenge {
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Mark => Some(self.look_at),
+            Stage::Mark => Some(self.check_at),
             Stage::Waiting if self.ready_until.is_some() => self.ready_until,
-            Stage::Waiting => Some(self.mark_at.map_or(self.look_at, |at| at.min(self.look_at))),
+            Stage::Waiting => Some(
+                self.mark_at
+                    .map_or(self.check_at, |at| at.min(self.check_at)),
+            ),
             Stage::Aptpl | Stage::Noting | Stage::Peeking | Stage::Looking | Stage::Taking => None,
         }
     }
 
     pub(super) fn normalize(&mut self, now: Instant) {
         self.registered_at = normal(self.registered_at, now);
-        self.look_at = normal(self.look_at, now);
+        self.check_at = normal(self.check_at, now);
         self.peeked_at = normal(self.peeked_at, now);
         self.defers_since = self.defers_since.map(|at| normal(at, now));
         self.mark_at = self.mark_at.map(|at| normal(at, now));
@@ -189,7 +192,7 @@ impl Persistent {
         let times = &self.dispatch.config.times;
         let at = (challenge.peeked_at + times.defend_interval / PEEKS).max(self.dispatch.now);
         let waits = challenge.stage == Stage::Waiting && challenge.ready_until.is_none();
-        let is_in_time = at + times.command_bound <= challenge.look_at;
+        let is_in_time = at + times.command_bound <= challenge.check_at;
         let is_useful = challenge.noted.is_some() && self.may_retry_quickly();
         (waits && is_in_time && is_useful).then_some(at)
     }
@@ -277,13 +280,13 @@ impl Persistent {
         // This node was the owner, so other contenders have none. If there are any, resume
         // ownership immediately.
         let alone = state.registrations.iter().all(|one| one.key == key);
-        if holds && !waits && !(self.in_line && alone) {
+        if holds && !waits && !(self.register_only && alone) {
             self.found_holding(noting);
             return;
         }
         let foreign = self.foreign_in(state);
         let refuse_foreign = !self.dispatch.config.policy.evict_foreign
-            && self.dispatch.stands(Guard::ForeignRefusedInChallenge);
+            && self.dispatch.is_enabled(Guard::ForeignRefusedInChallenge);
         if !foreign.is_empty() && refuse_foreign && self.waits_behind(held) {
             self.lost(held, Some(registered_at));
             return;
@@ -294,11 +297,11 @@ impl Persistent {
             });
             return;
         }
-        if !state.has_key(key) && self.dispatch.stands(Guard::OwnKeySurvived) {
+        if !state.has_key(key) && self.dispatch.is_enabled(Guard::OwnKeySurvived) {
             self.lost_to_defender(noted, held, registered_at);
         } else if noting {
-            self.note(held);
-        } else if held != noted && self.dispatch.stands(Guard::HolderUnchanged) {
+            self.note_holder(held);
+        } else if held != noted && self.dispatch.is_enabled(Guard::HolderUnchanged) {
             self.lost(held, Some(registered_at));
         } else {
             self.take();
@@ -314,27 +317,27 @@ impl Persistent {
         };
         let key = challenge.key;
         if noting && let Some(old) = challenge.replaced {
-            self.dispatch.tell(Event::Reborn {
+            self.dispatch.emit(Event::Reborn {
                 old,
                 was_holder: true,
             });
         }
         let earlier_until = challenge.earlier_owner_until(self.dispatch.now);
-        self.win(key, How::FoundHolding);
-        self.win_after(earlier_until, false);
+        self.win(key, TakeMethod::FoundHolding);
+        self.set_predecessor(earlier_until, false);
     }
 
     /// Notes the holder found after this node's REGISTER, and starts waiting.
-    fn note(&mut self, held: Option<Reservation>) {
+    fn note_holder(&mut self, held: Option<Reservation>) {
         let policy = self.dispatch.config.policy;
-        let in_line = self.in_line;
+        let in_line = self.register_only;
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
         challenge.noted = held;
         if let Some(old) = challenge.replaced {
             let was_holder = in_line && held.and_then(|held| held.key) == Some(challenge.key);
-            self.dispatch.tell(Event::Reborn { old, was_holder });
+            self.dispatch.emit(Event::Reborn { old, was_holder });
         }
         if held.is_some() && policy.no_preempt {
             let registered_at = challenge.registered_at;
@@ -345,12 +348,12 @@ impl Persistent {
             self.take();
             return;
         }
-        let until = challenge.look_at;
+        let until = challenge.check_at;
         challenge.stage = Stage::Waiting;
         if policy.has_log && held.is_some() {
             self.read_mark();
         }
-        self.dispatch.tell(Event::Waiting {
+        self.dispatch.emit(Event::Waiting {
             holder: held,
             until,
         });
@@ -362,13 +365,13 @@ impl Persistent {
         };
         challenge.stage = Stage::Mark;
         challenge.mark_at = None;
-        self.dispatch.question(|id| Output::ReadMark { id });
+        self.dispatch.query_log(|id| Output::ReadMark { id });
     }
 
     /// Handles the superblock's parked mark, read after registering and noting the holder.
     pub(super) fn on_mark(&mut self, id: CommandId, mark: Option<ParkedMark>) {
-        let names_holder = self.dispatch.stands(Guard::ParkedMarkNamesHolder);
-        let answered = self.dispatch.is_answered(id);
+        let names_holder = self.dispatch.is_enabled(Guard::ParkedMarkNamesHolder);
+        let answered = self.dispatch.complete_log_query(id);
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
@@ -379,17 +382,17 @@ impl Persistent {
         let holder = challenge.noted.and_then(|held| held.key);
         let parked = mark.is_some_and(|mark| holder == Some(mark.holder) || !names_holder);
         challenge.parked_at = parked.then_some(self.dispatch.now);
-        if parked && !self.in_line {
+        if parked && !self.register_only {
             self.take();
         } else if !parked {
-            let again = self.dispatch.config.times.defend_interval / MARK_LOOKS;
+            let again = self.dispatch.config.times.defend_interval / MARK_READS;
             challenge.mark_at.get_or_insert(self.dispatch.now + again);
         }
     }
 
     /// Ends `stand_in_line`, if it was in effect, so that the machine contends normally.
     pub(crate) fn may_take(&mut self, now: Instant) {
-        let was_in_line = std::mem::take(&mut self.in_line);
+        let was_in_line = std::mem::take(&mut self.register_only);
         if was_in_line && self.noted_has_parked() {
             self.dispatch.now = self.dispatch.now.max(now);
             self.take();
@@ -411,7 +414,7 @@ impl Persistent {
     }
 
     /// Handles a hint that the disk was handed over.
-    pub(super) fn look_for_the_mark_now(&mut self) {
+    pub(super) fn schedule_mark_read(&mut self) {
         let now = self.dispatch.now;
         let has_log = self.dispatch.config.policy.has_log;
         match &mut self.phase {
@@ -438,9 +441,9 @@ impl Persistent {
         }
     }
 
-    pub(super) fn look_when_due(&mut self) {
-        let full_wait = self.dispatch.stands(Guard::FullWait);
-        let in_line = self.in_line;
+    pub(super) fn check_when_due(&mut self) {
+        let full_wait = self.dispatch.is_enabled(Guard::FullWait);
+        let in_line = self.register_only;
         let peek_due = self.peek_at().is_some_and(|at| self.dispatch.now >= at);
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
@@ -449,7 +452,7 @@ impl Persistent {
             return;
         }
         let waits = matches!(challenge.stage, Stage::Mark | Stage::Waiting);
-        let due = self.dispatch.now >= challenge.ready_until.unwrap_or(challenge.look_at);
+        let due = self.dispatch.now >= challenge.ready_until.unwrap_or(challenge.check_at);
         let mark_at = challenge
             .mark_at
             .filter(|_| challenge.ready_until.is_none());
@@ -483,11 +486,11 @@ impl Persistent {
                 return;
             }
         }
-        if self.asks_first && !challenge.permitted {
+        if self.needs_permit && !challenge.permitted {
             challenge.stage = Stage::Waiting;
             let again = self.dispatch.config.times.defend_interval / 2;
             challenge.ready_until = Some(self.dispatch.now + again);
-            self.dispatch.tell(Event::ready(challenge.noted));
+            self.dispatch.emit(Event::ready(challenge.noted));
             return;
         }
         challenge.stage = Stage::Looking;
@@ -502,7 +505,7 @@ impl Persistent {
             .paths
             .for_change(key, |path| !self.dispatch.is_busy(path));
         let Some(path) = path else {
-            self.stumble_for("no registered path is free");
+            self.retry_later_with_reason("no registered path is free");
             return;
         };
         challenge.stage = Stage::Taking;
@@ -510,7 +513,7 @@ impl Persistent {
         self.may_hold = Some(key);
         self.kind = kind;
         let victim = noted.and_then(|held| held.key);
-        self.dispatch.tell(Event::Taking {
+        self.dispatch.emit(Event::Taking {
             victim,
             handed_over,
         });
@@ -523,11 +526,11 @@ impl Persistent {
             },
             None => Verb::Reserve { key, kind },
         };
-        self.ask(path, verb);
+        self.send(path, verb);
     }
 
     /// Handles the response to PREEMPT or RESERVE.
-    pub(super) fn taken(&mut self, verb: &Verb, answer: &Answer) {
+    pub(super) fn on_take_response(&mut self, verb: &Verb, answer: &Answer) {
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
@@ -539,9 +542,9 @@ impl Persistent {
             Answer::Done(_) => {
                 let handed_over = challenge.parked_at.is_some();
                 let earlier_until = challenge.earlier_owner_until(self.dispatch.now);
-                self.dispatch.tell(Event::Taken);
-                self.win(key, How::of(verb));
-                self.win_after(earlier_until, handed_over);
+                self.dispatch.emit(Event::Taken);
+                self.win(key, TakeMethod::of(verb));
+                self.set_predecessor(earlier_until, handed_over);
             }
             Answer::Conflict { holder } if too_often => self.lost(*holder, Some(registered_at)),
             Answer::Conflict { .. } | Answer::Attention(_) if !too_often => self.read_state(),
@@ -558,7 +561,7 @@ impl Persistent {
             Answer::Conflict { .. }
             | Answer::Refused(_)
             | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_) => self.stumble(answer),
+            | Answer::NotSent(_) => self.retry_later(answer),
         }
     }
 
@@ -573,7 +576,7 @@ impl Persistent {
         let defender = held.filter(|_| held == noted).and_then(|held| held.key);
         let duplicate = defender.filter(|key| self.owner_of(*key) == KeyOwner::OwnNode);
         match duplicate {
-            Some(key) if self.dispatch.stands(Guard::DuplicateNodeRefused) => {
+            Some(key) if self.dispatch.is_enabled(Guard::DuplicateNodeRefused) => {
                 self.refuse(Refused::DuplicateNode { key });
             }
             // The holder removed the key before parking and no longer defends, so there is no need
@@ -597,11 +600,11 @@ impl Persistent {
             self.lost_until(held, now);
             return;
         }
-        self.dispatch.tell(Event::Lost {
+        self.dispatch.emit(Event::Lost {
             holder: held,
             again_at: Some(now),
         });
-        self.paths.forgive();
+        self.paths.clear_failures();
         self.register(None);
     }
 
@@ -630,19 +633,19 @@ impl Persistent {
     fn lost_until(&mut self, holder: Option<Reservation>, earliest: Instant) {
         let now = self.dispatch.now;
         if !self.dispatch.config.policy.wait {
-            self.dispatch.tell(Event::Lost {
+            self.dispatch.emit(Event::Lost {
                 holder,
                 again_at: None,
             });
             self.leave(After::Stop(Stopped::NotTaken { holder }));
             return;
         }
-        let until = if self.dispatch.stands(Guard::LosersTakeTurns) {
-            earliest.max(now) + self.dispatch.config.own_turn()
+        let until = if self.dispatch.is_enabled(Guard::LosersTakeTurns) {
+            earliest.max(now) + self.dispatch.config.rechallenge_delay()
         } else {
             now
         };
-        self.dispatch.tell(Event::Lost {
+        self.dispatch.emit(Event::Lost {
             holder,
             again_at: Some(until),
         });

@@ -37,13 +37,13 @@
 //! owner that is not fed starts no round.
 
 use super::super::guards::Guard;
-use super::super::tenure::{Tenure, is_stale};
+use super::super::term::{Term, is_stale};
 use super::super::{CommandId, PathId};
 use super::removals::{self, Removals};
-use super::verdict::{Verdict, judge, victims};
+use super::verdict::{Verdict, evaluate, victims};
 use super::{
     Answer, Attentions, Event, Instant, Key, Persistent, PersistentState, Phase, Registration,
-    Reply, Support, Verb, normal, trouble,
+    Reply, Support, Verb, failure_text, normal,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -62,11 +62,11 @@ const CONTESTED_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Owning {
     key: Key,
-    pub(super) tenure: Tenure,
+    pub(super) term: Term,
     round: Option<Round>,
     /// Whether to start a round as soon as a path is free and no round is running. Set if this host
     /// stalled during the last round, or if no path was free when one was due.
-    again: bool,
+    round_pending: bool,
     /// A path that is being given the term's key.
     join: Option<Join>,
     aptpl: Aptpl,
@@ -78,9 +78,9 @@ struct Aptpl {
     /// The generation at which APTPL was seen enabled.
     on_at: Option<u32>,
     /// The outstanding capabilities read or REGISTER, and the generation before it.
-    out: Option<(CommandId, u32)>,
+    outstanding: Option<(CommandId, u32)>,
     /// Number of consecutive times that APTPL was found disabled.
-    off: u32,
+    times_off: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -109,27 +109,27 @@ struct Join {
     had_key: bool,
     /// Whether this REGISTER tests if the path shares another path's registration. Used when the
     /// term's key is the only key that the path may still have.
-    asks: bool,
+    tests_sharing: bool,
 }
 
 impl Owning {
-    pub(super) const fn new(key: Key, tenure: Tenure, aptpl_at: Option<u32>) -> Self {
+    pub(super) const fn new(key: Key, term: Term, aptpl_at: Option<u32>) -> Self {
         Self {
             key,
-            tenure,
+            term,
             round: None,
-            again: false,
+            round_pending: false,
             join: None,
             aptpl: Aptpl {
                 on_at: aptpl_at,
-                out: None,
-                off: 0,
+                outstanding: None,
+                times_off: 0,
             },
         }
     }
 
     /// Forces PTPL_A to be read after the next clean round, regardless of the generation.
-    pub(super) const fn doubt_aptpl(&mut self) {
+    pub(super) const fn invalidate_aptpl(&mut self) {
         self.aptpl.on_at = None;
     }
 
@@ -138,7 +138,7 @@ impl Owning {
         now: Instant,
         rename: &impl Fn(CommandId) -> Option<CommandId>,
     ) {
-        self.tenure.normalize(now);
+        self.term.normalize(now);
         if let Some(round) = &mut self.round {
             round.found_at = normal(round.found_at, now);
             round.change = round.change.and_then(rename);
@@ -148,7 +148,8 @@ impl Owning {
                 }
             }
         }
-        self.aptpl.out = (self.aptpl.out).and_then(|(id, at)| rename(id).map(|id| (id, at)));
+        self.aptpl.outstanding =
+            (self.aptpl.outstanding).and_then(|(id, at)| rename(id).map(|id| (id, at)));
         if let Some(join) = &mut self.join
             && let Some(new) = rename(join.id)
         {
@@ -164,23 +165,23 @@ impl Persistent {
             return;
         };
         let key = owning.key;
-        let looks_again = self.dispatch.stands(Guard::SettledWinIsLookedAt)
-            && owning.tenure.has_settled_unheld(&self.dispatch);
-        if looks_again && self.free_path().is_some() {
+        let checks_again = self.dispatch.is_enabled(Guard::SettledWinIsLookedAt)
+            && owning.term.settle_barrier_elapsed(&self.dispatch);
+        if checks_again && self.free_path().is_some() {
             self.win_by_settling(key);
             return;
         }
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
-        if !looks_again {
-            owning.tenure.settle(&mut self.dispatch, Some(key));
+        if !checks_again {
+            owning.term.settle(&mut self.dispatch, Some(key));
         }
-        if owning.tenure.round_is_due(&mut self.dispatch) {
+        if owning.term.round_is_due(&mut self.dispatch) {
             if owning.round.take().is_some() {
                 self.round_failed("not finished before the next round");
             }
-            if Tenure::may_defend(&self.dispatch, fed_at) {
+            if Term::may_defend(&self.dispatch, fed_at) {
                 self.start_round();
             } else {
                 self.round_failed("not fed: whoever is served has gone silent");
@@ -195,12 +196,12 @@ impl Persistent {
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
-        if self.dispatch.now >= owning.tenure.next_round_at() {
+        if self.dispatch.now >= owning.term.next_round_at() {
             return;
         }
         if owning.round.is_some() {
-            owning.again = true;
-        } else if Tenure::may_defend(&self.dispatch, fed_at) {
+            owning.round_pending = true;
+        } else if Term::may_defend(&self.dispatch, fed_at) {
             self.start_round();
         }
     }
@@ -210,7 +211,7 @@ impl Persistent {
         let reads_left = READS_MAX;
         let found_at = self.dispatch.now;
         if let Phase::Owning(owning) = &mut self.phase {
-            owning.again = false;
+            owning.round_pending = false;
             owning.round = Some(Round {
                 reads: BTreeMap::new(),
                 reads_left,
@@ -249,7 +250,7 @@ impl Persistent {
             }
         }
         if round.reads.is_empty() {
-            owning.again = true;
+            owning.round_pending = true;
             self.round_failed("no path is free");
         }
     }
@@ -259,8 +260,8 @@ impl Persistent {
             return;
         };
         owning.round = None;
-        let age = owning.tenure.age(&self.dispatch);
-        self.dispatch.tell(Event::RoundFailed {
+        let age = owning.term.age(&self.dispatch);
+        self.dispatch.emit(Event::RoundFailed {
             why: why.into(),
             age,
         });
@@ -268,7 +269,7 @@ impl Persistent {
 
     // ------------------------------------------------------------- responses
 
-    pub(super) fn on_round_answer(
+    pub(super) fn on_round_response(
         &mut self,
         id: CommandId,
         path: PathId,
@@ -276,18 +277,18 @@ impl Persistent {
         sent_at: Instant,
         answer: Answer,
     ) {
-        self.take_round_answer(id, path, verb, sent_at, answer);
+        self.apply_round_response(id, path, verb, sent_at, answer);
         let fed_at = self.fed_at;
         if let Phase::Owning(owning) = &self.phase
-            && owning.again
+            && owning.round_pending
             && owning.round.is_none()
-            && Tenure::may_defend(&self.dispatch, fed_at)
+            && Term::may_defend(&self.dispatch, fed_at)
         {
             self.start_round();
         }
     }
 
-    fn take_round_answer(
+    fn apply_round_response(
         &mut self,
         id: CommandId,
         path: PathId,
@@ -299,11 +300,11 @@ impl Persistent {
             return;
         };
         if owning.join.as_ref().is_some_and(|join| join.id == id) {
-            self.join_answer(&answer);
+            self.on_join_response(&answer);
             return;
         }
-        if let Some((_, generation)) = owning.aptpl.out.take_if(|(out, _)| *out == id) {
-            self.aptpl_answer(path, generation, &answer);
+        if let Some((_, generation)) = owning.aptpl.outstanding.take_if(|(out, _)| *out == id) {
+            self.on_aptpl_response(path, generation, &answer);
             return;
         }
         let Some(round) = &mut owning.round else {
@@ -311,7 +312,7 @@ impl Persistent {
         };
         if round.change == Some(id) {
             round.change = None;
-            self.change_answer(path, verb, &answer);
+            self.on_change_response(path, verb, &answer);
             return;
         }
         if round.reads.get(&path) != Some(&id) {
@@ -323,7 +324,7 @@ impl Persistent {
             self.seen = Some(state.clone());
             self.round_state(path, sent_at, &state);
         } else if last {
-            let why = trouble(&answer).unwrap_or_else(|| "the state could not be read".into());
+            let why = failure_text(&answer).unwrap_or_else(|| "the state could not be read".into());
             self.round_failed(&why);
         }
     }
@@ -347,13 +348,13 @@ impl Persistent {
         let changing = round.change.is_some();
         // A read that overlapped a removal cannot show whether the removal worked.
         if !changing && let Some((kept, KEPT_MAX)) = round.removals.kept(state) {
-            self.round_failed(&removals::words(kept));
+            self.round_failed(&removals::kept_key_message(kept));
             return;
         }
-        match judge(state, key, kind) {
+        match evaluate(state, key, kind) {
             Verdict::Alone => {
                 self.clean_round(sent_at);
-                self.look_at_aptpl(path, state.generation);
+                self.check_aptpl(path, state.generation);
             }
             // Another path's read has already triggered the change.
             Verdict::Others(_) | Verdict::NoHolder if changing => {}
@@ -361,21 +362,21 @@ impl Persistent {
                 round.sweep = others;
                 round.found_at = sent_at;
                 round.removals.begin(state.generation);
-                self.tell_crowded();
+                self.report_too_many_keys();
                 self.remove_next(path);
             }
             Verdict::NoHolder => self.change(path, Verb::Reserve { key, kind }),
             Verdict::OtherHolder(held) => {
-                if self.dispatch.stands(Guard::OtherHolderDeposes) {
+                if self.dispatch.is_enabled(Guard::OtherHolderDeposes) {
                     self.depose(Some(held));
                 } else {
                     self.round_failed("another holds");
                 }
             }
             Verdict::KeyGone(held) => {
-                if self.dispatch.stands(Guard::KeyGoneDeposes) {
-                    let tenure = owning.tenure.clone();
-                    self.key_gone(held, tenure);
+                if self.dispatch.is_enabled(Guard::KeyGoneDeposes) {
+                    let term = owning.term.clone();
+                    self.key_gone(held, term);
                 } else {
                     self.round_failed("own key is gone");
                 }
@@ -393,10 +394,10 @@ impl Persistent {
             return;
         };
         owning.round = None;
-        owning.tenure.prove(&mut self.dispatch, sent_at, now);
+        owning.term.prove(&mut self.dispatch, sent_at, now);
         self.attentions = Attentions::default();
-        let proves_for_paths = self.path_came_at.is_none_or(|at| sent_at >= at)
-            || !self.dispatch.stands(Guard::JoinFollowsACleanRound);
+        let proves_for_paths = self.path_up_at.is_none_or(|at| sent_at >= at)
+            || !self.dispatch.is_enabled(Guard::JoinFollowsACleanRound);
         if proves_for_paths {
             self.join_paths();
         }
@@ -434,12 +435,12 @@ impl Persistent {
                     abort: false,
                 },
             ),
-            None if self.dispatch.stands(Guard::SweepIsReadBack) => self.read_on_all_paths(),
+            None if self.dispatch.is_enabled(Guard::SweepIsReadBack) => self.read_on_all_paths(),
             None => self.clean_round(found_at),
         }
     }
 
-    fn change_answer(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
+    fn on_change_response(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
         match (verb, answer) {
             (
                 Verb::Preempt {
@@ -450,9 +451,9 @@ impl Persistent {
             ) => self.removed(path, *victim),
             (Verb::Reserve { .. }, Answer::Done(_)) => {
                 // The disk may have been unreserved since the last clean round.
-                let age = self.tenure().map(|tenure| tenure.age(&self.dispatch));
+                let age = self.term().map(|term| term.age(&self.dispatch));
                 if let Some(at_most) = age {
-                    self.dispatch.tell(Event::Exposed { at_most });
+                    self.dispatch.emit(Event::Exposed { at_most });
                 }
                 self.read_on_all_paths();
             }
@@ -468,7 +469,7 @@ impl Persistent {
                 | Answer::OutcomeUnknown(_)
                 | Answer::NotSent(_),
             ) => {
-                let why = trouble(answer).unwrap_or_default();
+                let why = failure_text(answer).unwrap_or_default();
                 self.round_failed(&why);
             }
         }
@@ -485,14 +486,14 @@ impl Persistent {
             .into_iter()
             .partition(|registration: &Registration| registration.key == victim);
         round.sweep = left;
-        round.removals.answered(victim);
+        round.removals.record(victim);
         round.removed += 1;
-        self.tell_removed(removed);
+        self.report_removed(removed);
         self.remove_next(path);
     }
 
     /// Emits `Crowded` if the round has more keys to remove than the timing parameters allow for.
-    fn tell_crowded(&mut self) {
+    fn report_too_many_keys(&mut self) {
         let covered = self.dispatch.config.times.removable_keys;
         let Phase::Owning(Owning {
             round: Some(round), ..
@@ -504,7 +505,7 @@ impl Persistent {
         let keys = round.removed.saturating_add(found);
         if keys > covered && !round.crowded {
             round.crowded = true;
-            self.dispatch.tell(Event::Crowded { keys, covered });
+            self.dispatch.emit(Event::Crowded { keys, covered });
         }
     }
 
@@ -519,7 +520,7 @@ impl Persistent {
         let within = now.saturating_since(oldest) <= CONTESTED_WITHIN;
         if self.foreign_removed.len() == CONTESTED && within {
             self.foreign_removed.clear();
-            self.dispatch.tell(Event::Contested { registration });
+            self.dispatch.emit(Event::Contested { registration });
         }
     }
 
@@ -527,22 +528,23 @@ impl Persistent {
 
     /// Reads PTPL_A if needed, after a clean round at `generation`. If the read might not complete
     /// before the next round, it is left to the next clean round.
-    fn look_at_aptpl(&mut self, path: PathId, generation: u32) {
+    fn check_aptpl(&mut self, path: PathId, generation: u32) {
         let demanded = self.demands_aptpl(Guard::AptplKeptOn);
         let bound = self.dispatch.config.times.command_bound;
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
-        let Owning { aptpl, tenure, .. } = owning;
-        let in_time = self.dispatch.now + bound <= tenure.next_round_at();
-        let wanted = demanded && aptpl.on_at != Some(generation) && aptpl.off < APTPL_TRIES_MAX;
-        if wanted && in_time && aptpl.out.is_none() && !self.dispatch.is_busy(path) {
+        let Owning { aptpl, term, .. } = owning;
+        let in_time = self.dispatch.now + bound <= term.next_round_at();
+        let wanted =
+            demanded && aptpl.on_at != Some(generation) && aptpl.times_off < APTPL_TRIES_MAX;
+        if wanted && in_time && aptpl.outstanding.is_none() && !self.dispatch.is_busy(path) {
             let id = self.dispatch.perform(path, Verb::ReadCapabilities);
-            aptpl.out = Some((id, generation));
+            aptpl.outstanding = Some((id, generation));
         }
     }
 
-    fn aptpl_answer(&mut self, path: PathId, generation: u32, answer: &Answer) {
+    fn on_aptpl_response(&mut self, path: PathId, generation: u32, answer: &Answer) {
         let Answer::Done(Reply::Capabilities(can)) = answer else {
             // A response to the REGISTER, or no definite outcome. The next clean round checks
             // again.
@@ -554,22 +556,22 @@ impl Persistent {
             return;
         };
         let key = owning.key;
-        let told_off = std::mem::replace(&mut owning.aptpl.off, 0);
+        let times_off = std::mem::replace(&mut owning.aptpl.times_off, 0);
         if active {
             owning.aptpl.on_at = Some(generation);
         } else {
-            owning.aptpl.off = told_off + 1;
+            owning.aptpl.times_off = times_off + 1;
         }
-        if active == (told_off > 0) {
-            self.dispatch.tell(Event::Aptpl { active });
+        if active == (times_off > 0) {
+            self.dispatch.emit(Event::Aptpl { active });
         }
         if active || self.dispatch.is_busy(path) || self.paths.registered(path) != Some(key) {
             return;
         }
-        let verb = self.say_again(key);
+        let verb = self.reregister_verb(key);
         let id = self.dispatch.perform(path, verb);
         if let Phase::Owning(owning) = &mut self.phase {
-            owning.aptpl.out = Some((id, generation));
+            owning.aptpl.outstanding = Some((id, generation));
         }
     }
 
@@ -577,7 +579,7 @@ impl Persistent {
 
     /// Registers the term's key on newly available paths, one at a time.
     fn join_paths(&mut self) {
-        let further = self.keys_to_join_over();
+        let further = self.keys_to_replace_on_join();
         let options = self.register_options();
         let Phase::Owning(owning) = &mut self.phase else {
             return;
@@ -593,38 +595,38 @@ impl Persistent {
         };
         if self.capabilities.host_registration {
             self.paths.accept_term_key(path, key);
-            self.dispatch.tell(Event::Path { path, usable: true });
+            self.dispatch.emit(Event::Path { path, usable: true });
             return;
         }
         let had_key = self.paths.may_have(path, key);
         let next = self.paths.next_to_join(path, key, &further);
-        let asks = next.is_none() || self.paths.shares(path);
+        let tests_sharing = next.is_none() || self.paths.shares(path);
         let verb = Verb::Register {
-            existing: next.filter(|_| !asks).unwrap_or(Some(key)),
+            existing: next.filter(|_| !tests_sharing).unwrap_or(Some(key)),
             new: Some(key),
             options,
         };
         self.paths.will_send(path, &verb);
-        self.key_sent += u32::from(!asks);
+        self.key_sent += u32::from(!tests_sharing);
         let id = self.dispatch.perform(path, verb);
         owning.join = Some(Join {
             path,
             id,
             had_key,
-            asks,
+            tests_sharing,
         });
     }
 
     /// Returns the keys that a path may have from other incarnations of this node, excluding the
     /// term's key.
-    fn keys_to_join_over(&self) -> Vec<Key> {
+    fn keys_to_replace_on_join(&self) -> Vec<Key> {
         let own = self.key;
-        let keys = self.keys_of_other_lives().into_iter();
+        let keys = self.keys_of_other_incarnations().into_iter();
         keys.filter(|other| Some(*other) != own).collect()
     }
 
-    fn join_answer(&mut self, answer: &Answer) {
-        let further = self.keys_to_join_over();
+    fn on_join_response(&mut self, answer: &Answer) {
+        let further = self.keys_to_replace_on_join();
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -634,12 +636,12 @@ impl Persistent {
         let Join {
             path,
             had_key,
-            asks,
+            tests_sharing,
             ..
         } = join;
         let key = owning.key;
         match answer {
-            Answer::Conflict { .. } if asks => {
+            Answer::Conflict { .. } if tests_sharing => {
                 let shared = self.paths.shares(path);
                 self.paths.set_shares(path, false);
                 // A path that no longer shares a registration is retried like any other.
@@ -648,12 +650,12 @@ impl Persistent {
                 }
             }
             Answer::Done(_) => {
-                if asks {
+                if tests_sharing {
                     self.paths.set_shares(path, true);
                     self.paths.accept_term_key(path, key);
                 }
-                self.dispatch.tell(Event::Registered { path, key });
-                self.dispatch.tell(Event::Path { path, usable: true });
+                self.dispatch.emit(Event::Registered { path, key });
+                self.dispatch.emit(Event::Path { path, usable: true });
             }
             // The path may have had the term's key. It is registered and has no other key, so it
             // still has that one.
@@ -661,7 +663,7 @@ impl Persistent {
                 if had_key && self.paths.next_to_join(path, key, &further).is_none() =>
             {
                 self.paths.accept_term_key(path, key);
-                self.dispatch.tell(Event::Path { path, usable: true });
+                self.dispatch.emit(Event::Path { path, usable: true });
             }
             Answer::Conflict { .. } | Answer::Attention(_) => {}
             // The key may take effect late. It is not sent on this path again.

@@ -32,11 +32,11 @@
 //! * "Withdrawn" is reported only after a read that shows nothing of this node.
 
 use super::super::guards::Guard;
-use super::super::tenure::Tenure;
-use super::win::How;
+use super::super::term::Term;
+use super::win::TakeMethod;
 use super::{
-    Answer, Errand, Event, Instant, Key, PathId, Persistent, PersistentState, Phase, Refused,
-    Reservation, Stopped, Verb, normal,
+    Answer, CommandSequence, Event, Instant, Key, PathId, Persistent, PersistentState, Phase,
+    Refused, Reservation, Stopped, Verb, normal,
 };
 
 /// Maximum number of unregister commands per path: one for each key that it may have, plus a few
@@ -58,7 +58,7 @@ pub(super) enum After {
 impl After {
     /// Handles a stop request while leaving. A contender withdraws. For a former owner or a refused
     /// node the outcome is unchanged.
-    pub(super) fn is_told_to_stop(&mut self) {
+    pub(super) fn request_stop(&mut self) {
         if self.is_lost_race() {
             *self = Self::Stop(Stopped::Withdrawn);
         }
@@ -73,7 +73,7 @@ impl After {
     /// Returns whether to release the reservation: at an operator's request, or if an owner retook
     /// the disk after a power loss and found that it belongs to another node. Otherwise a holder
     /// remains the holder.
-    const fn gives_back(&self) -> bool {
+    const fn releases_disk(&self) -> bool {
         matches!(
             self,
             Self::Stop(Stopped::Released { .. } | Stopped::Withdrawn | Stopped::Deposed { .. })
@@ -82,7 +82,7 @@ impl After {
 
     /// Returns whether a clone of this node may hold the disk with the same key. Its reservation
     /// must not be released.
-    const fn is_of_a_duplicate(&self) -> bool {
+    const fn is_duplicate_node(&self) -> bool {
         matches!(
             self,
             Self::Stop(Stopped::Refused(Refused::DuplicateNode { .. }))
@@ -94,7 +94,7 @@ impl After {
 pub(super) struct Leaving {
     after: After,
     /// The term being released, kept until the first read shows whether it was still valid.
-    term: Option<Tenure>,
+    term: Option<Term>,
     /// Every key that may be ours.
     keys: Vec<Key>,
     released: Vec<PathId>,
@@ -106,8 +106,8 @@ pub(super) struct Leaving {
 }
 
 impl Leaving {
-    pub(super) fn is_told_to_stop(&mut self) {
-        self.after.is_told_to_stop();
+    pub(super) fn request_stop(&mut self) {
+        self.after.request_stop();
     }
 
     pub(super) fn normalize(&mut self, now: Instant) {
@@ -123,14 +123,14 @@ impl Leaving {
 impl Persistent {
     pub(super) fn leave(&mut self, after: After) {
         let keys = self.paths.own_keys();
-        let stay = after.is_lost_race() && !self.dispatch.stands(Guard::LoserUnregisters);
+        let stay = after.is_lost_race() && !self.dispatch.is_enabled(Guard::LoserUnregisters);
         let nothing = keys.is_empty() || stay;
         let term = self
-            .tenure()
+            .term()
             .filter(|_| matches!(after, After::Stop(Stopped::Released { .. })))
             .cloned();
-        self.leave_asked = false;
-        self.errand = Errand::default();
+        self.leave_requested = false;
+        self.sequence = CommandSequence::default();
         self.phase = Phase::Leaving(Leaving {
             after,
             term,
@@ -141,14 +141,14 @@ impl Persistent {
             sent: Vec::new(),
         });
         if nothing {
-            self.left(true);
+            self.finish_leaving(true);
         } else {
             self.read_state();
         }
     }
 
     /// Checks whether the term lasted until the release.
-    fn judge_term(&mut self, state: &PersistentState) {
+    fn validate_term(&mut self, state: &PersistentState) {
         let lost_power = self.attentions.reset && !self.attentions.preempted;
         let Phase::Leaving(leaving) = &mut self.phase else {
             return;
@@ -160,11 +160,11 @@ impl Persistent {
         let registered = state.registrations.iter().any(|one| own(&one.key));
         match state.reservation {
             Some(held) if held.key.as_ref().is_some_and(own) => {}
-            None if registered || lost_power => self.dispatch.tell(Event::Exposed {
+            None if registered || lost_power => self.dispatch.emit(Event::Exposed {
                 at_most: term.age(&self.dispatch),
             }),
             holder => {
-                if self.dispatch.stands(Guard::ReleaseIsProved) {
+                if self.dispatch.is_enabled(Guard::ReleaseIsProved) {
                     leaving.after = After::Stop(Stopped::Deposed { holder });
                 }
             }
@@ -172,7 +172,7 @@ impl Persistent {
     }
 
     pub(super) fn leave_state(&mut self, path: PathId, state: &PersistentState) {
-        self.judge_term(state);
+        self.validate_term(state);
         let Phase::Leaving(leaving) = &self.phase else {
             return;
         };
@@ -180,10 +180,10 @@ impl Persistent {
         let held = state
             .reservation
             .filter(|held| held.key.as_ref().is_some_and(own))
-            .filter(|_| !leaving.after.is_of_a_duplicate());
+            .filter(|_| !leaving.after.is_duplicate_node());
         let registered = state.registrations.iter().any(|one| own(&one.key));
         if !registered {
-            self.left(true);
+            self.finish_leaving(true);
         } else if let Some(held) = held {
             self.leave_holder(path, held);
         } else {
@@ -204,10 +204,10 @@ impl Persistent {
             return;
         };
         if won && earned && self.wins < WINS_MAX {
-            self.win(key, How::FoundHolding);
+            self.win(key, TakeMethod::FoundHolding);
             return;
         }
-        if !leaving.after.gives_back() {
+        if !leaving.after.releases_disk() {
             self.stay_holder();
             return;
         }
@@ -220,7 +220,7 @@ impl Persistent {
         if let Some(next) = next {
             leaving.released.push(next);
             let kind = held.kind;
-            self.ask(next, Verb::Release { key, kind });
+            self.send(next, Verb::Release { key, kind });
         } else if !leaving.moved && registered.contains(&path) && free(&path) {
             leaving.moved = true;
             leaving.released.clear();
@@ -230,9 +230,9 @@ impl Persistent {
                 kind: held.kind,
                 abort: false,
             };
-            self.ask(path, verb);
+            self.send(path, verb);
         } else {
-            self.left(false);
+            self.finish_leaving(false);
         }
     }
 
@@ -251,7 +251,7 @@ impl Persistent {
                 After::Stop(_) => {}
             }
         }
-        self.left(false);
+        self.finish_leaving(false);
     }
 
     fn unregister_next(&mut self) {
@@ -263,7 +263,7 @@ impl Persistent {
         let mut open = paths
             .filter(|path| !leaving.unregistered.contains(path) && !self.dispatch.is_busy(*path));
         let Some(path) = open.next() else {
-            self.left(false);
+            self.finish_leaving(false);
             return;
         };
         let seen = self.seen.as_ref();
@@ -277,7 +277,7 @@ impl Persistent {
                     new: None,
                     options,
                 };
-                self.ask(path, verb);
+                self.send(path, verb);
             }
             None => {
                 leaving.unregistered.push(path);
@@ -288,12 +288,12 @@ impl Persistent {
 
     /// Handles the response to a change. The change is retried if it was not performed, but not if
     /// its outcome is unknown.
-    pub(super) fn leave_answer(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
+    pub(super) fn on_leave_response(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
         let Phase::Leaving(leaving) = &mut self.phase else {
             return;
         };
         let again = matches!(answer, Answer::Conflict { .. } | Answer::Attention(_));
-        if self.dispatch.stands(Guard::UnsettledLeaveIsNoWin) {
+        if self.dispatch.is_enabled(Guard::UnsettledLeaveIsNoWin) {
             self.key_may_vanish |= matches!(answer, Answer::OutcomeUnknown(_));
         }
         if matches!(verb, Verb::Register { .. }) && !again {
@@ -303,13 +303,13 @@ impl Persistent {
     }
 
     /// Finishes leaving, after the cleanup has completed or cannot proceed.
-    pub(super) fn left(&mut self, confirmed: bool) {
+    pub(super) fn finish_leaving(&mut self, confirmed: bool) {
         let Phase::Leaving(leaving) = &self.phase else {
             return;
         };
         match leaving.after.clone() {
             After::Rest(until) => {
-                self.errand = Errand::default();
+                self.sequence = CommandSequence::default();
                 self.phase = Phase::Resting { until };
             }
             After::Stop(Stopped::Released { .. }) => self.stop(Stopped::Released { confirmed }),

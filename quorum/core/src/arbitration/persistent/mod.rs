@@ -40,7 +40,6 @@
 //! The machine never sends REGISTER AND IGNORE EXISTING KEY, CLEAR, a reset wider than the LUN, or
 //! a write.
 
-mod answers;
 mod challenge;
 mod defence;
 mod leave;
@@ -49,13 +48,14 @@ mod power_loss;
 mod probe;
 mod register;
 mod removals;
+mod responses;
 mod verdict;
 mod win;
 
-use super::dispatch::{Dispatch, Errand, NORMAL_NOW, normal, trouble};
+use super::dispatch::{CommandSequence, Dispatch, NORMAL_NOW, failure_text, normal};
 use super::guards::Guard;
 use super::keys::{KeyOwner, Serials};
-use super::tenure::Tenure;
+use super::term::Term;
 use super::{
     CommandId, Config, Event, Guards, Input, Output, PathId, Refused, Stage, Status, Stopped,
     Succession,
@@ -76,7 +76,7 @@ use win::Win;
 
 /// Number of consecutive commands without a definite outcome after which a contender gives up. They
 /// are half a defend interval apart, so this spans about four rounds of a live owner.
-const STUMBLES_MAX: u32 = 8;
+const FAILURES_MAX: u32 = 8;
 
 /// The arbitration machine for persistent reservations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -98,7 +98,7 @@ pub(crate) struct Persistent {
     seen: Option<PersistentState>,
     phase: Phase,
     /// The one command that a phase other than [`Phase::Owning`] waits for.
-    errand: Errand,
+    sequence: CommandSequence,
     /// When the client last reported that it is alive.
     fed_at: Instant,
     attentions: Attentions,
@@ -114,17 +114,17 @@ pub(crate) struct Persistent {
     /// Whether the disk's initial state has been reported.
     described: bool,
     /// Whether a stop request is waiting for the outstanding command.
-    leave_asked: bool,
+    leave_requested: bool,
     /// Whether the machine only registers and may not take the disk yet.
-    in_line: bool,
+    register_only: bool,
     /// Whether each take needs a permit.
-    asks_first: bool,
+    needs_permit: bool,
     /// Remaining number of immediate re-registrations after the owner removes this node's key.
     quick_retries: u32,
     /// The times of the last three removals of foreign registrations.
     foreign_removed: VecDeque<Instant>,
     /// When a path last became usable, if ever.
-    path_came_at: Option<Instant>,
+    path_up_at: Option<Instant>,
 }
 
 /// The machine's current phase.
@@ -164,7 +164,7 @@ impl Persistent {
             kind: ReservationType::WriteExclusive,
             seen: None,
             phase: Phase::Idle,
-            errand: Errand::default(),
+            sequence: CommandSequence::default(),
             fed_at: Instant::ZERO,
             attentions: Attentions::default(),
             abort_refused: false,
@@ -172,18 +172,18 @@ impl Persistent {
             may_hold: None,
             wins: 0,
             described: false,
-            leave_asked: false,
-            in_line: false,
-            asks_first: false,
+            leave_requested: false,
+            register_only: false,
+            needs_permit: false,
             quick_retries: 0,
             foreign_removed: VecDeque::new(),
-            path_came_at: None,
+            path_up_at: None,
         }
     }
 
     pub(crate) fn handle(&mut self, now: Instant, input: Input) {
         self.dispatch.now = self.dispatch.now.max(now);
-        if matches!(self.phase, Phase::Stopped(_)) || self.stop_when_over() {
+        if matches!(self.phase, Phase::Stopped(_)) || self.stop_if_expired() {
             return;
         }
         match input {
@@ -202,35 +202,35 @@ impl Persistent {
                 id,
                 sent_at,
                 exchange,
-            } => self.on_answer(id, sent_at, exchange),
+            } => self.on_response(id, sent_at, exchange),
             Input::Mark { id, mark } => self.on_mark(id, mark),
             Input::Epoch { id, still_ours } => self.on_epoch(id, still_ours),
             Input::Fed => self.fed_at = self.dispatch.now,
             Input::Tick => {}
             Input::Park => self.park(),
-            Input::HandedOver => self.look_for_the_mark_now(),
+            Input::HandedOver => self.schedule_mark_read(),
             Input::Stalled => self.prove_again(),
             Input::Release => self.release(),
             Input::PathChanged { path, usable } => self.on_path_changed(path, usable),
         }
         self.run_timers();
         // The driver must have seen the registered keys to know which serials were used.
-        let going = !matches!(self.phase, Phase::Idle | Phase::Stopped(_));
-        if going && self.seen.is_some() && self.serials.should_ask() {
+        let is_running = !matches!(self.phase, Phase::Idle | Phase::Stopped(_));
+        if is_running && self.seen.is_some() && self.serials.should_ask() {
             self.dispatch.push(Output::NeedSerials);
         }
     }
 
     pub(crate) const fn stand_in_line(&mut self) {
-        self.in_line = true;
+        self.register_only = true;
     }
 
     pub(crate) const fn ask_first(&mut self) {
-        self.asks_first = true;
+        self.needs_permit = true;
     }
 
-    pub(crate) const fn is_reached(&mut self, is_reached: bool) {
-        self.serials.say(is_reached);
+    pub(crate) const fn set_reached(&mut self, is_reached: bool) {
+        self.serials.set_reached(is_reached);
     }
 
     pub(crate) fn fed(&mut self, at: Instant) {
@@ -247,17 +247,17 @@ impl Persistent {
             Phase::Registering(registering) => registering
                 .retake
                 .as_ref()
-                .map(|tenure| tenure.end(&self.dispatch)),
-            Phase::Challenge(_) if self.in_line => None,
+                .map(|term| term.end(&self.dispatch)),
+            Phase::Challenge(_) if self.register_only => None,
             Phase::Challenge(challenge) => {
                 let deadlines = [challenge.next_deadline(), self.peek_at()];
                 deadlines.into_iter().flatten().min()
             }
-            Phase::Win(win) => win.retake().map(|tenure| tenure.end(&self.dispatch)),
-            Phase::Owning(owning) => Some(owning.tenure.next_deadline(&self.dispatch)),
+            Phase::Win(win) => win.retake().map(|term| term.end(&self.dispatch)),
+            Phase::Owning(owning) => Some(owning.term.next_deadline(&self.dispatch)),
             Phase::Resting { until } => Some(*until),
         };
-        phase.into_iter().chain(self.errand.retry_at).min()
+        phase.into_iter().chain(self.sequence.retry_at).min()
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -269,7 +269,7 @@ impl Persistent {
             | Phase::Resting { .. } => Status::Contending,
             Phase::Win(win) if win.retake().is_none() => Status::Contending,
             Phase::Registering(_) | Phase::Win(_) => Status::Retaking,
-            Phase::Owning(owning) if owning.tenure.is_settled() => Status::Owner,
+            Phase::Owning(owning) if owning.term.is_settled() => Status::Owner,
             Phase::Owning(_) => Status::Held,
             Phase::Leaving(_) => Status::Leaving,
             Phase::Stopped(stopped) => Status::Stopped(stopped.clone()),
@@ -285,7 +285,7 @@ impl Persistent {
             Phase::Challenge(challenge) => challenge.stage(),
             Phase::Win(win) if win.retake().is_none() => Stage::Winning,
             Phase::Win(_) => Stage::Retaking,
-            Phase::Owning(owning) if owning.tenure.is_settled() => Stage::Owner,
+            Phase::Owning(owning) if owning.term.is_settled() => Stage::Owner,
             Phase::Owning(_) => Stage::Held,
             Phase::Leaving(_) => Stage::Leaving,
             Phase::Resting { .. } => Stage::Resting,
@@ -294,7 +294,7 @@ impl Persistent {
     }
 
     pub(crate) fn succession(&self) -> Option<Succession> {
-        self.tenure().map(|tenure| tenure.succession)
+        self.term().map(|term| term.succession)
     }
 
     pub(crate) fn set_guards(&mut self, guards: Guards) {
@@ -311,12 +311,12 @@ impl Persistent {
             pair.map(|(_, new)| *new)
         };
         machine.fed_at = normal(machine.fed_at, now).min(NORMAL_NOW);
-        machine.path_came_at = machine.path_came_at.map(|at| normal(at, now));
+        machine.path_up_at = machine.path_up_at.map(|at| normal(at, now));
         for at in &mut machine.foreign_removed {
             *at = normal(*at, now);
         }
-        machine.errand.awaited = machine.errand.awaited.and_then(rename);
-        machine.errand.retry_at = machine.errand.retry_at.map(|at| normal(at, now));
+        machine.sequence.awaited = machine.sequence.awaited.and_then(rename);
+        machine.sequence.retry_at = machine.sequence.retry_at.map(|at| normal(at, now));
         match &mut machine.phase {
             Phase::Idle | Phase::Probing | Phase::Stopped(_) => {}
             Phase::Registering(registering) => registering.normalize(now),
@@ -354,7 +354,7 @@ impl Persistent {
         let can = &self.capabilities;
         if can.host_registration
             || can.registers_several
-            || !self.dispatch.stands(Guard::KeySentNoFurther)
+            || !self.dispatch.is_enabled(Guard::KeySentNoFurther)
         {
             return false;
         }
@@ -362,19 +362,19 @@ impl Persistent {
         let sent = self.key_sent;
         let shared = Some(key) == self.key && nexuses > sent;
         if shared {
-            self.dispatch.tell(Event::KeyShared { key, nexuses, sent });
+            self.dispatch.emit(Event::KeyShared { key, nexuses, sent });
         }
         shared
     }
 
     /// Returns whether PTPL_A must be 1.
     fn demands_aptpl(&self, guard: Guard) -> bool {
-        !self.dispatch.config.policy.accept_no_aptpl && self.dispatch.stands(guard)
+        !self.dispatch.config.policy.accept_no_aptpl && self.dispatch.is_enabled(guard)
     }
 
     /// Returns whether a reservation under `key` results from this node's own deliberate action.
     fn has_earned(&self, key: Key) -> bool {
-        self.may_hold == Some(key) || !self.dispatch.stands(Guard::HoldingIsEarned)
+        self.may_hold == Some(key) || !self.dispatch.is_enabled(Guard::HoldingIsEarned)
     }
 
     fn foreign_in(&self, state: &PersistentState) -> Vec<Registration> {
@@ -390,9 +390,9 @@ impl Persistent {
 
     // ------------------------------------------------------------------ time
 
-    fn tenure(&self) -> Option<&Tenure> {
+    fn term(&self) -> Option<&Term> {
         match &self.phase {
-            Phase::Owning(owning) => Some(&owning.tenure),
+            Phase::Owning(owning) => Some(&owning.term),
             Phase::Registering(registering) => registering.retake.as_ref(),
             Phase::Win(win) => win.retake(),
             Phase::Idle
@@ -406,26 +406,26 @@ impl Persistent {
 
     /// Stops the machine and returns `true` if the self-stop age is reached. This precedes any
     /// input, because a reply older than that proves nothing.
-    fn stop_when_over(&mut self) -> bool {
-        let Some(tenure) = self.tenure() else {
+    fn stop_if_expired(&mut self) -> bool {
+        let Some(term) = self.term() else {
             return false;
         };
-        if !tenure.is_over(&self.dispatch) {
+        if !term.is_expired(&self.dispatch) {
             return false;
         }
-        let age = tenure.age(&self.dispatch);
+        let age = term.age(&self.dispatch);
         self.stop(Stopped::SelfStop { age });
         true
     }
 
     fn run_timers(&mut self) {
         let now = self.dispatch.now;
-        if self.errand.retry_at.is_some_and(|at| now >= at) {
-            self.errand.retry_at = None;
+        if self.sequence.retry_at.is_some_and(|at| now >= at) {
+            self.sequence.retry_at = None;
             self.resume();
         }
         match &self.phase {
-            Phase::Challenge(_) => self.look_when_due(),
+            Phase::Challenge(_) => self.check_when_due(),
             Phase::Owning(_) => self.defend_when_due(),
             Phase::Resting { until } if now >= *until => self.probe(),
             Phase::Idle
@@ -441,10 +441,10 @@ impl Persistent {
     // --------------------------------------------------- sequential commands
 
     /// Sends `verb` on `path` and makes it the awaited command.
-    fn ask(&mut self, path: PathId, verb: Verb) {
+    fn send(&mut self, path: PathId, verb: Verb) {
         self.paths.will_send(path, &verb);
-        self.errand.retry_at = None;
-        self.errand.awaited = Some(self.dispatch.perform(path, verb));
+        self.sequence.retry_at = None;
+        self.sequence.awaited = Some(self.dispatch.perform(path, verb));
     }
 
     /// Reads the state on a free path, preferring a registered one.
@@ -454,8 +454,8 @@ impl Persistent {
 
     fn read(&mut self, verb: Verb) {
         match self.free_path() {
-            Some(path) => self.ask(path, verb),
-            None => self.stumble_for("no path is free"),
+            Some(path) => self.send(path, verb),
+            None => self.retry_later_with_reason("no path is free"),
         }
     }
 
@@ -465,18 +465,18 @@ impl Persistent {
 
     /// Handles a command without a definite outcome. The phase resumes with a read after a short
     /// delay.
-    fn stumble(&mut self, answer: &Answer) {
-        let why = trouble(answer).unwrap_or_else(|| format!("unexpected answer {answer:?}"));
-        self.stumble_for(&why);
+    fn retry_later(&mut self, answer: &Answer) {
+        let why = failure_text(answer).unwrap_or_else(|| format!("unexpected answer {answer:?}"));
+        self.retry_later_with_reason(&why);
     }
 
-    fn stumble_for(&mut self, why: &str) {
-        self.errand.stumbles += 1;
-        let retaking = self.tenure().is_some();
-        if self.errand.stumbles >= STUMBLES_MAX && !retaking {
+    fn retry_later_with_reason(&mut self, why: &str) {
+        self.sequence.failures += 1;
+        let retaking = self.term().is_some();
+        if self.sequence.failures >= FAILURES_MAX && !retaking {
             self.give_up(why);
         } else {
-            self.errand.retry_at =
+            self.sequence.retry_at =
                 Some(self.dispatch.now + self.dispatch.config.times.defend_interval / 2);
         }
     }
@@ -497,14 +497,16 @@ impl Persistent {
     /// Gives up after too many commands without a definite outcome.
     fn give_up(&mut self, why: &str) {
         if let Phase::Leaving(_) = &self.phase {
-            self.left(false);
+            self.finish_leaving(false);
             return;
         }
         if self.dispatch.config.policy.wait {
             // Rest for a whole round, so as not to hammer a disk that fails immediately.
             let times = &self.dispatch.config.times;
-            let until = self.dispatch.now + times.defend_interval + self.dispatch.config.own_turn();
-            self.dispatch.tell(Event::Lost {
+            let until = self.dispatch.now
+                + times.defend_interval
+                + self.dispatch.config.rechallenge_delay();
+            self.dispatch.emit(Event::Lost {
                 holder: None,
                 again_at: Some(until),
             });
@@ -517,7 +519,7 @@ impl Persistent {
     /// Unregisters and stops without having owned the disk. An owner that cannot retake its disk
     /// stops as deposed instead, so that its client learns of the loss.
     fn refuse(&mut self, refused: Refused) {
-        let after = match self.tenure() {
+        let after = match self.term() {
             Some(_) => Stopped::Deposed { holder: None },
             None => Stopped::Refused(refused),
         };
@@ -535,9 +537,9 @@ impl Persistent {
     }
 
     fn stop(&mut self, stopped: Stopped) {
-        self.errand = Errand::default();
+        self.sequence = CommandSequence::default();
         self.phase = Phase::Stopped(stopped.clone());
-        self.dispatch.tell(Event::Stopped(stopped));
+        self.dispatch.emit(Event::Stopped(stopped));
     }
 
     fn depose(&mut self, holder: Option<Reservation>) {
@@ -558,21 +560,21 @@ impl Persistent {
         match &mut self.phase {
             Phase::Stopped(_) => {}
             Phase::Idle | Phase::Resting { .. } => self.stop(Stopped::Withdrawn),
-            Phase::Leaving(leaving) => leaving.is_told_to_stop(),
+            Phase::Leaving(leaving) => leaving.request_stop(),
             Phase::Owning(_) => self.leave(After::Stop(Stopped::Released { confirmed: true })),
             Phase::Probing | Phase::Registering(_) | Phase::Challenge(_) | Phase::Win(_) => {
-                if self.errand.awaited.is_some() {
-                    self.leave_asked = true;
+                if self.sequence.awaited.is_some() {
+                    self.leave_requested = true;
                 } else {
-                    self.leave(After::Stop(self.farewell()));
+                    self.leave(After::Stop(self.requested_stop_state()));
                 }
             }
         }
     }
 
     /// Returns the final state for a machine that is asked to stop.
-    fn farewell(&self) -> Stopped {
-        match self.tenure() {
+    fn requested_stop_state(&self) -> Stopped {
+        match self.term() {
             Some(_) => Stopped::Released { confirmed: true },
             None => Stopped::Withdrawn,
         }
@@ -580,13 +582,13 @@ impl Persistent {
 
     fn on_path_changed(&mut self, path: PathId, usable: bool) {
         if usable {
-            self.path_came_at = Some(self.dispatch.now);
+            self.path_up_at = Some(self.dispatch.now);
         }
-        if self.paths.set_up(path, usable) {
+        if self.paths.set_usable(path, usable) {
             // A path that came back is usable only when it has joined.
-            let told = usable && matches!(self.phase, Phase::Owning(_));
-            if !told {
-                self.dispatch.tell(Event::Path { path, usable });
+            let reported_on_join = usable && matches!(self.phase, Phase::Owning(_));
+            if !reported_on_join {
+                self.dispatch.emit(Event::Path { path, usable });
             }
         }
     }

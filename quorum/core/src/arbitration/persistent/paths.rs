@@ -46,10 +46,10 @@ struct Path {
     /// Number of defence rounds until the failed path is retried.
     retry_in: u32,
     /// Whether the path's last command had no definite outcome.
-    shunned: bool,
+    avoided: bool,
     /// Whether a change on the path conflicted. Its registration may be gone even though the disk
     /// shows the key, because another path has it too.
-    doubted: bool,
+    suspect: bool,
     /// Whether the path shares another path's registration. Some disks keep one registration per
     /// initiator port, regardless of the target port.
     shares: bool,
@@ -70,8 +70,8 @@ impl Paths {
             failed: false,
             failures: 0,
             retry_in: 0,
-            shunned: false,
-            doubted: false,
+            avoided: false,
+            suspect: false,
             shares: false,
             left_out: false,
             guessed_before: false,
@@ -92,10 +92,10 @@ impl Paths {
     }
 
     /// Makes failed paths eligible again for a new challenge.
-    pub(super) fn forgive(&mut self) {
+    pub(super) fn clear_failures(&mut self) {
         for path in &mut self.list {
             path.failed = false;
-            path.shunned = false;
+            path.avoided = false;
             path.tried.clear();
         }
     }
@@ -121,13 +121,16 @@ impl Paths {
 
     /// Deprioritises a path whose command had no definite outcome, or that is busy with an earlier
     /// one. If that applies to all paths, only the latest is avoided.
-    pub(super) fn shun(&mut self, lost: PathId) {
+    pub(super) fn avoid(&mut self, lost: PathId) {
         if let Some(path) = self.get(lost) {
-            path.shunned = true;
+            path.avoided = true;
         }
-        if !self.each().any(|(_, path)| path.is_open() && !path.shunned) {
+        if !self
+            .each()
+            .any(|(_, path)| path.is_usable() && !path.avoided)
+        {
             for (number, path) in (0..).zip(&mut self.list) {
-                path.shunned = PathId(number) == lost;
+                path.avoided = PathId(number) == lost;
             }
         }
     }
@@ -135,20 +138,23 @@ impl Paths {
     /// Deprioritises a path on which a change conflicted. If that applies to all paths, only the
     /// latest remains suspect. (A change also conflicts on a registered path if the victim has
     /// changed its key.)
-    fn doubt(&mut self, doubted: PathId) {
-        if let Some(path) = self.get(doubted) {
-            path.doubted = true;
+    fn mark_suspect(&mut self, suspect: PathId) {
+        if let Some(path) = self.get(suspect) {
+            path.suspect = true;
         }
-        if !self.each().any(|(_, path)| path.is_open() && !path.doubted) {
+        if !self
+            .each()
+            .any(|(_, path)| path.is_usable() && !path.suspect)
+        {
             for (number, path) in (0..).zip(&mut self.list) {
-                path.doubted = PathId(number) == doubted;
+                path.suspect = PathId(number) == suspect;
             }
         }
     }
 
     /// Records the path state that the driver reports, and returns whether it changed. A recovered
     /// path may still be registered, or may be a new nexus without a registration.
-    pub(super) fn set_up(&mut self, path: PathId, usable: bool) -> bool {
+    pub(super) fn set_usable(&mut self, path: PathId, usable: bool) -> bool {
         let Some(path) = self.get(path) else {
             return false;
         };
@@ -159,7 +165,7 @@ impl Paths {
         path.up = usable;
         path.failed = false;
         path.failures = 0;
-        path.shunned = false;
+        path.avoided = false;
         path.tried.clear();
         if usable && !path.guesses.contains(&None) {
             path.guesses.insert(0, None);
@@ -169,15 +175,15 @@ impl Paths {
 
     /// Returns the usable paths in order, with avoided paths last.
     pub(super) fn usable(&self) -> Vec<PathId> {
-        let mut usable: Vec<_> = self.each().filter(|(_, path)| path.is_open()).collect();
-        usable.sort_by_key(|(_, path)| path.shunned);
+        let mut usable: Vec<_> = self.each().filter(|(_, path)| path.is_usable()).collect();
+        usable.sort_by_key(|(_, path)| path.avoided);
         usable.into_iter().map(|(id, _)| id).collect()
     }
 
     /// Returns the usable paths, without avoided ones unless no others are left.
     pub(super) fn trusted(&self) -> Vec<PathId> {
-        let usable = || self.each().filter(|(_, path)| path.is_open());
-        let mut trusted: Vec<_> = usable().filter(|(_, path)| !path.shunned).collect();
+        let usable = || self.each().filter(|(_, path)| path.is_usable());
+        let mut trusted: Vec<_> = usable().filter(|(_, path)| !path.avoided).collect();
         if trusted.is_empty() {
             trusted = usable().collect();
         }
@@ -189,8 +195,8 @@ impl Paths {
     pub(super) fn best(&self, is_free: impl Fn(PathId) -> bool) -> Option<PathId> {
         let usable = self
             .each()
-            .filter(|(id, path)| path.is_open() && is_free(*id));
-        let best = usable.min_by_key(|(_, path)| (path.shunned, path.registered().is_none()));
+            .filter(|(id, path)| path.is_usable() && is_free(*id));
+        let best = usable.min_by_key(|(_, path)| (path.avoided, path.registered().is_none()));
         best.map(|(id, _)| id)
     }
 
@@ -200,7 +206,7 @@ impl Paths {
             .each()
             .filter(|(_, path)| path.up && path.registered() == Some(key));
         let mut registered: Vec<_> = registered.collect();
-        registered.sort_by_key(|(_, path)| path.doubts());
+        registered.sort_by_key(|(_, path)| path.penalty());
         registered.into_iter().map(|(id, _)| id).collect()
     }
 
@@ -210,12 +216,12 @@ impl Paths {
         let mut paths = self.registered_with(key);
         if paths.is_empty() {
             let may =
-                |(_, path): &(PathId, &Path)| path.is_open() && path.guesses.contains(&Some(key));
+                |(_, path): &(PathId, &Path)| path.is_usable() && path.guesses.contains(&Some(key));
             return self.each().filter(may).map(|(id, _)| id).collect();
         }
-        let doubted = |path: &PathId| self.is_doubted(*path);
-        if !paths.iter().all(doubted) {
-            paths.retain(|path| !doubted(path));
+        let suspect = |path: &PathId| self.is_suspect(*path);
+        if !paths.iter().all(suspect) {
+            paths.retain(|path| !suspect(path));
         }
         paths.sort();
         paths
@@ -227,21 +233,21 @@ impl Paths {
         let able = self
             .each()
             .filter(|(id, path)| path.up && path.guesses.contains(&Some(key)) && is_free(*id));
-        let best = able.min_by_key(|(_, path)| (path.registered().is_none(), path.doubts()));
+        let best = able.min_by_key(|(_, path)| (path.registered().is_none(), path.penalty()));
         best.map(|(id, _)| id)
     }
 
-    fn is_doubted(&self, path: PathId) -> bool {
+    fn is_suspect(&self, path: PathId) -> bool {
         let path = self.list.get(usize::from(path.0));
-        path.is_some_and(|path| path.doubted)
+        path.is_some_and(|path| path.suspect)
     }
 
     /// Returns the usable paths that may lack `key`.
     pub(super) fn lacking(&self, key: Key) -> Vec<PathId> {
         let lacking = self
             .each()
-            .filter(|(_, path)| path.is_open())
-            .filter(|(_, path)| path.doubted || path.registered() != Some(key));
+            .filter(|(_, path)| path.is_usable())
+            .filter(|(_, path)| path.suspect || path.registered() != Some(key));
         lacking.map(|(id, _)| id).collect()
     }
 
@@ -300,11 +306,11 @@ impl Paths {
     }
 
     /// Records that no key of this node is registered.
-    pub(super) fn none_is_registered(&mut self) {
+    pub(super) fn set_none_registered(&mut self) {
         for path in &mut self.list {
             path.guesses = vec![None];
             path.tried.clear();
-            path.doubted = false;
+            path.suspect = false;
         }
     }
 
@@ -353,7 +359,7 @@ impl Paths {
     /// Records one registration that covers all paths (NVMe).
     pub(super) fn all_registered(&mut self, key: Key) {
         for path in &mut self.list {
-            path.succeed(Some(key));
+            path.confirm(Some(key));
         }
     }
 
@@ -381,14 +387,14 @@ impl Paths {
             return;
         };
         if let Answer::Done(_) = answer {
-            path.shunned = false;
+            path.avoided = false;
         }
         let Some((existing, new)) = keys_of(verb) else {
             // With a single path, the state already shows whether its registration is gone.
             if several && !verb.is_read() {
                 match answer {
-                    Answer::Done(_) => path.doubted = false,
-                    Answer::Conflict { .. } => self.doubt(id),
+                    Answer::Done(_) => path.suspect = false,
+                    Answer::Conflict { .. } => self.mark_suspect(id),
                     Answer::Attention(_)
                     | Answer::Refused(_)
                     | Answer::Unsupported
@@ -399,7 +405,7 @@ impl Paths {
             return;
         };
         match answer {
-            Answer::Done(_) => path.succeed(new),
+            Answer::Done(_) => path.confirm(new),
             Answer::Conflict { .. } => {
                 // The nexus does not have `existing`. This command did not register the new key,
                 // but an earlier one may have.
@@ -447,26 +453,26 @@ impl Paths {
     /// Records that the path has the term's key.
     pub(super) fn accept_term_key(&mut self, path: PathId, key: Key) {
         if let Some(path) = self.get(path) {
-            path.succeed(Some(key));
+            path.confirm(Some(key));
         }
     }
 }
 
 impl Path {
-    const fn is_open(&self) -> bool {
+    const fn is_usable(&self) -> bool {
         self.up && !self.failed
     }
 
     /// Returns a sort key. Lower values are better for a change.
-    const fn doubts(&self) -> (bool, bool, bool) {
-        (self.failed, self.doubted, self.shunned)
+    const fn penalty(&self) -> (bool, bool, bool) {
+        (self.failed, self.suspect, self.avoided)
     }
 
     /// Records the path's confirmed registration.
-    fn succeed(&mut self, has: Guess) {
+    fn confirm(&mut self, has: Guess) {
         self.guesses = vec![has];
         self.tried.clear();
-        self.doubted = false;
+        self.suspect = false;
         self.left_out = false;
         self.failures = 0;
     }

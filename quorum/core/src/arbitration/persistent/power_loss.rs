@@ -15,14 +15,14 @@
 
 use super::super::CommandId;
 use super::super::guards::Guard;
-use super::super::tenure::Tenure;
+use super::super::term::Term;
 use super::leave::After;
 use super::win::Win;
 use super::{Event, Instant, Key, Output, PathId, Persistent, Phase, Reservation, Stopped, Verb};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Retake {
-    pub(super) tenure: Tenure,
+    pub(super) term: Term,
     epoch: Epoch,
 }
 
@@ -36,24 +36,24 @@ enum Epoch {
 impl Persistent {
     /// Handles the loss of the owner's key: retakes the disk after a power loss, and otherwise
     /// stops as deposed.
-    pub(super) fn key_gone(&mut self, held: Option<Reservation>, tenure: Tenure) {
+    pub(super) fn key_gone(&mut self, held: Option<Reservation>, term: Term) {
         let lost_power =
-            self.attentions.reset || !self.dispatch.stands(Guard::RetakeNeedsResetAttention);
+            self.attentions.reset || !self.dispatch.is_enabled(Guard::RetakeNeedsResetAttention);
         let preempted =
-            self.attentions.preempted && self.dispatch.stands(Guard::RetakeNeverAfterPreempt);
+            self.attentions.preempted && self.dispatch.is_enabled(Guard::RetakeNeverAfterPreempt);
         if held.is_some() || !lost_power || preempted {
             self.depose(held);
             return;
         }
-        self.paths.none_is_registered();
-        self.paths.forgive();
-        self.register(Some(tenure));
+        self.paths.set_none_registered();
+        self.paths.clear_failures();
+        self.register(Some(term));
     }
 
     /// Reserves the disk as soon as the fresh key is registered.
-    pub(super) fn reserve_again(&mut self, key: Key, tenure: Tenure) {
+    pub(super) fn reserve_again(&mut self, key: Key, term: Term) {
         let retake = Retake {
-            tenure,
+            term,
             epoch: Epoch::Unread,
         };
         self.phase = Phase::Win(Win::retaking(key, retake));
@@ -62,7 +62,7 @@ impl Persistent {
             .for_change(key, |path| !self.dispatch.is_busy(path))
         {
             Some(path) => self.reserve_on(path),
-            None => self.stumble_for("no path is free"),
+            None => self.retry_later_with_reason("no path is free"),
         }
     }
 
@@ -72,12 +72,12 @@ impl Persistent {
             return;
         };
         let key = win.key();
-        self.ask(path, Verb::Reserve { key, kind });
+        self.send(path, Verb::Reserve { key, kind });
     }
 
     /// Requests the log's epoch once, which a retake must verify. Returns `false` if there is no
     /// reply to wait for.
-    pub(super) fn ask_epoch(&mut self) -> bool {
+    pub(super) fn request_epoch(&mut self) -> bool {
         let has_log = self.dispatch.config.policy.has_log;
         let Phase::Win(win) = &mut self.phase else {
             return false;
@@ -88,7 +88,7 @@ impl Persistent {
         match retake.epoch {
             Epoch::Unread if has_log => {
                 retake.epoch = Epoch::Asked;
-                self.dispatch.question(|id| Output::ReadEpoch { id });
+                self.dispatch.query_log(|id| Output::ReadEpoch { id });
                 true
             }
             Epoch::Unread | Epoch::Ours => false,
@@ -97,8 +97,8 @@ impl Persistent {
     }
 
     pub(super) fn on_epoch(&mut self, id: CommandId, still_ours: bool) {
-        let strict = self.dispatch.stands(Guard::RetakeNeedsOwnEpoch);
-        let answered = self.dispatch.is_answered(id);
+        let strict = self.dispatch.is_enabled(Guard::RetakeNeedsOwnEpoch);
+        let answered = self.dispatch.complete_log_query(id);
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
@@ -125,17 +125,17 @@ impl Persistent {
         retake: Retake,
         sent_at: Instant,
         settle_only: bool,
-    ) -> Tenure {
-        let mut tenure = retake.tenure;
+    ) -> Term {
+        let mut term = retake.term;
         if settle_only {
-            tenure.settle_anew(&self.dispatch);
+            term.restart_settling(&self.dispatch);
         }
-        self.dispatch.tell(Event::Exposed {
-            at_most: tenure.age(&self.dispatch),
+        self.dispatch.emit(Event::Exposed {
+            at_most: term.age(&self.dispatch),
         });
-        self.dispatch.tell(Event::Retaken { key });
+        self.dispatch.emit(Event::Retaken { key });
         let now = self.dispatch.now;
-        tenure.prove(&mut self.dispatch, sent_at, now);
-        tenure
+        term.prove(&mut self.dispatch, sent_at, now);
+        term
     }
 }

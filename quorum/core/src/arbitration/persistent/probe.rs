@@ -8,16 +8,16 @@
 
 use super::super::guards::Guard;
 use super::{
-    Capabilities, Errand, Event, KeyOwner, Persistent, PersistentState, Phase, Refused,
+    Capabilities, CommandSequence, Event, KeyOwner, Persistent, PersistentState, Phase, Refused,
     ReservationType, Support, Verb,
 };
 
 impl Persistent {
     /// Starts contending from the beginning.
     pub(super) fn probe(&mut self) {
-        self.errand = Errand::default();
+        self.sequence = CommandSequence::default();
         self.wins = 0;
-        self.paths.forgive();
+        self.paths.clear_failures();
         self.phase = Phase::Probing;
         self.read(Verb::ReadCapabilities);
     }
@@ -25,7 +25,7 @@ impl Persistent {
     pub(super) fn probe_state(&mut self, state: &PersistentState) {
         if !self.described {
             self.described = true;
-            self.dispatch.tell(Event::Found {
+            self.dispatch.emit(Event::Found {
                 reservation: state.reservation,
                 registrations: state.registrations.clone(),
             });
@@ -45,7 +45,7 @@ impl Persistent {
                 .is_none_or(|key| self.owner_of(key) != KeyOwner::OwnNode)
         });
         let no_preempt = self.dispatch.config.policy.no_preempt;
-        if no_preempt && by_other && self.dispatch.stands(Guard::NoPreemptLeavesTheHolder) {
+        if no_preempt && by_other && self.dispatch.is_enabled(Guard::NoPreemptLeavesTheHolder) {
             self.lost(state.reservation, None);
             return;
         }
@@ -54,7 +54,7 @@ impl Persistent {
             .registrations
             .iter()
             .any(|one| self.owner_of(one.key) != KeyOwner::OwnNode);
-        if self.in_line && state.reservation.is_some() && !by_other && others {
+        if self.register_only && state.reservation.is_some() && !by_other && others {
             let until = self.dispatch.now + self.dispatch.config.times.challenge_wait;
             self.phase = Phase::Resting { until };
             return;
@@ -66,27 +66,27 @@ impl Persistent {
         let policy = self.dispatch.config.policy;
         let foreign = self.foreign_in(state);
         let refuse_foreign =
-            !policy.evict_foreign && self.dispatch.stands(Guard::ForeignRefusedAtFirstLook);
+            !policy.evict_foreign && self.dispatch.is_enabled(Guard::ForeignRefusedAtFirstLook);
         if !foreign.is_empty() && refuse_foreign {
             return Some(Refused::Foreign {
                 registrations: foreign,
             });
         }
-        let can = &self.capabilities;
-        if can.persistent == Support::No {
+        let capabilities = &self.capabilities;
+        if capabilities.persistent == Support::No {
             return Some(Refused::Unsupported("persistent reservations".into()));
         }
         let kind = self.wanted_kind();
-        if !has_type(can, kind) {
+        if !has_type(capabilities, kind) {
             return Some(Refused::Unsupported(format!("type {}", kind.words())));
         }
-        if !self.uses_abort() && can.resets.lun == Support::No {
+        if !self.uses_abort() && capabilities.resets.lun == Support::No {
             return Some(Refused::Unsupported(
                 "a barrier: neither PREEMPT AND ABORT nor LUN RESET can be sent".into(),
             ));
         }
-        let persists = can.aptpl_capable != Support::No || policy.accept_no_aptpl;
-        if !persists && self.dispatch.stands(Guard::AptplCapable) {
+        let persists = capabilities.aptpl_capable != Support::No || policy.accept_no_aptpl;
+        if !persists && self.dispatch.is_enabled(Guard::AptplCapable) {
             return Some(Refused::NoAptpl);
         }
         None
@@ -101,6 +101,6 @@ impl Persistent {
     }
 }
 
-fn has_type(can: &Capabilities, kind: ReservationType) -> bool {
-    can.types.is_none_or(|types| types.contains(kind))
+fn has_type(capabilities: &Capabilities, kind: ReservationType) -> bool {
+    capabilities.types.is_none_or(|types| types.contains(kind))
 }

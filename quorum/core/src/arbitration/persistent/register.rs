@@ -20,7 +20,7 @@
 //! registered keys with this cluster and node.
 
 use super::super::guards::Guard;
-use super::super::tenure::Tenure;
+use super::super::term::Term;
 use super::challenge::Challenge;
 use super::{
     Answer, Event, Instant, Key, KeyOwner, PathId, Persistent, PersistentState, Phase, Refusal,
@@ -38,7 +38,7 @@ const EXHAUSTED_MAX: u32 = 3;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Registering {
     /// The term of an owner that lost its registration in a power loss. Its proof keeps ageing.
-    pub(super) retake: Option<Tenure>,
+    pub(super) retake: Option<Term>,
     key: Option<Key>,
     /// Paths that do not have the key yet.
     todo: Vec<PathId>,
@@ -53,20 +53,20 @@ pub(super) struct Registering {
     /// Whether the pass is waiting for new serials.
     needs_serials: bool,
     /// The paths tested in this pass for sharing another path's registration.
-    asked: Vec<PathId>,
+    tested_for_sharing: Vec<PathId>,
 }
 
 impl Registering {
     pub(super) fn normalize(&mut self, now: Instant) {
-        if let Some(tenure) = &mut self.retake {
-            tenure.normalize(now);
+        if let Some(term) = &mut self.retake {
+            term.normalize(now);
         }
     }
 }
 
 impl Persistent {
     /// Registers all usable paths. The state has just been read.
-    pub(super) fn register(&mut self, retake: Option<Tenure>) {
+    pub(super) fn register(&mut self, retake: Option<Term>) {
         let held = self.seen.as_ref().and_then(|seen| seen.reservation);
         let holder = held.and_then(|held| held.key);
         let held = holder.is_some_and(|key| self.owner_of(key) == KeyOwner::OwnNode);
@@ -79,7 +79,7 @@ impl Persistent {
             sent: Vec::new(),
             exhausted: 0,
             needs_serials: false,
-            asked: Vec::new(),
+            tested_for_sharing: Vec::new(),
         });
         self.register_after_read();
     }
@@ -90,7 +90,7 @@ impl Persistent {
         let own = |key: &Key| self.key == Some(*key) || self.paths.own_keys().contains(key);
         let by_another = |held: &Reservation| held.key.is_some_and(|key| !own(&key));
         match state.reservation.filter(by_another) {
-            Some(held) if self.tenure().is_some() => self.depose(Some(held)),
+            Some(held) if self.term().is_some() => self.depose(Some(held)),
             Some(_) | None => self.register_after_read(),
         }
     }
@@ -115,7 +115,7 @@ impl Persistent {
             todo.truncate(1);
         }
         if todo.is_empty() {
-            self.stumble_for("no path is usable");
+            self.retry_later_with_reason("no path is usable");
             return;
         }
         self.key = Some(key);
@@ -124,7 +124,7 @@ impl Persistent {
         if let Phase::Registering(registering) = &mut self.phase {
             registering.key = Some(key);
             registering.todo = todo;
-            registering.asked.clear();
+            registering.tested_for_sharing.clear();
         }
         self.register_next_path();
     }
@@ -139,13 +139,13 @@ impl Persistent {
     }
 
     fn fresh_key(&mut self) -> Option<Key> {
-        if !self.dispatch.stands(Guard::FreshKeyForEachRegister) && self.key.is_some() {
+        if !self.dispatch.is_enabled(Guard::FreshKeyForEachRegister) && self.key.is_some() {
             return self.key;
         }
         let seen = self
             .seen
             .as_ref()
-            .filter(|_| self.dispatch.stands(Guard::KeyUnlikeThoseSeen));
+            .filter(|_| self.dispatch.is_enabled(Guard::KeyUnlikeThoseSeen));
         self.serials.take(
             self.dispatch.config.cluster,
             self.dispatch.config.node,
@@ -154,7 +154,7 @@ impl Persistent {
     }
 
     fn register_next_path(&mut self) {
-        let further = self.keys_of_other_lives();
+        let further = self.keys_of_other_incarnations();
         let options = self.register_options();
         let Phase::Registering(registering) = &mut self.phase else {
             return;
@@ -162,7 +162,7 @@ impl Persistent {
         let Some(path) = registering.todo.first().copied() else {
             return;
         };
-        if self.paths.shares(path) && self.asks_whether_shared(path) {
+        if self.paths.shares(path) && self.test_shared(path) {
             return;
         }
         let Phase::Registering(registering) = &mut self.phase else {
@@ -174,13 +174,13 @@ impl Persistent {
             return;
         };
         if self.dispatch.is_busy(path) {
-            self.stumble_for("the path is busy");
+            self.retry_later_with_reason("the path is busy");
             return;
         }
         registering.sent.extend(registering.key);
         self.key_sent += 1;
         let new = registering.key;
-        let verb = if self.dispatch.stands(Guard::ExistingKeyIsNamed) {
+        let verb = if self.dispatch.is_enabled(Guard::ExistingKeyIsNamed) {
             Verb::Register {
                 existing,
                 new,
@@ -189,13 +189,13 @@ impl Persistent {
         } else {
             Verb::RegisterIgnoringExisting { new, options }
         };
-        self.ask(path, verb);
+        self.send(path, verb);
     }
 
     /// Tests whether this path has the key that another path was just given. Re-registering that
     /// key changes nothing if the nexus has it, and conflicts otherwise. Each path is tested once
     /// per pass. Returns `false` if no test was sent.
-    fn asks_whether_shared(&mut self, path: PathId) -> bool {
+    fn test_shared(&mut self, path: PathId) -> bool {
         let Phase::Registering(registering) = &mut self.phase else {
             return false;
         };
@@ -203,17 +203,17 @@ impl Persistent {
             return false;
         };
         let given = !self.paths.registered_with(key).is_empty();
-        if !given || registering.asked.contains(&path) || self.dispatch.is_busy(path) {
+        if !given || registering.tested_for_sharing.contains(&path) || self.dispatch.is_busy(path) {
             return false;
         }
-        registering.asked.push(path);
-        let verb = self.say_again(key);
-        self.ask(path, verb);
+        registering.tested_for_sharing.push(path);
+        let verb = self.reregister_verb(key);
+        self.send(path, verb);
         true
     }
 
     /// Handles the response to `test_shared`.
-    fn has_shared(&mut self, path: PathId, answer: &Answer, sent_at: Instant) {
+    fn on_shared_test_response(&mut self, path: PathId, answer: &Answer, sent_at: Instant) {
         let known = self.paths.shares(path);
         let shares = matches!(answer, Answer::Done(_));
         self.paths.set_shares(path, shares);
@@ -224,8 +224,8 @@ impl Persistent {
             Some(key) if shares => {
                 registering.todo.retain(|todo| *todo != path);
                 self.paths.accept_term_key(path, key);
-                self.dispatch.tell(Event::Registered { path, key });
-                self.next_or_all(sent_at);
+                self.dispatch.emit(Event::Registered { path, key });
+                self.advance_registration(sent_at);
             }
             // The path no longer shares a registration, so register it like any other.
             Some(_) | None if known => self.register_next_path(),
@@ -233,7 +233,7 @@ impl Persistent {
         }
     }
 
-    fn next_or_all(&mut self, sent_at: Instant) {
+    fn advance_registration(&mut self, sent_at: Instant) {
         let Phase::Registering(registering) = &self.phase else {
             return;
         };
@@ -245,7 +245,7 @@ impl Persistent {
     }
 
     /// Returns whether another path is registered or still pending in this pass.
-    fn has_others(&self, path: PathId) -> bool {
+    fn has_other_paths(&self, path: PathId) -> bool {
         let Phase::Registering(registering) = &self.phase else {
             return false;
         };
@@ -254,18 +254,18 @@ impl Persistent {
     }
 
     /// Skips a path on which the REGISTER was not performed, and continues with the others.
-    fn go_on_without(&mut self, path: PathId, sent_at: Instant) {
+    fn skip_path(&mut self, path: PathId, sent_at: Instant) {
         self.paths.fail(path);
         if let Phase::Registering(registering) = &mut self.phase {
             registering.todo.retain(|todo| *todo != path);
         }
-        self.next_or_all(sent_at);
+        self.advance_registration(sent_at);
     }
 
     /// Handles a nexus on which every guess conflicted. One of our REGISTERs may have taken effect
     /// late, so all guesses are retried a few times.
     fn all_refused(&mut self, path: PathId) {
-        if self.asks_whether_shared(path) {
+        if self.test_shared(path) {
             return;
         }
         let Phase::Registering(registering) = &mut self.phase else {
@@ -278,13 +278,13 @@ impl Persistent {
             ));
         } else {
             self.paths.try_again(path);
-            self.stumble_for("every key that the nexus may have was refused");
+            self.retry_later_with_reason("every key that the nexus may have was refused");
         }
     }
 
     /// Abandons the registration. The failure may be temporary, so a waiting contender retries.
     fn give_up_registering(&mut self, why: &str) {
-        if self.dispatch.config.policy.wait && self.tenure().is_none() {
+        if self.dispatch.config.policy.wait && self.term().is_none() {
             self.lost(None, None);
         } else {
             self.refuse(Refused::CannotRegister(why.into()));
@@ -293,19 +293,19 @@ impl Persistent {
 
     /// Returns the registered keys that this node's nexuses may have from previous incarnations.
     /// Includes foreign keys if those are to be evicted.
-    pub(super) fn keys_of_other_lives(&self) -> Vec<Key> {
+    pub(super) fn keys_of_other_incarnations(&self) -> Vec<Key> {
         let Some(state) = &self.seen else {
             return Vec::new();
         };
-        let mut of_this_life = self.paths.own_keys();
+        let mut current_keys = self.paths.own_keys();
         if let Phase::Registering(registering) = &self.phase {
-            of_this_life.extend(&registering.sent);
+            current_keys.extend(&registering.sent);
         }
         let keys = state
             .registrations
             .iter()
             .map(|registration| registration.key);
-        let keys = keys.filter(|key| !of_this_life.contains(key));
+        let keys = keys.filter(|key| !current_keys.contains(key));
         keys.filter(|key| match self.owner_of(*key) {
             KeyOwner::OwnNode => true,
             KeyOwner::Peer(_) => false,
@@ -315,7 +315,7 @@ impl Persistent {
     }
 
     /// Handles the response to a REGISTER.
-    pub(super) fn registered(
+    pub(super) fn on_register_response(
         &mut self,
         path: PathId,
         verb: &Verb,
@@ -323,9 +323,10 @@ impl Persistent {
         answer: &Answer,
     ) {
         let accept_no_aptpl = self.dispatch.config.policy.accept_no_aptpl;
-        let asked = matches!(verb, Verb::Register { existing, new, .. } if existing == new);
-        if asked && matches!(answer, Answer::Done(_) | Answer::Conflict { .. }) {
-            self.has_shared(path, answer, sent_at);
+        let is_shared_test =
+            matches!(verb, Verb::Register { existing, new, .. } if existing == new);
+        if is_shared_test && matches!(answer, Answer::Done(_) | Answer::Conflict { .. }) {
+            self.on_shared_test_response(path, answer, sent_at);
             return;
         }
         let Phase::Registering(registering) = &mut self.phase else {
@@ -343,9 +344,9 @@ impl Persistent {
                     registering.replaced = Some(*old);
                 }
                 if let Some(key) = registering.key {
-                    self.dispatch.tell(Event::Registered { path, key });
+                    self.dispatch.emit(Event::Registered { path, key });
                 }
-                self.next_or_all(sent_at);
+                self.advance_registration(sent_at);
             }
             // Wrong guess, or not performed: retry with another guess and a fresh key.
             Answer::Conflict { .. } | Answer::Attention(_) => self.read_state(),
@@ -357,13 +358,13 @@ impl Persistent {
             }
             Answer::Unsupported => self.refuse(Refused::Unsupported(verb.name().into())),
             Answer::Refused(_) | Answer::NotSent(Unsent::NoPath(_) | Unsent::NotPermitted(_)) => {
-                if self.has_others(path) {
-                    self.go_on_without(path, sent_at);
+                if self.has_other_paths(path) {
+                    self.skip_path(path, sent_at);
                 } else {
-                    self.stumble(answer);
+                    self.retry_later(answer);
                 }
             }
-            Answer::OutcomeUnknown(_) | Answer::NotSent(Unsent::Busy) => self.stumble(answer),
+            Answer::OutcomeUnknown(_) | Answer::NotSent(Unsent::Busy) => self.retry_later(answer),
         }
     }
 
@@ -383,21 +384,21 @@ impl Persistent {
         let persists = !self.dispatch.config.policy.accept_no_aptpl
             || self.capabilities.aptpl_active == Support::Yes;
         self.may_hold = (registering.held && persists).then_some(key);
-        self.errand.stumbles = 0;
+        self.sequence.failures = 0;
         if self.capabilities.host_registration {
             self.paths.all_registered(key);
         }
         for path in self.paths.newly_left_out(key) {
             let usable = false;
-            self.dispatch.tell(Event::Path { path, usable });
+            self.dispatch.emit(Event::Path { path, usable });
         }
-        let registered_at = if self.dispatch.stands(Guard::WaitFromGood) {
+        let registered_at = if self.dispatch.is_enabled(Guard::WaitFromGood) {
             self.dispatch.now
         } else {
             sent_at
         };
         match retake {
-            Some(tenure) => self.reserve_again(key, tenure),
+            Some(term) => self.reserve_again(key, term),
             None => self.challenge(Challenge::new(
                 key,
                 registered_at,

@@ -23,7 +23,7 @@ impl Removals {
     }
 
     /// Records that the removal of `key` returned GOOD.
-    pub(super) fn answered(&mut self, key: Key) {
+    pub(super) fn record(&mut self, key: Key) {
         self.keys.push(key);
     }
 
@@ -48,7 +48,7 @@ impl Removals {
 }
 
 /// Returns the error message for a key that the disk failed to remove.
-pub(super) fn words(key: Key) -> String {
+pub(super) fn kept_key_message(key: Key) -> String {
     format!(
         "PREEMPT of key {key} is answered GOOD and the key stays: nobody can defend the disk of a target that does not remove \
          registrants"

@@ -22,7 +22,7 @@ pub(super) enum Verdict {
 
 /// Evaluates a state for the node that uses this key and reservation type. Keys are never reused,
 /// so any registration with the key is a nexus of this node.
-pub(super) fn judge(state: &PersistentState, key: Key, kind: ReservationType) -> Verdict {
+pub(super) fn evaluate(state: &PersistentState, key: Key, kind: ReservationType) -> Verdict {
     if !state.has_key(key) {
         return Verdict::KeyGone(state.reservation);
     }

@@ -30,12 +30,12 @@
 //!   `Held` is emitted only after the win has been checked again.
 
 use super::super::guards::Guard;
-use super::super::tenure::{Before, Tenure, is_stale};
+use super::super::term::{PreviousOwner, Term, is_stale};
 use super::super::{BarrierKind, Succession};
 use super::defence::Owning;
 use super::power_loss::Retake;
 use super::removals::{self, Removals};
-use super::verdict::{Verdict, judge, victims};
+use super::verdict::{Verdict, evaluate, victims};
 use super::{
     Answer, Attentions, Event, Instant, Key, KeyOwner, NORMAL_NOW, PathId, Persistent,
     PersistentState, Phase, Refusal, Refused, Registration, Support, Verb,
@@ -55,7 +55,7 @@ const KEPT_MAX: u32 = 3;
 
 /// How this node obtained the reservation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum How {
+pub(super) enum TakeMethod {
     /// PREEMPT AND ABORT of the holder.
     Aborted,
     /// PREEMPT of the holder.
@@ -66,7 +66,7 @@ pub(super) enum How {
     FoundHolding,
 }
 
-impl How {
+impl TakeMethod {
     /// Classifies a take command.
     pub(super) const fn of(take: &Verb) -> Self {
         if let Verb::Preempt { abort, .. } = take {
@@ -84,7 +84,7 @@ impl How {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Win {
     key: Key,
-    how: How,
+    method: TakeMethod,
     barrier: Barrier,
     barrier_tries: u32,
     /// Whether no barrier could be sent, so that only the settle time protects the log.
@@ -119,14 +119,14 @@ impl Win {
     pub(super) fn retaking(key: Key, retake: Retake) -> Self {
         Self {
             retake: Some(retake),
-            ..Self::new(key, How::Reserved)
+            ..Self::new(key, TakeMethod::Reserved)
         }
     }
 
-    fn new(key: Key, how: How) -> Self {
+    fn new(key: Key, method: TakeMethod) -> Self {
         Self {
             key,
-            how,
+            method,
             barrier: Barrier::Due,
             barrier_tries: 0,
             settle_only: false,
@@ -142,8 +142,8 @@ impl Win {
         }
     }
 
-    pub(super) fn retake(&self) -> Option<&Tenure> {
-        self.retake.as_ref().map(|retake| &retake.tenure)
+    pub(super) fn retake(&self) -> Option<&Term> {
+        self.retake.as_ref().map(|retake| &retake.term)
     }
 
     pub(super) const fn key(&self) -> Key {
@@ -151,7 +151,7 @@ impl Win {
     }
 
     /// Forces PTPL_A to be read again before `Held`, regardless of the generation.
-    pub(super) const fn doubt_aptpl(&mut self) {
+    pub(super) const fn invalidate_aptpl(&mut self) {
         self.aptpl_at = None;
     }
 
@@ -159,29 +159,29 @@ impl Win {
         // No decision depends on this time.
         self.earlier_until = self.earlier_until.map(|_| NORMAL_NOW);
         if let Some(retake) = &mut self.retake {
-            retake.tenure.normalize(now);
+            retake.term.normalize(now);
         }
     }
 }
 
 impl Persistent {
     /// Enters the win phase after a take returned GOOD or this nexus turned out to be the holder.
-    pub(super) fn win(&mut self, key: Key, how: How) {
-        if how == How::FoundHolding {
+    pub(super) fn win(&mut self, key: Key, method: TakeMethod) {
+        if method == TakeMethod::FoundHolding {
             self.kind = self.wanted_kind();
         }
         self.wins += 1;
         self.may_hold = Some(key);
-        self.phase = Phase::Win(Win::new(key, how));
-        if self.dispatch.stands(Guard::FirstCleanRound) {
+        self.phase = Phase::Win(Win::new(key, method));
+        if self.dispatch.is_enabled(Guard::FirstCleanRound) {
             self.read_state();
         } else {
-            self.begin_tenure(self.dispatch.now);
+            self.begin_term(self.dispatch.now);
         }
     }
 
     /// Records what the challenge learnt about the previous owner.
-    pub(super) fn win_after(&mut self, earlier_until: Option<Instant>, handed_over: bool) {
+    pub(super) fn set_predecessor(&mut self, earlier_until: Option<Instant>, handed_over: bool) {
         if let Phase::Win(win) = &mut self.phase {
             win.earlier_until = earlier_until;
             win.handed_over = handed_over;
@@ -196,7 +196,7 @@ impl Persistent {
             barrier: Barrier::Done,
             settled: true,
             earlier_until,
-            ..Win::new(key, How::FoundHolding)
+            ..Win::new(key, TakeMethod::FoundHolding)
         });
         self.read_state();
     }
@@ -222,11 +222,14 @@ impl Persistent {
             return;
         };
         if let Some((kept, KEPT_MAX)) = win.removals.kept(state) {
-            let missing = format!("the removal of a registrant ({})", removals::words(kept));
+            let missing = format!(
+                "the removal of a registrant ({})",
+                removals::kept_key_message(kept)
+            );
             self.refuse(Refused::Unsupported(missing));
             return;
         }
-        match judge(state, win.key, kind) {
+        match evaluate(state, win.key, kind) {
             Verdict::Others(others) => {
                 win.sweep = others;
                 win.removals.begin(state.generation);
@@ -247,7 +250,7 @@ impl Persistent {
     /// runs first, followed by another read.
     fn win_alone(&mut self, sent_at: Instant, generation: u32) {
         let check = self.win_demands_aptpl();
-        let barrier_first = self.dispatch.stands(Guard::BarrierBeforeHeld);
+        let barrier_first = self.dispatch.is_enabled(Guard::BarrierBeforeHeld);
         let Phase::Win(win) = &self.phase else {
             return;
         };
@@ -258,9 +261,9 @@ impl Persistent {
             }
             Barrier::Due | Barrier::Done => {
                 if is_stale(&self.dispatch, sent_at) {
-                    self.stumble_for("the reply is older than the self-stop age");
-                } else if !self.ask_epoch() {
-                    self.begin_tenure(sent_at);
+                    self.retry_later_with_reason("the reply is older than the self-stop age");
+                } else if !self.request_epoch() {
+                    self.begin_term(sent_at);
                 }
             }
         }
@@ -294,15 +297,15 @@ impl Persistent {
             .paths
             .for_change(key, |path| !self.dispatch.is_busy(path));
         let Some(path) = path else {
-            self.stumble_for("no registered path is free");
+            self.retry_later_with_reason("no registered path is free");
             return;
         };
-        let verb = self.say_again(key);
-        self.ask(path, verb);
+        let verb = self.reregister_verb(key);
+        self.send(path, verb);
     }
 
     /// Returns a REGISTER that keeps the nexus's current key, to set the APTPL bit.
-    pub(super) fn say_again(&self, key: Key) -> Verb {
+    pub(super) fn reregister_verb(&self, key: Key) -> Verb {
         Verb::Register {
             existing: Some(key),
             new: Some(key),
@@ -310,17 +313,17 @@ impl Persistent {
         }
     }
 
-    fn begin_tenure(&mut self, sent_at: Instant) {
+    fn begin_term(&mut self, sent_at: Instant) {
         let Phase::Win(win) = &self.phase else {
             return;
         };
         let key = win.key;
         let before = if win.settle_only {
-            Before::MayStillWrite
+            PreviousOwner::MayStillWrite
         } else if win.settled || win.handed_over {
-            Before::HasEnded
+            PreviousOwner::HasEnded
         } else {
-            Before::MayStillRun
+            PreviousOwner::MayStillRun
         };
         let aptpl_at = win.aptpl_at;
         let settle_only = win.settle_only;
@@ -330,20 +333,20 @@ impl Persistent {
         // The client only now learns that it has the disk.
         self.fed_at = self.dispatch.now;
         let now = self.dispatch.now;
-        let tenure = match retake {
+        let term = match retake {
             Some(retake) => self.retaken(key, retake, sent_at, settle_only),
             None => {
-                let mut tenure = Tenure::begin(&mut self.dispatch, Some(key), sent_at, now, before);
-                tenure.succession = Succession {
+                let mut term = Term::begin(&mut self.dispatch, Some(key), sent_at, now, before);
+                term.succession = Succession {
                     earlier_owner_until: earlier_until.unwrap_or(now),
                     handed_over,
                 };
-                tenure
+                term
             }
         };
-        self.errand = super::Errand::default();
+        self.sequence = super::CommandSequence::default();
         self.wins = 0;
-        self.phase = Phase::Owning(Owning::new(key, tenure, aptpl_at));
+        self.phase = Phase::Owning(Owning::new(key, term, aptpl_at));
     }
 
     // ----------------------------------------------------------------- sweep
@@ -363,7 +366,7 @@ impl Persistent {
             .paths
             .for_change(key, |path| !self.dispatch.is_busy(path));
         let Some(path) = path else {
-            self.stumble_for("no registered path is free");
+            self.retry_later_with_reason("no registered path is free");
             return;
         };
         let verb = Verb::Preempt {
@@ -372,11 +375,11 @@ impl Persistent {
             kind,
             abort,
         };
-        self.ask(path, verb);
+        self.send(path, verb);
     }
 
     fn swept(&mut self, victim: Key) {
-        let barrier_due = self.dispatch.stands(Guard::BarrierAfterSweep);
+        let barrier_due = self.dispatch.is_enabled(Guard::BarrierAfterSweep);
         let can_reset = self.capabilities.resets.lun != Support::No;
         let Phase::Win(win) = &mut self.phase else {
             return;
@@ -385,20 +388,20 @@ impl Persistent {
             .into_iter()
             .partition(|registration: &Registration| registration.key == victim);
         win.sweep = left;
-        win.removals.answered(victim);
+        win.removals.record(victim);
         // If no reset can be sent (NVMe), the removal itself aborted the commands.
         if barrier_due && can_reset && win.barrier == Barrier::Done && !win.settled {
             win.barrier = Barrier::Due;
         }
-        self.tell_removed(removed);
+        self.report_removed(removed);
         self.sweep_next();
     }
 
     /// Emits an event for each removed registration.
-    pub(super) fn tell_removed(&mut self, removed: Vec<Registration>) {
+    pub(super) fn report_removed(&mut self, removed: Vec<Registration>) {
         for registration in removed {
             let foreign = self.owner_of(registration.key) == KeyOwner::Foreign;
-            self.dispatch.tell(Event::Removed {
+            self.dispatch.emit(Event::Removed {
                 registration: registration.clone(),
                 foreign,
             });
@@ -412,14 +415,14 @@ impl Persistent {
 
     fn send_barrier(&mut self) {
         if self.capabilities.resets.lun == Support::No {
-            self.no_reset();
+            self.use_fallback_barrier();
             return;
         }
         let Some(path) = self.free_path() else {
-            self.stumble_for("no path is free");
+            self.retry_later_with_reason("no path is free");
             return;
         };
-        self.ask(
+        self.send(
             path,
             Verb::Reset {
                 scope: ResetScope::Lun,
@@ -429,31 +432,31 @@ impl Persistent {
     }
 
     /// Falls back to another barrier when a LUN reset cannot be sent.
-    fn no_reset(&mut self) {
+    fn use_fallback_barrier(&mut self) {
         let nvme = self.capabilities.host_registration;
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
-        let barrier = match win.how {
-            How::Aborted if nvme => BarrierKind::Nvme,
-            How::Aborted => BarrierKind::Abort,
-            How::Preempted => {
+        let barrier = match win.method {
+            TakeMethod::Aborted if nvme => BarrierKind::Nvme,
+            TakeMethod::Aborted => BarrierKind::Abort,
+            TakeMethod::Preempted => {
                 self.refuse(Refused::Unsupported(
                     "LUN RESET, the barrier that a PREEMPT without abort needs".into(),
                 ));
                 return;
             }
-            How::Reserved | How::FoundHolding => BarrierKind::SettleOnly,
+            TakeMethod::Reserved | TakeMethod::FoundHolding => BarrierKind::SettleOnly,
         };
         win.barrier = Barrier::Done;
         win.settle_only = barrier == BarrierKind::SettleOnly;
-        self.dispatch.tell(Event::Barrier(barrier));
-        self.read_behind_barrier();
+        self.dispatch.emit(Event::Barrier(barrier));
+        self.read_after_barrier();
     }
 
     /// Sends the first read after the barrier. If PTPL_A is needed it is read first, which saves a
     /// state read: the state from before the barrier supplies the generation.
-    fn read_behind_barrier(&mut self) {
+    fn read_after_barrier(&mut self) {
         if self.win_demands_aptpl() {
             self.read(Verb::ReadCapabilities);
         } else {
@@ -461,7 +464,7 @@ impl Persistent {
         }
     }
 
-    fn barrier_answer(&mut self, answer: &Answer) {
+    fn on_barrier_response(&mut self, answer: &Answer) {
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
@@ -471,24 +474,24 @@ impl Persistent {
             Answer::Done(_) => {
                 win.barrier = Barrier::Done;
                 win.settle_only = false;
-                self.dispatch.tell(Event::Barrier(BarrierKind::LunReset));
-                self.read_behind_barrier();
+                self.dispatch.emit(Event::Barrier(BarrierKind::LunReset));
+                self.read_after_barrier();
             }
-            Answer::Unsupported => self.no_reset(),
-            _ if too_often => self.no_reset(),
+            Answer::Unsupported => self.use_fallback_barrier(),
+            _ if too_often => self.use_fallback_barrier(),
             Answer::Attention(_)
             | Answer::Conflict { .. }
             | Answer::Refused(_)
             | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_) => self.stumble(answer),
+            | Answer::NotSent(_) => self.retry_later(answer),
         }
     }
 
     // ------------------------------------------------------------- responses
 
-    pub(super) fn win_answer(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
+    pub(super) fn on_win_response(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
         if let Verb::Reset { .. } = verb {
-            self.barrier_answer(answer);
+            self.on_barrier_response(answer);
             return;
         }
         let Phase::Win(win) = &self.phase else {
@@ -526,7 +529,7 @@ impl Persistent {
                 | Answer::Unsupported
                 | Answer::OutcomeUnknown(_)
                 | Answer::NotSent(_),
-            ) => self.stumble(answer),
+            ) => self.retry_later(answer),
         }
     }
 
@@ -544,8 +547,8 @@ impl Persistent {
             abort: false,
         };
         match self.paths.registered(path) {
-            Some(_) if !self.dispatch.is_busy(path) => self.ask(path, verb),
-            Some(_) | None => self.stumble_for("the path that holds is not free"),
+            Some(_) if !self.dispatch.is_busy(path) => self.send(path, verb),
+            Some(_) | None => self.retry_later_with_reason("the path that holds is not free"),
         }
     }
 }

@@ -112,7 +112,7 @@ impl Spc2 {
             unsure_poll: false,
             has_reset: false,
         });
-        self.ask(Verb::TestUnitReady);
+        self.send(Verb::TestUnitReady);
     }
 
     /// Retries after a command without a definite outcome.
@@ -121,43 +121,45 @@ impl Spc2 {
             return;
         };
         match contention.stage {
-            Stage::First | Stage::Draining | Stage::Polling => self.ask(Verb::TestUnitReady),
+            Stage::First | Stage::Draining | Stage::Polling => self.send(Verb::TestUnitReady),
             Stage::Resetting => self.reset(),
             Stage::Waiting | Stage::Reserving => {}
         }
     }
 
-    pub(super) fn contention_answer(
+    pub(super) fn on_contention_response(
         &mut self,
         sent_at: Instant,
         answer: &Answer,
-        met: &[Attention],
+        attentions: &[Attention],
     ) {
         let Phase::Contention(contention) = &self.phase else {
             return;
         };
-        let reset = met.iter().copied().rfind(|one| is_reset(*one));
+        let reset = attentions.iter().copied().rfind(|one| is_reset(*one));
         match contention.stage {
-            Stage::First => self.probed_once(answer),
-            Stage::Resetting => self.was_reset(answer),
-            Stage::Draining => self.drained(sent_at, answer),
-            Stage::Polling => self.polled(sent_at, answer, reset),
-            Stage::Reserving => self.reserved(sent_at, answer, met),
+            Stage::First => self.on_first_probe_response(answer),
+            Stage::Resetting => self.on_reset_response(answer),
+            Stage::Draining => self.on_drain_response(sent_at, answer),
+            Stage::Polling => self.on_poll_response(sent_at, answer, reset),
+            Stage::Reserving => self.on_reserve_response(sent_at, answer, attentions),
             Stage::Waiting => {}
         }
     }
 
-    fn probed_once(&mut self, answer: &Answer) {
+    fn on_first_probe_response(&mut self, answer: &Answer) {
         match answer {
             Answer::Done(_) => self.begin_wait(self.dispatch.now),
             Answer::Conflict { .. } if self.dispatch.config.policy.no_preempt => self.lost(),
-            Answer::Conflict { .. } if self.dispatch.now < self.patience.until => self.rest_on(),
+            Answer::Conflict { .. } if self.dispatch.now < self.backoff.until => {
+                self.keep_resting();
+            }
             Answer::Conflict { .. } => self.reset(),
             Answer::Attention(_)
             | Answer::Refused(_)
             | Answer::Unsupported
             | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_) => self.stumble(answer),
+            | Answer::NotSent(_) => self.retry_later(answer),
         }
     }
 
@@ -175,16 +177,16 @@ impl Spc2 {
         };
         contention.stage = Stage::Resetting;
         contention.has_reset = true;
-        self.dispatch.tell(Event::ResetSent);
-        self.ask(Verb::Reset {
+        self.dispatch.emit(Event::ResetSent);
+        self.send(Verb::Reset {
             scope: ResetScope::Lun,
             escalate: false,
         });
     }
 
-    fn was_reset(&mut self, answer: &Answer) {
+    fn on_reset_response(&mut self, answer: &Answer) {
         let now = self.dispatch.now;
-        let drain = self.dispatch.stands(Guard::Spc2DrainsOwnAttention);
+        let drain = self.dispatch.is_enabled(Guard::Spc2DrainsOwnAttention);
         let Phase::Contention(contention) = &mut self.phase else {
             return;
         };
@@ -199,7 +201,7 @@ impl Spc2 {
                 contention.since = now;
                 if drain {
                     contention.stage = Stage::Draining;
-                    self.ask(Verb::TestUnitReady);
+                    self.send(Verb::TestUnitReady);
                 } else {
                     self.begin_wait(now);
                 }
@@ -208,11 +210,11 @@ impl Spc2 {
             Answer::Conflict { .. }
             | Answer::Attention(_)
             | Answer::Refused(_)
-            | Answer::NotSent(_) => self.stumble(answer),
+            | Answer::NotSent(_) => self.retry_later(answer),
         }
     }
 
-    fn drained(&mut self, sent_at: Instant, answer: &Answer) {
+    fn on_drain_response(&mut self, sent_at: Instant, answer: &Answer) {
         let Phase::Contention(contention) = &self.phase else {
             return;
         };
@@ -231,7 +233,7 @@ impl Spc2 {
             | Answer::Refused(_)
             | Answer::Unsupported
             | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_) => self.stumble(answer),
+            | Answer::NotSent(_) => self.retry_later(answer),
         }
     }
 
@@ -240,8 +242,8 @@ impl Spc2 {
     fn begin_wait(&mut self, since: Instant) {
         let times = self.dispatch.config.times;
         let at_once = self.dispatch.config.policy.others_are_down
-            || !self.dispatch.stands(Guard::Spc2ProbesFullWait);
-        let polls = self.dispatch.stands(Guard::Spc2PollsWhileWaiting);
+            || !self.dispatch.is_enabled(Guard::Spc2ProbesFullWait);
+        let polls = self.dispatch.is_enabled(Guard::Spc2PollsWhileWaiting);
         let Phase::Contention(contention) = &mut self.phase else {
             return;
         };
@@ -260,7 +262,7 @@ impl Spc2 {
         if at_once {
             self.reserve();
         } else {
-            self.dispatch.tell(Event::Waiting {
+            self.dispatch.emit(Event::Waiting {
                 holder: None,
                 until,
             });
@@ -275,19 +277,19 @@ impl Spc2 {
             return;
         }
         contention.stage = Stage::Polling;
-        self.ask(Verb::TestUnitReady);
+        self.send(Verb::TestUnitReady);
     }
 
-    fn polled(&mut self, sent_at: Instant, answer: &Answer, reset: Option<Attention>) {
-        let restarts = self.dispatch.stands(Guard::Spc2AttentionRestartsWait);
-        let loses = self.dispatch.stands(Guard::Spc2ConflictLoses);
+    fn on_poll_response(&mut self, sent_at: Instant, answer: &Answer, reset: Option<Attention>) {
+        let restarts = self.dispatch.is_enabled(Guard::Spc2AttentionRestartsWait);
+        let loses = self.dispatch.is_enabled(Guard::Spc2ConflictLoses);
         match (answer, reset) {
             (Answer::Conflict { .. }, _) if loses => self.lost(),
             (_, Some(attention)) if restarts => {
-                self.dispatch.tell(Event::WaitRestarted { attention });
+                self.dispatch.emit(Event::WaitRestarted { attention });
                 self.begin_wait(self.dispatch.now);
             }
-            (Answer::Done(_) | Answer::Conflict { .. }, _) => self.polled_well(sent_at),
+            (Answer::Done(_) | Answer::Conflict { .. }, _) => self.on_poll_success(sent_at),
             (
                 Answer::Attention(_)
                 | Answer::Refused(_)
@@ -299,15 +301,15 @@ impl Spc2 {
                 if let Phase::Contention(contention) = &mut self.phase {
                     contention.unsure_poll |= matches!(answer, Answer::OutcomeUnknown(_));
                 }
-                self.stumble(answer);
+                self.retry_later(answer);
             }
         }
     }
 
-    fn polled_well(&mut self, sent_at: Instant) {
+    fn on_poll_success(&mut self, sent_at: Instant) {
         let times = self.dispatch.config.times;
-        let gap_restarts = self.dispatch.stands(Guard::Spc2PollGapRestartsWait);
-        let unsure_restarts = self.dispatch.stands(Guard::Spc2UnsurePollRestartsWait);
+        let gap_restarts = self.dispatch.is_enabled(Guard::Spc2PollGapRestartsWait);
+        let unsure_restarts = self.dispatch.is_enabled(Guard::Spc2UnsurePollRestartsWait);
         let now = self.dispatch.now;
         let Phase::Contention(contention) = &mut self.phase else {
             return;
@@ -316,7 +318,7 @@ impl Spc2 {
         // unnoticed.
         let gap = sent_at.saturating_since(contention.polled_at);
         if gap > times.defend_interval && gap_restarts {
-            self.dispatch.tell(Event::Late { by: gap });
+            self.dispatch.emit(Event::Late { by: gap });
             self.begin_wait(now);
             return;
         }
@@ -341,18 +343,18 @@ impl Spc2 {
             return;
         };
         contention.stage = Stage::Reserving;
-        self.dispatch.tell(Event::Taking {
+        self.dispatch.emit(Event::Taking {
             victim: None,
             handed_over: false,
         });
-        self.ask(Verb::Spc2Reserve);
+        self.send(Verb::Spc2Reserve);
     }
 
-    fn reserved(&mut self, sent_at: Instant, answer: &Answer, met: &[Attention]) {
-        let once = self.dispatch.stands(Guard::Spc2ReserveOnce);
+    fn on_reserve_response(&mut self, sent_at: Instant, answer: &Answer, attentions: &[Attention]) {
+        let once = self.dispatch.is_enabled(Guard::Spc2ReserveOnce);
         match answer {
             Answer::Done(_) => {
-                self.dispatch.tell(Event::Taken);
+                self.dispatch.emit(Event::Taken);
                 self.phase = Phase::Win(Win::new(sent_at));
                 self.win_next();
             }
@@ -363,8 +365,8 @@ impl Spc2 {
             | Answer::Refused(_)
             | Answer::OutcomeUnknown(_)
             | Answer::NotSent(_) => {
-                if let Some(attention) = met.last().copied() {
-                    self.dispatch.tell(Event::WaitRestarted { attention });
+                if let Some(attention) = attentions.last().copied() {
+                    self.dispatch.emit(Event::WaitRestarted { attention });
                 }
                 self.begin_wait(self.dispatch.now);
             }

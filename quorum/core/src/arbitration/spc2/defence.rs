@@ -28,50 +28,52 @@
 //! silently restores it. Safety depends on the winner's settle time, not on detecting the gap.
 
 use super::super::guards::Guard;
-use super::super::tenure::{Tenure, is_stale};
-use super::{After, Answer, Event, Instant, PATH, Phase, Spc2, Stopped, Verb, normal, trouble};
+use super::super::term::{Term, is_stale};
+use super::{
+    After, Answer, Event, Instant, PATH, Phase, Spc2, Stopped, Verb, failure_text, normal,
+};
 
 /// Maximum number of attentions drained per round, which is about as many as a target queues.
 const ATTENTIONS_MAX: u32 = 8;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Owning {
-    pub(super) tenure: Tenure,
+    pub(super) term: Term,
     /// Whether a RESERVE is outstanding.
     in_round: bool,
     attentions: u32,
     /// Whether another round must follow this one, for example because this host stalled during it.
-    again: bool,
+    round_pending: bool,
     /// Whether the reservation was lost since the last clean round.
     exposed: bool,
     /// When a command of this node got a reset attention. The kernel reports the same reset too.
-    met_at: Option<Instant>,
+    reset_seen_at: Option<Instant>,
     /// When a release was requested, if at all. The release follows a clean round sent after that
     /// time.
-    give_back: Option<Instant>,
+    release_requested_at: Option<Instant>,
 }
 
 impl Owning {
-    pub(super) const fn new(tenure: Tenure) -> Self {
+    pub(super) const fn new(term: Term) -> Self {
         Self {
-            tenure,
+            term,
             in_round: false,
             attentions: 0,
-            again: false,
+            round_pending: false,
             exposed: false,
-            met_at: None,
-            give_back: None,
+            reset_seen_at: None,
+            release_requested_at: None,
         }
     }
 
-    pub(super) const fn gives_back(&self) -> bool {
-        self.give_back.is_some()
+    pub(super) const fn is_releasing(&self) -> bool {
+        self.release_requested_at.is_some()
     }
 
     pub(super) fn normalize(&mut self, now: Instant) {
-        self.tenure.normalize(now);
-        self.give_back = self.give_back.map(|at| normal(at, now));
-        self.met_at = self.met_at.map(|at| normal(at, now));
+        self.term.normalize(now);
+        self.release_requested_at = self.release_requested_at.map(|at| normal(at, now));
+        self.reset_seen_at = self.reset_seen_at.map(|at| normal(at, now));
     }
 }
 
@@ -82,19 +84,19 @@ impl Spc2 {
             return;
         };
         let mut due = false;
-        if self.dispatch.stands(Guard::Spc2OwnerNeedsARound) {
-            due = owning.tenure.settling_is_over(&self.dispatch) && !self.dispatch.is_busy(PATH);
+        if self.dispatch.is_enabled(Guard::Spc2OwnerNeedsARound) {
+            due = owning.term.settling_is_over(&self.dispatch) && !self.dispatch.is_busy(PATH);
         } else {
-            owning.tenure.settle(&mut self.dispatch, None);
+            owning.term.settle(&mut self.dispatch, None);
         }
-        due |= owning.tenure.round_is_due(&mut self.dispatch);
+        due |= owning.term.round_is_due(&mut self.dispatch);
         if !due {
             return;
         }
         if owning.in_round {
             self.round_failed("not finished before the next round");
         }
-        if Tenure::may_defend(&self.dispatch, fed_at) {
+        if Term::may_defend(&self.dispatch, fed_at) {
             self.start_round();
         } else {
             self.round_failed("not fed: whoever is served has gone silent");
@@ -108,12 +110,12 @@ impl Spc2 {
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
-        if self.dispatch.now >= owning.tenure.next_round_at() {
+        if self.dispatch.now >= owning.term.next_round_at() {
             return;
         }
         if owning.in_round {
-            owning.again = true;
-        } else if Tenure::may_defend(&self.dispatch, fed_at) {
+            owning.round_pending = true;
+        } else if Term::may_defend(&self.dispatch, fed_at) {
             self.start_round();
         }
     }
@@ -122,35 +124,35 @@ impl Spc2 {
     pub(super) fn expose(&mut self) {
         if let Phase::Owning(owning) = &mut self.phase {
             owning.exposed = true;
-            owning.met_at = Some(self.dispatch.now);
+            owning.reset_seen_at = Some(self.dispatch.now);
         }
     }
 
     /// Emits `Exposed` if the disk was unreserved. That is true for any deposed owner, since only a
     /// reset or power loss can remove its reservation.
-    pub(super) fn tell_if_it_was_open(&mut self, stopped: &Stopped) {
+    pub(super) fn report_exposure(&mut self, stopped: &Stopped) {
         let Phase::Owning(owning) = &self.phase else {
             return;
         };
         if owning.exposed || matches!(stopped, Stopped::Deposed { .. }) {
-            let at_most = owning.tenure.age(&self.dispatch);
-            self.dispatch.tell(Event::Exposed { at_most });
+            let at_most = owning.term.age(&self.dispatch);
+            self.dispatch.emit(Event::Exposed { at_most });
         }
     }
 
     /// Handles a reset reported by the kernel, regardless of which process received the attention.
-    pub(super) fn heard_of_reset(&mut self) {
+    pub(super) fn on_kernel_reset_notice(&mut self) {
         let now = self.dispatch.now;
         let soon = self.dispatch.config.times.defend_interval;
-        let may_defend = Tenure::may_defend(&self.dispatch, self.fed_at);
+        let may_defend = Term::may_defend(&self.dispatch, self.fed_at);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
-        let met = owning.met_at.take();
-        let known = met.is_some_and(|at| now.saturating_since(at) < soon);
+        let seen_at = owning.reset_seen_at.take();
+        let known = seen_at.is_some_and(|at| now.saturating_since(at) < soon);
         owning.exposed |= !known;
         if owning.in_round {
-            owning.again = true;
+            owning.round_pending = true;
         } else if may_defend {
             self.start_round();
         }
@@ -158,8 +160,8 @@ impl Spc2 {
 
     /// Handles a re-login. The old session's reservation was dropped without notice.
     pub(super) fn defend_after_login(&mut self) {
-        let at_once = self.dispatch.stands(Guard::Spc2ReservesAfterLogin);
-        let may_defend = Tenure::may_defend(&self.dispatch, self.fed_at);
+        let at_once = self.dispatch.is_enabled(Guard::Spc2ReservesAfterLogin);
+        let may_defend = Term::may_defend(&self.dispatch, self.fed_at);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -171,10 +173,10 @@ impl Spc2 {
 
     /// Handles a release request. One more round comes first, because another node may have reset
     /// and reserved the disk since the last one, and RELEASE would not reveal that.
-    pub(super) fn give_back(&mut self) {
-        let proves_first = self.dispatch.stands(Guard::Spc2ReleaseIsProved);
+    pub(super) fn request_release(&mut self) {
+        let proves_first = self.dispatch.is_enabled(Guard::Spc2ReleaseIsProved);
         let now = self.dispatch.now;
-        let may_defend = Tenure::may_defend(&self.dispatch, self.fed_at);
+        let may_defend = Term::may_defend(&self.dispatch, self.fed_at);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -182,8 +184,8 @@ impl Spc2 {
             self.leave(After::Stop(Stopped::Released { confirmed: true }));
             return;
         }
-        if owning.give_back.is_none() {
-            owning.give_back = Some(now);
+        if owning.release_requested_at.is_none() {
+            owning.release_requested_at = Some(now);
             if !owning.in_round && may_defend {
                 self.start_round();
             }
@@ -197,9 +199,9 @@ impl Spc2 {
         };
         if usable {
             owning.in_round = true;
-            owning.again = false;
+            owning.round_pending = false;
             owning.attentions = 0;
-            self.ask(Verb::Spc2Reserve);
+            self.send(Verb::Spc2Reserve);
         } else {
             self.round_failed("no path is free");
         }
@@ -210,15 +212,15 @@ impl Spc2 {
             return;
         };
         owning.in_round = false;
-        self.errand.awaited = None;
-        let age = owning.tenure.age(&self.dispatch);
-        self.dispatch.tell(Event::RoundFailed {
+        self.sequence.awaited = None;
+        let age = owning.term.age(&self.dispatch);
+        self.dispatch.emit(Event::RoundFailed {
             why: why.into(),
             age,
         });
     }
 
-    pub(super) fn round_answer(&mut self, sent_at: Instant, answer: &Answer) {
+    pub(super) fn on_round_response(&mut self, sent_at: Instant, answer: &Answer) {
         match answer {
             Answer::Done(_) if is_stale(&self.dispatch, sent_at) => {
                 self.round_failed("the reply is older than the self-stop age");
@@ -230,7 +232,7 @@ impl Spc2 {
             | Answer::Unsupported
             | Answer::OutcomeUnknown(_)
             | Answer::NotSent(_) => {
-                let why = trouble(answer).unwrap_or_default();
+                let why = failure_text(answer).unwrap_or_default();
                 self.round_failed(&why);
             }
         }
@@ -243,19 +245,19 @@ impl Spc2 {
         };
         owning.in_round = false;
         if std::mem::take(&mut owning.exposed) {
-            self.dispatch.tell(Event::Exposed {
-                at_most: owning.tenure.age(&self.dispatch),
+            self.dispatch.emit(Event::Exposed {
+                at_most: owning.term.age(&self.dispatch),
             });
         }
-        let give_back = owning.give_back;
-        owning.tenure.prove(&mut self.dispatch, sent_at, now);
-        owning.tenure.others_may_have_held(&self.dispatch);
-        match give_back {
+        let release_requested_at = owning.release_requested_at;
+        owning.term.prove(&mut self.dispatch, sent_at, now);
+        owning.term.others_may_have_held(&self.dispatch);
+        match release_requested_at {
             None => {
                 owning
-                    .tenure
+                    .term
                     .settle_by_round(&mut self.dispatch, sent_at, None);
-                if owning.again {
+                if owning.round_pending {
                     self.start_round();
                 }
             }
@@ -269,7 +271,7 @@ impl Spc2 {
 
     /// Retries a RESERVE that only consumed an attention.
     fn reserve_again(&mut self) {
-        let at_once = self.dispatch.stands(Guard::Spc2ReservesAgainAtOnce);
+        let at_once = self.dispatch.is_enabled(Guard::Spc2ReservesAgainAtOnce);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -277,7 +279,7 @@ impl Spc2 {
         if owning.attentions > ATTENTIONS_MAX || !at_once {
             self.round_failed("attentions do not end");
         } else {
-            self.ask(Verb::Spc2Reserve);
+            self.send(Verb::Spc2Reserve);
         }
     }
 }

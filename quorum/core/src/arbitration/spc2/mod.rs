@@ -30,19 +30,19 @@
 //!
 //! The machine never sends a reset wider than the LUN, a write, or a RESERVE after a conflict.
 
+mod backoff;
 mod contention;
 mod defence;
-mod patience;
 mod win;
 
-use super::dispatch::{Dispatch, Errand, NORMAL_NOW, normal, trouble};
+use super::dispatch::{CommandSequence, Dispatch, NORMAL_NOW, failure_text, normal};
 use super::{
     CommandId, Config, Event, Guards, Input, PathId, Refused, Stage, Status, Stopped, Succession,
 };
 use crate::Instant;
+use backoff::Backoff;
 use contention::Contention;
 use defence::Owning;
-use patience::Patience;
 use scsi::reservation::{
     Answer, Attention, AttentionKind, Capabilities, Exchange, PersistentState, Reply, Support, Verb,
 };
@@ -52,7 +52,7 @@ use win::Win;
 const PATH: PathId = PathId(0);
 /// Number of consecutive commands without a definite outcome after which a contender gives up. A
 /// target may need seconds to recover from a reset, and is retried every half defend interval.
-const STUMBLES_MAX: u32 = 32;
+const FAILURES_MAX: u32 = 32;
 /// Maximum number of RELEASE attempts while the disk returns attentions.
 const RELEASES_MAX: u32 = 8;
 
@@ -63,17 +63,17 @@ pub(crate) struct Spc2 {
     capabilities: Capabilities,
     phase: Phase,
     /// The outstanding command and its retry state.
-    errand: Errand,
+    sequence: CommandSequence,
     /// When the client last reported that it is alive.
     fed_at: Instant,
     described: bool,
     /// Whether a stop request is waiting for the outstanding command.
-    leave_asked: bool,
+    leave_requested: bool,
     /// Whether a RESERVE was sent that may be in effect.
     may_hold: bool,
     /// Whether the driver reports the path as up.
     path_is_up: bool,
-    patience: Patience,
+    backoff: Backoff,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -98,7 +98,7 @@ enum After {
 impl After {
     /// Handles a stop request while leaving. A contender withdraws. For a former owner or a refused
     /// node the outcome is unchanged.
-    fn is_told_to_stop(&mut self) {
+    fn request_stop(&mut self) {
         if matches!(self, Self::Rest(_) | Self::Stop(Stopped::NotTaken { .. })) {
             *self = Self::Stop(Stopped::Withdrawn);
         }
@@ -112,19 +112,19 @@ impl Spc2 {
             dispatch: Dispatch::new(config),
             capabilities: Capabilities::default(),
             phase: Phase::Idle,
-            errand: Errand::default(),
+            sequence: CommandSequence::default(),
             fed_at: Instant::ZERO,
             described: false,
-            leave_asked: false,
+            leave_requested: false,
             may_hold: false,
             path_is_up: true,
-            patience: Patience::default(),
+            backoff: Backoff::default(),
         }
     }
 
     pub(crate) fn handle(&mut self, now: Instant, input: Input) {
         self.dispatch.now = self.dispatch.now.max(now);
-        if matches!(self.phase, Phase::Stopped(_)) || self.stop_when_over() {
+        if matches!(self.phase, Phase::Stopped(_)) || self.stop_if_expired() {
             return;
         }
         match input {
@@ -133,7 +133,7 @@ impl Spc2 {
                 id,
                 sent_at,
                 exchange,
-            } => self.on_answer(id, sent_at, exchange),
+            } => self.on_response(id, sent_at, exchange),
             Input::Fed => self.fed_at = self.dispatch.now,
             Input::Park => self.park(),
             Input::Stalled => self.prove_again(),
@@ -149,8 +149,8 @@ impl Spc2 {
     /// See [`super::Arbitration::disk_was_reset`].
     pub(crate) fn disk_was_reset(&mut self, now: Instant) {
         self.dispatch.now = self.dispatch.now.max(now);
-        if !matches!(self.phase, Phase::Stopped(_)) && !self.stop_when_over() {
-            self.heard_of_reset();
+        if !matches!(self.phase, Phase::Stopped(_)) && !self.stop_if_expired() {
+            self.on_kernel_reset_notice();
         }
     }
 
@@ -165,7 +165,7 @@ impl Spc2 {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let phase = match &self.phase {
             Phase::Contention(contention) => contention.next_deadline(),
-            Phase::Owning(owning) => Some(owning.tenure.next_deadline(&self.dispatch)),
+            Phase::Owning(owning) => Some(owning.term.next_deadline(&self.dispatch)),
             Phase::Resting { until } => Some(*until),
             Phase::Idle
             | Phase::Probing
@@ -173,7 +173,7 @@ impl Spc2 {
             | Phase::Leaving { .. }
             | Phase::Stopped(_) => None,
         };
-        phase.into_iter().chain(self.errand.retry_at).min()
+        phase.into_iter().chain(self.sequence.retry_at).min()
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -182,8 +182,8 @@ impl Spc2 {
             Phase::Probing | Phase::Contention(_) | Phase::Win(_) | Phase::Resting { .. } => {
                 Status::Contending
             }
-            Phase::Owning(owning) if owning.gives_back() => Status::Leaving,
-            Phase::Owning(owning) if owning.tenure.is_settled() => Status::Owner,
+            Phase::Owning(owning) if owning.is_releasing() => Status::Leaving,
+            Phase::Owning(owning) if owning.term.is_settled() => Status::Owner,
             Phase::Owning(_) => Status::Held,
             Phase::Leaving { .. } => Status::Leaving,
             Phase::Stopped(stopped) => Status::Stopped(stopped.clone()),
@@ -196,8 +196,8 @@ impl Spc2 {
             Phase::Probing => Stage::Probing,
             Phase::Contention(contention) => contention.stage(),
             Phase::Win(_) => Stage::Winning,
-            Phase::Owning(owning) if owning.gives_back() => Stage::Leaving,
-            Phase::Owning(owning) if owning.tenure.is_settled() => Stage::Owner,
+            Phase::Owning(owning) if owning.is_releasing() => Stage::Leaving,
+            Phase::Owning(owning) if owning.term.is_settled() => Stage::Owner,
             Phase::Owning(_) => Stage::Held,
             Phase::Leaving { .. } => Stage::Leaving,
             Phase::Resting { .. } => Stage::Resting,
@@ -207,7 +207,7 @@ impl Spc2 {
 
     pub(crate) fn succession(&self) -> Option<Succession> {
         match &self.phase {
-            Phase::Owning(owning) => Some(owning.tenure.succession),
+            Phase::Owning(owning) => Some(owning.term.succession),
             Phase::Idle
             | Phase::Probing
             | Phase::Contention(_)
@@ -232,9 +232,9 @@ impl Spc2 {
             pair.map(|(_, new)| *new)
         };
         machine.fed_at = normal(machine.fed_at, now).min(NORMAL_NOW);
-        machine.patience.normalize(now);
-        machine.errand.awaited = machine.errand.awaited.and_then(rename);
-        machine.errand.retry_at = machine.errand.retry_at.map(|at| normal(at, now));
+        machine.backoff.normalize(now);
+        machine.sequence.awaited = machine.sequence.awaited.and_then(rename);
+        machine.sequence.retry_at = machine.sequence.retry_at.map(|at| normal(at, now));
         match &mut machine.phase {
             Phase::Contention(contention) => contention.normalize(now),
             Phase::Win(win) => win.normalize(now),
@@ -249,22 +249,22 @@ impl Spc2 {
         (machine, renamed)
     }
 
-    fn stop_when_over(&mut self) -> bool {
+    fn stop_if_expired(&mut self) -> bool {
         let Phase::Owning(owning) = &self.phase else {
             return false;
         };
-        if !owning.tenure.is_over(&self.dispatch) {
+        if !owning.term.is_expired(&self.dispatch) {
             return false;
         }
-        let age = owning.tenure.age(&self.dispatch);
+        let age = owning.term.age(&self.dispatch);
         self.stop(Stopped::SelfStop { age });
         true
     }
 
     fn run_timers(&mut self) {
         let now = self.dispatch.now;
-        if self.errand.retry_at.is_some_and(|at| now >= at) {
-            self.errand.retry_at = None;
+        if self.sequence.retry_at.is_some_and(|at| now >= at) {
+            self.sequence.retry_at = None;
             self.resume();
         }
         match &self.phase {
@@ -297,12 +297,12 @@ impl Spc2 {
     }
 
     fn probe(&mut self) {
-        self.errand = Errand::default();
+        self.sequence = CommandSequence::default();
         self.phase = Phase::Probing;
-        self.ask(Verb::ReadCapabilities);
+        self.send(Verb::ReadCapabilities);
     }
 
-    fn probe_answer(&mut self, verb: &Verb, answer: &Answer) {
+    fn on_probe_response(&mut self, verb: &Verb, answer: &Answer) {
         match answer {
             Answer::Done(Reply::Capabilities(capabilities)) => {
                 self.capabilities = *capabilities;
@@ -321,7 +321,7 @@ impl Spc2 {
             | Answer::Attention(_)
             | Answer::Refused(_)
             | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_) => self.stumble(answer),
+            | Answer::NotSent(_) => self.retry_later(answer),
         }
     }
 
@@ -331,14 +331,14 @@ impl Spc2 {
         } else if self.capabilities.persistent == Support::No {
             self.probed(&PersistentState::default());
         } else {
-            self.ask(Verb::ReadState);
+            self.send(Verb::ReadState);
         }
     }
 
     fn probed(&mut self, state: &PersistentState) {
         if !self.described {
             self.described = true;
-            self.dispatch.tell(Event::Found {
+            self.dispatch.emit(Event::Found {
                 reservation: state.reservation,
                 registrations: state.registrations.clone(),
             });
@@ -352,50 +352,50 @@ impl Spc2 {
 
     // ------------------------------------------------------------- responses
 
-    fn on_answer(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
-        let Some(sent) = self.dispatch.take_back(id) else {
+    fn on_response(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
+        let Some(sent) = self.dispatch.complete(id) else {
             return;
         };
         let sent_at = sent_at.max(sent.sent_at).min(self.dispatch.now);
         let Exchange { answer, attentions } = exchange;
-        let mut met = attentions;
+        let mut all_attentions = attentions;
         if let Answer::Attention(attention) = &answer {
-            met.push(*attention);
+            all_attentions.push(*attention);
         }
-        for attention in &met {
-            self.dispatch.tell(Event::Attention {
+        for attention in &all_attentions {
+            self.dispatch.emit(Event::Attention {
                 path: PATH,
                 attention: *attention,
             });
         }
-        if let Some(why) = trouble(&answer) {
-            self.dispatch.tell(Event::Trouble {
+        if let Some(why) = failure_text(&answer) {
+            self.dispatch.emit(Event::Trouble {
                 path: PATH,
                 verb: sent.verb.name(),
                 why,
             });
         }
         self.learn(&sent.verb, &answer);
-        if met.iter().copied().any(is_reset) {
+        if all_attentions.iter().copied().any(is_reset) {
             self.expose();
         }
-        if self.errand.awaited != Some(id) {
+        if self.sequence.awaited != Some(id) {
             return;
         }
-        self.errand.awaited = None;
+        self.sequence.awaited = None;
         if matches!(answer, Answer::Done(_) | Answer::Conflict { .. }) {
-            self.errand.stumbles = 0;
+            self.sequence.failures = 0;
         }
-        if self.leave_asked && !matches!(self.phase, Phase::Leaving { .. }) {
+        if self.leave_requested && !matches!(self.phase, Phase::Leaving { .. }) {
             self.leave(After::Stop(Stopped::Withdrawn));
             return;
         }
         match &self.phase {
-            Phase::Probing => self.probe_answer(&sent.verb, &answer),
-            Phase::Contention(_) => self.contention_answer(sent_at, &answer, &met),
-            Phase::Win(_) => self.win_answer(&sent.verb, sent_at, &answer),
-            Phase::Owning(_) => self.round_answer(sent_at, &answer),
-            Phase::Leaving { .. } => self.release_answer(&answer),
+            Phase::Probing => self.on_probe_response(&sent.verb, &answer),
+            Phase::Contention(_) => self.on_contention_response(sent_at, &answer, &all_attentions),
+            Phase::Win(_) => self.on_win_response(&sent.verb, sent_at, &answer),
+            Phase::Owning(_) => self.on_round_response(sent_at, &answer),
+            Phase::Leaving { .. } => self.on_release_response(&answer),
             Phase::Idle | Phase::Resting { .. } | Phase::Stopped(_) => {}
         }
     }
@@ -411,30 +411,30 @@ impl Spc2 {
 
     // --------------------------------------------------- sequential commands
 
-    fn ask(&mut self, verb: Verb) {
-        self.errand.retry_at = None;
+    fn send(&mut self, verb: Verb) {
+        self.sequence.retry_at = None;
         if self.dispatch.is_busy(PATH) {
-            self.stumble_for("the path is busy");
+            self.retry_later_with_reason("the path is busy");
             return;
         }
         if verb == Verb::Spc2Reserve {
             self.may_hold = true;
         }
-        self.errand.awaited = Some(self.dispatch.perform(PATH, verb));
+        self.sequence.awaited = Some(self.dispatch.perform(PATH, verb));
     }
 
-    fn stumble(&mut self, answer: &Answer) {
-        let why = trouble(answer).unwrap_or_else(|| format!("unexpected answer {answer:?}"));
-        self.stumble_for(&why);
+    fn retry_later(&mut self, answer: &Answer) {
+        let why = failure_text(answer).unwrap_or_else(|| format!("unexpected answer {answer:?}"));
+        self.retry_later_with_reason(&why);
     }
 
-    fn stumble_for(&mut self, why: &str) {
-        self.errand.stumbles += 1;
-        if self.errand.stumbles < STUMBLES_MAX {
-            self.errand.retry_at =
+    fn retry_later_with_reason(&mut self, why: &str) {
+        self.sequence.failures += 1;
+        if self.sequence.failures < FAILURES_MAX {
+            self.sequence.retry_at =
                 Some(self.dispatch.now + self.dispatch.config.times.defend_interval / 2);
         } else if let Phase::Leaving { .. } = &self.phase {
-            self.left(false);
+            self.finish_leaving(false);
         } else if self.dispatch.config.policy.wait {
             self.lost();
         } else {
@@ -444,10 +444,10 @@ impl Spc2 {
 
     fn resume(&mut self) {
         match &self.phase {
-            Phase::Probing => self.ask(Verb::ReadCapabilities),
+            Phase::Probing => self.send(Verb::ReadCapabilities),
             Phase::Contention(_) => self.contend_again(),
             Phase::Win(_) => self.win_next(),
-            Phase::Leaving { .. } => self.ask(Verb::Spc2Release),
+            Phase::Leaving { .. } => self.send(Verb::Spc2Release),
             Phase::Idle | Phase::Owning(_) | Phase::Resting { .. } | Phase::Stopped(_) => {}
         }
     }
@@ -458,7 +458,7 @@ impl Spc2 {
     /// defended against this node's reset, the node backs off much longer.
     fn lost(&mut self) {
         let config = &self.dispatch.config;
-        let (since, answered) = match &self.phase {
+        let (since, was_defended) = match &self.phase {
             Phase::Contention(contention) => (contention.since(), contention.has_reset()),
             Phase::Idle
             | Phase::Probing
@@ -468,14 +468,15 @@ impl Spc2 {
             | Phase::Resting { .. }
             | Phase::Stopped(_) => (self.dispatch.now, false),
         };
-        let next = self.dispatch.now.max(since + config.times.challenge_wait) + config.own_turn();
-        if answered {
-            self.patience.answered(self.dispatch.now, &config.times);
+        let next =
+            self.dispatch.now.max(since + config.times.challenge_wait) + config.rechallenge_delay();
+        if was_defended {
+            self.backoff.record_defeat(self.dispatch.now, &config.times);
         }
         let waits = config.policy.wait;
-        self.dispatch.tell(Event::Lost {
+        self.dispatch.emit(Event::Lost {
             holder: None,
-            again_at: waits.then(|| next.max(self.patience.until)),
+            again_at: waits.then(|| next.max(self.backoff.until)),
         });
         self.leave(if waits {
             After::Rest(next)
@@ -490,40 +491,40 @@ impl Spc2 {
 
     /// Releases any reservation that this node may hold, and continues with `after`.
     fn leave(&mut self, after: After) {
-        self.leave_asked = false;
-        self.errand = Errand::default();
+        self.leave_requested = false;
+        self.sequence = CommandSequence::default();
         self.phase = Phase::Leaving { after, tries: 0 };
         if self.may_hold {
-            self.ask(Verb::Spc2Release);
+            self.send(Verb::Spc2Release);
         } else {
-            self.left(true);
+            self.finish_leaving(true);
         }
     }
 
-    fn release_answer(&mut self, answer: &Answer) {
+    fn on_release_response(&mut self, answer: &Answer) {
         let Phase::Leaving { tries, .. } = &mut self.phase else {
             return;
         };
         *tries += 1;
         let again = *tries < RELEASES_MAX;
         match answer {
-            Answer::Done(_) | Answer::Conflict { .. } => self.left(true),
-            Answer::Attention(_) if again => self.ask(Verb::Spc2Release),
+            Answer::Done(_) | Answer::Conflict { .. } => self.finish_leaving(true),
+            Answer::Attention(_) if again => self.send(Verb::Spc2Release),
             Answer::Attention(_)
             | Answer::Refused(_)
             | Answer::Unsupported
             | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_) => self.left(false),
+            | Answer::NotSent(_) => self.finish_leaving(false),
         }
     }
 
-    fn left(&mut self, confirmed: bool) {
+    fn finish_leaving(&mut self, confirmed: bool) {
         let Phase::Leaving { after, .. } = &self.phase else {
             return;
         };
         match after.clone() {
             After::Rest(until) => {
-                self.errand = Errand::default();
+                self.sequence = CommandSequence::default();
                 self.phase = Phase::Resting { until };
             }
             After::Stop(Stopped::Released { .. }) => self.stop(Stopped::Released { confirmed }),
@@ -532,10 +533,10 @@ impl Spc2 {
     }
 
     fn stop(&mut self, stopped: Stopped) {
-        self.errand = Errand::default();
-        self.tell_if_it_was_open(&stopped);
+        self.sequence = CommandSequence::default();
+        self.report_exposure(&stopped);
         self.phase = Phase::Stopped(stopped.clone());
-        self.dispatch.tell(Event::Stopped(stopped));
+        self.dispatch.emit(Event::Stopped(stopped));
     }
 
     /// Stops as parked. Sending the mark was the point of no return, and the reservation stays
@@ -550,11 +551,11 @@ impl Spc2 {
         match &mut self.phase {
             Phase::Stopped(_) => {}
             Phase::Idle | Phase::Resting { .. } => self.stop(Stopped::Withdrawn),
-            Phase::Leaving { after, .. } => after.is_told_to_stop(),
-            Phase::Owning(_) => self.give_back(),
+            Phase::Leaving { after, .. } => after.request_stop(),
+            Phase::Owning(_) => self.request_release(),
             Phase::Probing | Phase::Contention(_) | Phase::Win(_) => {
-                if self.errand.awaited.is_some() {
-                    self.leave_asked = true;
+                if self.sequence.awaited.is_some() {
+                    self.leave_requested = true;
                 } else {
                     self.leave(After::Stop(Stopped::Withdrawn));
                 }
@@ -567,7 +568,7 @@ impl Spc2 {
             return;
         }
         self.path_is_up = usable;
-        self.dispatch.tell(Event::Path { path, usable });
+        self.dispatch.emit(Event::Path { path, usable });
         if usable {
             self.defend_after_login();
         }

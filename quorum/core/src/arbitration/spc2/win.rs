@@ -19,10 +19,10 @@
 //! may have consumed a reset attention.
 
 use super::super::guards::Guard;
-use super::super::tenure::{Before, Tenure, is_stale};
+use super::super::term::{PreviousOwner, Term, is_stale};
 use super::super::{BarrierKind, Event};
 use super::defence::Owning;
-use super::{Answer, Errand, Instant, Phase, Spc2, Support, Verb, is_reset, normal};
+use super::{Answer, CommandSequence, Instant, Phase, Spc2, Support, Verb, is_reset, normal};
 
 /// Number of attempts after which the barrier is considered impossible to send.
 const BARRIER_TRIES_MAX: u32 = 3;
@@ -59,9 +59,9 @@ impl Win {
 impl Spc2 {
     /// Performs the next step of the win.
     pub(super) fn win_next(&mut self) {
-        let barrier_first = self.dispatch.stands(Guard::BarrierBeforeHeld);
+        let barrier_first = self.dispatch.is_enabled(Guard::BarrierBeforeHeld);
         let can_clear = self.capabilities.clear_task_set != Support::No;
-        let must_be_fresh = self.dispatch.stands(Guard::Spc2WinIsFresh);
+        let must_be_fresh = self.dispatch.is_enabled(Guard::Spc2WinIsFresh);
         let Phase::Win(win) = &self.phase else {
             return;
         };
@@ -71,10 +71,10 @@ impl Spc2 {
             return;
         }
         match win.barrier {
-            _ if win.reopened => self.ask(Verb::Spc2Reserve),
-            None if barrier_first && can_clear => self.ask(Verb::ClearTaskSet),
+            _ if win.reopened => self.send(Verb::Spc2Reserve),
+            None if barrier_first && can_clear => self.send(Verb::ClearTaskSet),
             None if barrier_first => self.set_barrier(BarrierKind::SettleOnly),
-            None | Some(_) => self.ask(Verb::Spc2Reserve),
+            None | Some(_) => self.send(Verb::Spc2Reserve),
         }
     }
 
@@ -83,12 +83,12 @@ impl Spc2 {
             return;
         };
         win.barrier = Some(kind);
-        self.dispatch.tell(Event::Barrier(kind));
+        self.dispatch.emit(Event::Barrier(kind));
         self.win_next();
     }
 
-    pub(super) fn win_answer(&mut self, verb: &Verb, sent_at: Instant, answer: &Answer) {
-        let renews = self.dispatch.stands(Guard::Spc2ResetRenewsBarrier);
+    pub(super) fn on_win_response(&mut self, verb: &Verb, sent_at: Instant, answer: &Answer) {
+        let renews = self.dispatch.is_enabled(Guard::Spc2ResetRenewsBarrier);
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
@@ -114,7 +114,7 @@ impl Spc2 {
             return;
         }
         if *verb == Verb::ClearTaskSet {
-            self.cleared(answer);
+            self.on_clear_task_set_response(answer);
             return;
         }
         match answer {
@@ -128,29 +128,29 @@ impl Spc2 {
                 self.win_next();
             }
             Answer::Done(_) if is_stale(&self.dispatch, sent_at) => {
-                self.stumble_for("the reply is older than the self-stop age");
+                self.retry_later_with_reason("the reply is older than the self-stop age");
             }
-            Answer::Done(_) => self.begin_tenure(sent_at),
+            Answer::Done(_) => self.begin_term(sent_at),
             Answer::Conflict { .. } => self.lost(),
-            Answer::Attention(_) => self.stumble_now(),
+            Answer::Attention(_) => self.retry_now(),
             Answer::Refused(_)
             | Answer::Unsupported
             | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_) => self.stumble(answer),
+            | Answer::NotSent(_) => self.retry_later(answer),
         }
     }
 
     /// Retries the step immediately, after it consumed an attention.
-    fn stumble_now(&mut self) {
-        self.errand.stumbles += 1;
-        if self.errand.stumbles < super::STUMBLES_MAX {
+    fn retry_now(&mut self) {
+        self.sequence.failures += 1;
+        if self.sequence.failures < super::FAILURES_MAX {
             self.win_next();
         } else {
             self.lost();
         }
     }
 
-    fn cleared(&mut self, answer: &Answer) {
+    fn on_clear_task_set_response(&mut self, answer: &Answer) {
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
@@ -167,26 +167,26 @@ impl Spc2 {
                 if too_often {
                     self.set_barrier(BarrierKind::SettleOnly);
                 } else {
-                    self.stumble(answer);
+                    self.retry_later(answer);
                 }
             }
         }
     }
 
-    fn begin_tenure(&mut self, sent_at: Instant) {
+    fn begin_term(&mut self, sent_at: Instant) {
         let Phase::Win(win) = &self.phase else {
             return;
         };
         let before = if win.barrier == Some(BarrierKind::SettleOnly) {
-            Before::MayStillWrite
+            PreviousOwner::MayStillWrite
         } else {
-            Before::MayStillRun
+            PreviousOwner::MayStillRun
         };
         let now = self.dispatch.now;
         // The client only now learns that it has the disk.
         self.fed_at = now;
-        let tenure = Tenure::begin(&mut self.dispatch, None, sent_at, now, before);
-        self.errand = Errand::default();
-        self.phase = Phase::Owning(Owning::new(tenure));
+        let term = Term::begin(&mut self.dispatch, None, sent_at, now, before);
+        self.sequence = CommandSequence::default();
+        self.phase = Phase::Owning(Owning::new(term));
     }
 }

@@ -12,10 +12,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Delay before a failed start is retried. The previous term's last command may still be in flight.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Retry delay after a refusal, whose cause only an operator can fix.
-const AFTER_REFUSAL: Duration = Duration::from_secs(5);
+const REFUSAL_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// An action for the driver to perform on a slot's arbiter. Steps are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,19 +60,19 @@ pub enum Turn {
 pub struct Contention {
     wanted: bool,
     /// Whether the arbiter only registers, in which case its exit is not reported.
-    in_line: bool,
+    register_only: bool,
     /// Whether the current arbiter has reported holding the disk. If so, its exit is reported even
     /// if `register_only` has been set since.
     has_held: bool,
-    asks_first: bool,
-    leaves: bool,
-    runs: bool,
+    needs_permit: bool,
+    leaving: bool,
+    running: bool,
     was_refused: bool,
     /// Whether the last arbiter stopped with commands in flight. If so, the next one is delayed
     /// even if the node asks for it.
-    must_rest: bool,
+    must_back_off: bool,
     /// When the next arbiter starts, unless the node asks for one earlier.
-    rests_until: Instant,
+    retry_at: Instant,
     steps: VecDeque<Step>,
 }
 
@@ -85,7 +85,7 @@ impl Contention {
     /// Returns when [`Self::tick`] is due.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        (self.wanted && !self.runs).then_some(self.rests_until)
+        (self.wanted && !self.running).then_some(self.retry_at)
     }
 
     /// Returns whether the node wants to take the disk or to register with it.
@@ -97,20 +97,20 @@ impl Contention {
     /// Returns whether the slot was closed and its last arbiter has exited.
     #[must_use]
     pub const fn is_over(&self) -> bool {
-        self.leaves && !self.runs
+        self.leaving && !self.running
     }
 
     /// Handles an order from the quorum disk manager.
     pub fn order(&mut self, order: ArbiterOrder) {
         let step = match order {
-            ArbiterOrder::AskFirst => return self.asks_first = true,
+            ArbiterOrder::AskFirst => return self.needs_permit = true,
             ArbiterOrder::StandInLine => {
-                (self.wanted, self.in_line) = (true, true);
+                (self.wanted, self.register_only) = (true, true);
                 return self.start();
             }
             ArbiterOrder::Contend => {
-                (self.wanted, self.in_line) = (true, false);
-                if !self.runs && !self.must_rest {
+                (self.wanted, self.register_only) = (true, false);
+                if !self.running && !self.must_back_off {
                     return self.start();
                 }
                 Step::MayTake
@@ -119,7 +119,7 @@ impl Contention {
             ArbiterOrder::LookForMark => Step::LookForMark,
             ArbiterOrder::Withdraw | ArbiterOrder::Leave => {
                 self.wanted = false;
-                self.leaves |= order == ArbiterOrder::Leave;
+                self.leaving |= order == ArbiterOrder::Leave;
                 Step::Release
             }
             ArbiterOrder::Park => {
@@ -127,7 +127,7 @@ impl Contention {
                 Step::Park
             }
         };
-        if self.runs {
+        if self.running {
             self.steps.push_back(step);
         }
     }
@@ -140,11 +140,11 @@ impl Contention {
     }
 
     fn start(&mut self) {
-        if !self.leaves && !std::mem::replace(&mut self.runs, true) {
-            self.must_rest = false;
+        if !self.leaving && !std::mem::replace(&mut self.running, true) {
+            self.must_back_off = false;
             self.steps.push_back(Step::Start {
-                in_line: self.in_line,
-                asks_first: self.asks_first,
+                in_line: self.register_only,
+                asks_first: self.needs_permit,
             });
         }
     }
@@ -153,7 +153,7 @@ impl Contention {
     /// path to it.
     pub fn has_not_started(&mut self, now: Instant, why: String) {
         self.is_gone(now);
-        if !self.in_line {
+        if !self.register_only {
             self.report(Turn::CannotContend(why));
         }
     }
@@ -161,27 +161,27 @@ impl Contention {
     /// Handles an event from the arbiter.
     pub fn hear(&mut self, event: &Event) {
         if matches!(event, Event::Held { .. } | Event::Retaken { .. }) {
-            (self.in_line, self.has_held) = (false, true);
+            (self.register_only, self.has_held) = (false, true);
             self.report(Turn::Held);
         } else if matches!(event, Event::Owner { .. }) {
             self.report(Turn::Owner);
         } else if let Event::Stopped(why) = event {
             self.was_refused = matches!(why, Stopped::Refused(_));
-            self.must_rest = matches!(why, Stopped::SelfStop { .. });
-            if std::mem::take(&mut self.has_held) || !self.in_line {
-                self.report(Turn::Ended(ended(why)));
+            self.must_back_off = matches!(why, Stopped::SelfStop { .. });
+            if std::mem::take(&mut self.has_held) || !self.register_only {
+                self.report(Turn::Ended(end_reason(why)));
             }
         }
     }
 
     /// Records that the arbiter has stopped and has reported all its events.
     pub fn is_gone(&mut self, now: Instant) {
-        self.runs = false;
-        self.rests_until = now
+        self.running = false;
+        self.retry_at = now
             + if self.was_refused {
-                AFTER_REFUSAL
+                REFUSAL_RETRY_DELAY
             } else {
-                AGAIN
+                RETRY_DELAY
             };
     }
 
@@ -190,7 +190,7 @@ impl Contention {
     }
 }
 
-fn ended(why: &Stopped) -> Ended {
+fn end_reason(why: &Stopped) -> Ended {
     match why {
         Stopped::NotTaken { .. } => Ended::Lost("another node has the disk".into()),
         Stopped::Refused(refused) => Ended::Lost(format!("refused: {refused:?}")),

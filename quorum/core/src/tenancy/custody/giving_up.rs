@@ -29,7 +29,7 @@ pub(super) struct GivenUp {
 }
 
 impl GivenUp {
-    pub(super) const fn noted(recovered_ms: u64) -> Self {
+    pub(super) const fn from_note(recovered_ms: u64) -> Self {
         Self {
             recovered_ms,
             since: None,
@@ -91,7 +91,7 @@ impl Custody {
     }
 
     /// Resumes using the disks if the recovery has completed or was abandoned.
-    pub(super) fn follow_recovery(&mut self, node: &mut Node, now: Now) {
+    pub(super) fn poll_recovery(&mut self, node: &mut Node, now: Now) {
         let Some(given_up) = &mut self.given_up else {
             return;
         };
@@ -115,8 +115,8 @@ impl Custody {
 
     fn take_disks_again(&mut self, node: &mut Node, now: Now) {
         self.given_up = None;
-        if let Some(wish) = self.wish {
-            self.order_disk(node, now, wish);
+        if let Some(order) = self.intent {
+            self.order_disk(node, now, order);
         }
     }
 }

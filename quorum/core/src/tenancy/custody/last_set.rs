@@ -24,21 +24,21 @@ impl LastSet {
     /// Returns the value that should replace `kept`, or `None` if the replica has the same set, an
     /// earlier set, or a single disk.
     #[must_use]
-    pub fn after(kept: Option<&Self>, copy: &Database) -> Option<Self> {
-        let cluster = &copy.views().cluster;
+    pub fn after(kept: Option<&Self>, replica: &Database) -> Option<Self> {
+        let cluster = &replica.views().cluster;
         let new = Self {
             disks: cluster.disks.as_ref()?.present.clone(),
             since: cluster.disk_since,
-            position: copy.position(),
+            position: replica.position(),
         };
-        let is_news = |kept: &Self| {
+        let is_outdated = |kept: &Self| {
             let differs = (&kept.disks, kept.since) != (&new.disks, new.since);
-            differs && kept.is_behind(copy)
+            differs && kept.is_behind(replica)
         };
-        kept.is_none_or(is_news).then_some(new)
+        kept.is_none_or(is_outdated).then_some(new)
     }
 
-    pub(super) fn is_behind(&self, copy: &Database) -> bool {
-        (self.since, self.position) <= (copy.views().cluster.disk_since, copy.position())
+    pub(super) fn is_behind(&self, replica: &Database) -> bool {
+        (self.since, self.position) <= (replica.views().cluster.disk_since, replica.position())
     }
 }

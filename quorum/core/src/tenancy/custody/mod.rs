@@ -17,16 +17,17 @@
 //! are therefore the same whether a driver drains the outputs after each message or after many.
 
 mod contention;
+mod context;
 mod giving_up;
 mod guards;
 mod io;
 mod last_set;
-mod link;
 mod several;
 mod single;
 mod term_log;
 
 pub use contention::{Contention, Step, Turn};
+pub use context::OWNER;
 pub use giving_up::AGREEMENT_MAX;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
@@ -35,15 +36,14 @@ pub use io::{
     Slot,
 };
 pub use last_set::LastSet;
-pub use link::OWNER;
 pub use term_log::{Replayed, TermLog};
 
 use crate::Instant;
 use crate::node::{self, DiskOrder, Node, Now};
+use context::{Context, Orders};
 use giving_up::GivenUp;
-use link::{Link, Orders};
-use several::Several;
-use single::Single;
+use several::MultiDisk;
+use single::SingleDisk;
 
 /// The quorum disk state that a service reads from its local files at startup. That disk is
 /// [`Slot::FIRST`].
@@ -72,13 +72,13 @@ pub struct Custody {
     /// out.
     given_up: Option<GivenUp>,
     /// The node's latest order to register, contend or withdraw.
-    wish: Option<DiskOrder>,
+    intent: Option<DiskOrder>,
 }
 
 #[derive(Debug)]
 enum Disks {
-    Single(Box<Single>),
-    Several(Box<Several>),
+    Single(Box<SingleDisk>),
+    Several(Box<MultiDisk>),
 }
 
 impl Custody {
@@ -86,10 +86,10 @@ impl Custody {
     #[must_use]
     pub fn new(start: Start) -> Self {
         Self {
-            given_up: start.given_up.map(GivenUp::noted),
-            disks: Disks::Single(Box::new(Single::new(Slot::FIRST, start))),
+            given_up: start.given_up.map(GivenUp::from_note),
+            disks: Disks::Single(Box::new(SingleDisk::new(Slot::FIRST, start))),
             orders: Orders::default(),
-            wish: None,
+            intent: None,
         }
     }
 
@@ -110,15 +110,15 @@ impl Custody {
     /// this at least once per heartbeat.
     pub fn settle(&mut self, node: &mut Node, now: Now) {
         loop {
-            self.choose_rules(node, now);
-            self.follow_recovery(node, now);
+            self.select_mode(node, now);
+            self.poll_recovery(node, now);
             while let Some(output) = node.poll_output() {
                 self.route(node, now, output);
             }
-            let link = &mut Link::new(node, now, &mut self.orders);
+            let cx = &mut Context::new(node, now, &mut self.orders);
             match &mut self.disks {
-                Disks::Single(single) => single.advance(link),
-                Disks::Several(several) => several.advance(link),
+                Disks::Single(single) => single.advance(cx),
+                Disks::Several(several) => several.advance(cx),
             }
             if !node.has_outputs() {
                 return;
@@ -132,69 +132,69 @@ impl Custody {
         if node.has_outputs() {
             self.settle(node, now);
         }
-        let link = &mut Link::new(node, now, &mut self.orders);
+        let cx = &mut Context::new(node, now, &mut self.orders);
         match &mut self.disks {
-            Disks::Single(single) => single.hear(link, slot, news),
-            Disks::Several(several) => several.hear(link, slot, news),
+            Disks::Single(single) => single.on_event(cx, slot, news),
+            Disks::Several(several) => several.on_event(cx, slot, news),
         }
         self.settle(node, now);
     }
 
     fn route(&mut self, node: &mut Node, now: Now, output: node::Output) {
-        let link = &mut Link::new(node, now, &mut self.orders);
+        let cx = &mut Context::new(node, now, &mut self.orders);
         if let node::Output::Log(order) = output {
             return match &mut self.disks {
-                Disks::Single(single) => single.order_log(link, order),
-                Disks::Several(several) => several.order_log(link, order),
+                Disks::Single(single) => single.order_log(cx, order),
+                Disks::Several(several) => several.order_log(cx, order),
             };
         }
         if let node::Output::Disk(order) = output {
-            link.push(Output::Node(output));
-            let is_wish = matches!(
+            cx.push(Output::Node(output));
+            let is_intent = matches!(
                 order,
                 DiskOrder::StandInLine | DiskOrder::Contend | DiskOrder::Withdraw
             );
-            if is_wish {
-                self.wish = Some(order);
+            if is_intent {
+                self.intent = Some(order);
             }
-            if !(is_wish && self.has_given_disks_up()) {
+            if !(is_intent && self.has_given_disks_up()) {
                 self.order_disk(node, now, order);
             }
             return;
         }
         if let node::Output::Everywhere { ticket, .. } = output {
             match &mut self.disks {
-                Disks::Single(single) => single.everywhere(link, ticket),
-                Disks::Several(several) => several.everywhere(ticket),
+                Disks::Single(single) => single.on_applied_everywhere(cx, ticket),
+                Disks::Several(several) => several.on_applied_everywhere(ticket),
             }
         }
-        link.push(Output::Node(output));
+        cx.push(Output::Node(output));
     }
 
     fn order_disk(&mut self, node: &mut Node, now: Now, order: DiskOrder) {
-        let link = &mut Link::new(node, now, &mut self.orders);
+        let cx = &mut Context::new(node, now, &mut self.orders);
         match &mut self.disks {
-            Disks::Single(single) => single.order_disk(link, order),
-            Disks::Several(several) => several.order_disk(link, order),
+            Disks::Single(single) => single.order_disk(cx, order),
+            Disks::Several(several) => several.order_disk(cx, order),
         }
     }
 
     /// Switches between single-disk and multi-disk mode. A cluster uses a set from the first
     /// request for one, and a single disk again after a recovery.
-    fn choose_rules(&mut self, node: &mut Node, now: Now) {
-        let link = &mut Link::new(node, now, &mut self.orders);
+    fn select_mode(&mut self, node: &mut Node, now: Now) {
+        let cx = &mut Context::new(node, now, &mut self.orders);
         match &mut self.disks {
             Disks::Single(single) => {
-                if let Some(bequest) = single.hand_on(link) {
-                    self.disks = Disks::Several(Box::new(Several::new(link, bequest)));
+                if let Some(hand_over) = single.switch_to_set(cx) {
+                    self.disks = Disks::Several(Box::new(MultiDisk::new(cx, hand_over)));
                 }
             }
             Disks::Several(several) => {
-                if let Some(wish) = several.hand_back(link) {
-                    let slot = link.new_slot();
-                    link.push(Output::AtSeat(slot));
-                    let mut single = Single::new(slot, Start::default());
-                    single.resume(link, wish);
+                if let Some(intent) = several.switch_to_single(cx) {
+                    let slot = cx.new_slot();
+                    cx.push(Output::AtSeat(slot));
+                    let mut single = SingleDisk::new(slot, Start::default());
+                    single.resume(cx, intent);
                     self.disks = Disks::Single(Box::new(single));
                 }
             }
@@ -226,7 +226,7 @@ impl Custody {
         let Disks::Single(single) = &mut self.disks else {
             return None;
         };
-        Some(single.do_without(&mut Link::new(node, now, &mut self.orders)))
+        Some(single.run_without_disk(&mut Context::new(node, now, &mut self.orders)))
     }
 
     /// Records that the quorum disk did not respond to a probe sent at `asked`. Proofs on the
@@ -234,7 +234,7 @@ impl Custody {
     /// counts leases from then on.
     pub fn disk_is_silent(&mut self, asked: Instant) {
         if let Disks::Single(single) = &mut self.disks {
-            single.is_silent(asked);
+            single.on_unresponsive(asked);
         }
     }
 
@@ -242,7 +242,7 @@ impl Custody {
     /// and carries its changes over.
     pub fn disk_is_back(&mut self, node: &mut Node, now: Now) {
         if let Disks::Single(single) = &mut self.disks {
-            single.is_back(&mut Link::new(node, now, &mut self.orders));
+            single.on_disk_back(&mut Context::new(node, now, &mut self.orders));
         }
     }
 }

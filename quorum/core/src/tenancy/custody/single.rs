@@ -5,11 +5,11 @@
 //! the slots.
 
 use super::super::disks::{self, Disks, Input, Sight};
+use super::context::{Context, Intent};
 use super::io::{
     ArbiterOrder, Brought, Ended, Hold, LogClaim, LogJob, LogNews, News, Output, Report, Slot,
 };
-use super::link::{Link, Wish};
-use super::several::{Bequest, Lead};
+use super::several::{HandOver, KnownSet};
 use super::{LastSet, Start};
 use crate::Instant;
 use crate::database::Database;
@@ -21,14 +21,14 @@ use crate::views::{Cluster, DiskPlace, DiskSet};
 use std::sync::LazyLock;
 
 /// Cluster settings that name no other disk, used while the machine runs without its quorum disk.
-static NO_OTHER: LazyLock<Cluster> = LazyLock::new(Cluster::default);
+static NO_OTHER_DISKS: LazyLock<Cluster> = LazyLock::new(Cluster::default);
 
 /// Manages a single quorum disk.
 #[derive(Debug)]
-pub(super) struct Single {
-    way: Disks,
+pub(super) struct SingleDisk {
+    mover: Disks,
     slot: Slot,
-    wish: Wish,
+    intent: Intent,
     hold: Option<Hold>,
     is_settled: bool,
     /// The last proof that the node was given.
@@ -36,7 +36,7 @@ pub(super) struct Single {
     /// The ticket of the current log claim.
     ticket: Option<u64>,
     /// The disks being searched for, each with a flag that marks the target of a move.
-    sought: Vec<(Slot, DiskPlace, bool)>,
+    searches: Vec<(Slot, DiskPlace, bool)>,
     /// The slot of a disk that has just been found and is not in use yet.
     found: Option<Slot>,
     /// The disk to which the cluster is about to move.
@@ -46,40 +46,40 @@ pub(super) struct Single {
     announced: Option<(u64, u64)>,
     without_disk: bool,
     /// When the last probe was sent to which the quorum disk did not respond.
-    silent_at: Instant,
-    returns: bool,
+    unresponsive_at: Instant,
+    is_returning: bool,
     /// The position of the record that gives the cluster a set of disks, until that record is
     /// durable.
     first_set: Option<Position>,
     /// The set that this disk's log names, if any.
-    lead: Option<Lead>,
+    set_in_log: Option<KnownSet>,
     /// The set that this disk belonged to when the service last ran.
     remembered: Option<LastSet>,
 }
 
-impl Single {
+impl SingleDisk {
     pub(super) fn new(slot: Slot, start: Start) -> Self {
         // After a recovery the seat names a disk outside of the old set.
         let is_own = |place: &DiskPlace| Some(&place.wwid) == start.came_to.as_ref();
         let remembered = start.set.filter(|set| set.disks.iter().any(is_own));
         Self {
             remembered,
-            way: Disks::new(start.came_to),
+            mover: Disks::new(start.came_to),
             slot,
-            wish: Wish::Nothing,
+            intent: Intent::Nothing,
             hold: None,
             is_settled: false,
             proof: None,
             ticket: None,
-            sought: Vec::new(),
+            searches: Vec::new(),
             found: None,
             next: None,
             announced: None,
             without_disk: start.without_disk,
-            silent_at: Instant::ZERO,
-            returns: start.returns,
+            unresponsive_at: Instant::ZERO,
+            is_returning: start.returns,
             first_set: None,
-            lead: None,
+            set_in_log: None,
         }
     }
 
@@ -91,38 +91,42 @@ impl Single {
         self.proof
     }
 
-    pub(super) fn advance(&mut self, link: &mut Link<'_>) {
-        self.go(link, Input::Tick);
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        self.drive_mover(cx, Input::Tick);
     }
 
     /// Restores the intent that the node had before the switch to single-disk mode.
-    pub(super) fn resume(&mut self, link: &mut Link<'_>, wish: Wish) {
-        match wish {
-            Wish::Nothing => {}
-            Wish::StandInLine => self.order_disk(link, DiskOrder::StandInLine),
-            Wish::Contend => self.order_disk(link, DiskOrder::Contend),
+    pub(super) fn resume(&mut self, cx: &mut Context<'_>, intent: Intent) {
+        match intent {
+            Intent::Nothing => {}
+            Intent::RegisterOnly => self.order_disk(cx, DiskOrder::StandInLine),
+            Intent::Contend => self.order_disk(cx, DiskOrder::Contend),
         }
     }
 
     /// Returns the initial state for multi-disk mode if the cluster now has a set. A held disk
     /// stays held.
-    pub(super) fn hand_on(&mut self, link: &mut Link<'_>) -> Option<Bequest> {
-        let by_copy = || Lead::of(link.node.views(), link.node.copy().position());
+    pub(super) fn switch_to_set(&mut self, cx: &mut Context<'_>) -> Option<HandOver> {
+        let from_replica = || KnownSet::of(cx.node.views(), cx.node.copy().position());
         let remembered = self.remembered.take();
-        let remembered = remembered.filter(|set| !set.is_behind(link.node.copy().database()));
-        let lead = self.lead.take().or_else(by_copy);
-        let lead = lead.or_else(|| remembered.map(Lead::from))?;
-        link.log(self.slot, LogJob::Close);
-        let named = |hold: &Hold| hold.wwid.as_ref().and_then(|wwid| lead.set.place(wwid));
+        let remembered = remembered.filter(|set| !set.is_behind(cx.node.copy().database()));
+        let known_set = self.set_in_log.take().or_else(from_replica);
+        let known_set = known_set.or_else(|| remembered.map(KnownSet::from))?;
+        cx.log(self.slot, LogJob::Close);
+        let named = |hold: &Hold| {
+            hold.wwid
+                .as_ref()
+                .and_then(|wwid| known_set.set.place(wwid))
+        };
         let held = self.hold.take().filter(|hold| named(hold).is_some());
         let unheld = held.is_none().then_some(self.slot);
         let next = self.next.take().map(|(slot, _)| slot);
         for slot in unheld.into_iter().chain(next) {
-            link.arbiter(slot, ArbiterOrder::Leave);
+            cx.arbiter(slot, ArbiterOrder::Leave);
         }
-        Some(Bequest {
-            lead,
-            wish: self.wish,
+        Some(HandOver {
+            known: known_set,
+            intent: self.intent,
             held: held.map(|hold| (self.slot, hold, self.is_settled)),
             proof: self.proof,
         })
@@ -130,114 +134,114 @@ impl Single {
 
     // ------------------------------------------------------------ the node
 
-    pub(super) fn order_disk(&mut self, link: &mut Link<'_>, order: DiskOrder) {
-        let (wish, input) = match order {
-            DiskOrder::StandInLine => (Wish::StandInLine, Input::StandInLine),
-            DiskOrder::Contend => (Wish::Contend, Input::Contend),
-            DiskOrder::Withdraw => (Wish::Nothing, Input::Withdraw),
+    pub(super) fn order_disk(&mut self, cx: &mut Context<'_>, order: DiskOrder) {
+        let (intent, input) = match order {
+            DiskOrder::StandInLine => (Intent::RegisterOnly, Input::StandInLine),
+            DiskOrder::Contend => (Intent::Contend, Input::Contend),
+            DiskOrder::Withdraw => (Intent::Nothing, Input::Withdraw),
             DiskOrder::Park => {
-                self.wish = Wish::Nothing;
-                return link.arbiter(self.slot, ArbiterOrder::Park);
+                self.intent = Intent::Nothing;
+                return cx.arbiter(self.slot, ArbiterOrder::Park);
             }
-            DiskOrder::LookForMark => return link.arbiter(self.slot, ArbiterOrder::LookForMark),
+            DiskOrder::LookForMark => return cx.arbiter(self.slot, ArbiterOrder::LookForMark),
             // The next round comes within a defend interval.
             DiskOrder::Prove => return,
         };
-        self.wish = wish;
-        self.go(link, input);
+        self.intent = intent;
+        self.drive_mover(cx, input);
     }
 
-    pub(super) fn order_log(&mut self, link: &mut Link<'_>, order: LogOrder) {
+    pub(super) fn order_log(&mut self, cx: &mut Context<'_>, order: LogOrder) {
         match order {
-            LogOrder::Claim => self.go(link, Input::Claim),
+            LogOrder::Claim => self.drive_mover(cx, Input::Claim),
             LogOrder::Append(record) => {
-                self.writes(link, &record);
-                link.log(self.slot, LogJob::Append(vec![record]));
+                self.on_append(cx, &record);
+                cx.log(self.slot, LogJob::Append(vec![record]));
             }
             LogOrder::Checkpoint { upto, database } => {
-                link.log(self.slot, LogJob::Checkpoint(upto, database));
+                cx.log(self.slot, LogJob::Checkpoint(upto, database));
             }
-            LogOrder::Park => link.log(self.slot, LogJob::Park),
-            LogOrder::Close => self.close_log(link),
-            LogOrder::Look => link.push(Output::Look(self.slot)),
+            LogOrder::Park => cx.log(self.slot, LogJob::Park),
+            LogOrder::Close => self.close_log(cx),
+            LogOrder::Look => cx.push(Output::Look(self.slot)),
         }
     }
 
-    fn writes(&mut self, link: &mut Link<'_>, record: &Record) {
+    fn on_append(&mut self, cx: &mut Context<'_>, record: &Record) {
         let position = record.position();
         match record.transaction().moves_to_disk() {
             Some(DiskSet::NO_SINGLE_DISK) => self.first_set = Some(position),
             Some(to) if !self.without_disk => {
                 let moves_to = Some(to.to_owned());
-                self.go(link, Input::Writes { position, moves_to });
+                self.drive_mover(cx, Input::Writes { position, moves_to });
             }
             Some(_) | None => {}
         }
     }
 
-    pub(super) fn everywhere(&mut self, link: &mut Link<'_>, ticket: u64) {
+    pub(super) fn on_applied_everywhere(&mut self, cx: &mut Context<'_>, ticket: u64) {
         if let Some((_, number)) = self.announced.take_if(|(asked, _)| *asked == ticket) {
-            self.go(link, Input::Everywhere(number));
+            self.drive_mover(cx, Input::Everywhere(number));
         }
     }
 
     // ----------------------------------------------------------- the slots
 
-    pub(super) fn hear(&mut self, link: &mut Link<'_>, slot: Slot, news: News) {
-        if let News::Found(found) = news {
-            self.was_sought(link, slot, found);
+    pub(super) fn on_event(&mut self, cx: &mut Context<'_>, slot: Slot, input: News) {
+        if let News::Found(found) = input {
+            self.on_search_result(cx, slot, found);
         } else if slot != self.slot {
-            self.hear_of_next(link, slot, news);
-        } else if let News::Log(ticket, news) = news {
-            self.hear_of_log(link, ticket, news);
-        } else if !self.has_left(link) {
+            self.on_next_disk_event(cx, slot, input);
+        } else if let News::Log(ticket, input) = input {
+            self.on_log_event(cx, ticket, input);
+        } else if !self.has_left(cx) {
             // Late events from a disk that the cluster has left are ignored.
-            self.hear_of_disk(link, news);
+            self.on_disk_event(cx, input);
         }
     }
 
-    fn has_left(&self, link: &Link<'_>) -> bool {
-        self.way.has_left(&sight(link, self.without_disk))
+    fn has_left(&self, cx: &Context<'_>) -> bool {
+        self.mover.has_left(&node_view(cx, self.without_disk))
     }
 
-    fn hear_of_disk(&mut self, link: &mut Link<'_>, news: News) {
+    fn on_disk_event(&mut self, cx: &mut Context<'_>, input: News) {
         // Under SCSI-2, an earlier owner is guaranteed to have stopped only after the settle time.
-        let is_scsi2 = link.node.times().mode == Mode::Spc2;
-        match news {
+        let is_scsi2 = cx.node.times().mode == Mode::Spc2;
+        match input {
             News::Held(hold) => {
                 (self.hold, self.is_settled) = (Some(hold), false);
                 if !is_scsi2 {
-                    self.go(link, Input::Held);
+                    self.drive_mover(cx, Input::Held);
                 }
             }
             News::Owner(hold) => {
                 self.is_settled = true;
                 if is_scsi2 {
                     self.hold = Some(hold);
-                    self.tell_held(link);
+                    self.report_held(cx);
                 }
             }
-            News::Proved(round) => self.proved(link, round),
+            News::Proved(round) => self.on_proof(cx, round),
             News::Ended(ended) => {
-                self.go(link, Input::Over);
-                let (news, why) = match ended {
+                self.drive_mover(cx, Input::Over);
+                let (input, why) = match ended {
                     Ended::Silent(why) => (DiskNews::Silent, why),
                     Ended::Lost(why) => (DiskNews::Lost, why),
                     Ended::GivenAway(why) => (DiskNews::Parked, why),
                 };
-                link.report(Report::TermOver(why));
-                self.end_term(link, news);
+                cx.report(Report::TermOver(why));
+                self.end_term(cx, input);
             }
-            News::CannotContend(why) => link.report(Report::CannotContend(why)),
+            News::CannotContend(why) => cx.report(Report::CannotContend(why)),
             News::Event(event) => {
-                if let Some(key) = link.challenger(&event) {
-                    link.node.challenged(link.now, key.is_reached());
-                    link.node.compare_sides(link.now, key);
+                if let Some(key) = cx.challenger(&event) {
+                    cx.node.challenged(cx.now, key.is_reached());
+                    cx.node.compare_sides(cx.now, key);
                 }
-                link.report(Report::Event(event));
+                cx.report(Report::Event(event));
             }
-            News::Seen(Some(log)) if !self.leads_to_a_set(&log.database) => {
-                link.node.log_seen(link.now, *log.database);
+            News::Seen(Some(log)) if !self.detect_set(&log.database) => {
+                cx.node.log_seen(cx.now, *log.database);
             }
             News::Seen(_) | News::Found(_) | News::Log(..) => {}
         }
@@ -245,93 +249,92 @@ impl Single {
 
     /// Records the set that `log` names, and returns whether there is one. One disk of a set
     /// determines neither the owner nor what is committed.
-    fn leads_to_a_set(&mut self, log: &Database) -> bool {
-        self.lead = Lead::of(log.views(), log.position());
-        self.lead.is_some()
+    fn detect_set(&mut self, log: &Database) -> bool {
+        self.set_in_log = KnownSet::of(log.views(), log.position());
+        self.set_in_log.is_some()
     }
 
-    fn proved(&mut self, link: &mut Link<'_>, round: Instant) {
+    fn on_proof(&mut self, cx: &mut Context<'_>, round: Instant) {
         let Some(hold) = &mut self.hold else { return };
         hold.proof = hold.proof.max(round);
-        self.go(link, Input::Proved(round));
-        let proof = self.proves(round);
+        self.drive_mover(cx, Input::Proved(round));
+        let proof = self.proof_time(round);
         let before = self.proof.filter(|before| proof > *before);
-        if let Some(proof) = before.and_then(|before| self.way.counted(proof, before)) {
+        if let Some(proof) = before.and_then(|before| self.mover.counted(proof, before)) {
             self.proof = Some(proof);
-            link.tell_node(DiskNews::Proved { proof });
+            cx.notify_node(DiskNews::Proved { proof });
         }
     }
 
     /// Returns the time of the proof that a round sent at `round` gives.
-    fn proves(&self, round: Instant) -> Instant {
+    fn proof_time(&self, round: Instant) -> Instant {
         if self.without_disk {
-            round.min(self.silent_at)
+            round.min(self.unresponsive_at)
         } else {
             round
         }
     }
 
-    fn tell_held(&mut self, link: &mut Link<'_>) {
+    fn report_held(&mut self, cx: &mut Context<'_>) {
         let Some(hold) = &self.hold else { return };
-        let proof = self.proves(hold.proof);
+        let proof = self.proof_time(hold.proof);
         self.proof = Some(proof);
-        link.report(Report::Holds);
-        link.tell_node(DiskNews::Held {
+        cx.report(Report::Holds);
+        cx.notify_node(DiskNews::Held {
             earlier_until: hold.earlier_until,
             after_mark: hold.after_mark,
             proof,
         });
     }
 
-    fn end_term(&mut self, link: &mut Link<'_>, news: DiskNews) {
+    fn end_term(&mut self, cx: &mut Context<'_>, input: DiskNews) {
         (self.hold, self.proof) = (None, None);
-        link.tell_node(news);
+        cx.notify_node(input);
     }
 
-    fn hear_of_log(&mut self, link: &mut Link<'_>, ticket: u64, news: LogNews) {
+    fn on_log_event(&mut self, cx: &mut Context<'_>, ticket: u64, input: LogNews) {
         // A mark that was sent hands the disk over, whatever has happened since.
-        if self.ticket != Some(ticket) && news != LogNews::MarkSent {
+        if self.ticket != Some(ticket) && input != LogNews::MarkSent {
             return;
         }
-        match news {
-            LogNews::Opened { state, claims, .. } => self.opened(link, state.database, claims),
+        match input {
+            LogNews::Opened { state, claims, .. } => self.on_log_opened(cx, state.database, claims),
             LogNews::Durable(upto) => {
-                link.node.durable(link.now, upto);
-                self.go(link, Input::Durable(upto));
+                cx.node.durable(cx.now, upto);
+                self.drive_mover(cx, Input::Durable(upto));
                 if self.first_set.take_if(|first| *first <= upto).is_some() {
                     let why = "the cluster has a set of quorum disks from now on";
-                    link.node.begin_again(link.now, why);
+                    cx.node.restart_epoch(cx.now, why);
                 }
             }
             LogNews::Ended(why) => {
-                link.report(Report::LogEnded(why.clone()));
+                cx.report(Report::LogEnded(why.clone()));
                 let last_proof = self.hold.as_ref().map_or(Instant::ZERO, |hold| hold.proof);
-                self.go(link, Input::LogEnded { why, last_proof });
+                self.drive_mover(cx, Input::LogEnded { why, last_proof });
             }
-            LogNews::Full(first) => link.node.log_full(link.now, first),
-            LogNews::Checkpointed(upto) => link.node.checkpointed(link.now, upto),
-            LogNews::WantsCheckpoint => link.node.wants_checkpoint(link.now),
-            LogNews::MarkSent => link.node.mark_sent(link.now),
+            LogNews::Full(first) => cx.node.log_full(cx.now, first),
+            LogNews::Checkpointed(upto) => cx.node.checkpointed(cx.now, upto),
+            LogNews::WantsCheckpoint => cx.node.wants_checkpoint(cx.now),
+            LogNews::MarkSent => cx.node.mark_sent(cx.now),
             LogNews::EpochClaimed(_) | LogNews::Recent(_) => {}
         }
     }
 
-    fn opened(&mut self, link: &mut Link<'_>, log: Box<Database>, claims: u64) {
-        if self.leads_to_a_set(&log) {
+    fn on_log_opened(&mut self, cx: &mut Context<'_>, log: Box<Database>, claims: u64) {
+        if self.detect_set(&log) {
             return;
         }
         let came_to = || Some(Cluster::of(&log).ok()?.came_to?.wwid);
         // A disk without a world-wide name is assumed to be the current quorum disk.
         let wwid = self.wwid().or_else(came_to).unwrap_or_default();
-        if log.position() == Position::START && disks::has_had_an_owner(link.node.copy().database())
-        {
+        if log.position() == Position::START && disks::has_had_an_owner(cx.node.copy().database()) {
             let why = "the log of the quorum disk is empty. If no other node is on, and the cluster has no other disk: qctl cluster recover";
-            link.report(Report::CannotContend(why.into()));
+            cx.report(Report::CannotContend(why.into()));
         }
-        self.go(link, Input::Opened { wwid, log, claims });
-        if self.returns && !self.has_left(link) {
-            self.returns = false;
-            link.push(Output::HasReturned);
+        self.drive_mover(cx, Input::Opened { wwid, log, claims });
+        if self.is_returning && !self.has_left(cx) {
+            self.is_returning = false;
+            cx.push(Output::HasReturned);
         }
     }
 
@@ -341,18 +344,22 @@ impl Single {
         hold.and_then(|hold| hold.wwid.clone())
     }
 
-    fn claim_log(&mut self, link: &mut Link<'_>) {
+    fn claim_log(&mut self, cx: &mut Context<'_>) {
         if self.hold.is_none() {
             return;
         }
-        let sight = sight(link, self.without_disk);
+        let view = node_view(cx, self.without_disk);
         // A machine that ran without the quorum disk carries over the changes made in the meantime.
-        let copy = Some(sight.copy).filter(|_| self.returns || self.without_disk);
-        let brought = self.way.brought(&sight).or(copy).map(|database| Brought {
-            database: Box::new(database.clone()),
-            always: self.returns,
-        });
-        let ticket = link.new_ticket();
+        let replica = Some(view.copy).filter(|_| self.is_returning || self.without_disk);
+        let brought = self
+            .mover
+            .brought(&view)
+            .or(replica)
+            .map(|database| Brought {
+                database: Box::new(database.clone()),
+                always: self.is_returning,
+            });
+        let ticket = cx.new_ticket();
         (self.ticket, self.first_set) = (Some(ticket), None);
         let claim = LogClaim {
             ticket,
@@ -360,71 +367,71 @@ impl Single {
             brought,
             is_of_a_set: false,
         };
-        link.push(Output::Claim(self.slot, Box::new(claim)));
+        cx.push(Output::Claim(self.slot, Box::new(claim)));
     }
 
-    fn close_log(&mut self, link: &mut Link<'_>) {
+    fn close_log(&mut self, cx: &mut Context<'_>) {
         self.ticket = None;
-        link.log(self.slot, LogJob::Close);
+        cx.log(self.slot, LogJob::Close);
     }
 
     // -------------------------------------------------------- another disk
 
     /// Passes an input to the machine that moves the node between disks, and carries out its
     /// outputs.
-    fn go(&mut self, link: &mut Link<'_>, input: Input) {
-        self.way.handle(&sight(link, self.without_disk), input);
-        while let Some(output) = self.way.poll_output() {
-            self.carry_out(link, output);
+    fn drive_mover(&mut self, cx: &mut Context<'_>, input: Input) {
+        self.mover.handle(&node_view(cx, self.without_disk), input);
+        while let Some(output) = self.mover.poll_output() {
+            self.carry_out(cx, output);
         }
     }
 
-    fn carry_out(&mut self, link: &mut Link<'_>, output: disks::Output) {
+    fn carry_out(&mut self, cx: &mut Context<'_>, output: disks::Output) {
         use disks::Output as Way;
         match output {
-            Way::StandInLine => link.arbiter(self.slot, ArbiterOrder::StandInLine),
-            Way::Contend => link.arbiter(self.slot, ArbiterOrder::Contend),
-            Way::Withdraw => link.arbiter(self.slot, ArbiterOrder::Withdraw),
-            Way::TellHeld => self.tell_held(link),
-            Way::TellLost => self.end_term(link, DiskNews::Lost),
-            Way::ClaimLog => self.claim_log(link),
-            Way::CloseLog => self.close_log(link),
-            Way::Open(log, claims) => link.node.log_opened(link.now, *log, claims),
-            Way::EndLog(why) => link.node.log_ended(link.now, &why),
+            Way::StandInLine => cx.arbiter(self.slot, ArbiterOrder::StandInLine),
+            Way::Contend => cx.arbiter(self.slot, ArbiterOrder::Contend),
+            Way::Withdraw => cx.arbiter(self.slot, ArbiterOrder::Withdraw),
+            Way::TellHeld => self.report_held(cx),
+            Way::TellLost => self.end_term(cx, DiskNews::Lost),
+            Way::ClaimLog => self.claim_log(cx),
+            Way::CloseLog => self.close_log(cx),
+            Way::Open(log, claims) => cx.node.log_opened(cx.now, *log, claims),
+            Way::EndLog(why) => cx.node.log_ended(cx.now, &why),
             Way::Show(log) => {
                 if let Some(place) = log.views().cluster.came_to.clone() {
-                    link.report(Report::HasLeftFor(place));
+                    cx.report(Report::HasLeftFor(place));
                 }
                 (self.hold, self.proof) = (None, None);
-                link.node.log_seen(link.now, *log);
+                cx.node.log_seen(cx.now, *log);
             }
-            Way::Find(place) => self.seek(link, place, false),
-            Way::FindNext(place) => self.seek(link, place, true),
+            Way::Find(place) => self.search_for(cx, place, false),
+            Way::FindNext(place) => self.search_for(cx, place, true),
             Way::Use(place) => {
                 if let Some(slot) = self.found.take() {
-                    self.change_to(link, slot);
-                    link.push(Output::Uses(slot, place));
+                    self.change_to(cx, slot);
+                    cx.push(Output::Uses(slot, place));
                 }
             }
             Way::TakeNext(_) => {
                 if let Some(slot) = self.found.take() {
                     self.next = Some((slot, None));
-                    link.arbiter(slot, ArbiterOrder::Contend);
+                    cx.arbiter(slot, ArbiterOrder::Contend);
                 }
             }
             Way::LeaveNext => {
                 if let Some((slot, _)) = self.next.take() {
-                    link.arbiter(slot, ArbiterOrder::Leave);
+                    cx.arbiter(slot, ArbiterOrder::Leave);
                 }
             }
-            Way::UseNext(place) => self.use_next(link, place),
-            Way::KeepSeat => link.push(Output::KeepSeat),
+            Way::UseNext(place) => self.use_next(cx, place),
+            Way::KeepSeat => cx.push(Output::KeepSeat),
             Way::Ask {
                 number,
                 verb,
                 everywhere,
             } => {
-                let ticket = link.ask(verb, everywhere);
+                let ticket = cx.submit(verb, everywhere);
                 if everywhere {
                     self.announced = Some((ticket, number));
                 }
@@ -432,40 +439,43 @@ impl Single {
         }
     }
 
-    fn seek(&mut self, link: &mut Link<'_>, place: DiskPlace, is_next: bool) {
-        let slot = link.new_slot();
-        self.sought.push((slot, place.clone(), is_next));
-        link.push(Output::Find(slot, place));
+    fn search_for(&mut self, cx: &mut Context<'_>, place: DiskPlace, is_next: bool) {
+        let slot = cx.new_slot();
+        self.searches.push((slot, place.clone(), is_next));
+        cx.push(Output::Find(slot, place));
     }
 
-    fn was_sought(&mut self, link: &mut Link<'_>, slot: Slot, found: Result<(), String>) {
+    fn on_search_result(&mut self, cx: &mut Context<'_>, slot: Slot, found: Result<(), String>) {
         let is_there = found.is_ok();
         self.found = is_there.then_some(slot);
-        let sought = self.sought.extract_if(.., |sought| sought.0 == slot).next();
+        let sought = self
+            .searches
+            .extract_if(.., |sought| sought.0 == slot)
+            .next();
         if let Some((_, place, is_next)) = sought {
             if is_next {
-                found.unwrap_or_else(|why| link.report(Report::NextFails(why)));
-                self.go(link, Input::NextFound(place, is_there));
+                found.unwrap_or_else(|why| cx.report(Report::NextFails(why)));
+                self.drive_mover(cx, Input::NextFound(place, is_there));
             } else {
-                found.unwrap_or_else(|why| link.report(Report::NotSeen(place.clone(), why)));
-                self.go(link, Input::Found(place, is_there));
+                found.unwrap_or_else(|why| cx.report(Report::NotSeen(place.clone(), why)));
+                self.drive_mover(cx, Input::Found(place, is_there));
             }
         }
         if let Some(unused) = self.found.take() {
-            link.arbiter(unused, ArbiterOrder::Leave);
+            cx.arbiter(unused, ArbiterOrder::Leave);
         }
     }
 
-    fn hear_of_next(&mut self, link: &mut Link<'_>, slot: Slot, news: News) {
+    fn on_next_disk_event(&mut self, cx: &mut Context<'_>, slot: Slot, input: News) {
         let Some((_, held)) = self.next.as_mut().filter(|next| next.0 == slot) else {
             return;
         };
-        match news {
+        match input {
             News::Held(hold) => {
                 *held = Some(hold);
-                self.go(link, Input::NextHeld);
+                self.drive_mover(cx, Input::NextHeld);
             }
-            News::Owner(_) => self.go(link, Input::NextOwned),
+            News::Owner(_) => self.drive_mover(cx, Input::NextOwned),
             News::Proved(round) => {
                 if let Some(hold) = held {
                     hold.proof = hold.proof.max(round);
@@ -473,12 +483,12 @@ impl Single {
             }
             News::Ended(ended) => {
                 *held = None;
-                self.go(link, Input::NextLost);
+                self.drive_mover(cx, Input::NextLost);
                 if let Ended::Silent(why) | Ended::Lost(why) = ended {
-                    link.report(Report::NextFails(why));
+                    cx.report(Report::NextFails(why));
                 }
             }
-            News::CannotContend(why) => link.report(Report::NextFails(why)),
+            News::CannotContend(why) => cx.report(Report::NextFails(why)),
             // The next disk's log has not been claimed yet.
             News::Found(_) | News::Event(_) | News::Log(..) | News::Seen(_) => {}
         }
@@ -486,66 +496,66 @@ impl Single {
 
     /// Switches to the disk to which the cluster has moved. If this node already holds it, that
     /// gives the next proof.
-    fn use_next(&mut self, link: &mut Link<'_>, place: DiskPlace) {
+    fn use_next(&mut self, cx: &mut Context<'_>, place: DiskPlace) {
         let Some((slot, held)) = self.next.take() else {
             return;
         };
-        self.change_to(link, slot);
-        link.push(Output::Uses(slot, place));
-        self.hold = held.filter(|hold| link.at() < hold.proof + link.times().self_stop);
+        self.change_to(cx, slot);
+        cx.push(Output::Uses(slot, place));
+        self.hold = held.filter(|hold| cx.at() < hold.proof + cx.times().self_stop);
         if self.hold.is_some() {
-            self.tell_held(link);
+            self.report_held(cx);
         } else {
-            link.tell_node(DiskNews::Lost);
+            cx.notify_node(DiskNews::Lost);
         }
     }
 
     /// Makes `slot` the quorum disk, and releases the previous one.
-    fn change_to(&mut self, link: &mut Link<'_>, slot: Slot) {
+    fn change_to(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let before = std::mem::replace(&mut self.slot, slot);
-        link.arbiter(before, ArbiterOrder::Leave);
+        cx.arbiter(before, ArbiterOrder::Leave);
         (self.hold, self.proof, self.ticket) = (None, None, None);
     }
 
     // ------------------------------------------------------ without a disk
 
-    pub(super) fn do_without(&mut self, link: &mut Link<'_>) -> Slot {
-        let slot = link.new_slot();
-        self.change_to(link, slot);
+    pub(super) fn run_without_disk(&mut self, cx: &mut Context<'_>) -> Slot {
+        let slot = cx.new_slot();
+        self.change_to(cx, slot);
         self.without_disk = true;
-        if self.wish == Wish::Contend {
-            link.arbiter(slot, ArbiterOrder::Contend);
+        if self.intent == Intent::Contend {
+            cx.arbiter(slot, ArbiterOrder::Contend);
         }
-        link.node.start_alone(link.now);
+        cx.node.start_alone(cx.now);
         slot
     }
 
-    pub(super) const fn is_silent(&mut self, asked: Instant) {
-        self.silent_at = asked;
+    pub(super) const fn on_unresponsive(&mut self, asked: Instant) {
+        self.unresponsive_at = asked;
     }
 
-    pub(super) fn is_back(&mut self, link: &mut Link<'_>) {
-        let slot = link.new_slot();
-        link.push(Output::AtSeat(slot));
-        self.change_to(link, slot);
-        (self.without_disk, self.returns, self.wish) = (false, true, Wish::Nothing);
-        self.go(link, Input::Over);
-        self.end_term(link, DiskNews::Lost);
+    pub(super) fn on_disk_back(&mut self, cx: &mut Context<'_>) {
+        let slot = cx.new_slot();
+        cx.push(Output::AtSeat(slot));
+        self.change_to(cx, slot);
+        (self.without_disk, self.is_returning, self.intent) = (false, true, Intent::Nothing);
+        self.drive_mover(cx, Input::Over);
+        self.end_term(cx, DiskNews::Lost);
     }
 }
 
 /// Returns the node's current view of the cluster.
-fn sight<'a>(link: &'a Link<'_>, without_disk: bool) -> Sight<'a> {
-    let at = link.at();
+fn node_view<'a>(cx: &'a Context<'_>, without_disk: bool) -> Sight<'a> {
+    let at = cx.at();
     Sight {
         at,
-        role: link.node.role(at),
-        acts: link.acts(),
-        copy: link.node.copy().database(),
+        role: cx.node.role(at),
+        acts: cx.may_act(),
+        copy: cx.node.copy().database(),
         cluster: if without_disk {
-            &NO_OTHER
+            &NO_OTHER_DISKS
         } else {
-            &link.node.views().cluster
+            &cx.node.views().cluster
         },
     }
 }

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 /// The name of the log object in which a disk of a set stores its highest claimed epoch, as eight
 /// big-endian bytes.
-const CLAIMED: &str = "claimed-epoch";
+const CLAIMED_EPOCH_OBJECT: &str = "claimed-epoch";
 
 /// Number of bytes of a log's tail that are kept during replay. They cover the records that an
 /// owner had written but not yet sent to its members.
@@ -25,7 +25,7 @@ pub struct Replayed {
     database: Database,
     last: Lsn,
     /// The first replay error, such as a record that is not the next transaction.
-    wrong: Option<String>,
+    error: Option<String>,
     recent: VecDeque<Vec<u8>>,
     recent_bytes: usize,
 }
@@ -44,21 +44,21 @@ impl Replayed {
     /// Returns the database, or `None` if the log has an invalid or out-of-order record.
     #[must_use]
     pub fn into_database(self) -> Option<Database> {
-        self.wrong.is_none().then_some(self.database)
+        self.error.is_none().then_some(self.database)
     }
 
     /// Returns the contents of a log that was read without a claim, or `None` if the log is
     /// damaged.
     pub fn seen<S: Storage>(self, log: &Recovered<S>) -> Option<LogState> {
-        let claimed = claimed(log.object(CLAIMED)).ok()?;
-        self.wrong.is_none().then(|| LogState {
+        let claimed = parse_claimed_epoch(log.object(CLAIMED_EPOCH_OBJECT)).ok()?;
+        self.error.is_none().then(|| LogState {
             database: Box::new(self.database),
             claimed,
         })
     }
 
-    fn note(&mut self, wrong: String) {
-        self.wrong.get_or_insert(wrong);
+    fn record_error(&mut self, error: String) {
+        self.error.get_or_insert(error);
     }
 }
 
@@ -67,21 +67,23 @@ impl Replay for Replayed {
         self.last = upto;
         match Database::from_bytes(state) {
             Ok(database) => self.database = database,
-            Err(damaged) => self.note(format!("its checkpoint up to record {upto}: {damaged}")),
+            Err(damaged) => {
+                self.record_error(format!("its checkpoint up to record {upto}: {damaged}"));
+            }
         }
     }
 
     fn record(&mut self, entry: Entry<'_>) {
         self.last = entry.lsn;
-        if self.wrong.is_some() {
+        if self.error.is_some() {
             return;
         }
         let transaction: Transaction = match minicbor::decode(entry.bytes) {
             Ok(transaction) => transaction,
-            Err(why) => return self.note(format!("record {}: {why}", entry.lsn)),
+            Err(why) => return self.record_error(format!("record {}: {why}", entry.lsn)),
         };
-        if let Err(misfit) = self.database.follow(&transaction) {
-            self.note(format!("record {}: {misfit}", entry.lsn));
+        if let Err(mismatch) = self.database.follow(&transaction) {
+            self.record_error(format!("record {}: {mismatch}", entry.lsn));
         }
         self.recent.push_back(entry.bytes.to_vec());
         self.recent_bytes += entry.bytes.len();
@@ -93,7 +95,7 @@ impl Replay for Replayed {
     }
 }
 
-fn claimed(object: Result<Option<Vec<u8>>, OpenError>) -> Result<Epoch, String> {
+fn parse_claimed_epoch(object: Result<Option<Vec<u8>>, OpenError>) -> Result<Epoch, String> {
     let Some(bytes) = object.map_err(|why| why.to_string())? else {
         return Ok(Epoch(0));
     };
@@ -101,7 +103,7 @@ fn claimed(object: Result<Option<Vec<u8>>, OpenError>) -> Result<Epoch, String> 
     let number = number.filter(|number| *number < Position::HIGHEST);
     number
         .map(Epoch)
-        .ok_or_else(|| format!("its object {CLAIMED} is no epoch"))
+        .ok_or_else(|| format!("its object {CLAIMED_EPOCH_OBJECT} is no epoch"))
 }
 
 /// A log that this node has claimed.
@@ -126,8 +128,8 @@ impl<S: Storage> TermLog<S> {
     /// # Errors
     /// Returns the reason why the log cannot be used, for [`LogNews::Ended`].
     pub fn begin(log: Log<S>, read: Replayed, claim: LogClaim) -> Result<(Self, LogNews), String> {
-        if let Some(wrong) = read.wrong {
-            return Err(format!("the log is whole, but {wrong}"));
+        if let Some(error) = read.error {
+            return Err(format!("the log is whole, but {error}"));
         }
         let mut database = Box::new(read.database);
         if let Some(brought) = claim.brought.filter(|one| one.is_missing_in(&database)) {
@@ -136,7 +138,7 @@ impl<S: Storage> TermLog<S> {
             database = brought.database;
         }
         let claimed = if claim.is_of_a_set {
-            claimed(log.object(CLAIMED))?
+            parse_claimed_epoch(log.object(CLAIMED_EPOCH_OBJECT))?
         } else {
             Epoch(0)
         };
@@ -192,7 +194,7 @@ impl<S: Storage> TermLog<S> {
     /// Carries out a job. `is_settled` means that every earlier holder has stopped the work that
     /// the disk cannot fence.
     pub fn perform(&mut self, job: LogJob, is_settled: bool) -> Vec<LogNews> {
-        let done = match job {
+        let result = match job {
             LogJob::Append(records) => return self.append(&records),
             LogJob::Checkpoint(upto, database) => match self.written.place_of(upto) {
                 Some(lsn) => self.store(lsn, upto, &database.0),
@@ -203,7 +205,7 @@ impl<S: Storage> TermLog<S> {
                 self.store(self.last, upto, &database.0)
             }
             LogJob::ClaimEpoch(epoch) => {
-                let stored = self.log.put_object(CLAIMED, &epoch.0.to_be_bytes());
+                let stored = self.log.put_object(CLAIMED_EPOCH_OBJECT, &epoch.0.to_be_bytes());
                 let stored = stored.map_err(|why| why.to_string());
                 stored.map(|()| LogNews::EpochClaimed(epoch))
             }
@@ -224,7 +226,7 @@ impl<S: Storage> TermLog<S> {
                 return Vec::new();
             }
         };
-        vec![done.unwrap_or_else(|why| self.end(why))]
+        vec![result.unwrap_or_else(|why| self.end(why))]
     }
 
     fn store(&self, lsn: Lsn, upto: Position, database: &[u8]) -> Result<LogNews, String> {
@@ -254,22 +256,22 @@ impl<S: Storage> TermLog<S> {
                 Err(why) => return vec![self.end(why.to_string())],
             }
         }
-        let mut news = Vec::new();
+        let mut events = Vec::new();
         if let Some((position, ticket)) = last {
             self.is_sealed = false;
             if let Err(why) = self.log.commit(ticket) {
                 return vec![self.end(why.to_string())];
             }
-            news.push(LogNews::Durable(position));
+            events.push(LogNews::Durable(position));
         }
         if self.written.has_left() {
             self.has_ended = true;
         } else if let Some(first) = full {
-            news.push(LogNews::Full(first));
+            events.push(LogNews::Full(first));
         } else if self.log.position().wants_checkpoint {
-            news.push(LogNews::WantsCheckpoint);
+            events.push(LogNews::WantsCheckpoint);
         }
-        news
+        events
     }
 
     const fn end(&mut self, why: String) -> LogNews {

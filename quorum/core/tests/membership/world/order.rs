@@ -1,6 +1,6 @@
 //! Models the owner's log, its replication to the nodes, and the group that it assigns.
 
-use super::{Record, Running, STEP, What, World};
+use super::{Record, RecordKind, Running, STEP, World};
 use quorum_core::Instant;
 use quorum_core::ids::{NodeNumber, Position};
 use quorum_core::membership::Membership;
@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 
 impl World {
     /// Makes the owner start writing a record, unless a write is in progress.
-    pub(crate) fn begin(&mut self, number: u8, what: What) -> bool {
-        let copy = self.hosts[&number].copy;
-        let free = self.hosts[&number].desk.writing.is_none() && copy == self.log.len();
+    pub(crate) fn begin(&mut self, number: u8, what: RecordKind) -> bool {
+        let copy = self.hosts[&number].applied;
+        let free = self.hosts[&number].owner_state.writing.is_none() && copy == self.log.len();
         let Some(service) = self.service(number).filter(|_| free) else {
             return false;
         };
-        let epoch = if what == What::Epoch {
+        let epoch = if what == RecordKind::Epoch {
             service.highest_epoch().next()
         } else {
             self.log[copy - 1].position.epoch
@@ -29,8 +29,8 @@ impl World {
         let done = self.now + STEP * (1 + u32::try_from(self.rng.below(20)).unwrap_or(0));
         let ends = self.acts_ends(number);
         if let Some(host) = self.hosts.get_mut(&number) {
-            host.desk.writing = Some((Record { position, what }, done));
-            host.desk.waits.insert(copy + 1, ends);
+            host.owner_state.writing = Some((Record { position, what }, done));
+            host.owner_state.waits.insert(copy + 1, ends);
         }
         true
     }
@@ -52,49 +52,49 @@ impl World {
 
     /// Runs an owner's other duties: replaying the log, starting an epoch, writing, and
     /// acknowledging records that are applied everywhere.
-    pub(super) fn rule(&mut self, number: u8, now: Instant) {
-        let Some((record, done)) = self.hosts[&number].desk.writing else {
-            return self.rule_on(number, now);
+    pub(super) fn step_owner(&mut self, number: u8, now: Instant) {
+        let Some((record, done)) = self.hosts[&number].owner_state.writing else {
+            return self.step_idle_owner(number, now);
         };
         if self.now < done || self.disk.silent.contains(&number) {
             return;
         }
         if let Some(host) = self.hosts.get_mut(&number) {
-            host.desk.writing = None;
+            host.owner_state.writing = None;
         }
         if self.disk.holder != Some(number) || self.disk.parked {
             return; // the disk rejects the write
         }
         self.log.push(record);
         self.catch_up(number);
-        if record.what == What::Epoch {
-            self.tell(number, &format!("begins epoch {}", record.position.epoch));
+        if record.what == RecordKind::Epoch {
+            self.trace(number, &format!("begins epoch {}", record.position.epoch));
             self.with(number, |service, now| {
                 service.ordering(now, record.position);
             });
         }
     }
 
-    pub(super) fn rule_on(&mut self, number: u8, now: Instant) {
-        let desk = &self.hosts[&number].desk;
-        if desk.replayed_at.is_some_and(|at| now >= at) || desk.begins_epoch {
+    pub(super) fn step_idle_owner(&mut self, number: u8, now: Instant) {
+        let state = &self.hosts[&number].owner_state;
+        if state.replayed_at.is_some_and(|at| now >= at) || state.begins_epoch {
             if let Some(host) = self.hosts.get_mut(&number) {
-                (host.desk.replayed_at, host.desk.begins_epoch) = (None, false);
+                (host.owner_state.replayed_at, host.owner_state.begins_epoch) = (None, false);
             }
             self.catch_up(number);
             // The owner waits for inherited records as it does for its own.
             let (length, ends) = (self.log.len(), self.acts_ends(number));
             if let Some(host) = self.hosts.get_mut(&number) {
-                host.desk.waits.insert(length, ends);
+                host.owner_state.waits.insert(length, ends);
             }
-            self.begin(number, What::Epoch);
+            self.begin(number, RecordKind::Epoch);
             return;
         }
-        if !self.orders(number) {
+        if !self.gives_orders(number) {
             return;
         }
         let done: Vec<usize> = self.hosts[&number]
-            .desk
+            .owner_state
             .waits
             .iter()
             .filter(|(length, ends)| {
@@ -105,16 +105,16 @@ impl World {
         for length in done {
             self.everywhere = self.everywhere.max(length);
             if let Some(host) = self.hosts.get_mut(&number) {
-                host.desk.waits.remove(&length);
+                host.owner_state.waits.remove(&length);
             }
         }
     }
 
     /// Returns whether the node is an owner that may give orders.
-    pub(crate) fn orders(&self, number: u8) -> bool {
+    pub(crate) fn gives_orders(&self, number: u8) -> bool {
         let service = self.hosts[&number].service.as_ref();
         let from = service.and_then(Membership::orders_from);
-        from.is_some_and(|from| self.shows(number) >= from)
+        from.is_some_and(|from| self.local_time(number) >= from)
             && self.now >= self.hosts[&number].stalled_until
     }
 
@@ -149,24 +149,24 @@ impl World {
             .filter(there);
         let reads = owner.is_some_and(|owner| !self.cut.contains(&(owner, number)))
             && !self.lags.contains(&number);
-        if reads && self.hosts[&number].copy < self.log.len() && self.rng.chance(100) {
+        if reads && self.hosts[&number].applied < self.log.len() && self.rng.chance(100) {
             if let Some(host) = self.hosts.get_mut(&number) {
-                host.copy += 1;
+                host.applied += 1;
             }
-            self.tell_copy(number);
+            self.report_applied(number);
         }
     }
 
     pub(super) fn catch_up(&mut self, number: u8) {
         let length = self.log.len();
         if let Some(host) = self.hosts.get_mut(&number) {
-            host.copy = length;
+            host.applied = length;
         }
-        self.tell_copy(number);
+        self.report_applied(number);
     }
 
-    pub(super) fn tell_copy(&mut self, number: u8) {
-        let copy = self.hosts[&number].copy;
+    pub(super) fn report_applied(&mut self, number: u8) {
+        let copy = self.hosts[&number].applied;
         let (nodes, position) = (self.nodes(copy), self.log[copy - 1].position);
         self.with(number, |service, now| {
             service.nodes(now, &nodes);
@@ -176,7 +176,7 @@ impl World {
 
     /// Freezes the group at the latest time allowed.
     pub(super) fn monitor(&mut self, number: u8) {
-        let now = self.shows(number);
+        let now = self.local_time(number);
         let stop = self.times.freeze_by_signals;
         if let Some(running) = self
             .hosts
@@ -193,7 +193,7 @@ impl World {
             return;
         };
         let lease = service.lease();
-        let placement = self.placement(self.hosts[&number].copy);
+        let placement = self.placement(self.hosts[&number].applied);
         let Some((assigned, node, released)) = placement else {
             return;
         };
@@ -211,7 +211,7 @@ impl World {
             }
         } else if here && lease.acts(now) {
             self.count("start");
-            self.tell(number, "starts G");
+            self.trace(number, "starts G");
             running = Some(Running {
                 assigned,
                 until: lease.runs_until,
@@ -227,10 +227,10 @@ impl World {
 
     /// Makes the owner assign G to a node, if that is allowed.
     pub(crate) fn assign(&mut self, owner: u8, to: u8) -> bool {
-        if !self.orders(owner) || self.hosts[&owner].copy != self.log.len() {
+        if !self.gives_orders(owner) || self.hosts[&owner].applied != self.log.len() {
             return false;
         }
-        let now = self.shows(owner);
+        let now = self.local_time(owner);
         let free = self
             .placement(self.log.len())
             .is_none_or(|(assigned, node, _)| {
@@ -243,6 +243,6 @@ impl World {
                 });
                 self.stopped.contains(&assigned) || node != owner && over
             });
-        free && self.begin(owner, What::Assign(to))
+        free && self.begin(owner, RecordKind::Assign(to))
     }
 }

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_acknowledged_must_have_landed_before_the_next_owner_read() {
+    fn acknowledged_record_must_land_before_the_next_owner_reads() {
         let mut checker = Acknowledged::default();
         assert!(checker.read_by_next_owner().is_ok());
         checker.landed(1);

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// How many lost commands the inequalities cover in one challenge.
-const LOST_COVERED: usize = 1;
+const TOLERATED_LOST_COMMANDS: usize = 1;
 
 /// The checker for deposed live owners.
 #[derive(Default, Debug)]
 pub struct LiveOwner {
     /// How long a fault remains an excuse.
     window: Duration,
-    troubles: BTreeMap<NodeNo, Trouble>,
+    faults: BTreeMap<NodeNo, FaultHistory>,
     /// The time of the last disk fault.
     disk: Option<Instant>,
     /// SCSI-2: resets within one challenge.
@@ -28,7 +28,7 @@ pub struct LiveOwner {
 }
 
 #[derive(Clone, Default, Debug)]
-struct Trouble {
+struct FaultHistory {
     last: Option<Instant>,
     lost: VecDeque<Instant>,
 }
@@ -42,15 +42,15 @@ impl LiveOwner {
 
     /// Notes a node fault that the inequalities do not cover.
     pub fn trouble(&mut self, now: Instant, node: NodeNo) {
-        let trouble = self.troubles.entry(node).or_default();
+        let trouble = self.faults.entry(node).or_default();
         trouble.last = trouble.last.max(Some(now));
     }
 
     /// Notes that a node's command was lost or took longer than normal.
     pub fn lost_command(&mut self, now: Instant, node: NodeNo) {
-        let lost = &mut self.troubles.entry(node).or_default().lost;
+        let lost = &mut self.faults.entry(node).or_default().lost;
         lost.push_back(now);
-        if lost.len() > LOST_COVERED + 1 {
+        if lost.len() > TOLERATED_LOST_COMMANDS + 1 {
             lost.pop_front();
         }
     }
@@ -83,9 +83,9 @@ impl LiveOwner {
         if self.disk.is_some_and(recent) {
             return false;
         }
-        self.troubles.get(&node).is_none_or(|trouble| {
+        self.faults.get(&node).is_none_or(|trouble| {
             let lost = trouble.lost.iter().filter(|at| recent(**at)).count();
-            !trouble.last.is_some_and(recent) && lost <= LOST_COVERED
+            !trouble.last.is_some_and(recent) && lost <= TOLERATED_LOST_COMMANDS
         })
     }
 
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_excuses_for_as_long_as_a_challenge_lasts() {
+    fn fault_is_an_excuse_for_the_duration_of_a_challenge() {
         let mut checker = LiveOwner::default();
         checker.set_window(Duration::from_millis(100));
         checker.trouble(at(1000), 1);

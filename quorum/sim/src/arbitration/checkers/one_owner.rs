@@ -22,7 +22,7 @@ struct Acting {
     /// The time by which the node's workload has stopped, unless the node renews its proof.
     until: Instant,
     /// Whether the node's clock has stopped since its last proof.
-    clock_stood: bool,
+    clock_stopped: bool,
 }
 
 impl OneOwner {
@@ -40,10 +40,14 @@ impl OneOwner {
     ) -> Result<(), String> {
         let acting = Acting {
             until,
-            clock_stood: !fresh,
+            clock_stopped: !fresh,
         };
         self.acting.insert(node, acting);
-        if fresh { self.alone(now, node) } else { Ok(()) }
+        if fresh {
+            self.check_sole_owner(now, node)
+        } else {
+            Ok(())
+        }
     }
 
     /// Notes that an acting owner renewed its proof. `fresh` means that its clock has run without
@@ -62,17 +66,17 @@ impl OneOwner {
             return Ok(());
         };
         acting.until = until;
-        acting.clock_stood &= !fresh;
-        if acting.clock_stood {
+        acting.clock_stopped &= !fresh;
+        if acting.clock_stopped {
             return Ok(());
         }
-        self.alone(now, node)
+        self.check_sole_owner(now, node)
     }
 
     /// Notes that a node's clock stopped, which invalidates its deadlines.
     pub fn clock_stops(&mut self, node: NodeNo) {
         if let Some(acting) = self.acting.get_mut(&node) {
-            acting.clock_stood = true;
+            acting.clock_stopped = true;
         }
     }
 
@@ -90,15 +94,16 @@ impl OneOwner {
 
     /// Returns whether `node` and another node both act as owner, regardless of stopped clocks.
     pub(crate) fn has_rival(&self, now: Instant, node: NodeNo) -> bool {
-        let acts = |acting: &Acting| acting.until > now || acting.clock_stood;
+        let acts = |acting: &Acting| acting.until > now || acting.clock_stopped;
         let mut all = self.acting.iter();
         self.acting.contains_key(&node) && all.any(|(other, one)| *other != node && acts(one))
     }
 
-    fn alone(&mut self, now: Instant, node: NodeNo) -> Result<(), String> {
+    fn check_sole_owner(&mut self, now: Instant, node: NodeNo) -> Result<(), String> {
         self.acting
-            .retain(|number, acting| *number == node || acting.until > now || acting.clock_stood);
-        let other = |(number, acting): &(&NodeNo, &Acting)| **number != node && !acting.clock_stood;
+            .retain(|number, acting| *number == node || acting.until > now || acting.clock_stopped);
+        let other =
+            |(number, acting): &(&NodeNo, &Acting)| **number != node && !acting.clock_stopped;
         match self.acting.iter().find(other) {
             None => Ok(()),
             Some((number, acting)) => Err(format!(
@@ -134,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_clock_stood_counts_again_with_a_fresh_proof() {
+    fn node_whose_clock_stopped_is_checked_again_after_a_fresh_proof() {
         let mut checker = OneOwner::default();
         assert!(checker.told_owner(at(0), 1, at(100), true).is_ok());
         checker.clock_stops(1);

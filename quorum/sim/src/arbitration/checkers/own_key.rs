@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_takes_a_live_owners_key_and_it_least_of_all() {
+    fn owner_key_is_removed_only_by_another_node_after_a_fault() {
         let checker = OwnKey;
         assert!(checker.after_effect(2, 1, true, "PREEMPT", true).is_ok());
         assert!(checker.after_effect(2, 1, true, "PREEMPT", false).is_err());

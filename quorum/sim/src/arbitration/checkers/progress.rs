@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_and_too_late_are_both_seen() {
+    fn missing_and_late_owners_are_detected() {
         let at = |millis| Instant::since_zero(Duration::from_millis(millis));
         let bound = Duration::from_millis(100);
         assert_eq!(check(at(0), Some(at(100)), bound), Ok(bound));

@@ -36,7 +36,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn the_end_of_the_proof_is_the_end() {
+    fn ownership_must_end_when_the_proof_expires() {
         let at = |millis| Instant::since_zero(Duration::from_millis(millis));
         assert!(SelfStop.after_input(1, true, at(9), at(10)).is_ok());
         assert!(SelfStop.after_input(1, true, at(10), at(10)).is_err());

@@ -23,9 +23,9 @@ use scsi::reservation::{
 #[derive(Clone, Default, Debug)]
 pub struct Seen {
     /// The last state read from the disk.
-    look: Option<Look>,
+    observed: Option<ObservedState>,
     /// The holder in the first state read after the last REGISTER.
-    noted: Option<Option<Key>>,
+    noted_holder: Option<Option<Key>>,
     /// When the last REGISTER returned GOOD, and its key.
     registered: Option<(Instant, Key)>,
     /// Whether PTPL_A was read as 1 since the last REGISTER.
@@ -43,7 +43,7 @@ pub struct Seen {
 }
 
 #[derive(Clone, Debug)]
-struct Look {
+struct ObservedState {
     holder: Option<Key>,
     keys: Vec<Key>,
     foreign: bool,
@@ -75,11 +75,11 @@ impl Seen {
             Answer::Done(_) | Answer::Conflict { .. } | Answer::Attention(_)
         );
         for attention in &exchange.attentions {
-            self.met(*attention);
+            self.record_attention(*attention);
         }
         match (&exchange.answer, verb) {
-            (Answer::Attention(attention), _) => self.met(*attention),
-            (Answer::Done(Reply::State(state)), _) => self.look_at(config, state),
+            (Answer::Attention(attention), _) => self.record_attention(*attention),
+            (Answer::Done(Reply::State(state)), _) => self.record_state(config, state),
             (Answer::Done(Reply::Capabilities(can)), _) => {
                 self.aptpl_active |= can.aptpl_active == Support::Yes;
                 self.aptpl_incapable = can.aptpl_capable == Support::No;
@@ -92,10 +92,10 @@ impl Seen {
                     ..
                 },
             ) if *existing != Some(*key) => {
-                self.registers_as(now, *key);
+                self.record_registration(now, *key);
             }
             (Answer::Done(_), Verb::RegisterIgnoringExisting { new: Some(key), .. }) => {
-                self.registers_as(now, *key);
+                self.record_registration(now, *key);
             }
             (Answer::Done(_), Verb::Reset { .. }) => self.spc2.undrained = true,
             (Answer::Done(_), Verb::TestUnitReady) => self.polled(config, sent_at),
@@ -109,14 +109,14 @@ impl Seen {
         }
     }
 
-    fn registers_as(&mut self, now: Instant, key: Key) {
+    fn record_registration(&mut self, now: Instant, key: Key) {
         self.registered = Some((now, key));
-        self.noted = None;
+        self.noted_holder = None;
         self.mark = None;
         self.aptpl_active = false;
     }
 
-    fn met(&mut self, attention: Attention) {
+    fn record_attention(&mut self, attention: Attention) {
         match attention.kind() {
             AttentionKind::PowerOn | AttentionKind::Reset => {
                 self.reset = true;
@@ -130,13 +130,13 @@ impl Seen {
         }
     }
 
-    fn look_at(&mut self, config: &Config, state: &PersistentState) {
+    fn record_state(&mut self, config: &Config, state: &PersistentState) {
         let foreign =
             |key: Key| KeyOwner::of(key, config.cluster, config.node) == KeyOwner::Foreign;
         let keys: Vec<Key> = state.registrations.iter().map(|one| one.key).collect();
         let holder = state.reservation.and_then(|held| held.key);
-        self.noted.get_or_insert(holder);
-        self.look = Some(Look {
+        self.noted_holder.get_or_insert(holder);
+        self.observed = Some(ObservedState {
             holder,
             foreign: keys.iter().copied().any(foreign),
             keys,
@@ -157,9 +157,9 @@ impl Seen {
     /// Notes that the node starts contending again, from a fresh read of the state.
     pub fn contends(&mut self) {
         self.registered = None;
-        self.noted = None;
+        self.noted_holder = None;
         self.mark = None;
-        self.look = None;
+        self.observed = None;
         self.unsure = false;
     }
 
@@ -167,7 +167,7 @@ impl Seen {
     /// turn.
     #[must_use]
     pub fn is_parked(&self) -> bool {
-        self.mark.is_some() && self.noted == Some(self.mark)
+        self.mark.is_some() && self.noted_holder == Some(self.mark)
     }
 
     /// Returns the key registered since the node began to contend.
@@ -221,16 +221,16 @@ impl Seen {
     /// Fails if the node is not allowed to register.
     pub fn registers(&self, config: &Config) -> Result<(), String> {
         let policy = config.policy;
-        let Some(look) = &self.look else {
+        let Some(observed) = &self.observed else {
             return Err("registers without a look".into());
         };
-        if look.foreign && !policy.evict_foreign {
+        if observed.foreign && !policy.evict_foreign {
             return Err("registers on a disk with foreign keys".into());
         }
         if self.aptpl_incapable && !policy.accept_no_aptpl {
             return Err("registers on a disk that forgets reservations".into());
         }
-        let by_other = look
+        let by_other = observed
             .holder
             .is_some_and(|key| KeyOwner::of(key, config.cluster, config.node) != KeyOwner::OwnNode);
         if by_other && policy.no_preempt {
@@ -250,16 +250,16 @@ impl Seen {
         key: Key,
         victim: Option<Key>,
     ) -> Result<(), String> {
-        let (Some(look), Some((since, registered))) = (&self.look, self.registered) else {
+        let (Some(observed), Some((since, registered))) = (&self.observed, self.registered) else {
             return Err("takes without a look".into());
         };
-        if registered != key || !look.keys.contains(&key) {
+        if registered != key || !observed.keys.contains(&key) {
             return Err("takes although its own key was gone".into());
         }
-        if look.holder != victim || self.noted != Some(victim) {
+        if observed.holder != victim || self.noted_holder != Some(victim) {
             return Err("takes although the holder was another than the noted one".into());
         }
-        if look.foreign && !config.policy.evict_foreign {
+        if observed.foreign && !config.policy.evict_foreign {
             return Err("takes a disk with foreign keys".into());
         }
         if !self.aptpl_active && !config.policy.accept_no_aptpl {
@@ -323,10 +323,10 @@ impl Seen {
         let Some((_, own)) = self.registered else {
             return false;
         };
-        self.look.as_ref().is_some_and(|look| {
-            !look.keys.contains(&own)
-                && self.noted == Some(look.holder)
-                && look.holder.is_some_and(|key| {
+        self.observed.as_ref().is_some_and(|observed| {
+            !observed.keys.contains(&own)
+                && self.noted_holder == Some(observed.holder)
+                && observed.holder.is_some_and(|key| {
                     key != own && KeyOwner::of(key, cluster, config.node) == KeyOwner::OwnNode
                 })
         })

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn held_is_true_behind_a_barrier() {
+    fn held_requires_the_reservation_and_a_barrier() {
         assert!(held(true, true).is_ok());
         assert!(held(false, true).is_err());
         assert!(held(true, false).is_err());
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_win_a_settle_time_and_a_silence_have_an_end() {
+    fn win_age_settle_time_and_feed_limits_are_enforced() {
         let span = Duration::from_millis(100);
         let win = Win {
             reserved_at: Some(at(0)),

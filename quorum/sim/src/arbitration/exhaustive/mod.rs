@@ -121,7 +121,7 @@ struct Node {
     machine: Option<Arbitration>,
     /// The machine's clock.
     now: Instant,
-    lives_left: u32,
+    starts_left: u32,
     /// While the node is paused, the maximum number of ticks until it resumes.
     paused: Option<u32>,
     inbox: Vec<Input>,
@@ -143,7 +143,7 @@ struct Sent {
     verb: OrdVerb,
     sent_at: Instant,
     ticks: u32,
-    fate: Fate,
+    fate: CommandState,
 }
 
 /// A `Verb` ordered by its debug text, because `Verb` does not implement `Ord`.
@@ -163,7 +163,7 @@ impl Ord for OrdVerb {
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-enum Fate {
+enum CommandState {
     /// The command is on its way to the disk.
     Going,
     /// The command was executed, and this response is on its way back.
@@ -174,13 +174,13 @@ enum Fate {
     Late,
 }
 
-impl PartialOrd for Fate {
+impl PartialOrd for CommandState {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Fate {
+impl Ord for CommandState {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         format!("{self:?}").cmp(&format!("{other:?}"))
     }
@@ -236,7 +236,7 @@ impl World {
         let node = Node {
             machine: None,
             now: Arbitration::NORMAL_NOW,
-            lives_left: scope.keys.min(2),
+            starts_left: scope.keys.min(2),
             paused: None,
             inbox: Vec::new(),
             owner: false,
@@ -300,10 +300,12 @@ impl World {
         let commands = self.commands.iter().enumerate().map(|(index, sent)| {
             let verb = crate::arbitration::words::verb_word(&sent.verb.0);
             let fate = match &sent.fate {
-                Fate::Going => "going".into(),
-                Fate::Coming(exchange) => crate::arbitration::words::answer_word(&exchange.answer),
-                Fate::Lost => "lost".into(),
-                Fate::Late => "late".into(),
+                CommandState::Going => "going".into(),
+                CommandState::Coming(exchange) => {
+                    crate::arbitration::words::answer_word(&exchange.answer)
+                }
+                CommandState::Lost => "lost".into(),
+                CommandState::Late => "late".into(),
             };
             format!(
                 "[{index}] n{} {verb}, {} ticks: {fate}",
@@ -323,7 +325,7 @@ impl World {
         let faults = self.faults_left > 0;
         for (index, node) in self.nodes.iter().enumerate() {
             let runs = node.machine.is_some() && node.paused.is_none();
-            if node.machine.is_none() && node.lives_left > 0 {
+            if node.machine.is_none() && node.starts_left > 0 {
                 actions.push(Action::Start(index));
             }
             if runs && node.is_due() {
@@ -342,22 +344,22 @@ impl World {
         }
         for (index, command) in self.commands.iter().enumerate() {
             match command.fate {
-                Fate::Going => {
+                CommandState::Going => {
                     actions.push(Action::Effect(index));
                     if faults {
                         actions.push(Action::LoseRequest(index));
                         actions.push(Action::BeLate(index));
                     }
                 }
-                Fate::Coming(_) => {
+                CommandState::Coming(_) => {
                     actions.push(Action::Answer(index));
                     if faults {
                         actions.push(Action::LoseReply(index));
                     }
                 }
-                Fate::Lost if command.ticks >= 1 => actions.push(Action::TimeOut(index)),
-                Fate::Lost => {}
-                Fate::Late => {
+                CommandState::Lost if command.ticks >= 1 => actions.push(Action::TimeOut(index)),
+                CommandState::Lost => {}
+                CommandState::Late => {
                     if command.id.is_some() && command.ticks >= 1 {
                         actions.push(Action::TimeOut(index));
                     } else if command.id.is_none() {
@@ -408,18 +410,18 @@ impl World {
         match action {
             Action::Tick => self.tick(scope),
             Action::Start(index) => self.start(index, scope),
-            Action::Timer(index) => self.give(index, Input::Tick),
+            Action::Timer(index) => self.deliver_input(index, Input::Tick),
             Action::Effect(index) => self.effect(index),
             Action::Answer(index) => {
                 let sent = self.commands.remove(index);
-                if let (Some(id), Fate::Coming(exchange)) = (sent.id, sent.fate) {
+                if let (Some(id), CommandState::Coming(exchange)) = (sent.id, sent.fate) {
                     self.answer(sent.node, id, sent.sent_at, *exchange);
                 }
             }
             Action::TimeOut(index) => self.time_out(index),
-            Action::LoseRequest(index) => self.spoil(index, Fate::Lost),
-            Action::LoseReply(index) => self.spoil(index, Fate::Lost),
-            Action::BeLate(index) => self.spoil(index, Fate::Late),
+            Action::LoseRequest(index) => self.inject_fault(index, CommandState::Lost),
+            Action::LoseReply(index) => self.inject_fault(index, CommandState::Lost),
+            Action::BeLate(index) => self.inject_fault(index, CommandState::Late),
             Action::Pause(index) => {
                 self.faults_left -= 1;
                 let node = &mut self.nodes[index];
@@ -463,7 +465,7 @@ impl World {
         for index in 0..self.nodes.len() {
             // The application is healthy and feeds its arbiter.
             if self.nodes[index].paused.is_none() {
-                self.give(index, Input::Fed);
+                self.deliver_input(index, Input::Fed);
             }
         }
     }
@@ -471,22 +473,22 @@ impl World {
     // ----------------------------------------------------------------- nodes
 
     fn start(&mut self, index: usize, scope: &Scope) {
-        let life = scope.keys.min(2) - self.nodes[index].lives_left;
+        let incarnation = scope.keys.min(2) - self.nodes[index].starts_left;
         // Session reinstatement discards the old process's data writes.
-        if life > 0 {
+        if incarnation > 0 {
             self.writes.retain(|write| write.node != index);
             self.unit.nexus_loss(&nexus(index));
         }
         let node = &mut self.nodes[index];
-        node.lives_left -= 1;
+        node.starts_left -= 1;
         let number = NodeNumber(u8::try_from(index + 1).unwrap_or(0));
         let mut config = Config::new(scope.mode, "small", number, times(scope.mode));
         config.cluster = CLUSTER;
         config.guards = scope.guards;
         config.policy.wait = true;
         node.machine = Some(Arbitration::new(config));
-        let serials = (1 + life * scope.keys, scope.keys);
-        self.give(index, Input::Start { serials });
+        let serials = (1 + incarnation * scope.keys, scope.keys);
+        self.deliver_input(index, Input::Start { serials });
     }
 
     fn die(&mut self, index: usize) {
@@ -502,12 +504,12 @@ impl World {
         for command in self.commands.iter_mut().filter(|one| one.node == index) {
             // Commands stay in flight, but their responses have no recipient.
             command.id = None;
-            if command.fate == Fate::Going {
-                command.fate = Fate::Late;
+            if command.fate == CommandState::Going {
+                command.fate = CommandState::Late;
             }
         }
         self.commands
-            .retain(|one| one.node != index || one.fate == Fate::Late);
+            .retain(|one| one.node != index || one.fate == CommandState::Late);
     }
 
     fn resume(&mut self, index: usize) {
@@ -516,13 +518,13 @@ impl World {
         let arrived = std::mem::take(&mut node.inbox);
         // The driver reports a late timer as a stall first, and this model tolerates no lateness.
         let late = node.deadline().is_some_and(|at| at < node.now);
-        self.give(index, if late { Input::Stalled } else { Input::Tick });
+        self.deliver_input(index, if late { Input::Stalled } else { Input::Tick });
         for input in arrived {
-            self.give(index, input);
+            self.deliver_input(index, input);
         }
     }
 
-    fn give(&mut self, index: usize, input: Input) {
+    fn deliver_input(&mut self, index: usize, input: Input) {
         let node = &mut self.nodes[index];
         if node.paused.is_some() {
             node.inbox.push(input);
@@ -543,18 +545,18 @@ impl World {
                         verb: OrdVerb(verb),
                         sent_at,
                         ticks: 0,
-                        fate: Fate::Going,
+                        fate: CommandState::Going,
                     });
                 }
                 Output::ProvedUntil(until) => self.nodes[index].proved_until = until,
-                Output::Event(event) => self.note(index, &event),
+                Output::Event(event) => self.record_event(index, &event),
                 // Running out of serials bounds the world, and there is no log.
                 Output::NeedSerials | Output::ReadMark { .. } | Output::ReadEpoch { .. } => {}
             }
         }
     }
 
-    fn note(&mut self, index: usize, event: &Event) {
+    fn record_event(&mut self, index: usize, event: &Event) {
         match event {
             Event::Held { key, proved_at } => {
                 self.terms += 1;

@@ -1,7 +1,7 @@
 //! Normalizes a world so that worlds with the same future are one state: now becomes 0, commands
 //! are renumbered, and irrelevant history is dropped.
 
-use super::{Fate, World};
+use super::{CommandState, World};
 use quorum_core::Instant;
 use quorum_core::arbitration::{Arbitration, CommandId, Input};
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl World {
             }
         }
         self.commands
-            .retain(|one| one.id.is_some() || one.fate == Fate::Late);
+            .retain(|one| one.id.is_some() || one.fate == CommandState::Late);
         self.commands.sort();
         self.writes.sort();
     }

@@ -1,6 +1,6 @@
 //! Commands and writes in flight to the disk, and their possible outcomes.
 
-use super::{Fate, World, nexus};
+use super::{CommandState, World, nexus};
 use quorum_core::Instant;
 use quorum_core::arbitration::{CommandId, Input};
 use scsi::logical_unit::{Accepted, Config as UnitConfig, MemoryMedia, Shared};
@@ -19,24 +19,24 @@ impl World {
         );
         let shared = Shared::new(UnitConfig::default());
         shared.with(|unit, _| std::mem::swap(unit, &mut self.unit));
-        let mut way = OverDevice::new(shared.device(nexus(node)));
-        let mut exchange = way.perform(&verb, Duration::from_secs(1));
+        let mut session = OverDevice::new(shared.device(nexus(node)));
+        let mut exchange = session.perform(&verb, Duration::from_secs(1));
         shared.with(|unit, _| std::mem::swap(unit, &mut self.unit));
         if let Answer::Done(Reply::State(state)) = &mut exchange.answer {
             state.generation = 0;
         }
-        if self.commands[index].fate == Fate::Late {
+        if self.commands[index].fate == CommandState::Late {
             if verb == Verb::Spc2Reserve {
                 // A late RESERVE takes the disk, which no SCSI-2 protocol can prevent.
-                self.trouble_all();
+                self.excuse_all_nodes();
             }
             self.commands.remove(index);
         } else {
-            self.commands[index].fate = Fate::Coming(Box::new(exchange));
+            self.commands[index].fate = CommandState::Coming(Box::new(exchange));
         }
     }
 
-    fn trouble_all(&mut self) {
+    fn excuse_all_nodes(&mut self) {
         for node in &mut self.nodes {
             node.troubled = true;
         }
@@ -44,7 +44,7 @@ impl World {
 
     /// Injects a fault into a command. The timings cover one lost command, so this alone does not
     /// excuse an owner's loss of the disk.
-    pub(super) fn spoil(&mut self, index: usize, fate: Fate) {
+    pub(super) fn inject_fault(&mut self, index: usize, fate: CommandState) {
         self.faults_left -= 1;
         self.commands[index].fate = fate;
     }
@@ -54,7 +54,7 @@ impl World {
             return;
         };
         let (node, sent_at) = (self.commands[index].node, self.commands[index].sent_at);
-        if self.commands[index].fate == Fate::Late {
+        if self.commands[index].fate == CommandState::Late {
             let late = &mut self.commands[index];
             late.id = None;
             late.ticks = 0;
@@ -77,7 +77,7 @@ impl World {
             sent_at,
             exchange,
         };
-        self.give(node, input);
+        self.deliver_input(node, input);
     }
 
     pub(super) fn accept(&mut self, index: usize) {

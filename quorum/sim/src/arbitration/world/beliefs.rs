@@ -12,9 +12,9 @@ use quorum_core::tenancy::Input;
 use scsi::reservation::Key;
 
 impl World {
-    pub(super) fn note(&mut self, index: usize, event: &Event) {
+    pub(super) fn record_event(&mut self, index: usize, event: &Event) {
         self.note_path(index, event);
-        if self.tells >= Tells::Events && !matches!(event, Event::Defended { .. }) {
+        if self.trace_level >= Tells::Events && !matches!(event, Event::Defended { .. }) {
             let number = self.nodes[index].number;
             self.line(&format!("n{number} {}", event_word(event)));
         }
@@ -23,20 +23,20 @@ impl World {
                 self.nodes[index].weak_barrier = Self::is_weak(*kind);
             }
             // A stopped clock only lengthens the wait, which is harmless.
-            Event::Waiting { .. } => self.nodes[index].stood = false,
+            Event::Waiting { .. } => self.nodes[index].clock_stopped_in_term = false,
             Event::Held { key, .. } => {
                 self.held(index, *key);
-                self.tell_tenancy(index, Input::Held);
+                self.send_to_tenancy(index, Input::Held);
             }
             Event::Owner { .. } => {
                 self.owner(index);
-                self.tell_tenancy(index, Input::Owner);
+                self.send_to_tenancy(index, Input::Owner);
             }
             Event::Retaken { key } => {
                 let node = &mut self.nodes[index];
                 node.key = Some(*key);
                 self.disk_may_close();
-                self.tell_tenancy(index, Input::Retaken);
+                self.send_to_tenancy(index, Input::Retaken);
             }
             Event::Removed { .. } => self.counts.defences += 1,
             Event::Crowded { .. } => {
@@ -47,7 +47,7 @@ impl World {
                 self.stopped(index, stopped);
                 let at = self.nodes[index].clock.shows(self.now);
                 let why = stopped.clone();
-                self.tell_tenancy(index, Input::Stopped { at, why });
+                self.send_to_tenancy(index, Input::Stopped { at, why });
             }
             _ => {}
         }
@@ -78,16 +78,17 @@ impl World {
         assert!(until > node.proved_until, "proof only ever moves on");
         node.proved_until = until;
         if node.proof_is_fresh() {
-            node.stood_until = None;
+            node.clock_resumed_at = None;
         }
-        let fresh = self.knows_the_time(index);
+        let fresh = self.has_trusted_clock(index);
         let node = &self.nodes[index];
         let sent_at = node.clock.when(until - node.config.times.self_stop);
         if node.proof_is_fresh() {
             self.checkers.earlier_owners.proved(node.number, sent_at);
         }
-        let revived =
-            node.stood_until.is_none() && node.belief != Belief::Nothing && sent_at > self.held_at;
+        let revived = node.clock_resumed_at.is_none()
+            && node.belief != Belief::Nothing
+            && sent_at > self.held_at;
         if revived && node.term < self.checkers.deposed_writes.term() {
             self.revived(index);
         }
@@ -95,18 +96,18 @@ impl World {
         if node.belief == Belief::Owner {
             let (number, until) = (node.number, node.acts_until());
             let found = self.checkers.one_owner.proved(now, number, until, fresh);
-            self.hold_one_owner(number, found);
+            self.record_one_owner(number, found);
         }
     }
 
     /// Returns whether a node's deadlines can be trusted. After its clock has stopped, that
     /// requires a new proof of ownership. If the node may have regained an open disk (under SCSI-2,
     /// or once a later term has begun), it is not trusted for the rest of its term.
-    pub(super) fn knows_the_time(&self, index: usize) -> bool {
+    pub(super) fn has_trusted_clock(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let over = node.term < self.checkers.deposed_writes.term();
         let doubtful = over || node.config.mode == Mode::Spc2;
-        node.proof_is_fresh() && !(node.stood && doubtful)
+        node.proof_is_fresh() && !(node.clock_stopped_in_term && doubtful)
     }
 
     /// Handles an owner that proved ownership with a round sent after another node received `Held`.
@@ -115,7 +116,8 @@ impl World {
     pub(super) fn revived(&mut self, index: usize) {
         let node = &self.nodes[index];
         let (number, term) = (node.number, node.term);
-        let may_be = node.config.mode == Mode::Spc2 || node.stood && self.opened_since_held;
+        let may_be =
+            node.config.mode == Mode::Spc2 || node.clock_stopped_in_term && self.opened_since_held;
         if may_be {
             if self.checkers.deposed_writes.revived(term) {
                 self.counts.revived += 1;
@@ -126,7 +128,7 @@ impl World {
             let found = Err(format!(
                 "n{number} proves its term {term} after a later one began"
             ));
-            self.hold_unless_hostile(Property::DeposedWrites, found);
+            self.record_unless_hostile(Property::DeposedWrites, found);
         }
     }
 
@@ -138,8 +140,9 @@ impl World {
         node.next_write = now;
         let fresh = node.proof_is_fresh();
         // Under SCSI-2, the win may already be stale.
-        node.stood = !fresh || node.stood && node.config.mode == Mode::Spc2;
-        if !fresh && node.stands_since <= self.held_at {
+        node.clock_stopped_in_term =
+            !fresh || node.clock_stopped_in_term && node.config.mode == Mode::Spc2;
+        if !fresh && node.clock_stopped_at <= self.held_at {
             // The win is stale: another node has held the disk since this node's clock stopped.
             node.term = 0;
             self.counts.excuse(Excuse::LateWin);
@@ -147,7 +150,7 @@ impl World {
         }
         self.note_revived_before(index);
         if self.mode() == Mode::Persistent {
-            self.counts_from(index);
+            self.check_succession(index);
         }
         let node = &mut self.nodes[index];
         // An unnoticed reset may have opened the disk after the barrier.
@@ -171,7 +174,7 @@ impl World {
     }
 
     /// Checks a new owner's estimate of when an earlier owner last proved ownership.
-    fn counts_from(&mut self, index: usize) {
+    fn check_succession(&mut self, index: usize) {
         let node = &self.nodes[index];
         let known = node.machine.as_ref().and_then(Arbitration::succession);
         let Some(known) = known else {
@@ -179,13 +182,13 @@ impl World {
         };
         let until = node.clock.when(known.earlier_owner_until);
         let found = self.checkers.earlier_owners.told(node.number, until);
-        self.hold_unless_hostile(Property::EarlierOwners, found);
+        self.record_unless_hostile(Property::EarlierOwners, found);
     }
 
     fn owner(&mut self, index: usize) {
         // Up to this point, a reset may have readmitted an earlier owner.
         if self.mode() == Mode::Spc2 {
-            self.counts_from(index);
+            self.check_succession(index);
         }
         let node = &mut self.nodes[index];
         node.belief = Belief::Owner;
@@ -211,7 +214,7 @@ impl World {
         let by_foreign = matches!(stopped, Stopped::Deposed { .. } | Stopped::SelfStop { .. });
         let protected = self.checkers.live_owner.protected == Some(number);
         if !wanted && (protected || (was_owner && by_foreign)) {
-            if !self.is_fit(index) {
+            if !self.is_healthy_now(index) {
                 self.checkers.live_owner.trouble(now, number);
             }
             let how = stopped_word(stopped);

@@ -28,7 +28,7 @@ impl World {
                 id,
                 path,
                 verb,
-                bound,
+                timeout: bound,
                 decided_at: self.now,
             });
             return;
@@ -37,7 +37,7 @@ impl World {
             id,
             path,
             verb,
-            bound,
+            timeout: bound,
             decided_at: self.now,
         };
         self.send_now(index, held);
@@ -49,17 +49,17 @@ impl World {
             id,
             path,
             verb,
-            bound,
+            timeout: bound,
             decided_at,
         } = held;
         let stalled = self.now.saturating_since(decided_at);
         let node = &mut self.nodes[index];
         let number = node.number;
         let trip = node.round_trip;
-        let life = node.life;
+        let life = node.incarnation;
         let nexus = node.nexuses[usize::from(path.0)];
-        let springs = |(name, _): &mut (&str, Ambush)| verb.name().contains(*name);
-        if let Some((_, what)) = node.ambushes.pop_front_if(springs) {
+        let is_triggered = |(name, _): &mut (&str, Ambush)| verb.name().contains(*name);
+        if let Some((_, what)) = node.ambushes.pop_front_if(is_triggered) {
             let within = u64::try_from(trip.as_micros()).unwrap_or(u64::MAX) * 2;
             let after = Duration::from_micros(self.rng.below(within));
             self.schedule(after, Step::Ambush { node: number, what });
@@ -101,14 +101,14 @@ impl World {
         if let Some(after) = effect {
             let effect = Effect {
                 node: number,
-                life,
+                incarnation: life,
                 nexus,
                 id,
                 verb,
                 sent_at,
                 reply_at: in_time.map(|reply| self.now + reply),
                 late: stalled + after > bound,
-                stood: self.nodes[index].stood,
+                clock_stopped: self.nodes[index].clock_stopped_in_term,
             };
             self.schedule(after, Step::Effect(effect));
         }
@@ -169,7 +169,7 @@ impl World {
             // During an outage the disk does not respond, so the command times out.
             if let Some(reply_at) = effect.reply_at {
                 let exchange = Answer::OutcomeUnknown(Uncertainty::TimedOut).into();
-                self.bring(&effect, reply_at, exchange);
+                self.schedule_response(&effect, reply_at, exchange);
             }
             return;
         }
@@ -184,7 +184,7 @@ impl World {
         {
             self.note_reset();
         }
-        let index = self.at(effect.node);
+        let index = self.index_of(effect.node);
         self.nodes[index].blind |= eats;
         if self.nodes[index].eats_attentions {
             self.fault(FaultKind::AttentionsEaten, || format!("n{}", effect.node));
@@ -197,7 +197,7 @@ impl World {
         let owner = self.holding_owner();
         let was_open = self.disk.is_open();
         let exchange = self.disk.perform(effect.nexus, &effect.verb);
-        self.tell_more(|| {
+        self.trace_detail(|| {
             format!(
                 "   n{} {}{} -> {}",
                 effect.node,
@@ -234,14 +234,14 @@ impl World {
             self.disk_may_open();
         }
         if let Some(reply_at) = effect.reply_at {
-            self.bring(&effect, reply_at, exchange);
+            self.schedule_response(&effect, reply_at, exchange);
         }
     }
 
-    fn bring(&mut self, effect: &Effect, at: Instant, exchange: Exchange) {
+    fn schedule_response(&mut self, effect: &Effect, at: Instant, exchange: Exchange) {
         let reply = Step::Reply {
             node: effect.node,
-            life: effect.life,
+            life: effect.incarnation,
             input: Input::Answer {
                 id: effect.id,
                 sent_at: effect.sent_at,
@@ -256,11 +256,11 @@ impl World {
     fn note_reserve(&mut self, effect: &Effect, index: usize) {
         self.nodes[index].reserve_took_effect_at = Some(self.now);
         let node = &self.nodes[index];
-        if node.stood {
+        if node.clock_stopped_in_term {
             self.checkers.live_owner.disk_trouble(self.now);
         }
         let node = &self.nodes[index];
-        let believes = node.belief != Belief::Nothing && node.life == effect.life;
+        let believes = node.belief != Belief::Nothing && node.incarnation == effect.incarnation;
         if !believes || effect.late {
             self.reserved_late(effect.nexus);
         }
@@ -277,17 +277,18 @@ impl World {
     fn note_retake(&mut self, effect: &Effect, index: usize) {
         let node = &self.nodes[index];
         let term = node.term;
-        let believes = node.belief != Belief::Nothing && node.life == effect.life;
+        let believes = node.belief != Belief::Nothing && node.incarnation == effect.incarnation;
         let over = believes && term < self.checkers.deposed_writes.term();
         if over
-            && node.stood
+            && node.clock_stopped_in_term
             && self.opened_by_operator
             && self.checkers.deposed_writes.revived(term)
         {
             self.counts.revived += 1;
         }
         let node = &self.nodes[index];
-        let stopped = node.belief == Belief::Nothing && (node.stood || effect.stood);
+        let stopped =
+            node.belief == Belief::Nothing && (node.clock_stopped_in_term || effect.clock_stopped);
         if stopped && effect.late && self.opened_by_operator {
             self.retaken_late(effect.nexus);
         }
@@ -327,10 +328,10 @@ impl World {
         let node = &self.nodes[owner];
         let number = node.number;
         let protected = self.checkers.live_owner.protected == Some(number);
-        let well = protected || self.is_well(owner);
+        let well = protected || self.has_been_healthy(owner);
         let still = self.key_holds(owner);
         // Only commands from the owner's current incarnation count as its own.
-        let own = effect.node == number && effect.life == node.life;
+        let own = effect.node == number && effect.incarnation == node.incarnation;
         let by = if own { number } else { 0 };
         let found = self
             .checkers

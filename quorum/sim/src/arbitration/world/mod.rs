@@ -17,7 +17,7 @@
 //! node's nexuses. See [`crate::arbitration::faults`] for the fault model and
 //! [`crate::arbitration::checkers`] for the properties.
 
-mod acts;
+mod actions;
 mod beliefs;
 mod commands;
 mod stalls;
@@ -29,7 +29,7 @@ use crate::arbitration::checkers::{Checkers, Property};
 use crate::arbitration::counts::Counts;
 use crate::arbitration::disk::{Disk, Nexus};
 use crate::arbitration::faults::{Chances, FaultKind};
-use crate::arbitration::log::Quorum;
+use crate::arbitration::log::QuorumLog;
 use crate::arbitration::node::{Ambush, Belief, Node};
 use crate::arbitration::trial::Trials;
 use crate::arbitration::words::ms;
@@ -62,7 +62,7 @@ pub struct World {
     pub healed: bool,
     /// The trace, which stays empty if tracing is off.
     pub timeline: Vec<String>,
-    tells: Tells,
+    trace_level: Tells,
     /// The property checkers.
     pub checkers: Checkers,
     /// The statistics.
@@ -76,7 +76,7 @@ pub struct World {
     next_nexus: u32,
     writes: Writes,
     /// The real log, if this world has one.
-    log: Option<Quorum>,
+    log: Option<QuorumLog>,
     /// How long an accepted write stays in the target's queue, unless a fault delays it.
     pub linger: Duration,
     /// How often an owner writes, and how often a node is fed.
@@ -91,7 +91,7 @@ pub struct World {
     /// Whether an operator opened the disk, which is possible even with APTPL.
     opened_by_operator: bool,
     last_owner: Option<u8>,
-    violations_told: usize,
+    violations_traced: usize,
     /// Whether the disk has been open since the last `Held`.
     opened_since_held: bool,
     /// The time of the last `Held` on any node.
@@ -180,7 +180,7 @@ enum Step {
 #[derive(Clone, Debug)]
 struct Effect {
     node: u8,
-    life: u32,
+    incarnation: u32,
     nexus: Nexus,
     id: CommandId,
     verb: Verb,
@@ -188,7 +188,7 @@ struct Effect {
     reply_at: Option<Instant>,
     late: bool,
     /// Whether the sender's clock had stopped during the term in which it sent the command.
-    stood: bool,
+    clock_stopped: bool,
 }
 
 impl Suffering for World {
@@ -219,7 +219,7 @@ impl World {
             spared: None,
             healed: false,
             timeline: Vec::new(),
-            tells: Tells::Events,
+            trace_level: Tells::Events,
             checkers: Checkers::default(),
             counts: Counts::default(),
             trials: None,
@@ -239,7 +239,7 @@ impl World {
             open_since: None,
             opened_by_operator: false,
             last_owner: None,
-            violations_told: 0,
+            violations_traced: 0,
             opened_since_held: false,
             held_at: Instant::ZERO,
             aptpl_off_since: None,
@@ -249,12 +249,12 @@ impl World {
 
     /// Makes owners keep a real `qlog` on the disk.
     pub fn keep_a_log(&mut self) {
-        self.log = Some(Quorum::new());
+        self.log = Some(QuorumLog::new());
     }
 
     /// Sets the timeline's level of detail.
     pub const fn tell(&mut self, tells: Tells) {
-        self.tells = tells;
+        self.trace_level = tells;
     }
 
     // ----------------------------------------------------------------- nodes
@@ -291,7 +291,7 @@ impl World {
         self.nodes.iter_mut().find(|node| node.number == number)
     }
 
-    fn at(&self, number: u8) -> usize {
+    fn index_of(&self, number: u8) -> usize {
         let place = self.nodes.iter().position(|node| node.number == number);
         place.unwrap_or_else(|| panic!("there is no node {number}"))
     }
@@ -328,10 +328,10 @@ impl World {
                     }
                 }
             }
-            if self.checkers.violations.len() > self.violations_told {
-                self.violations_told = self.checkers.violations.len();
+            if self.checkers.violations.len() > self.violations_traced {
+                self.violations_traced = self.checkers.violations.len();
                 let last = self.checkers.violations.last().map(ToString::to_string);
-                self.tell_more(|| format!("!! VIOLATED {}", last.unwrap_or_default()));
+                self.trace_detail(|| format!("!! VIOLATED {}", last.unwrap_or_default()));
             }
         }
         self.now = end;
@@ -371,16 +371,16 @@ impl World {
         match step {
             Step::Effect(effect) => self.take_effect(effect),
             Step::Reply { node, life, input } => {
-                let index = self.at(node);
-                if self.nodes[index].life == life {
-                    self.give(index, input);
+                let index = self.index_of(node);
+                if self.nodes[index].incarnation == life {
+                    self.deliver_input(index, input);
                 }
             }
             Step::Feed { node, life } => {
-                let index = self.at(node);
-                if self.nodes[index].life == life {
+                let index = self.index_of(node);
+                if self.nodes[index].incarnation == life {
                     if !self.nodes[index].hungry {
-                        self.give(index, Input::Fed);
+                        self.deliver_input(index, Input::Fed);
                     }
                     if self.tenancy_is_over(index) {
                         return self.kill(node);
@@ -392,22 +392,22 @@ impl World {
             Step::WriteLands { token } => self.write_lands(token),
             Step::WriteEnds { token, landed } => self.write_ends(token, landed),
             Step::Resume { node, pause } => {
-                let index = self.at(node);
+                let index = self.index_of(node);
                 if self.nodes[index].pauses == pause {
                     self.resume(node);
                 }
             }
             Step::PathUp { node, path } => self.path(node, path, true),
             Step::StartDrained { node } => self.start_drained(node),
-            Step::Ambush { node, what } => self.spring(node, what),
+            Step::Ambush { node, what } => self.trigger_ambush(node, what),
             Step::Fed { node } => {
-                let index = self.at(node);
+                let index = self.index_of(node);
                 self.nodes[index].hungry = false;
                 // The next feed comes a little later, so the fault still counts.
                 self.checkers.live_owner.trouble(self.now, node);
             }
             Step::NotEating { node } => {
-                let index = self.at(node);
+                let index = self.index_of(node);
                 self.nodes[index].eats_attentions = false;
             }
         }
@@ -419,23 +419,23 @@ impl World {
         self.notice_lateness(index);
         // The timer is consumed, and the machine sets the next one.
         self.nodes[index].timer = None;
-        self.give(index, Input::Tick);
+        self.deliver_input(index, Input::Tick);
         self.draw_lateness(index);
     }
 
     /// Delivers an input to a node, or queues it while the node is paused.
-    fn give(&mut self, index: usize, input: Input) {
+    fn deliver_input(&mut self, index: usize, input: Input) {
         if !self.nodes[index].paused {
             self.notice_lateness(index);
         }
         // Handling the stall report may have paused the node.
         if let Some(input) = self.nodes[index].receive(input) {
-            self.give_now(index, input);
+            self.handle_input(index, input);
         }
     }
 
     /// Passes one input to the machine and handles all its outputs.
-    fn give_now(&mut self, index: usize, input: Input) {
+    fn handle_input(&mut self, index: usize, input: Input) {
         let now = self.now;
         self.watch_input(index, &input);
         let node = &mut self.nodes[index];
@@ -448,7 +448,7 @@ impl World {
         let trial = self
             .trials
             .as_mut()
-            .and_then(|trials| trials.wants(from, &input))
+            .and_then(|trials| trials.sample(from, &input))
             .map(|()| (machine.clone(), input.clone()));
         let owns = matches!(from, Stage::Held | Stage::Owner);
         let answer = (owns && matches!(input, Input::Answer { .. })).then(|| input.clone());
@@ -472,7 +472,7 @@ impl World {
         }
         self.maybe_stall(index, &outputs);
         for output in outputs.drain(..) {
-            self.obey(index, output);
+            self.handle_output(index, output);
         }
         self.outputs = outputs;
         self.after_input(index);
@@ -493,7 +493,7 @@ impl World {
         self.checkers.hold(Property::SelfStop, found);
     }
 
-    fn obey(&mut self, index: usize, output: Output) {
+    fn handle_output(&mut self, index: usize, output: Output) {
         match output {
             Output::Perform {
                 id,
@@ -502,14 +502,14 @@ impl World {
                 bound,
             } => self.send(index, id, path, verb, bound),
             Output::ReadMark { id } => {
-                let mark = self.log.as_ref().map_or(self.mark, Quorum::mark);
+                let mark = self.log.as_ref().map_or(self.mark, QuorumLog::mark);
                 let trip = self.nodes[index].round_trip;
                 self.reply(index, trip, Input::Mark { id, mark });
             }
             Output::ReadEpoch { id } => {
                 // The epoch was claimed under the key that the term had before the power was lost.
                 let node = &self.nodes[index];
-                let epoch = self.log.as_ref().map_or(self.epoch, Quorum::claimed_by);
+                let epoch = self.log.as_ref().map_or(self.epoch, QuorumLog::claimed_by);
                 let still_ours = epoch.is_some() && epoch == node.key;
                 let trip = node.round_trip;
                 self.reply(index, trip, Input::Epoch { id, still_ours });
@@ -519,7 +519,7 @@ impl World {
                 self.reply(index, Duration::from_millis(1), Input::Serials { serials });
             }
             Output::ProvedUntil(until) => self.proved(index, until),
-            Output::Event(event) => self.note(index, &event),
+            Output::Event(event) => self.record_event(index, &event),
         }
     }
 
@@ -527,7 +527,7 @@ impl World {
         let node = &self.nodes[index];
         let reply = Step::Reply {
             node: node.number,
-            life: node.life,
+            life: node.incarnation,
             input,
         };
         self.schedule(after, reply);
@@ -540,8 +540,8 @@ impl World {
     }
 
     /// Traces a fault or action, if full tracing is on.
-    fn tell_more(&mut self, text: impl FnOnce() -> String) {
-        if self.tells == Tells::Everything {
+    fn trace_detail(&mut self, text: impl FnOnce() -> String) {
+        if self.trace_level == Tells::Everything {
             let text = text();
             self.line(&text);
         }
@@ -550,7 +550,7 @@ impl World {
     /// Counts and traces a fault.
     fn fault(&mut self, kind: FaultKind, about: impl FnOnce() -> String) {
         self.counts.fault(kind);
-        self.tell_more(|| format!("!! {}: {}", kind.name(), about()));
+        self.trace_detail(|| format!("!! {}: {}", kind.name(), about()));
     }
 
     fn is_hostile(&self) -> bool {

@@ -17,7 +17,7 @@ impl World {
     /// Pauses a node while its clock keeps running.
     pub fn pause(&mut self, number: u8) {
         let now = self.now;
-        let index = self.at(number);
+        let index = self.index_of(number);
         let node = &mut self.nodes[index];
         if !node.paused {
             // A node that is already paused keeps its original start time.
@@ -30,7 +30,7 @@ impl World {
     /// Pauses a node for `span`.
     pub fn pause_for(&mut self, number: u8, span: Duration) {
         self.pause(number);
-        let index = self.at(number);
+        let index = self.index_of(number);
         let pause = self.nodes[index].pauses;
         self.schedule(
             span,
@@ -44,14 +44,14 @@ impl World {
     /// Pauses a node and stops its clock for `span`.
     pub fn stand_still_for(&mut self, number: u8, span: Duration) {
         let now = self.now;
-        let index = self.at(number);
+        let index = self.index_of(number);
         let node = &mut self.nodes[index];
         if node.clock.runs() {
             // A clock that is already stopped keeps its original stop time.
-            node.stands_since = now;
+            node.clock_stopped_at = now;
         }
         node.clock.stop(now);
-        node.stood = true;
+        node.clock_stopped_in_term = true;
         self.checkers.one_owner.clock_stops(number);
         self.pause_for(number, span);
     }
@@ -60,17 +60,17 @@ impl World {
     /// and its queued inputs, in that order.
     pub fn resume(&mut self, number: u8) {
         let now = self.now;
-        let index = self.at(number);
+        let index = self.index_of(number);
         if !self.nodes[index].paused {
             return;
         }
-        let mut noticed = self.notices_its_pause(index);
+        let mut noticed = self.detects_pause(index);
         let node = &mut self.nodes[index];
-        let stood = !node.clock.runs();
+        let clock_stopped = !node.clock.runs();
         let arrived = node.go_on(now);
         node.resumed_at = node.clock.shows(now);
-        if stood {
-            node.stood_until = Some(node.resumed_at);
+        if clock_stopped {
+            node.clock_resumed_at = Some(node.resumed_at);
             // Half of the hosts get their wall clock corrected as soon as they resume.
             noticed |= self.rng.chance(500);
         }
@@ -80,25 +80,25 @@ impl World {
         for held in unsent {
             self.send_now(index, held);
         }
-        self.hear_tenancy(index);
+        self.flush_tenancy_inputs(index);
         if noticed {
-            self.stood_still(index);
+            self.report_stall(index);
         }
-        self.give(index, Input::Tick);
+        self.deliver_input(index, Input::Tick);
         for input in arrived {
-            self.give(index, input);
+            self.deliver_input(index, input);
         }
     }
 
     /// Returns whether a resuming node's driver detects that its thread missed a deadline. A thread
     /// normally sleeps until the next deadline, but never between issuing a command and sending it.
-    fn notices_its_pause(&self, index: usize) -> bool {
+    fn detects_pause(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let shows = node.clock.shows(self.now);
         let before = node.paused_at;
         let due = if node.unsent.is_empty() {
             let machine = node.machine.as_ref().and_then(Arbitration::next_deadline);
-            let commands = node.out.iter().map(|out| out.given_up_at);
+            let commands = node.outstanding.iter().map(|out| out.given_up_at);
             machine.into_iter().chain(commands).min()
         } else {
             Some(before)
@@ -113,17 +113,17 @@ impl World {
         if node.timer.is_some_and(|due| self.now > due + lateness) {
             let number = node.number;
             self.checkers.live_owner.trouble(self.now, number);
-            self.stood_still(index);
+            self.report_stall(index);
         }
     }
 
     /// Reports a stall to the machine.
-    fn stood_still(&mut self, index: usize) {
+    fn report_stall(&mut self, index: usize) {
         let machine = self.nodes[index].machine.as_ref();
         if machine.is_some_and(|machine| matches!(machine.stage(), Stage::Held | Stage::Owner)) {
             self.counts.stalls += 1;
         }
-        self.give_now(index, Input::Stalled);
+        self.handle_input(index, Input::Stalled);
     }
 
     /// Draws the next timer's lateness, which occasionally exceeds the allowed limit.

@@ -15,22 +15,22 @@ use quorum_core::tenancy::{Input, LogPlace, Output, Phase, Plan, Right, Tenancy}
 pub(crate) struct Tenant {
     tenancy: Tenancy,
     /// The inputs that arrived while the process was paused.
-    unheard: Vec<Input>,
+    queued_inputs: Vec<Input>,
     /// Whether the next write claims the epoch.
     pub(super) must_claim: bool,
     /// Whether the command exits as soon as it has no writes in flight.
-    ends: bool,
+    is_exiting: bool,
     /// The action to take once the node has no writes in flight.
-    farewell: Option<Farewell>,
+    final_action: Option<FinalAction>,
     /// Whether the mark was sent, after which the node no longer waits for writes.
     marked: bool,
     /// Whether an operator has asked the node to stop.
-    asked: bool,
+    stop_requested: bool,
 }
 
 /// A node's last action on the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Farewell {
+enum FinalAction {
     Mark,
     Park,
     Release,
@@ -44,12 +44,12 @@ impl Tenant {
         plan.log = config.policy.has_log.then_some(LogPlace::OnTheDisk);
         Self {
             tenancy: Tenancy::new(plan),
-            unheard: Vec::new(),
+            queued_inputs: Vec::new(),
             must_claim: false,
-            ends: false,
-            farewell: None,
+            is_exiting: false,
+            final_action: None,
             marked: false,
-            asked: false,
+            stop_requested: false,
         }
     }
 
@@ -66,9 +66,9 @@ impl Tenant {
 
 impl World {
     /// Passes an input to a node's `Tenancy` and applies the outputs.
-    pub(super) fn tell_tenancy(&mut self, index: usize, input: Input) {
+    pub(super) fn send_to_tenancy(&mut self, index: usize, input: Input) {
         if self.nodes[index].paused {
-            return self.nodes[index].tenant.unheard.push(input);
+            return self.nodes[index].tenant.queued_inputs.push(input);
         }
         let right = self.right(index);
         let node = &mut self.nodes[index];
@@ -78,20 +78,20 @@ impl World {
         tenancy.handle(shows, input);
         let outputs: Vec<Output> = tenancy.drain().collect();
         for output in outputs {
-            self.oblige(index, &output);
+            self.apply_tenancy_output(index, &output);
         }
     }
 
     /// Delivers the inputs that arrived while the process was paused.
-    pub(super) fn hear_tenancy(&mut self, index: usize) {
-        for input in std::mem::take(&mut self.nodes[index].tenant.unheard) {
-            self.tell_tenancy(index, input);
+    pub(super) fn flush_tenancy_inputs(&mut self, index: usize) {
+        for input in std::mem::take(&mut self.nodes[index].tenant.queued_inputs) {
+            self.send_to_tenancy(index, input);
         }
     }
 
     /// Ticks a node's `Tenancy`. Returns true if the process exits because an operation hangs.
     pub(super) fn tenancy_is_over(&mut self, index: usize) -> bool {
-        self.tell_tenancy(index, Input::Tick);
+        self.send_to_tenancy(index, Input::Tick);
         self.nodes[index].tenant.tenancy.is_over()
     }
 
@@ -111,18 +111,18 @@ impl World {
         }
     }
 
-    fn oblige(&mut self, index: usize, output: &Output) {
+    fn apply_tenancy_output(&mut self, index: usize, output: &Output) {
         let tenant = &mut self.nodes[index].tenant;
         match output {
             Output::ClaimLog => tenant.must_claim = true,
             Output::Start => self.start_command(index),
             Output::Stop | Output::Kill => {
-                tenant.ends = true;
-                self.ends_under_way(index);
+                tenant.is_exiting = true;
+                self.continue_if_drained(index);
             }
-            Output::Mark => self.bid(index, Farewell::Mark),
-            Output::Park => self.bid(index, Farewell::Park),
-            Output::Release => self.bid(index, Farewell::Release),
+            Output::Mark => self.queue_final_action(index, FinalAction::Mark),
+            Output::Park => self.queue_final_action(index, FinalAction::Park),
+            Output::Release => self.queue_final_action(index, FinalAction::Release),
             // After a loss, the checkers assume that the keeper stops the command in time. The
             // other outputs only inform the operator.
             _ => {}
@@ -132,17 +132,17 @@ impl World {
     fn start_command(&mut self, index: usize) {
         let node = &self.nodes[index];
         let (number, until) = (node.number, node.acts_until());
-        let fresh = self.knows_the_time(index);
+        let fresh = self.has_trusted_clock(index);
         let checker = &mut self.checkers.one_owner;
         let found = checker.told_owner(self.now, number, until, fresh);
-        self.hold_one_owner(number, found);
+        self.record_one_owner(number, found);
     }
 
     // -------------------------------------------------------------- shutdown
 
     /// Asks the owner to leave. It hands the disk over if it has a log.
     pub fn ask_to_park(&mut self, number: u8) {
-        let index = self.at(number);
+        let index = self.index_of(number);
         if self.nodes[index].belief == Belief::Owner {
             self.ask_to_leave(index);
         }
@@ -150,7 +150,7 @@ impl World {
 
     /// Asks a node to release whatever it holds.
     pub fn ask_to_release(&mut self, number: u8) {
-        let index = self.at(number);
+        let index = self.index_of(number);
         self.ask_to_leave(index);
     }
 
@@ -158,35 +158,35 @@ impl World {
     /// as it is.
     fn ask_to_leave(&mut self, index: usize) {
         let node = &mut self.nodes[index];
-        if node.machine.is_some() && !std::mem::replace(&mut node.tenant.asked, true) {
-            self.tell_tenancy(index, Input::AskedToStop);
+        if node.machine.is_some() && !std::mem::replace(&mut node.tenant.stop_requested, true) {
+            self.send_to_tenancy(index, Input::AskedToStop);
         }
     }
 
-    fn bid(&mut self, index: usize, farewell: Farewell) {
-        self.nodes[index].tenant.farewell = Some(farewell);
-        self.ends_under_way(index);
+    fn queue_final_action(&mut self, index: usize, action: FinalAction) {
+        self.nodes[index].tenant.final_action = Some(action);
+        self.continue_if_drained(index);
     }
 
     /// Runs the actions that wait for the node's writes, if the last write has completed.
-    pub(super) fn ends_under_way(&mut self, index: usize) {
+    pub(super) fn continue_if_drained(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         if node.writes_out > 0 && !node.tenant.marked {
             return;
         }
         let number = node.number;
-        if std::mem::take(&mut node.tenant.ends) {
+        if std::mem::take(&mut node.tenant.is_exiting) {
             self.checkers.one_owner.dies(number);
-            self.tell_tenancy(index, Input::Ended { status: 0 });
+            self.send_to_tenancy(index, Input::Ended { status: 0 });
         }
-        match self.nodes[index].tenant.farewell.take() {
+        match self.nodes[index].tenant.final_action.take() {
             None => {}
-            Some(Farewell::Mark) => self.send_mark(index),
-            Some(Farewell::Park) => {
+            Some(FinalAction::Mark) => self.send_mark(index),
+            Some(FinalAction::Park) => {
                 self.leave(index, arbitration::Input::Park);
-                self.tell_of_the_hand_over(index);
+                self.announce_hand_over(index);
             }
-            Some(Farewell::Release) => {
+            Some(FinalAction::Release) => {
                 // An operator who requests a release knows that it opens the disk.
                 self.opened_by_operator = true;
                 self.leave(index, arbitration::Input::Release);
@@ -195,12 +195,12 @@ impl World {
     }
 
     /// Parks or releases the disk after the node's workload has stopped.
-    fn leave(&mut self, index: usize, farewell: arbitration::Input) {
+    fn leave(&mut self, index: usize, action: arbitration::Input) {
         let node = &mut self.nodes[index];
         node.belief = Belief::Nothing;
         let number = node.number;
         self.checkers.one_owner.dies(number);
-        self.give(index, farewell);
+        self.deliver_input(index, action);
     }
 
     /// Sends the mark as an ordinary write. The hand-over is irrevocable whatever the outcome.
@@ -219,18 +219,18 @@ impl World {
     }
 
     /// Reports that the mark was written, or that the outcome is unknown.
-    pub(super) fn marked(&mut self, index: usize, well: bool) {
-        let error = (!well).then(|| String::from("no answer"));
+    pub(super) fn marked(&mut self, index: usize, succeeded: bool) {
+        let error = (!succeeded).then(|| String::from("no answer"));
         let arrived = false;
-        self.tell_tenancy(index, Input::Marked { error, arrived });
+        self.send_to_tenancy(index, Input::Marked { error, arrived });
     }
 
     /// Notifies each other node of the hand-over, with probability one half.
-    fn tell_of_the_hand_over(&mut self, parked: usize) {
+    fn announce_hand_over(&mut self, parked: usize) {
         for index in 0..self.nodes.len() {
             let hears = index != parked && self.nodes[index].machine.is_some();
             if hears && self.rng.chance(500) {
-                self.give(index, arbitration::Input::HandedOver);
+                self.deliver_input(index, arbitration::Input::HandedOver);
             }
         }
     }

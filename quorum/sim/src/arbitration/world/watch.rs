@@ -3,7 +3,7 @@
 use super::World;
 use crate::arbitration::checkers::{Excuse, Property, terms};
 use crate::arbitration::disk::Nexus;
-use crate::arbitration::node::{Belief, Out};
+use crate::arbitration::node::{Belief, PendingCommand};
 use quorum_core::Instant;
 use quorum_core::arbitration::{
     Arbitration, BarrierKind, CommandId, Event, Input, Mode, Output, Stage, Stopped,
@@ -40,10 +40,10 @@ impl World {
     fn watch_answer(&mut self, index: usize, id: CommandId, sent_at: Instant, exchange: &Exchange) {
         let shows = self.nodes[index].clock.shows(self.now);
         let node = &mut self.nodes[index];
-        let Some(place) = node.out.iter().position(|out| out.id == id) else {
+        let Some(place) = node.outstanding.iter().position(|out| out.id == id) else {
             return;
         };
-        let verb = node.out.swap_remove(place).verb;
+        let verb = node.outstanding.swap_remove(place).verb;
         node.seen
             .answered(&node.config, shows, sent_at, &verb, exchange);
         let wins = node.machine.as_ref().map(Arbitration::stage) == Some(Stage::Winning);
@@ -79,28 +79,28 @@ impl World {
     ) {
         // A hostile disk may report a false state.
         let found = self.watch_step(index, from, to);
-        self.hold_of(index, Property::Takes, found);
+        self.record_for_node(index, Property::Takes, found);
         for output in outputs {
             match output {
                 Output::Perform {
                     id, verb, bound, ..
                 } => self.watch_command(index, to, *id, verb, *bound),
                 Output::Event(event) => self.watch_event(index, event),
-                Output::ProvedUntil(until) => self.nodes[index].told_until = *until,
+                Output::ProvedUntil(until) => self.nodes[index].reported_until = *until,
                 _ => {}
             }
         }
     }
 
-    fn hold_of(&mut self, index: usize, property: Property, found: Result<(), String>) {
+    fn record_for_node(&mut self, index: usize, property: Property, found: Result<(), String>) {
         let number = self.nodes[index].number;
         let found = found.map_err(|what| format!("n{number} {what}"));
-        self.hold_unless_hostile(property, found);
+        self.record_unless_hostile(property, found);
     }
 
     /// Records a violation, unless the disk is hostile: no property holds on a disk that reports
     /// false results.
-    pub(super) fn hold_unless_hostile(&mut self, property: Property, found: Result<(), String>) {
+    pub(super) fn record_unless_hostile(&mut self, property: Property, found: Result<(), String>) {
         if found.is_err() && self.is_hostile() {
             self.counts.excuse(Excuse::HostileDisk);
         } else {
@@ -109,7 +109,7 @@ impl World {
     }
 
     /// Records the one-owner checker's result for a node.
-    pub(super) fn hold_one_owner(&mut self, number: u8, found: Result<(), String>) {
+    pub(super) fn record_one_owner(&mut self, number: u8, found: Result<(), String>) {
         if found.is_ok() && self.checkers.one_owner.has_rival(self.now, number) {
             self.counts.excuse(Excuse::ClockStood);
         }
@@ -132,7 +132,9 @@ impl World {
         match (from, to) {
             (Stage::Probing, Stage::Registering) => node.seen.registers(&node.config),
             (Stage::Held | Stage::Owner, Stage::RetakeRegistering) => node.seen.takes_again(),
-            (from, Stage::Resting | Stage::NotTaken) if from != to && self.is_untroubled(index) => {
+            (from, Stage::Resting | Stage::NotTaken)
+                if from != to && self.all_commands_completed(index) =>
+            {
                 // A node that turns out to hold the disk keeps its key.
                 let holds = |nexus: &Nexus| self.disk.holds(*nexus);
                 let key = node.seen.key();
@@ -148,7 +150,7 @@ impl World {
 
     /// Returns whether all paths are up and every command of the current attempt had a definite
     /// outcome.
-    fn is_untroubled(&self, index: usize) -> bool {
+    fn all_commands_completed(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let of_this_node = |step: &super::Step| matches!(step, super::Step::Effect(effect) if effect.node == node.number);
         node.seen.is_sure()
@@ -166,7 +168,7 @@ impl World {
     ) {
         let shows = self.nodes[index].clock.shows(self.now);
         let node = &mut self.nodes[index];
-        node.out.push(Out {
+        node.outstanding.push(PendingCommand {
             id,
             verb: verb.clone(),
             given_up_at: shows + bound,
@@ -195,7 +197,7 @@ impl World {
                     ..
                 },
             ) if *existing != Some(*new) => {
-                let proof_sent_at = node.told_until - config.times.self_stop;
+                let proof_sent_at = node.reported_until - config.times.self_stop;
                 let found = if proof_sent_at < node.path_came_at && config.mode == Mode::Persistent
                 {
                     Err("registers a path that has come before a round has proved its term".into())
@@ -206,7 +208,7 @@ impl World {
             }
             _ => return,
         };
-        self.hold_of(index, property, found);
+        self.record_for_node(index, property, found);
     }
 
     fn watch_event(&mut self, index: usize, event: &Event) {
@@ -216,7 +218,7 @@ impl World {
         match event {
             Event::Waiting { .. } if node.config.mode == Mode::Spc2 => {
                 let found = node.seen.waits(shows);
-                self.hold_of(index, Property::Takes, found);
+                self.record_for_node(index, Property::Takes, found);
             }
             Event::Lost {
                 again_at: Some(at), ..
@@ -231,11 +233,11 @@ impl World {
                 } else {
                     Ok(())
                 };
-                self.hold_of(index, Property::Takes, found);
+                self.record_for_node(index, Property::Takes, found);
             }
             Event::Retaken { .. } => {
                 let found = node.seen.taken_again(&node.config);
-                self.hold_of(index, Property::Takes, found);
+                self.record_for_node(index, Property::Takes, found);
             }
             Event::Defended { .. } => {
                 node.seen.proved();
@@ -254,16 +256,16 @@ impl World {
                     ..terms::Win::default()
                 };
                 let found = terms::barrier(&win, shows, times.settle);
-                self.hold_of(index, Property::Terms, found);
+                self.record_for_node(index, Property::Terms, found);
                 self.watch_held(index, *key);
             }
             Event::Owner { .. } if node.config.mode == Mode::Spc2 => {
                 // Without a barrier, `Held` itself comes with the round after the settle time.
                 let late = node.win.held_at == Some(shows);
-                let proof_sent_at = node.told_until - times.self_stop;
+                let proof_sent_at = node.reported_until - times.self_stop;
                 if !late {
                     let found = terms::owner(&node.win, proof_sent_at, times.settle);
-                    self.hold_of(index, Property::Terms, found);
+                    self.record_for_node(index, Property::Terms, found);
                 }
             }
             Event::Stopped(Stopped::Released { confirmed: true }) => {
@@ -284,7 +286,7 @@ impl World {
                     let found = Err(
                         "says that it gave the disk back, and has not seen it to be its own".into(),
                     );
-                    self.hold_of(index, Property::Terms, found);
+                    self.record_for_node(index, Property::Terms, found);
                 }
             }
             Event::RoundFailed { .. } => node.round_failed_at = shows,
@@ -297,8 +299,8 @@ impl World {
         let shows = node.clock.shows(self.now);
         let sure = node.config.mode == Mode::Persistent
             && node.clock.runs()
-            && node.stood_until.is_none()
-            && shows < node.told_until
+            && node.clock_resumed_at.is_none()
+            && shows < node.reported_until
             && !self.checkers.live_owner.disk_was_troubled(self.now);
         // On tgt, the key of a lost session stays listed but belongs to no nexus.
         let cut_off = |nexus: &Nexus| self.disk.is_listed_without(*nexus, key);
@@ -309,12 +311,12 @@ impl World {
         let holds = node.nexuses.iter().any(mine);
         let proof_sent_at = node
             .clock
-            .when(node.told_until - node.config.times.self_stop);
+            .when(node.reported_until - node.config.times.self_stop);
         let persists = node.config.policy.accept_no_aptpl
             || self.aptpl_off_since.is_none_or(|at| at >= proof_sent_at)
             || self.disk.keeps_through_power_loss();
         let found = terms::held(holds, persists);
-        self.hold_of(index, Property::Terms, found);
+        self.record_for_node(index, Property::Terms, found);
     }
 
     /// After a clean round, checks that the owner re-enables APTPL soon after another initiator
@@ -333,11 +335,11 @@ impl World {
         if demands
             && node.belief == Belief::Owner
             && self.now.saturating_since(since) > long
-            && self.is_well(index)
+            && self.has_been_healthy(index)
         {
             let found =
                 Err("owns a disk that the next power loss opens, and does not mend it".into());
-            self.hold_of(index, Property::Terms, found);
+            self.record_for_node(index, Property::Terms, found);
         }
     }
 
@@ -352,7 +354,7 @@ impl World {
             node.fed_at,
             times.self_stop * 2 + times.defend_interval,
         );
-        self.hold_of(index, Property::Terms, found);
+        self.record_for_node(index, Property::Terms, found);
         let node = &self.nodes[index];
         let Input::Answer {
             sent_at, exchange, ..
@@ -376,7 +378,7 @@ impl World {
             && node.key.is_some()
         {
             let found = Err("has read that the disk is not its own, and goes on".into());
-            self.hold_of(index, Property::Terms, found);
+            self.record_for_node(index, Property::Terms, found);
         }
     }
 

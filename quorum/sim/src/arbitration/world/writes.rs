@@ -12,7 +12,7 @@ use crate::arbitration::checkers::deposed_writes::Landed;
 use crate::arbitration::checkers::{Excuse, Property};
 use crate::arbitration::disk::{Admission, Nexus};
 use crate::arbitration::faults::{FaultKind, late_max_ms};
-use crate::arbitration::log::{Done, Quorum, Spoil};
+use crate::arbitration::log::{LogOutcome, QuorumLog, WriteFault};
 use crate::arbitration::node::Belief;
 use quorum_core::arbitration::{Arbitration, Mode, ParkedMark, Stage};
 use quorum_core::tenancy::Input;
@@ -24,7 +24,7 @@ use std::time::Duration;
 #[derive(Default, Debug)]
 pub(super) struct Writes {
     next: u64,
-    out: BTreeMap<u64, Write>,
+    in_flight: BTreeMap<u64, Write>,
     /// The offset and data of each abandoned log write.
     late: BTreeMap<u64, (u64, Vec<u8>)>,
     /// The nexuses whose latest registration came from an abandoned command (persistent mode).
@@ -34,7 +34,10 @@ pub(super) struct Writes {
 impl Writes {
     /// Returns the tokens of the writes from `nexus`.
     fn of(&self, nexus: Nexus) -> Vec<u64> {
-        let of = self.out.iter().filter(|(_, write)| write.nexus == nexus);
+        let of = self
+            .in_flight
+            .iter()
+            .filter(|(_, write)| write.nexus == nexus);
         of.map(|(token, _)| *token).collect()
     }
 }
@@ -43,12 +46,12 @@ impl Writes {
 #[derive(Clone, Debug)]
 struct Write {
     node: u8,
-    life: u32,
+    incarnation: u32,
     nexus: Nexus,
     term: u64,
     content: Content,
     /// Whether the write was accepted while an operator had opened the disk.
-    let_by_operator: bool,
+    admitted_by_operator: bool,
 }
 
 /// The payload of a write.
@@ -109,9 +112,9 @@ impl World {
         let Some(done) = self.log.as_mut().map(|log| log.park(number)) else {
             return;
         };
-        let well = done.well;
+        let succeeded = done.succeeded;
         self.send_late(index, done);
-        self.marked(index, well);
+        self.marked(index, succeeded);
     }
 
     /// Claims the real log or appends a record. The operation is instant unless a fault delays a
@@ -142,18 +145,18 @@ impl World {
             }
         } else {
             let done = log.append(number, token, proved);
-            if done.well && admitted {
+            if done.succeeded && admitted {
                 self.acknowledge_in(&mut log, index, token);
             }
             done
         };
         self.log = Some(log);
         // The log's driver retries for as long as its node holds the disk.
-        self.nodes[index].tenant.must_claim |= !done.well;
-        let claimed = opens && done.well;
+        self.nodes[index].tenant.must_claim |= !done.succeeded;
+        let claimed = opens && done.succeeded;
         self.send_late(index, done);
         if claimed {
-            self.tell_tenancy(index, Input::LogClaimed);
+            self.send_to_tenancy(index, Input::LogClaimed);
         }
     }
 
@@ -166,14 +169,14 @@ impl World {
         let node = &self.nodes[index];
         let write = Write {
             node: node.number,
-            life: node.life,
+            incarnation: node.incarnation,
             nexus: node.nexuses[path],
             term: node.term,
             content: Content::Record,
-            let_by_operator: false,
+            admitted_by_operator: false,
         };
         let reachable = node.path_up[path] && self.now >= self.outage_until;
-        self.decided(token, &write, index);
+        self.record_issued(token, &write, index);
         let open = self.disk.is_open();
         let accepted = reachable
             && matches!(
@@ -186,31 +189,38 @@ impl World {
         let admitted = accepted && self.disk.land_write(token);
         if admitted {
             self.counts.writes += 1;
-            self.judge_landed(token, &write);
+            self.check_landed(token, &write);
         } else {
             self.checkers.deposed_writes.gone(token);
         }
         let spared = self.spared == Some(write.node);
-        let spoils = !spared && self.rng.chance(self.chances.hold_write);
-        let spoil = spoils.then(|| {
+        let injects_fault = !spared && self.rng.chance(self.chances.hold_write);
+        let write_fault = injects_fault.then(|| {
             let which = self.rng.below(4);
             let kept = self.rng.chance(700);
-            (which, if kept { Spoil::Kept } else { Spoil::AnswerLost })
+            (
+                which,
+                if kept {
+                    WriteFault::HeldInHost
+                } else {
+                    WriteFault::ResponseLost
+                },
+            )
         });
-        if let Some((_, spoil)) = spoil.filter(|_| admitted) {
-            let kind = match spoil {
-                Spoil::Kept => FaultKind::WriteHeldInHost,
-                Spoil::AnswerLost => FaultKind::ReplyLost,
+        if let Some((_, write_fault)) = write_fault.filter(|_| admitted) {
+            let kind = match write_fault {
+                WriteFault::HeldInHost => FaultKind::WriteHeldInHost,
+                WriteFault::ResponseLost => FaultKind::ReplyLost,
             };
             self.fault(kind, || format!("the log of n{}", write.node));
         }
         if let Some(log) = &self.log {
-            log.prepare(admitted, spoil);
+            log.prepare(admitted, write_fault);
         }
         (token, admitted)
     }
 
-    fn acknowledge_in(&mut self, log: &mut Quorum, index: usize, token: u64) {
+    fn acknowledge_in(&mut self, log: &mut QuorumLog, index: usize, token: u64) {
         let node = &self.nodes[index];
         if node.term == self.checkers.deposed_writes.term() {
             self.counts.acknowledged += 1;
@@ -223,14 +233,14 @@ impl World {
     }
 
     /// Keeps the log's abandoned writes in flight.
-    fn send_late(&mut self, index: usize, done: Done) {
+    fn send_late(&mut self, index: usize, done: LogOutcome) {
         for (offset, bytes) in done.kept {
             self.write_out(index, Content::Late);
             self.writes.late.insert(self.writes.next, (offset, bytes));
         }
     }
 
-    fn judge_landed(&mut self, token: u64, write: &Write) -> Landed {
+    fn check_landed(&mut self, token: u64, write: &Write) -> Landed {
         let landed = match self.checkers.deposed_writes.landed(token) {
             Ok(landed) => {
                 match landed {
@@ -243,7 +253,7 @@ impl World {
             }
             Err(what) => {
                 let found = Err(format!("n{}: {what}", write.node));
-                self.hold_unless_hostile(Property::DeposedWrites, found);
+                self.record_unless_hostile(Property::DeposedWrites, found);
                 Landed::Unbarred
             }
         };
@@ -252,7 +262,7 @@ impl World {
             Landed::LetIn => self.counts.let_in += 1,
             Landed::Exposed | Landed::Unbarred => self.count_exposed(write, landed),
         }
-        if landed != Landed::Present && self.log.as_mut().is_some_and(Quorum::is_exposed) {
+        if landed != Landed::Present && self.log.as_mut().is_some_and(QuorumLog::mark_exposed) {
             self.counts.logs_exposed += 1;
         }
         landed
@@ -266,22 +276,22 @@ impl World {
         node.writes_out += 1;
         let write = Write {
             node: node.number,
-            life: node.life,
+            incarnation: node.incarnation,
             nexus: node.nexuses[path],
             term: node.term,
             content,
-            let_by_operator: false,
+            admitted_by_operator: false,
         };
-        self.decided(token, &write, index);
-        self.writes.out.insert(token, write);
+        self.record_issued(token, &write, index);
+        self.writes.in_flight.insert(token, write);
         let after = self.draw_hold(FaultKind::WriteHeldInHost, index, Duration::from_millis(2));
         self.schedule(after, Step::WriteArrives { token });
     }
 
-    fn decided(&mut self, token: u64, write: &Write, index: usize) {
+    fn record_issued(&mut self, token: u64, write: &Write, index: usize) {
         let checker = &mut self.checkers.deposed_writes;
         checker.decided(token, write.term);
-        let cannot_know = self.nodes[index].stood_until.is_some();
+        let cannot_know = self.nodes[index].clock_resumed_at.is_some();
         if cannot_know && self.writes.registered_late.contains(&write.nexus) {
             checker.let_in(token);
         }
@@ -318,7 +328,7 @@ impl World {
     }
 
     pub(super) fn write_arrives(&mut self, token: u64) {
-        let Some(write) = self.writes.out.get(&token) else {
+        let Some(write) = self.writes.in_flight.get(&token) else {
             return;
         };
         let (nexus, number) = (write.nexus, write.node);
@@ -335,7 +345,7 @@ impl World {
                     self.fault(FaultKind::WriteRepeated, || format!("n{number}"));
                 }
                 self.accepted(token, open);
-                let index = self.at(number);
+                let index = self.index_of(number);
                 let linger = self.linger;
                 let after = self.draw_hold(FaultKind::WriteQueuedInTarget, index, linger);
                 self.schedule(after, Step::WriteLands { token });
@@ -349,8 +359,8 @@ impl World {
             // This may happen after the next owner's barrier but before that owner learns of its
             // win.
             self.checkers.deposed_writes.excuse(token);
-            if let Some(write) = self.writes.out.get_mut(&token) {
-                write.let_by_operator = true;
+            if let Some(write) = self.writes.in_flight.get_mut(&token) {
+                write.admitted_by_operator = true;
             }
         }
     }
@@ -368,14 +378,14 @@ impl World {
     }
 
     fn trip_of(&self, token: u64) -> Duration {
-        let node = self.writes.out.get(&token).map(|write| write.node);
+        let node = self.writes.in_flight.get(&token).map(|write| write.node);
         node.map_or(Duration::ZERO, |number| {
-            self.nodes[self.at(number)].round_trip
+            self.nodes[self.index_of(number)].round_trip
         })
     }
 
     pub(super) fn write_lands(&mut self, token: u64) {
-        let Some(write) = self.writes.out.get(&token).cloned() else {
+        let Some(write) = self.writes.in_flight.get(&token).cloned() else {
             self.disk.forget_write(token);
             return;
         };
@@ -384,7 +394,7 @@ impl World {
             return;
         }
         self.counts.writes += 1;
-        let landed = self.judge_landed(token, &write);
+        let landed = self.check_landed(token, &write);
         match write.content {
             Content::Record => self.checkers.acknowledged.landed(token),
             // Each epoch has its own slot, so a late claim of an older term never replaces the
@@ -417,11 +427,11 @@ impl World {
     fn count_exposed(&mut self, write: &Write, landed: Landed) {
         self.counts.exposed += 1;
         let node = write.node;
-        self.tell_more(|| format!("   a write of n{node} was exposed: {landed:?}"));
-        let index = self.at(node);
+        self.trace_detail(|| format!("   a write of n{node} was exposed: {landed:?}"));
+        let index = self.index_of(node);
         let config = &self.nodes[index].config;
         let fenced = config.mode == Mode::Persistent && self.disk.keeps_through_power_loss();
-        let opened = self.opened_by_operator || write.let_by_operator;
+        let opened = self.opened_by_operator || write.admitted_by_operator;
         if landed == Landed::Exposed && fenced && !opened && !self.is_hostile() {
             self.counts.exposed_with_aptpl += 1;
             let found = Err(format!(
@@ -433,13 +443,13 @@ impl World {
 
     /// Delivers a write's result to its host.
     pub(super) fn write_ends(&mut self, token: u64, landed: Option<Ending>) {
-        let Some(write) = self.writes.out.remove(&token) else {
+        let Some(write) = self.writes.in_flight.remove(&token) else {
             return;
         };
         self.writes.late.remove(&token);
-        let index = self.at(write.node);
+        let index = self.index_of(write.node);
         let node = &mut self.nodes[index];
-        if node.life != write.life {
+        if node.incarnation != write.incarnation {
             self.checkers.acknowledged.forgotten(token);
             return;
         }
@@ -448,31 +458,31 @@ impl World {
             && !node.paused
             && node.term == write.term
             && node.clock.shows(self.now) < node.proved_until
-            && node.stood_until.is_none();
+            && node.clock_resumed_at.is_none();
         match landed {
             Some(landed) if write.content == Content::Record && may_answer => {
                 self.counts.acknowledged += 1;
                 let exposed = landed != Landed::Present;
                 let checker = &mut self.checkers.acknowledged;
                 let found = checker.acknowledged(token, write.term, exposed);
-                self.hold_unless_hostile(Property::Acknowledged, found);
+                self.record_unless_hostile(Property::Acknowledged, found);
                 self.counts.acknowledged_exposed = self.checkers.acknowledged.exposed;
             }
             Some(_) | None => self.checkers.acknowledged.forgotten(token),
         }
-        self.has_ended(index, &write, landed.is_some());
+        self.on_write_completed(index, &write, landed.is_some());
     }
 
     /// Lets the node react to a completed write.
-    fn has_ended(&mut self, index: usize, write: &Write, well: bool) {
+    fn on_write_completed(&mut self, index: usize, write: &Write, succeeded: bool) {
         match write.content {
-            Content::Mark(_) => self.marked(index, well),
+            Content::Mark(_) => self.marked(index, succeeded),
             Content::Claim(_) if self.nodes[index].term != write.term => {}
-            Content::Claim(_) if well => self.tell_tenancy(index, Input::LogClaimed),
+            Content::Claim(_) if succeeded => self.send_to_tenancy(index, Input::LogClaimed),
             Content::Claim(_) => self.nodes[index].tenant.must_claim = true,
             Content::Record | Content::Late => {}
         }
-        self.ends_under_way(index);
+        self.continue_if_drained(index);
     }
 
     /// Discards a nexus's writes in flight, as session reinstatement does.
@@ -482,14 +492,14 @@ impl World {
             self.checkers.acknowledged.forgotten(token);
             self.disk.forget_write(token);
             self.writes.late.remove(&token);
-            let Some(write) = self.writes.out.remove(&token) else {
+            let Some(write) = self.writes.in_flight.remove(&token) else {
                 continue;
             };
-            let index = self.at(write.node);
+            let index = self.index_of(write.node);
             let node = &mut self.nodes[index];
-            if node.life == write.life {
+            if node.incarnation == write.incarnation {
                 node.writes_out -= 1;
-                self.has_ended(index, &write, false);
+                self.on_write_completed(index, &write, false);
             }
         }
     }
@@ -519,7 +529,7 @@ impl World {
     /// writes of every path that the retake registered, not only those of the holder.
     pub(super) fn retaken_late(&mut self, holder: Nexus) {
         let key = self.disk.key_of(holder);
-        for (token, write) in &self.writes.out {
+        for (token, write) in &self.writes.in_flight {
             if write.nexus == holder || key.is_some() && self.disk.key_of(write.nexus) == key {
                 self.checkers.deposed_writes.excuse(*token);
             }
@@ -529,13 +539,16 @@ impl World {
     /// Excuses all writes in flight at a power loss without APTPL, because a later registration may
     /// admit them.
     pub(super) fn excuse_writes(&mut self) {
-        for token in self.writes.out.keys() {
+        for token in self.writes.in_flight.keys() {
             self.checkers.deposed_writes.excuse(*token);
         }
     }
 
     /// Returns whether `nexus` has writes in flight.
     pub(super) fn has_writes_of(&self, nexus: Nexus) -> bool {
-        self.writes.out.values().any(|write| write.nexus == nexus)
+        self.writes
+            .in_flight
+            .values()
+            .any(|write| write.nexus == nexus)
     }
 }

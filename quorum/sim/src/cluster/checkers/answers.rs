@@ -9,7 +9,7 @@ use quorum_core::node::Answer;
 impl Checkers {
     /// Notes that the cluster is recovered from a replica at this position. Changes held only by
     /// offline nodes are lost, as the operator was warned.
-    pub(crate) fn begin_anew(world: &mut World, copy: Position, has_all: bool) {
+    pub(crate) fn note_recovery(world: &mut World, copy: Position, has_all: bool) {
         world.checkers.everywhere = Position::START;
         let done = &mut world.checkers.done;
         let given_up = done.extract_if(.., |_, position| !has_all && *position > copy);

@@ -3,7 +3,7 @@
 //! A node may act on a record that a disk later lost, or that only a minority of the disks has.
 //! The checkers look here to see whether there was such a record.
 
-use crate::cluster::first::node_name;
+use crate::cluster::initial_log::node_name;
 use quorum_core::database::{Database, Effect, Transaction};
 use quorum_core::ids::Position;
 use std::collections::{BTreeMap, BTreeSet};

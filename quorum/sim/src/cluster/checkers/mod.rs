@@ -1,13 +1,13 @@
 //! The invariants of a cluster, with one file per property.
 
 mod answers;
-mod copies;
 mod excuses;
 mod groups;
 mod history;
+mod quiescence;
 mod reads;
 mod recovery;
-mod rest;
+mod replicas;
 mod rights;
 mod sets;
 #[cfg(test)]
@@ -39,79 +39,79 @@ pub struct Checkers {
     /// The corrupted replicas that were excused, by host and position.
     corrupted: BTreeSet<(u8, Position)>,
     pub(super) history: history::History,
-    second: rest::Second,
+    event_rate: quiescence::EventRate,
 }
 
 impl Checkers {
-    pub(super) fn blame(&mut self, now: Instant, violation: String) {
+    pub(super) fn record_violation(&mut self, now: Instant, violation: String) {
         let at = now.elapsed_since_zero().as_millis();
         self.violations.push(format!("{violation} ({at} ms)"));
     }
 
     /// Counts an event, and reports a violation if the event rate is excessive.
-    pub(super) fn look_at_rest(&mut self, now: Instant, what: impl Fn() -> String) {
-        if self.second.is_too_full(now) {
+    pub(super) fn check_event_rate(&mut self, now: Instant, what: impl Fn() -> String) {
+        if self.event_rate.count_event(now) {
             let mut what = what();
             what.truncate(what.floor_char_boundary(300));
-            self.blame(now, format!("the cluster does not come to rest: {what}"));
+            self.record_violation(now, format!("the cluster does not come to rest: {what}"));
         }
     }
 
     /// Runs the checks that follow any input to a node.
-    pub(super) fn look_at(world: &mut World, number: u8) {
-        let reads = reads::is_no_older_than_everywhere(world, number);
-        let copies = copies::is_equal_at_its_position(world, number);
+    pub(super) fn check_node(world: &mut World, number: u8) {
+        let reads = reads::check_not_stale(world, number);
+        let copies = replicas::is_equal_at_its_position(world, number);
         let sets = sets::has_one_owner(world, number);
-        let done = sets::copy_has_only_what_is_done(world, number);
+        let done = sets::check_replica_is_committed(world, number);
         Self::note(world, [reads, copies, sets, done].into_iter().flatten());
     }
 
     /// Checks all nodes for stale reads after a change was acknowledged as applied everywhere.
-    pub(super) fn look_at_all(world: &mut World) {
+    pub(super) fn check_all_reads(world: &mut World) {
         for number in 1..=u8::try_from(world.hosts.len()).unwrap_or(u8::MAX) {
-            let found = reads::is_no_older_than_everywhere(world, number);
+            let found = reads::check_not_stale(world, number);
             Self::note(world, found);
         }
     }
 
     /// Checks the groups after a start, stop, freeze or thaw.
-    pub(super) fn look_at_groups(world: &mut World) {
+    pub(super) fn check_groups(world: &mut World) {
         let found = groups::run_on_one_node(world);
         Self::note(world, found);
     }
 
     /// Checks a node that suspects an unreachable owner.
-    pub(super) fn look_at_suspicion(world: &mut World, number: u8, owner: u8) {
+    pub(super) fn check_suspicion(world: &mut World, number: u8, owner: u8) {
         let found = rights::is_suspicion_due(world, number, owner);
         Self::note(world, found);
     }
 
     /// Checks a node that starts to contend.
-    pub(super) fn look_at_contender(world: &mut World, number: u8) {
+    pub(super) fn check_contender(world: &mut World, number: u8) {
         let found = rights::may_contend(world, number);
         Self::note(world, found);
     }
 
     /// Checks a record just before it is added to the log.
-    pub(super) fn look_at_order(world: &mut World, transaction: &Transaction) {
+    pub(super) fn check_record(world: &mut World, transaction: &Transaction) {
         let found = rights::may_order(world, transaction);
         Self::note(world, found);
     }
 
     fn note(world: &mut World, found: impl IntoIterator<Item = String>) {
         for violation in found {
-            world.checkers.blame(world.now, violation);
+            world.checkers.record_violation(world.now, violation);
         }
     }
 
     /// Returns whether the cluster has fully recovered and runs all wanted groups.
-    pub(super) fn is_well(world: &World) -> bool {
-        recovery::is_complete(world).is_none()
+    pub(super) fn is_healthy(world: &World) -> bool {
+        recovery::check_recovered(world).is_none()
     }
 
     /// Runs the final checks, after the cluster has had time to recover from all faults.
     pub(super) fn finish(world: &mut World) {
-        let found = [answers::are_kept(world), recovery::is_complete(world)];
+        let found = [answers::are_kept(world), recovery::check_recovered(world)];
         Self::note(world, found.into_iter().flatten());
     }
 

@@ -3,7 +3,7 @@
 
 use crate::cluster::World;
 
-pub(super) fn is_no_older_than_everywhere(world: &World, number: u8) -> Option<String> {
+pub(super) fn check_not_stale(world: &World, number: u8) -> Option<String> {
     let everywhere = world.checkers.everywhere;
     let host = &world.hosts[&number];
     let node = host.node.as_ref().filter(|_| host.is_awake())?;
@@ -11,6 +11,6 @@ pub(super) fn is_no_older_than_everywhere(world: &World, number: u8) -> Option<S
     if position >= everywhere {
         return None;
     }
-    let answers = node.lease().acts(world.shows(number));
+    let answers = node.lease().acts(world.local_time(number));
     answers.then(|| format!("{number} answers from {position}, and {everywhere} is everywhere"))
 }

@@ -1,8 +1,8 @@
 //! Checks that the cluster recovers fully once all faults are repaired.
 
 use crate::cluster::World;
-use crate::cluster::first::node_name;
 use crate::cluster::host::Host;
+use crate::cluster::initial_log::node_name;
 use quorum_core::database::{Database, Value};
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
@@ -11,13 +11,13 @@ use quorum_core::views::DiskSet;
 /// Returns whether a node has left on request. It rejoins only when its service is started again.
 fn has_left(world: &World, number: u8) -> bool {
     let leaving = format!("nodes/{}/leaving", node_name(number));
-    let told = world.truth.database.get(&leaving) == Some(&Value::Flag(true));
-    told && world.owner() != Some(number)
+    let was_asked = world.truth.database.get(&leaving) == Some(&Value::Flag(true));
+    was_asked && world.owner() != Some(number)
 }
 
 /// Returns a violation unless every node uses the current quorum disk and no disk change is
 /// pending.
-fn is_left_behind(world: &World) -> Option<String> {
+fn check_disks_settled(world: &World) -> Option<String> {
     let runs = |machine| world.hosts.get(&machine).is_none_or(Host::is_awake);
     if let Some((_, layout)) = world.next_layout(&world.truth.database, runs) {
         return Some(format!(
@@ -25,7 +25,7 @@ fn is_left_behind(world: &World) -> Option<String> {
         ));
     }
     if let Some(set) = &world.truth.database.views().cluster.disks {
-        return super::sets::is_unsettled(world, set);
+        return super::sets::check_set_settled(world, set);
     }
     let present = world.quorum_disk();
     let wwid = &world.disks[present].wwid;
@@ -47,7 +47,7 @@ fn is_left_behind(world: &World) -> Option<String> {
 /// Describes the nodes and disks in each replica and log, which usually explains why no node
 /// contends.
 fn state(world: &World) -> String {
-    let says = |database: &Database| {
+    let summary = |database: &Database| {
         let views = database.views();
         let nodes = views.nodes.values().map(|node| match node.admitted {
             _ if node.evicted => format!("{} (evicted)", node.name),
@@ -59,24 +59,24 @@ fn state(world: &World) -> String {
         let nodes: Vec<String> = nodes.collect();
         format!("{}, nodes {nodes:?}, disks {disks:?}", database.position())
     };
-    let mut lines = vec![format!("done: {}", says(&world.truth.database))];
+    let mut lines = vec![format!("done: {}", summary(&world.truth.database))];
     for (number, host) in &world.hosts {
         if let Some(node) = &host.node {
             let seat = &world.disks[host.seat.disk].wwid;
-            let copy = says(node.copy().database());
+            let copy = summary(node.copy().database());
             lines.push(format!("copy of {number}, seated at {seat}: {copy}"));
         }
     }
     for disk in &world.disks {
-        if let Some(log) = disk.log.look() {
-            let (wwid, claimed, log) = (&disk.wwid, log.claimed, says(&log.database));
+        if let Some(log) = disk.log.read_state() {
+            let (wwid, claimed, log) = (&disk.wwid, log.claimed, summary(&log.database));
             lines.push(format!("log of {wwid}, claimed by {claimed}: {log}"));
         }
     }
     format!("\n  {}", lines.join("\n  "))
 }
 
-pub(super) fn is_complete(world: &World) -> Option<String> {
+pub(super) fn check_recovered(world: &World) -> Option<String> {
     let mut owners = 0;
     let belongs = |(number, _): &(&u8, _)| world.belongs(**number);
     for (number, host) in world.hosts.iter().filter(belongs) {
@@ -92,7 +92,7 @@ pub(super) fn is_complete(world: &World) -> Option<String> {
         let role = host
             .node
             .as_ref()
-            .map(|node| node.role(world.shows(*number)));
+            .map(|node| node.role(world.local_time(*number)));
         match role {
             Some(Role::Owner { ordering: true }) => owners += 1,
             Some(Role::Member { .. }) => {}
@@ -109,7 +109,7 @@ pub(super) fn is_complete(world: &World) -> Option<String> {
             "there are {owners} owners after everything was healed"
         ));
     }
-    if let Some(left) = is_left_behind(world) {
+    if let Some(left) = check_disks_settled(world) {
         return Some(left);
     }
     let present = world.truth.database.position().epoch;
@@ -143,14 +143,14 @@ pub(super) fn is_complete(world: &World) -> Option<String> {
     if let Some(group) = groups.find(is_down) {
         let keys = format!("groups/{group}");
         let below = world.truth.database.below(&keys);
-        let says: Vec<String> = below
+        let summary: Vec<String> = below
             .map(|(key, value)| format!("{key} = {value}"))
             .collect();
         let reports = world.hosts.iter().filter_map(|(number, host)| {
             let node = host.node.as_ref()?;
             let state = node.states().get(&NodeNumber(*number));
             let state = state.and_then(|state| state.groups.get(group));
-            let acts = node.lease().acts(world.shows(*number));
+            let acts = node.lease().acts(world.local_time(*number));
             let copy = node.copy().position();
             Some(format!("{number}: copy {copy}, acts {acts}, {state:?}"))
         });
@@ -161,10 +161,10 @@ pub(super) fn is_complete(world: &World) -> Option<String> {
             .map(|(key, value)| format!("{key} = {value}"))
             .collect();
         return Some(format!(
-            "{group} runs nowhere after everything was healed: {says:?} {reports:?} {nodes:?}"
+            "{group} runs nowhere after everything was healed: {summary:?} {reports:?} {nodes:?}"
         ));
     }
-    let open = world.people.open.keys().next()?;
+    let open = world.operators.open.keys().next()?;
     Some(format!(
         "request {open} has no answer after everything was healed"
     ))

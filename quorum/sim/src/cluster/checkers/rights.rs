@@ -2,7 +2,7 @@
 
 use super::Excuse;
 use crate::cluster::World;
-use crate::cluster::first::{fingerprint, node_name};
+use crate::cluster::initial_log::{fingerprint, node_name};
 use quorum_core::Instant;
 use quorum_core::database::{Effect, Transaction, Value, What};
 use quorum_core::ids::{DiskSince, Life, NodeNumber};
@@ -20,7 +20,7 @@ pub(crate) struct Silence {
     /// The owner that last reached this host.
     from: u8,
     /// Time that the host has spent stalled since then.
-    stood: Duration,
+    stalled: Duration,
     /// The latest quorum disk change known to the host.
     disk_since: DiskSince,
 }
@@ -31,7 +31,7 @@ impl Silence {
     /// Grants for an earlier incarnation of this node are ignored, as are senders that missed a
     /// quorum disk change known to this node. With `needs_grants` (protocol level 2 and later), a
     /// heartbeat does not end the silence.
-    pub(crate) fn hear(
+    pub(crate) fn on_datagram(
         &mut self,
         now: Instant,
         datagram: &Datagram,
@@ -39,7 +39,7 @@ impl Silence {
         life: Life,
         needs_grants: bool,
     ) {
-        self.knows(datagram.disk_since.unwrap_or_default());
+        self.note_disk_change(datagram.disk_since.unwrap_or_default());
         if datagram
             .disk_since
             .is_some_and(|since| since < self.disk_since)
@@ -59,25 +59,25 @@ impl Silence {
         }
         self.heard_at = now;
         if !needs_grants || matches!(datagram.body, Body::Grant(_)) {
-            (self.since, self.stood) = (now, Duration::ZERO);
+            (self.since, self.stalled) = (now, Duration::ZERO);
             self.from = datagram.from.0;
         }
     }
 
     /// Notes that the host knows of this quorum disk change.
-    pub(crate) fn knows(&mut self, since: DiskSince) {
+    pub(crate) fn note_disk_change(&mut self, since: DiskSince) {
         self.disk_since = self.disk_since.max(since);
     }
 
     /// Resets the silence, because the node has taken the disk itself.
-    pub(crate) const fn own(&mut self, now: Instant) {
-        (self.heard_at, self.stood, self.from) = (now, Duration::ZERO, 0);
+    pub(crate) const fn on_disk_taken(&mut self, now: Instant) {
+        (self.heard_at, self.stalled, self.from) = (now, Duration::ZERO, 0);
         self.since = now;
     }
 
     /// Notes a stall of `span`, of which at most `counts` counts as silence.
-    pub(crate) fn stand(&mut self, span: Duration, counts: Duration) {
-        self.stood += span.saturating_sub(counts);
+    pub(crate) fn note_stall(&mut self, span: Duration, counts: Duration) {
+        self.stalled += span.saturating_sub(counts);
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) fn is_suspicion_due(world: &mut World, number: u8, owner: u8) -> Opti
         return None;
     }
     let listened = world.now.saturating_since(silence.since);
-    let listened = listened.saturating_sub(silence.stood);
+    let listened = listened.saturating_sub(silence.stalled);
     let times = &world.times;
     // Allow for clock drift, and for the small part of a stall that the node counts as silence.
     let least = times.suspicion() * 9 / 10;

@@ -12,7 +12,7 @@ use quorum_core::views::DiskSet;
 /// durable until its proof expires.
 pub(super) fn has_one_owner(world: &World, number: u8) -> Option<String> {
     let orders = |number: &u8| {
-        let (host, now) = (&world.hosts[number], world.shows(*number));
+        let (host, now) = (&world.hosts[number], world.local_time(*number));
         let node = host.node.as_ref()?;
         let until = host.custody.proof()? + world.times.arbitration.self_stop;
         node.answers_as_owner(now)
@@ -29,8 +29,8 @@ pub(super) fn has_one_owner(world: &World, number: u8) -> Option<String> {
 
 /// Checks that a replica has no record that a later owner may lack. Only a node without a replica
 /// may adopt whatever it reads.
-pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Option<String> {
-    let (now, is_past_one_disk) = (world.shows(number), world.is_past_one_disk());
+pub(super) fn check_replica_is_committed(world: &mut World, number: u8) -> Option<String> {
+    let (now, is_past_one_disk) = (world.local_time(number), world.uses_disk_set());
     let host = world.hosts.get_mut(&number)?;
     let node = host.node.as_ref()?;
     let position = node.copy().position();
@@ -81,7 +81,7 @@ fn was_on_a_majority(world: &World, set: &DiskSet, position: Position) -> Option
 }
 
 /// Checks that, after recovery, the set is the requested one and the owner writes to all its disks.
-pub(super) fn is_unsettled(world: &World, set: &DiskSet) -> Option<String> {
+pub(super) fn check_set_settled(world: &World, set: &DiskSet) -> Option<String> {
     if set.aim() != set.present || !set.silent.is_empty() {
         return Some(format!("the disks are {set:?} after everything was healed"));
     }

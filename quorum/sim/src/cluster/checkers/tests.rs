@@ -4,8 +4,8 @@
 use super::{Checkers, Excuse, rights, sets};
 use crate::clock::Clock;
 use crate::cluster::World;
-use crate::cluster::first::{GROUPS, admission, node_name};
-use crate::cluster::plan::{recovers, survive_a_machine};
+use crate::cluster::initial_log::{GROUPS, admission, node_name};
+use crate::cluster::plan::{recovers, survive_machine_loss};
 use crate::cluster::step::Step;
 use crate::cluster::transitions::Standing;
 use crate::rng::Rng;
@@ -38,8 +38,8 @@ fn healthy() -> World {
 
 fn with_three_disks() -> World {
     let mut world = healthy();
-    let wish = world.wish(&["wwid-1", "wwid-2", "wwid-3"], &[]);
-    world.ask_for(1, wish);
+    let request = world.disk_set_request(&["wwid-1", "wwid-2", "wwid-3"], &[]);
+    world.request_change(1, request);
     assert!(recovers(&mut world) && world.voters().len() == 3);
     world
 }
@@ -72,7 +72,7 @@ fn record_after(database: &Database, effect: Effect) -> Transaction {
     let previous = database.position();
     let place = previous.place + 1;
     Transaction {
-        cluster: crate::cluster::first::CLUSTER,
+        cluster: crate::cluster::initial_log::CLUSTER,
         position: Position { place, ..previous },
         previous,
         at_ms: 0,
@@ -107,7 +107,7 @@ fn a_group_on_two_nodes_is_reported() {
     let mut world = healthy();
     let runs = |number: &u8| world.hosts[number].monitors.runs("web");
     let first = (1..=3).find(runs).unwrap();
-    let mut units = world.hosts[&first].monitors.at_work().into_iter();
+    let mut units = world.hosts[&first].monitors.active_units().into_iter();
     let (unit, spec) = units.find(|(unit, _)| unit.group == "web").unwrap();
     world.order_monitors(first % 3 + 1, Order::Start(unit, Box::new(spec)));
     world.run(SECOND);
@@ -119,7 +119,7 @@ fn a_lost_change_is_reported_unless_the_disk_lost_it() {
     for is_lost_by_the_disk in [false, true] {
         let mut world = healthy();
         let before = world.truth.database.clone();
-        world.ask(1);
+        world.request_write(1);
         world.run(SECOND);
         if is_lost_by_the_disk {
             world.truth.lose(before);
@@ -134,7 +134,7 @@ fn a_lost_change_is_reported_unless_the_disk_lost_it() {
 }
 
 #[test]
-fn different_copies_at_one_position_are_reported() {
+fn different_replicas_at_one_position_are_reported() {
     let mut world = stopped();
     for number in [1, 2] {
         let copy = followed_by(&world.truth.database, set_value(number.into()));
@@ -144,18 +144,18 @@ fn different_copies_at_one_position_are_reported() {
 }
 
 #[test]
-fn a_read_older_than_everywhere_is_reported() {
+fn stale_read_is_reported() {
     let mut world = healthy();
     world.checkers.everywhere = record_after(&world.truth.database, set_value(1)).position;
-    Checkers::look_at_all(&mut world);
+    Checkers::check_all_reads(&mut world);
     assert_reports(&world, "answers from");
 }
 
 #[test]
-fn a_cluster_that_never_rests_is_reported() {
+fn excessive_event_rate_is_reported() {
     let mut world = healthy();
     for _ in 0..100_000 {
-        world.later(Duration::ZERO, Step::Resume(1));
+        world.schedule(Duration::ZERO, Step::Resume(1));
     }
     world.run(SECOND);
     assert_reports(&world, "does not come to rest");
@@ -179,9 +179,9 @@ fn a_hosted_cluster_that_does_not_heal_is_reported() {
         let monitors = &mut world.host(number).monitors;
         monitors.broken.insert("web".into(), "sabotage".into());
         let failures: Vec<_> = std::iter::from_fn(|| monitors.fail(0)).collect();
-        world.monitors_say(number, failures);
+        world.send_monitor_updates(number, failures);
     }
-    survive_a_machine(&mut world, &mut Rng(1));
+    survive_machine_loss(&mut world, &mut Rng(1));
     assert_reports(&world, "web runs nowhere");
 }
 
@@ -189,7 +189,7 @@ fn a_hosted_cluster_that_does_not_heal_is_reported() {
 fn an_early_suspicion_is_reported() {
     let mut world = healthy();
     let (owner, member) = owner_and_member(&world);
-    Checkers::look_at_suspicion(&mut world, member, owner);
+    Checkers::check_suspicion(&mut world, member, owner);
     assert_reports(&world, "suspects an owner");
 }
 
@@ -197,17 +197,17 @@ fn an_early_suspicion_is_reported() {
 fn contending_during_discovery_is_reported() {
     let mut world = stopped();
     world.start_again(1);
-    Checkers::look_at_contender(&mut world, 1);
+    Checkers::check_contender(&mut world, 1);
     assert_reports(&world, "after its start");
 }
 
 #[test]
-fn a_new_contender_is_reported_whatever_its_own_copy_says() {
+fn new_contender_is_reported_regardless_of_its_replica() {
     let mut world = healthy();
     // A node that is off keeps the fourth machine from becoming known to all.
     let (owner, member) = owner_and_member(&world);
     world.kill(member);
-    world.ask_for(owner, admission(4));
+    world.request_change(owner, admission(4));
     world.run(SECOND / 10);
     let admitted = Effect::Delete(key(&format!("nodes/{}/admitted", node_name(4))));
     let declaration = record_after(&world.truth.database, admitted.clone());
@@ -227,7 +227,7 @@ fn orders_of_a_replaced_machine_are_reported() {
     let other = Effect::Set(key("nodes/a/fingerprint"), Value::Text("ff".repeat(32)));
     world.truth.database = followed_by(&world.truth.database, other);
     let order = record_after(&world.truth.database, set_value(1));
-    Checkers::look_at_order(&mut world, &order);
+    Checkers::check_record(&mut world, &order);
     assert_reports(&world, "1 gives orders, and is no node any more");
 }
 
@@ -236,12 +236,12 @@ fn two_owners_of_a_set_are_reported() {
     let mut world = with_three_disks();
     let (owner, member) = owner_and_member(&world);
     std::mem::swap(world.host(member), with_three_disks().host(owner));
-    Checkers::look_at(&mut world, member);
+    Checkers::check_node(&mut world, member);
     assert_reports(&world, "both give orders");
 }
 
 #[test]
-fn a_record_that_no_disk_ever_had_is_reported_although_the_disks_are_empty() {
+fn record_that_was_never_stored_is_reported_even_after_a_wipe() {
     let mut world = with_three_disks();
     let before = world.truth.database.position();
     world.start(
@@ -251,7 +251,7 @@ fn a_record_that_no_disk_ever_had_is_reported_although_the_disks_are_empty() {
     (0..3).for_each(|disk| world.wipe(disk));
     for checked in [before, Position::START] {
         world.host(4).checked = checked;
-        let found = sets::copy_has_only_what_is_done(&mut world, 4).unwrap();
+        let found = sets::check_replica_is_committed(&mut world, 4).unwrap();
         assert!(found.contains("which is not done"), "{found}");
     }
 }
@@ -260,12 +260,12 @@ fn a_record_that_no_disk_ever_had_is_reported_although_the_disks_are_empty() {
 fn a_record_that_wiped_disks_really_had_is_excused() {
     let mut world = with_three_disks();
     let before = world.truth.database.clone();
-    world.ask(1);
+    world.request_write(1);
     world.run(SECOND);
     (0..2).for_each(|disk| world.wipe(disk));
     world.host(1).checked = before.position();
     world.truth.database = before;
-    assert_eq!(sets::copy_has_only_what_is_done(&mut world, 1), None);
+    assert_eq!(sets::check_replica_is_committed(&mut world, 1), None);
     assert_eq!(excused(&world, Excuse::OnAMajorityBeforeAWipe), 1);
 }
 
@@ -281,7 +281,9 @@ fn a_disk_that_lags_after_healing_is_reported() {
 fn a_log_with_two_orders_is_reported() {
     let mut world = healthy();
     let records = [1, 2].map(|value| record_after(&world.truth.database, set_value(value)));
-    records.iter().for_each(|record| world.is_done(record));
+    records
+        .iter()
+        .for_each(|record| world.commit_record(record));
     assert_reports(&world, "the log has two orders");
 }
 

@@ -28,7 +28,7 @@ pub use random::{DatabaseTally, run_with_database};
 pub use script::DatabaseScript;
 
 use super::World;
-use super::first::{database, node_name};
+use super::initial_log::{database, node_name};
 use crate::clock::Clock;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{NewResource, Setting, Verb};
@@ -45,7 +45,7 @@ const GROUP: &str = "db";
 const RESOURCE: &str = "data";
 const TICK: Duration = Duration::from_millis(20);
 /// How long the monitors take to execute an order, and so the time available for a clean stop.
-const ORDERS_TAKE: Duration = Duration::from_millis(200);
+const ORDER_DELAY: Duration = Duration::from_millis(200);
 
 /// A three-node cluster, with a server on each node that keeps a copy.
 struct Databases {
@@ -55,7 +55,7 @@ struct Databases {
     /// The source of unique IDs for writes, starts and workers.
     counter: u64,
     /// Rate of ticks that a service, worker or connection skips, per thousand.
-    lazy: u64,
+    skip_rate: u64,
     /// Breaks a rule on purpose: following a closed primary counts as proof against a rollback.
     closed_vouches: bool,
     tally: DatabaseTally,
@@ -68,7 +68,7 @@ impl Databases {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
         let log = database(3, &[], Level::NEWEST);
         let mut world = World::with_log(Mode::Persistent, times, &[Clock::default(); 3], log, seed);
-        (world.keeps_writes, world.people.keeps_answers) = (true, true);
+        (world.keeps_writes, world.operators.keeps_answers) = (true, true);
         (1..=3).for_each(|number| world.start_again(number));
         world.run(Duration::from_secs(4));
         let only = Vec::from_iter((1..=copies).map(node_name)).join(",");
@@ -89,7 +89,7 @@ impl Databases {
             servers: servers.collect(),
             acknowledged: BTreeSet::new(),
             counter: 1,
-            lazy: 0,
+            skip_rate: 0,
             closed_vouches: false,
             tally: DatabaseTally::default(),
             lines: Vec::new(),
@@ -108,7 +108,7 @@ impl Databases {
         self.world.truth.database.views().groups.get(GROUP)
     }
 
-    const fn count(&mut self) -> u64 {
+    const fn next_id(&mut self) -> u64 {
         self.counter += 1;
         self.counter
     }
@@ -121,14 +121,14 @@ impl Databases {
     }
 
     fn is_busy(&mut self) -> bool {
-        !self.world.rng.chance(self.lazy)
+        !self.world.rng.chance(self.skip_rate)
     }
 
     fn run(&mut self, span: Duration) {
         let end = self.world.now + span;
         while self.world.now < end && !self.world.is_broken() {
             for number in self.numbers() {
-                self.world.host(number).monitors.takes = Some(ORDERS_TAKE);
+                self.world.host(number).monitors.order_delay = Some(ORDER_DELAY);
             }
             self.world.run(TICK);
             for number in self.numbers() {
@@ -151,7 +151,7 @@ impl Databases {
         let monitors = &self.world.hosts[&number].monitors;
         let (boot, found) = (monitors.boot, monitors.found());
         let found = found.into_iter().next();
-        let id = self.count();
+        let id = self.next_id();
         let server = self.server(number);
         if std::mem::replace(&mut server.boot, boot) != boot {
             (server.worker, server.run) = (None, Run::Off);
@@ -179,7 +179,7 @@ impl Databases {
     fn report_failure(&mut self, number: u8, unit: Unit, why: &str) {
         self.world.host(number).monitors.forget(&unit);
         self.world
-            .monitors_say(number, [News::Failed(unit, why.into())]);
+            .send_monitor_updates(number, [News::Failed(unit, why.into())]);
     }
 
     /// Advances a worker as far as the service allows, and stops it when its group is released.
@@ -190,7 +190,7 @@ impl Databases {
             .as_ref()
             .and_then(|node| node.views().groups.get(GROUP));
         let is_released = group.is_some_and(|one| one.assignment.iter().any(|one| one.released));
-        let write = self.count();
+        let write = self.next_id();
         let server = self.servers.get_mut(&number).expect("it keeps a copy");
         let Some(worker) = server.worker.as_mut().filter(|_| !server.is_frozen) else {
             return;
@@ -243,7 +243,7 @@ impl Databases {
 
     /// Sends a client write to a node. Returns the write's ID if the node accepts it.
     fn write(&mut self, number: u8) -> Option<u64> {
-        let write = self.count();
+        let write = self.next_id();
         let server = self.server(number);
         (server.is_open() && !server.is_frozen).then(|| {
             server.disk.log.push(write);
@@ -305,7 +305,7 @@ impl Databases {
         let heard = server
             .worker
             .iter()
-            .flat_map(|worker| worker.heard.iter().flatten());
+            .flat_map(|worker| worker.reachable.iter().flatten());
         let mut heard = self
             .servers
             .keys()
@@ -315,11 +315,11 @@ impl Databases {
             return self.note(number, "runs without writes, and nothing could show that");
         }
         let text = format!("{} runs without an acknowledged write", node_name(number));
-        self.world.checkers.blame(self.world.now, text);
+        self.world.checkers.record_violation(self.world.now, text);
     }
 
     /// Returns whether the group is open and every eligible copy is current.
-    fn is_well(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         let record = self
             .group()
             .and_then(|group| Some((group, group.copies.as_ref()?)));

@@ -3,8 +3,8 @@
 
 use super::server::{Disk, Run};
 use super::{Databases, GROUP};
-use crate::cluster::first::node_name;
-use crate::cluster::plan::mend;
+use crate::cluster::initial_log::node_name;
+use crate::cluster::plan::repair_all;
 use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::copies::Phase;
@@ -56,11 +56,11 @@ pub fn run_with_database(seed: u64) -> Result<DatabaseTally, String> {
     for server in all.servers.values_mut() {
         server.saved = Some(server.disk.clone());
     }
-    all.lazy = rng.below(700);
+    all.skip_rate = rng.below(700);
     // Under a quorum a single rolled-back standby can be the only one that had a write.
     let rolls_back = mode != Some(("acks", "1")) && rng.chance(600);
     for _ in 0..FAULTS {
-        all.strike(&mut rng, rolls_back);
+        all.inject_fault(&mut rng, rolls_back);
         let longest = if rng.chance(500) { 8 } else { 80 };
         for _ in 0..rng.below(longest) {
             for number in all.numbers() {
@@ -69,14 +69,14 @@ pub fn run_with_database(seed: u64) -> Result<DatabaseTally, String> {
             all.run(Duration::from_millis(100));
         }
         if rng.chance(400) {
-            all.mend();
+            all.repair_faults();
             all.run(Duration::from_millis(rng.below(6000)));
         }
     }
     all.heal();
     let broken = all.world.checkers.violations.first();
     let broken = broken.map(|why| format!("{why:?}"));
-    if let Some(why) = broken.or_else(|| (!all.is_well()).then(|| all.summary())) {
+    if let Some(why) = broken.or_else(|| (!all.is_healthy()).then(|| all.summary())) {
         let last = all.lines[all.lines.len().saturating_sub(60)..].join("\n");
         return Err(format!("{last}\nseed {seed}: {why}"));
     }
@@ -112,7 +112,7 @@ impl Databases {
         };
     }
 
-    fn strike(&mut self, rng: &mut Rng, rolls_back: bool) {
+    fn inject_fault(&mut self, rng: &mut Rng, rolls_back: bool) {
         let mut pick = |count: usize| u8::try_from(1 + rng.below(count as u64)).unwrap_or(1);
         let (host, number) = (pick(3), pick(self.servers.len()));
         let (group, node) = (GROUP.to_owned(), node_name(number));
@@ -125,7 +125,7 @@ impl Databases {
             0 => self.world.kill(host),
             1 => self.world.kill(holder),
             2 => self.world.kill(owner.unwrap_or(host)),
-            3 => self.world.end(host),
+            3 => self.world.stop_service(host),
             4 => self.world.stall(owner.unwrap_or(host), lease * 2),
             5 => self.world.cut_between(host, host % 3 + 1),
             6 => self.server(number).is_cut = true,
@@ -152,12 +152,12 @@ impl Databases {
                 self.run(Duration::from_secs(1));
                 self.world.ask_anywhere(restore(node));
             }
-            _ => self.mend(),
+            _ => self.repair_faults(),
         }
     }
 
-    fn mend(&mut self) {
-        self.world.mend_network();
+    fn repair_faults(&mut self) {
+        self.world.repair_network();
         for number in 1..=3 {
             if self.world.hosts[&number].node.is_none() {
                 self.world.start_again(number);
@@ -170,13 +170,13 @@ impl Databases {
         self.world.ask_anywhere(Verb::StartGroup { group });
     }
 
-    fn until_well(&mut self) -> bool {
+    fn run_until_healthy(&mut self) -> bool {
         for round in 0..240 {
             if round % 80 == 0 {
-                self.mend();
+                self.repair_faults();
             }
             self.run(Duration::from_secs(1));
-            if self.is_well() || self.world.is_broken() {
+            if self.is_healthy() || self.world.is_broken() {
                 return true;
             }
         }
@@ -185,9 +185,9 @@ impl Databases {
 
     /// Repairs all faults. Only a world with rolled-back copies may need operator action.
     fn heal(&mut self) {
-        self.lazy = 0;
-        mend(&mut self.world);
-        if self.until_well() || self.tally.rollbacks == 0 {
+        self.skip_rate = 0;
+        repair_all(&mut self.world);
+        if self.run_until_healthy() || self.tally.rollbacks == 0 {
             return;
         }
         let longest = self
@@ -199,7 +199,7 @@ impl Databases {
         self.world.ask_anywhere(Verb::StopGroup { group });
         self.run(Duration::from_secs(5));
         self.world.ask_anywhere(restore(node));
-        self.until_well();
+        self.run_until_healthy();
     }
 }
 

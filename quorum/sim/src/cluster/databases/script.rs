@@ -17,7 +17,7 @@
 
 use super::Databases;
 use super::server::Disk;
-use crate::cluster::first::node_name;
+use crate::cluster::initial_log::node_name;
 use crate::typed::{Words, verb};
 use goldenscript::{Command, Context};
 use quorum_core::copies::Phase;
@@ -25,7 +25,7 @@ use quorum_core::node::Answer;
 use std::error::Error;
 use std::time::Duration;
 
-const MOMENT: Duration = Duration::from_millis(100);
+const SHORT_WAIT: Duration = Duration::from_millis(100);
 
 /// The runner for one script.
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl goldenscript::Runner for DatabaseScript {
             return Ok(String::new());
         }
         let all = self.0.as_mut().ok_or("a script begins with `copies`")?;
-        let line = play(all, &command.name, &words)?;
+        let line = execute(all, &command.name, &words)?;
         if let Some(broken) = all.world.checkers.violations.first() {
             return Err(format!("{broken:?}").into());
         }
@@ -57,7 +57,7 @@ impl goldenscript::Runner for DatabaseScript {
     }
 }
 
-fn play(
+fn execute(
     all: &mut Databases,
     command: &str,
     words: &Words,
@@ -76,7 +76,7 @@ fn play(
         }
         "write" => {
             let write = all.write(node()?);
-            all.run(MOMENT);
+            all.run(SHORT_WAIT);
             return Ok(Some(match write {
                 None => format!("{name} takes no writes"),
                 Some(write) if all.acknowledged.contains(&write) => {
@@ -95,8 +95,8 @@ fn play(
         }
         "qctl" => {
             let ticket = all.world.ask_anywhere(verb(words)?);
-            all.run(MOMENT);
-            let answer = ticket.and_then(|ticket| all.world.people.answers.get(&ticket));
+            all.run(SHORT_WAIT);
+            let answer = ticket.and_then(|ticket| all.world.operators.answers.get(&ticket));
             if let Some(Answer::Refused { refusal, .. }) = answer {
                 return Ok(Some(format!("refused: {}", refusal.text)));
             }

@@ -46,7 +46,7 @@ pub(super) struct Worker {
     /// When the service first saw this phase.
     pub(super) since: Option<Instant>,
     /// The other current copies whose nodes were reachable throughout the start.
-    pub(super) heard: Option<BTreeSet<String>>,
+    pub(super) reachable: Option<BTreeSet<String>>,
 }
 
 impl Worker {
@@ -57,7 +57,7 @@ impl Worker {
             start: None,
             phase: Phase::Steady,
             since: None,
-            heard: None,
+            reachable: None,
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::server::{Disk, Run};
 use super::{Databases, GROUP, RESOURCE};
-use crate::cluster::first::node_name;
+use crate::cluster::initial_log::node_name;
 use quorum_core::Instant;
 use quorum_core::copies::{
     Action, Data, Duty, Inspection, Lineage, Link, Look, Others, Phase, Question, Role, Steward,
@@ -13,34 +13,34 @@ use quorum_core::node::Answer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-const MARK_EVERY: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+const MARK_INTERVAL: Duration = Duration::from_secs(20);
 
 /// A service's in-memory state, which is lost when it exits.
 #[derive(Default, Debug)]
 pub(super) struct Service {
-    life: u64,
+    incarnation: u64,
     steward: Steward,
     asked: Option<(u64, Question, Instant)>,
     recorded_at: Instant,
     report: Report,
     /// The last report that has arrived from each other node.
-    heard: BTreeMap<u8, Report>,
+    peer_reports: BTreeMap<u8, Report>,
 }
 
 /// Identifies the peer query of a start or stop: the assignment, the worker ID, and whether the
 /// worker is stopping.
-type Asked = (Position, u64, bool);
+type QueryId = (Position, u64, bool);
 
 #[derive(Clone, Default, Debug)]
 struct Report {
     /// For a primary: its assignment, whether it is open, and its history.
     leads: Option<(Position, bool, Lineage)>,
-    asks: Option<Asked>,
-    answers: Option<(Asked, Option<Lineage>)>,
+    asks: Option<QueryId>,
+    answers: Option<(QueryId, Option<Lineage>)>,
 }
 
-fn set(names: &BTreeSet<String>) -> String {
+fn format_set(names: &BTreeSet<String>) -> String {
     format!(
         "{{{}}}",
         Vec::from_iter(names.iter().map(String::as_str)).join(",")
@@ -50,11 +50,11 @@ fn set(names: &BTreeSet<String>) -> String {
 impl Databases {
     pub(super) fn serve(&mut self, number: u8) {
         let (host, now) = (&self.world.hosts[&number], self.world.now);
-        let (life, is_awake) = (host.life, host.is_awake());
+        let (life, is_awake) = (host.incarnation, host.is_awake());
         let service = &mut self.server(number).service;
-        if service.life != life {
+        if service.incarnation != life {
             *service = Service {
-                life,
+                incarnation: life,
                 ..Service::default()
             };
         }
@@ -64,7 +64,10 @@ impl Databases {
         for other in self.numbers() {
             if other != number && self.world.link(number, other).up && self.is_busy() {
                 let report = self.servers[&other].service.report.clone();
-                self.server(number).service.heard.insert(other, report);
+                self.server(number)
+                    .service
+                    .peer_reports
+                    .insert(other, report);
             }
         }
         let service = &mut self
@@ -72,16 +75,16 @@ impl Databases {
             .get_mut(&number)
             .expect("it keeps a copy")
             .service;
-        duty.is_mark_due = now >= service.recorded_at + MARK_EVERY;
+        duty.is_mark_due = now >= service.recorded_at + MARK_INTERVAL;
         let mut allowed = Vec::new();
         if let Some((ticket, question, since)) = service.asked.take() {
-            match self.world.people.answers.get(&ticket) {
+            match self.world.operators.answers.get(&ticket) {
                 Some(Answer::Done { position, .. }) => {
                     allowed = service.steward.recorded(&question, Some(*position));
                     service.recorded_at = now;
                 }
                 Some(_) => drop(service.steward.recorded(&question, None)),
-                None if now > since + ANSWER_MAX => service.steward.give_up(),
+                None if now > since + REPLY_TIMEOUT => service.steward.give_up(),
                 None => service.asked = Some((ticket, question, since)),
             }
         }
@@ -111,7 +114,7 @@ impl Databases {
         (duty.me, duty.group) = (node_name(number), GROUP.into());
         (duty.assignment, duty.record) = (group.assignment.clone(), group.copies.clone());
         duty.is_forced = duty.record.iter().any(|one| one.accepted != server.history);
-        duty.is_fresh = node.lease().acts(self.world.shows(number));
+        duty.is_fresh = node.lease().acts(self.world.local_time(number));
         duty.present = heard
             .filter(|name| !group.replication.is_asynchronous(name))
             .collect();
@@ -124,7 +127,7 @@ impl Databases {
     /// Returns the group's assigned node, and its report for that assignment.
     fn holder(&self, number: u8, duty: &Duty) -> Option<(u8, Report)> {
         let assignment = duty.assignment.as_ref()?;
-        let mut heard = self.servers[&number].service.heard.iter();
+        let mut heard = self.servers[&number].service.peer_reports.iter();
         let (holder, report) = heard.find(|(other, _)| node_name(**other) == assignment.node)?;
         let mut report = report.clone();
         report.leads.take_if(|(at, ..)| *at != assignment.at);
@@ -214,7 +217,7 @@ impl Databases {
                     .record
                     .iter()
                     .flat_map(|one| one.current.iter().cloned());
-                let heard = worker.heard.get_or_insert_with(|| named.collect());
+                let heard = worker.reachable.get_or_insert_with(|| named.collect());
                 heard.retain(|name| duty.present.contains(name));
                 let is_stopping = copy.phase == Phase::Stopped;
                 report.asks = Some((worker.unit.assignment, worker.id, is_stopping));
@@ -224,7 +227,11 @@ impl Databases {
         } else if role == Role::Primary && !server.is_open() {
             copy.phase = Phase::Starting;
         }
-        let Service { report, heard, .. } = &mut server.service;
+        let Service {
+            report,
+            peer_reports: heard,
+            ..
+        } = &mut server.service;
         for (other, theirs) in heard {
             let answer = theirs
                 .answers
@@ -233,7 +240,7 @@ impl Databases {
             copy.answers
                 .extend(answer.map(|(_, lineage)| (node_name(*other), lineage)));
         }
-        let is_new = |asked: &Asked| report.answers.as_ref().is_none_or(|(to, _)| to != asked);
+        let is_new = |asked: &QueryId| report.answers.as_ref().is_none_or(|(to, _)| to != asked);
         let is_settled = role == Role::Apart || role == Role::Follows(at);
         if let Some(asked) = holder.asks.filter(|asked| is_new(asked) && is_settled) {
             report.answers = Some((asked, copy.lineage.clone()));
@@ -242,7 +249,7 @@ impl Databases {
     }
 
     fn carry_out(&mut self, number: u8, duty: &Duty, action: Action) {
-        let (name, record) = (self.count(), duty.record.as_ref());
+        let (name, record) = (self.next_id(), duty.record.as_ref());
         let text = match action {
             Action::Record(proposal) => {
                 let question = proposal.question.clone();
@@ -252,9 +259,13 @@ impl Databases {
                     .as_ref()
                     .map(|one| format!(", of which {} may lack a write", one.misses));
                 let verb = proposal.into_verb(GROUP.into(), self.world.wall().wall_ms);
-                let (ticket, now) = (self.world.ask_for(number, verb), self.world.now);
+                let (ticket, now) = (self.world.request_change(number, verb), self.world.now);
                 self.server(number).service.asked = ticket.map(|ticket| (ticket, question, now));
-                format!("asks for {}{}", set(&current), misses.unwrap_or_default())
+                format!(
+                    "asks for {}{}",
+                    format_set(&current),
+                    misses.unwrap_or_default()
+                )
             }
             Action::Create(_) => {
                 self.server(number).disk.identity = Some(name);
@@ -298,7 +309,7 @@ impl Databases {
         let any = acks
             .map(|acks| format!("any {acks} of "))
             .unwrap_or_default();
-        let text = format!("waits for {any}{}", set(&nodes));
+        let text = format!("waits for {any}{}", format_set(&nodes));
         if (&server.awaited, server.acks) != (&nodes, acks) {
             server.awaited_from = server.disk.log.len();
         }

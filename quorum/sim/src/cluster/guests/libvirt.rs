@@ -7,7 +7,7 @@ use quorum_core::resource::Unit;
 use std::time::Duration;
 
 /// The duration of one phase.
-const PHASE: Duration = Duration::from_millis(30);
+const PHASE_DURATION: Duration = Duration::from_millis(30);
 /// Number of phases without progress after which a migration fails. Models the keepalive of
 /// `virsh`.
 const STALLS_MAX: u32 = 260;
@@ -64,11 +64,11 @@ impl World {
             is_broken: false,
             stalls: 0,
         });
-        self.later(PHASE, Step::Libvirt(from));
+        self.schedule(PHASE_DURATION, Step::Libvirt(from));
     }
 
     /// Runs the next step of the migration from host `from`.
-    pub(in crate::cluster) fn libvirt_goes_on(&mut self, from: u8) {
+    pub(in crate::cluster) fn step_libvirt(&mut self, from: u8) {
         let Some(index) = self
             .guests
             .transfers
@@ -80,9 +80,9 @@ impl World {
         let mut transfer = self.guests.transfers.remove(index);
         if self.now < self.guests.silent_until || self.advance(&mut transfer) {
             self.guests.transfers.push(transfer);
-            self.later(PHASE, Step::Libvirt(from));
+            self.schedule(PHASE_DURATION, Step::Libvirt(from));
         }
-        self.tend_guests();
+        self.poll_guest_workers();
     }
 
     /// Advances a migration. Returns false once libvirt has finished or aborted it.

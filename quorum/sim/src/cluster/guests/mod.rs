@@ -11,18 +11,18 @@
 //! the cluster never boots the guest while a manually started instance is running.
 
 mod libvirt;
-mod lives;
+mod scenarios;
 #[cfg(feature = "script")]
 mod script;
 mod workers;
 
-pub(super) use lives::one_fault;
-pub use lives::{lives_with_guests, run_with_guests};
+pub(super) use scenarios::one_fault;
+pub use scenarios::{lives_with_guests, run_with_guests};
 #[cfg(feature = "script")]
 pub use script::GuestScript;
 
 use super::World;
-use super::first::node_name;
+use super::initial_log::node_name;
 use libvirt::{Phase, Qemu, Transfer};
 use quorum_core::Instant;
 use quorum_core::ids::Position;
@@ -38,7 +38,7 @@ const GROUP: &str = "web";
 #[derive(Default)]
 pub(super) struct Guests {
     /// Whether this world has a guest.
-    is_there: bool,
+    enabled: bool,
     sites: BTreeMap<u8, Site>,
     transfers: Vec<Transfer>,
     /// The memory version of the process that ran last.
@@ -55,7 +55,7 @@ pub(super) struct Guests {
     /// The time until which libvirt is unresponsive.
     silent_until: Instant,
     /// The trace lines for scripts.
-    told: Vec<String>,
+    trace: Vec<String>,
 }
 
 /// The guest's state on one host, all of which is lost with power.
@@ -85,7 +85,7 @@ impl Guests {
     }
 
     fn note(&mut self, number: u8, what: &str) {
-        self.told.push(format!("{}: {what}", node_name(number)));
+        self.trace.push(format!("{}: {what}", node_name(number)));
     }
 
     fn running(&self) -> Vec<u8> {
@@ -97,7 +97,7 @@ impl Guests {
 
 impl World {
     /// Checks the invariants after a possible start, stop, freeze or thaw.
-    fn look_at_guest(&mut self) {
+    fn check_guest(&mut self) {
         let (now, guests) = (self.now, &mut self.guests);
         let violation = match guests.running()[..] {
             [] => {
@@ -118,7 +118,7 @@ impl World {
             [one, other, ..] => Some(format!("the guest runs on {one} and on {other}")),
         };
         if let Some(violation) = violation {
-            self.checkers.blame(now, violation);
+            self.checkers.record_violation(now, violation);
         }
     }
 }
@@ -143,7 +143,7 @@ mod tests {
                 memory,
             });
         }
-        world.look_at_guest();
+        world.check_guest();
         world.checkers.violations
     }
 

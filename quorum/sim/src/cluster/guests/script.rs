@@ -20,7 +20,7 @@
 use super::GROUP;
 use super::libvirt::Phase;
 use crate::cluster::World;
-use crate::cluster::first::node_name;
+use crate::cluster::initial_log::node_name;
 use crate::typed::{Words, span};
 use goldenscript::{Command, Context};
 use quorum_core::change::Verb;
@@ -43,17 +43,21 @@ fn number(name: &str) -> Result<u8, String> {
 
 impl World {
     /// Runs for at most `most`, until `is_done` accepts the world and the output so far.
-    fn play(&mut self, most: Duration, is_done: impl Fn(&Self, &str) -> bool) -> (String, bool) {
+    fn run_guest_until(
+        &mut self,
+        most: Duration,
+        is_done: impl Fn(&Self, &str) -> bool,
+    ) -> (String, bool) {
         let (end, mut text) = (self.now + most, String::new());
         loop {
-            let records = self.truth.news.replace(Vec::new()).unwrap_or_default();
+            let records = self.truth.unread.replace(Vec::new()).unwrap_or_default();
             let records = records
                 .iter()
                 .filter(|one| one.who != "membership" && one.reason.contains(GROUP));
             for record in records {
                 let _ = writeln!(text, "log: {}", record.reason);
             }
-            for line in std::mem::take(&mut self.guests.told) {
+            for line in std::mem::take(&mut self.guests.trace) {
                 let _ = writeln!(text, "{line}");
             }
             let is_done = is_done(self, &text);
@@ -72,13 +76,14 @@ impl World {
             _ => None,
         };
         self.guests.holds_at = phase;
-        let (text, is_done) = self.play(Duration::from_secs(30), |world, text| match phase {
-            Some(phase) => world.guests.transfers.iter().any(|one| one.phase == phase),
-            None if word == "left" => text.contains("libvirt ends"),
-            None => text
-                .lines()
-                .any(|line| line.starts_with("log: ") && line.contains(word)),
-        });
+        let (text, is_done) =
+            self.run_guest_until(Duration::from_secs(30), |world, text| match phase {
+                Some(phase) => world.guests.transfers.iter().any(|one| one.phase == phase),
+                None if word == "left" => text.contains("libvirt ends"),
+                None => text
+                    .lines()
+                    .any(|line| line.starts_with("log: ") && line.contains(word)),
+            });
         if is_done {
             Ok(text)
         } else {
@@ -86,7 +91,7 @@ impl World {
         }
     }
 
-    fn by_hand(&mut self, number: u8, runs: bool) {
+    fn set_foreign_guest(&mut self, number: u8, runs: bool) {
         self.guests.site(number).has_foreign = runs;
         let notice = (Notice::Foreign.key(GROUP), "it runs here".to_owned());
         let notices = runs.then_some(notice).into_iter().collect();
@@ -95,8 +100,9 @@ impl World {
 
     fn answer_to(&mut self, ticket: Option<u64>) -> String {
         let answer =
-            |world: &Self| ticket.and_then(|ticket| world.people.answers.get(&ticket).cloned());
-        let (text, _) = self.play(Duration::from_secs(10), |world, _| answer(world).is_some());
+            |world: &Self| ticket.and_then(|ticket| world.operators.answers.get(&ticket).cloned());
+        let (text, _) =
+            self.run_guest_until(Duration::from_secs(10), |world, _| answer(world).is_some());
         match answer(self) {
             Some(Answer::Refused { refusal }) => format!("{text}refused: {}\n", refusal.text),
             Some(_) | None => text,
@@ -123,7 +129,7 @@ impl World {
             }
             "until" => return self.until(words.at(0)?),
             "wait" => {
-                let (text, _) = self.play(span(words.at(0)?)?, |_, _| false);
+                let (text, _) = self.run_guest_until(span(words.at(0)?)?, |_, _| false);
                 let on: Vec<String> = self.guests.running().into_iter().map(node_name).collect();
                 let on = on.first().map_or("no node", String::as_str);
                 return Ok(format!(
@@ -133,20 +139,20 @@ impl World {
             }
             "go" => self.guests.holds_at = None,
             "break" => self.break_migration(words.at(0).is_ok()),
-            "by-hand" => self.by_hand(node()?, words.at(1)? == "on"),
+            "by-hand" => self.set_foreign_guest(node()?, words.at(1)? == "on"),
             "crash" => {
                 self.guests.site(node()?).qemu = None;
-                self.tend_guests();
+                self.poll_guest_workers();
             }
             "power" => self.kill(node()?),
             "boot" => self.start_again(node()?),
             "stall" => self.stall(node()?, span(words.at(1)?)?),
             "restart" => {
-                self.end(node()?);
+                self.stop_service(node()?);
                 self.start_again(node()?);
             }
             "disk" if words.at(0)? == "silent" => self.silent.extend([1, 2, 3]),
-            "disk" => self.all_disks_answer(),
+            "disk" => self.end_disk_outages(),
             other => return Err(format!("unknown command {other}")),
         }
         Ok(String::new())
@@ -161,8 +167,8 @@ impl goldenscript::Runner for GuestScript {
         if command.name == "guest" {
             let (on, has_other) = (number(words.at(0)?)?, words.at(1).is_ok());
             let mut world = World::with_guest(on, has_other, 1, Guards::default(), false);
-            world.truth.news = Some(Vec::new());
-            world.guests.told.clear();
+            world.truth.unread = Some(Vec::new());
+            world.guests.trace.clear();
             self.0 = Some(world);
             return Ok(String::new());
         }

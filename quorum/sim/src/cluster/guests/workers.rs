@@ -15,8 +15,8 @@ fn is_of_guest(unit: &Unit) -> bool {
 impl World {
     /// Returns whether `news` is a premature `Online`. The simulated monitors report a start at
     /// once, but guest workers need time.
-    pub(in crate::cluster) fn comes_too_early(&self, news: &News) -> bool {
-        self.guests.is_there && matches!(news, News::Online(unit) if is_of_guest(unit))
+    pub(in crate::cluster) fn is_premature_online(&self, news: &News) -> bool {
+        self.guests.enabled && matches!(news, News::Online(unit) if is_of_guest(unit))
     }
 
     /// Resends the migration steps' verdicts to a service that has just started.
@@ -27,31 +27,31 @@ impl World {
             .get(&number)
             .map(|site| site.online.clone());
         for (unit, text) in online.into_iter().flatten() {
-            self.worker_says(number, News::Says(unit, text));
+            self.send_worker_update(number, News::Says(unit, text));
         }
     }
 
-    fn worker_says(&mut self, number: u8, news: News) {
-        self.tell(number, || format!("{news:?}"));
-        let life = self.hosts[&number].life;
-        self.later(Duration::ZERO, Happening::Monitors(number, life, news));
+    fn send_worker_update(&mut self, number: u8, news: News) {
+        self.trace(number, || format!("{news:?}"));
+        let life = self.hosts[&number].incarnation;
+        self.schedule(Duration::ZERO, Happening::Monitors(number, life, news));
     }
 
     /// Advances every worker as far as possible.
-    pub(in crate::cluster) fn tend_guests(&mut self) {
-        if !self.guests.is_there {
+    pub(in crate::cluster) fn poll_guest_workers(&mut self) {
+        if !self.guests.enabled {
             return;
         }
         let numbers: Vec<u8> = self.hosts.keys().copied().collect();
         for number in &numbers {
             self.follow_monitors(*number);
         }
-        self.look_at_guest();
+        self.check_guest();
         for number in numbers {
-            for (unit, spec) in self.hosts[&number].monitors.at_work() {
+            for (unit, spec) in self.hosts[&number].monitors.active_units() {
                 if is_of_guest(&unit) {
                     self.run_worker(number, &unit, &spec);
-                    self.look_at_guest();
+                    self.check_guest();
                 }
             }
         }
@@ -97,14 +97,14 @@ impl World {
             if unit.group == GROUP && site.qemu.is_none() && !is_away {
                 site.online.remove(unit);
                 self.host(number).monitors.forget(unit);
-                self.worker_says(
+                self.send_worker_update(
                     number,
                     News::Failed(unit.clone(), "the guest has crashed".into()),
                 );
             }
             return;
         }
-        let said = match Step::of(&unit.resource) {
+        let status = match Step::of(&unit.resource) {
             None => {
                 self.start_guest(number, unit, spec);
                 String::new()
@@ -117,9 +117,9 @@ impl World {
         self.guests
             .site(number)
             .online
-            .insert(unit.clone(), said.clone());
-        self.worker_says(number, News::Says(unit.clone(), said));
-        self.worker_says(number, News::Online(unit.clone()));
+            .insert(unit.clone(), status.clone());
+        self.send_worker_update(number, News::Says(unit.clone(), status));
+        self.send_worker_update(number, News::Online(unit.clone()));
     }
 
     fn start_guest(&mut self, number: u8, unit: &Unit, spec: &Spec) {
@@ -156,7 +156,7 @@ impl World {
         guests.note(number, "boots the guest");
         if let Some((on, _)) = guests.sites.iter().find(|(_, site)| site.has_foreign) {
             let violation = format!("the guest boots on {number}, and runs by hand on {on}");
-            self.checkers.blame(self.now, violation);
+            self.checkers.record_violation(self.now, violation);
         }
     }
 

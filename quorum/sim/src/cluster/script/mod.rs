@@ -86,10 +86,10 @@
 //!
 //! Every checker runs after every step, and a violation ends the script.
 
-mod aim;
+mod targeted;
 
 use super::World;
-use super::first::node_name;
+use super::initial_log::node_name;
 use super::log::Port;
 use super::transitions::Standing;
 use crate::clock::Clock;
@@ -112,19 +112,19 @@ pub struct Script {
     world: Option<World>,
     /// The cluster's automatic changes that have not been printed yet.
     orders: Vec<String>,
-    memory: aim::Memory,
+    memory: targeted::ScriptState,
     /// The groups that each node cannot run, with the reason.
     lacks: BTreeMap<u8, BTreeMap<String, String>>,
 }
 
 /// Timeout when waiting for a reply or an owner.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// The drift of a `fast` or `slow` clock.
 const DRIFT_PPM: i32 = 10_000;
 /// Number of automatic changes above which the cluster is assumed to be looping.
 const ORDERS_MAX: usize = 100;
 /// Longest wait that is fully simulated. Any remainder advances only the wall clocks.
-const WAITS: Duration = Duration::from_mins(10);
+const SIMULATED_WAIT_MAX: Duration = Duration::from_mins(10);
 
 impl Script {
     /// Creates a runner whose nodes use `guards`.
@@ -134,7 +134,7 @@ impl Script {
             guards,
             world: None,
             orders: Vec::new(),
-            memory: aim::Memory::default(),
+            memory: targeted::ScriptState::default(),
             lacks: BTreeMap::new(),
         }
     }
@@ -152,7 +152,7 @@ impl Script {
             return Ok(String::new());
         }
         let on = context.prefix.as_deref().map(number).transpose()?;
-        let text = match self.aim(&command.name, on, &words)? {
+        let text = match self.run_targeted(&command.name, on, &words)? {
             Some(text) => text,
             None => self.command(&command.name, on, &words)?,
         };
@@ -176,12 +176,12 @@ impl Script {
         match name {
             "group" => {
                 let created = self.ask(on, typed::new_group(words)?)?;
-                let told = created == "unchanged" || created.starts_with("refused");
-                return Ok(if told { created } else { String::new() });
+                let shown = created == "unchanged" || created.starts_with("refused");
+                return Ok(if shown { created } else { String::new() });
             }
             "qctl" => return self.ask(on, typed::verb(words)?),
             "invite" => {
-                let on = asks_on(world)?;
+                let on = default_node(world)?;
                 world.invite(on);
             }
             "run" => {
@@ -191,12 +191,12 @@ impl Script {
             }
             "wait" => {
                 let span = typed::span(words.at(0)?)?;
-                world.ahead += span.saturating_sub(WAITS);
-                world.run(span.min(WAITS));
+                world.ahead += span.saturating_sub(SIMULATED_WAIT_MAX);
+                world.run(span.min(SIMULATED_WAIT_MAX));
             }
             "fails" => nodes?.into_iter().for_each(|node| world.kill(node)),
             "up" => nodes?.into_iter().for_each(|node| up(world, node)),
-            "crash" => nodes?.into_iter().for_each(|node| world.end(node)),
+            "crash" => nodes?.into_iter().for_each(|node| world.stop_service(node)),
             "start" => start(world, place(0)?, words.at(1).ok())?,
             "stall" => world.stall(place(0)?, typed::span(words.at(1)?)?),
             "cut" => {
@@ -211,8 +211,8 @@ impl Script {
             "out" => nodes?.into_iter().for_each(|node| world.unplug(node)),
             "in" => nodes?.into_iter().for_each(|node| world.plug_in(node)),
             "alone" => world.with(place(0)?, Node::start_alone),
-            "keep-disk" => world.keep_disk(),
-            "put-back" => world.put_disk_back()?,
+            "keep-disk" => world.save_disk_image(),
+            "put-back" => world.restore_disk_image()?,
             "from-disk" => world.start_from_disk(place(0)?),
             "recover" => world.recover(place(0)?, words.at(1)?)?,
             "apart" => {
@@ -223,7 +223,7 @@ impl Script {
                 world.network.cut(place(0)?, place(1)?);
                 world.relink_all_soon();
             }
-            "mend" => world.mend_network(),
+            "mend" => world.repair_network(),
             "silent" => {
                 let mut those = nodes?;
                 if those.is_empty() {
@@ -238,18 +238,18 @@ impl Script {
                     }
                 }
             }
-            "answers" => world.all_disks_answer(),
+            "answers" => world.end_disk_outages(),
             "set" => {
                 let spare = words.settings.iter().filter(|one| one.name == "spare");
                 let spares: Vec<&str> = spare.map(|one| one.value.as_str()).collect();
                 let disks: Vec<&str> = words.plain.iter().map(String::as_str).collect();
-                let wish = world.wish(&disks, &spares);
-                let asked = self.ask(on, wish)?;
+                let request = world.disk_set_request(&disks, &spares);
+                let asked = self.ask(on, request)?;
                 let is_news = asked == "unchanged" || asked.starts_with("refused");
                 return Ok(if is_news { asked } else { String::new() });
             }
             "gathers" => {
-                let (node, end) = (place(0)?, world.now + PATIENCE);
+                let (node, end) = (place(0)?, world.now + TIMEOUT);
                 while world.hosts[&node].standing != Standing::Gathering && !world.is_broken() {
                     if world.now >= end {
                         return Err("it does not get the disks".into());
@@ -258,7 +258,7 @@ impl Script {
                 }
             }
             "parks" => {
-                let (node, end) = (place(0)?, world.now + PATIENCE);
+                let (node, end) = (place(0)?, world.now + TIMEOUT);
                 while world.owner() == Some(node) && world.now < end && !world.is_broken() {
                     world.run(Duration::from_millis(1));
                 }
@@ -297,8 +297,8 @@ impl Script {
                 world.host(place(1)?).monitors.hanging.insert(group()?);
             }
             "mends" => {
-                let news = world.host(place(1)?).monitors.mend(&group()?);
-                world.monitors_say(place(1)?, news);
+                let news = world.host(place(1)?).monitors.repair(&group()?);
+                world.send_monitor_updates(place(1)?, news);
             }
             "unplug" => {
                 let interface = Interface {
@@ -309,18 +309,18 @@ impl Script {
                 world.with(place(0)?, |node, now| node.networks(now, networks));
             }
             "show" => {
-                let (database, seen) = planned_by(world)?;
+                let (database, seen) = planner_inputs(world)?;
                 return Ok(typed::groups(database, &seen, world.wall()));
             }
             "avoided" => {
-                let (database, seen) = planned_by(world)?;
+                let (database, seen) = planner_inputs(world)?;
                 return Ok(avoided(database, &seen, world.wall()).join(" "));
             }
-            "who" => return Ok(who(world)),
+            "who" => return Ok(describe_nodes(world)),
             "disks" => return Ok(disks(world)),
             "told" => {
-                let told = world.timeline.replace(Vec::new());
-                return Ok(told.unwrap_or_default().join("\n"));
+                let shown = world.timeline.replace(Vec::new());
+                return Ok(shown.unwrap_or_default().join("\n"));
             }
             other => return Err(format!("unknown command {other}")),
         }
@@ -337,7 +337,7 @@ impl Script {
         loop {
             let enough = match span {
                 Some(span) => world.now >= began + span,
-                None => world.now >= last + quiet || world.now >= began + PATIENCE * 5,
+                None => world.now >= last + quiet || world.now >= began + TIMEOUT * 5,
             };
             if enough || world.is_broken() {
                 return;
@@ -347,7 +347,7 @@ impl Script {
                 return;
             }
             world.run(step);
-            let news = world.truth.news.replace(Vec::new()).unwrap_or_default();
+            let news = world.truth.unread.replace(Vec::new()).unwrap_or_default();
             for transaction in news {
                 if let (What::Change(_), None) = (&transaction.what, &transaction.request) {
                     let (who, reason) = (&transaction.who, &transaction.reason);
@@ -361,15 +361,15 @@ impl Script {
     /// Sends a request, waits for the reply, and describes its effects.
     fn ask(&mut self, on: Option<u8>, verb: Verb) -> Result<String, String> {
         let world = self.world()?;
-        let on = on.map_or_else(|| asks_on(world), Ok)?;
+        let on = on.map_or_else(|| default_node(world), Ok)?;
         let ticket = world
-            .ask_for(on, verb)
+            .request_change(on, verb)
             .ok_or("nobody is there to be asked")?;
-        let end = world.now + PATIENCE;
+        let end = world.now + TIMEOUT;
         let mut text = String::new();
         let mut orders = Vec::new();
         loop {
-            let news = world.truth.news.replace(Vec::new()).unwrap_or_default();
+            let news = world.truth.unread.replace(Vec::new()).unwrap_or_default();
             for transaction in news {
                 match (&transaction.what, &transaction.request) {
                     (What::Change(effects), Some(_)) => {
@@ -382,7 +382,7 @@ impl Script {
                     _ => {}
                 }
             }
-            if let Some((_, answer)) = world.people.answer.take_if(|(of, _)| *of == ticket) {
+            if let Some((_, answer)) = world.operators.answer.take_if(|(of, _)| *of == ticket) {
                 self.orders.extend(orders);
                 return Ok(match answer {
                     Answer::Done { changed: true, .. } => text,
@@ -436,7 +436,7 @@ fn begin(words: &Words, guards: Guards) -> Result<World, String> {
     }
     let level = setting("level").map(|text| text.parse().map_err(|_| "level=N"));
     let level = level.transpose()?.map_or(Level::NEWEST, Level::new);
-    let log = super::first::database(nodes, &[], level);
+    let log = super::initial_log::database(nodes, &[], level);
     let mut world = World::with_log(Mode::Persistent, times, &clocks, log, 1);
     if let Some(log) = setting("log") {
         let large = log.split('+').any(|word| word == "large");
@@ -444,7 +444,7 @@ fn begin(words: &Words, guards: Guards) -> Result<World, String> {
         world.disks[0].log = Port::create(&world.truth.database, large, fragile);
     }
     world.guards = guards;
-    world.truth.news = Some(Vec::new());
+    world.truth.unread = Some(Vec::new());
     world.timeline = Some(Vec::new());
     world.start_again(1);
     until(&mut world, |world| {
@@ -458,12 +458,12 @@ fn begin(words: &Words, guards: Guards) -> Result<World, String> {
     Ok(world)
 }
 
-fn until(world: &mut World, is_so: impl Fn(&World) -> bool) -> Result<(), String> {
-    let end = world.now + PATIENCE;
-    while !is_so(world) {
+fn until(world: &mut World, condition: impl Fn(&World) -> bool) -> Result<(), String> {
+    let end = world.now + TIMEOUT;
+    while !condition(world) {
         if world.now >= end || world.is_broken() {
-            let told = world.timeline.take().unwrap_or_default().join("\n");
-            return Err(format!("the cluster does not begin\n{told}"));
+            let shown = world.timeline.take().unwrap_or_default().join("\n");
+            return Err(format!("the cluster does not begin\n{shown}"));
         }
         world.run(world.times.heartbeat);
     }
@@ -471,7 +471,7 @@ fn until(world: &mut World, is_so: impl Fn(&World) -> bool) -> Result<(), String
 }
 
 /// Returns the first node that knows an owner, or else the first running node.
-fn asks_on(world: &World) -> Result<u8, String> {
+fn default_node(world: &World) -> Result<u8, String> {
     let up = world.hosts.iter().filter(|(_, host)| host.is_awake());
     let up = up.filter(|(number, _)| world.belongs(**number));
     let settled =
@@ -511,11 +511,11 @@ fn start(world: &mut World, node: u8, how: Option<&str>) -> Result<(), String> {
 }
 
 /// Returns the inputs of the owner's planner.
-fn planned_by(world: &World) -> Result<(&Database, Seen), String> {
+fn planner_inputs(world: &World) -> Result<(&Database, Seen), String> {
     let owner = world.owner().ok_or("there is no owner")?;
     let node = world.hosts[&owner].node.as_ref();
     let node = node.ok_or("there is no owner")?;
-    Ok((node.copy().database(), node.seen(world.shows(owner))))
+    Ok((node.copy().database(), node.seen(world.local_time(owner))))
 }
 
 fn disks(world: &World) -> String {
@@ -542,7 +542,7 @@ fn disks(world: &World) -> String {
     std::iter::once(present).chain(up).collect()
 }
 
-fn who(world: &World) -> String {
+fn describe_nodes(world: &World) -> String {
     let line = |(number, host): (&u8, &super::host::Host)| {
         let what = match host.standing {
             Standing::Down => "down",
@@ -568,7 +568,7 @@ impl World {
         let which = running.into_iter().position(|name| name == group);
         if let Some(which) = which {
             let news = self.host(number).monitors.fail(which);
-            self.monitors_say(number, news);
+            self.send_monitor_updates(number, news);
         }
     }
 }

@@ -24,11 +24,11 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Script {
     disk: PathBuf,
-    told: String,
+    output: String,
 }
 
 impl Script {
@@ -40,7 +40,7 @@ impl Script {
         let mut disk = scsi::disk::open(&self.name(nexus), &Options::default())?;
         let path = &mut disk.paths[0].reservations;
         Ok(loop {
-            let answer = path.perform(verb, BOUND).answer;
+            let answer = path.perform(verb, TIMEOUT).answer;
             if !matches!(answer, Answer::Attention(_)) {
                 break answer;
             }
@@ -51,11 +51,11 @@ impl Script {
         let Answer::Done(Reply::State(state)) = self.send("eye", &Verb::ReadState)? else {
             return Err("the disk does not tell its state".into());
         };
-        Ok(words(&state))
+        Ok(format_state(&state))
     }
 }
 
-fn words(state: &PersistentState) -> String {
+fn format_state(state: &PersistentState) -> String {
     let registrant = |entry: &Registration| {
         let nexus = match &entry.nexus {
             Some(NexusId::Scsi { initiator, .. }) => emulated::nexus_name(initiator),
@@ -75,12 +75,12 @@ impl goldenscript::Runner for Script {
     type Command = Command;
 
     fn run(&mut self, command: &Command, context: &Context) -> Result<String, Box<dyn Error>> {
-        self.told.clear();
+        self.output.clear();
         let mut arguments = command.consume_args();
         if command.name == "power-cycle" {
             arguments.reject_next()?;
-            let mut unit = emulated::open(&self.name("eye"), BOUND)?;
-            unit.power_cycle(BOUND)?;
+            let mut unit = emulated::open(&self.name("eye"), TIMEOUT)?;
+            unit.power_cycle(TIMEOUT)?;
             return self.state();
         }
         let node = context
@@ -114,21 +114,21 @@ impl goldenscript::Runner for Script {
             place: number.parse()?,
         };
         let assignment = Assignment::new("alpha", group, position);
-        let fence = Fence::new(self.name(node), assignment, BOUND);
-        let told = &mut self.told;
-        let mut say = |words: &str| told.push_str(&format!("{words}\n"));
+        let fence = Fence::new(self.name(node), assignment, TIMEOUT);
+        let output = &mut self.output;
+        let mut report = |words: &str| output.push_str(&format!("{words}\n"));
         let outcome = match command.name.as_str() {
-            "take" => fence.take(&mut say),
+            "take" => fence.take(&mut report),
             "keep" => fence.keep(),
-            "look" => fence.look(),
-            "give-back" => fence.give_back(),
+            "look" => fence.verify(),
+            "give-back" => fence.release(),
             other => return Err(format!("no node does {other}").into()),
         };
         if let Err(trouble) = outcome {
-            writeln!(self.told, "refused: {trouble}")?;
+            writeln!(self.output, "refused: {trouble}")?;
         }
         let disk = self.disk.display().to_string();
-        Ok(self.told.replace(&disk, "DISK") + &self.state()?)
+        Ok(self.output.replace(&disk, "DISK") + &self.state()?)
     }
 }
 
@@ -137,7 +137,7 @@ fn run(path: &Path) {
     let disk = std::env::temp_dir().join(format!("quorum-fence-{}-{name}", std::process::id()));
     let mut script = Script {
         disk: disk.clone(),
-        told: String::new(),
+        output: String::new(),
     };
     let ended = goldenscript::run(&mut script, path);
     std::fs::remove_file(disk).unwrap();
@@ -145,18 +145,18 @@ fn run(path: &Path) {
 }
 
 #[test]
-fn a_disk_without_aptpl_is_given_back_while_another_host_is_registered() {
+fn disk_without_aptpl_is_released_while_another_host_is_registered() {
     let disk = std::env::temp_dir().join(format!("quorum-fence-{}-no-aptpl", std::process::id()));
     let script = Script {
         disk: disk.clone(),
-        told: String::new(),
+        output: String::new(),
     };
     let position = Position {
         epoch: Epoch(1),
         place: 7,
     };
     let assignment = Assignment::new("alpha", "web", position);
-    let fence = Fence::new(script.name("a&behaviour=tgt"), assignment, BOUND);
+    let fence = Fence::new(script.name("a&behaviour=tgt"), assignment, TIMEOUT);
     fence.take(&mut |_| {}).unwrap();
     let register = Verb::Register {
         existing: None,
@@ -164,7 +164,7 @@ fn a_disk_without_aptpl_is_given_back_while_another_host_is_registered() {
         options: RegisterOptions::default(),
     };
     script.send("b", &register).unwrap();
-    let given_back = fence.give_back();
+    let given_back = fence.release();
     let state = script.state().unwrap();
     std::fs::remove_file(disk).unwrap();
     given_back.unwrap();

@@ -3,13 +3,13 @@ use std::fs::{File, create_dir_all, remove_dir_all, write};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-struct Folder(PathBuf);
+struct ImageDirectory(PathBuf);
 
-impl Folder {
+impl ImageDirectory {
     fn new(name: &str) -> Self {
-        let folder = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
-        create_dir_all(&folder).unwrap();
-        Self(folder)
+        let directory = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
+        create_dir_all(&directory).unwrap();
+        Self(directory)
     }
 
     /// Writes a qcow2 header, with `second` as its modification time.
@@ -33,22 +33,22 @@ impl Folder {
 
     /// Returns the image from which a guest boots, or the refusal. `@` stands for the directory.
     fn boots(&self, disk: &str, chosen: &[&str]) -> String {
-        let folder = format!("{}/", self.0.display());
+        let directory = format!("{}/", self.0.display());
         let xml = format!(
             "<domain type='kvm'><name>web</name><memory>4096</memory><devices><disk>{disk}</disk></devices></domain>"
         );
-        let definition = Definition::parse(&xml.replace('@', &folder)).unwrap();
+        let definition = Definition::parse(&xml.replace('@', &directory)).unwrap();
         let chosen: Vec<String> = chosen
             .iter()
-            .map(|name| format!("{folder}{name}"))
+            .map(|name| format!("{directory}{name}"))
             .collect();
         let booted = for_boot(&definition, &chosen, "web.vm");
         let text = booted.map_or_else(|why| why.0, |booted| booted.storage[0].name.clone());
-        text.replace(&folder, "")
+        text.replace(&directory, "")
     }
 }
 
-impl Drop for Folder {
+impl Drop for ImageDirectory {
     fn drop(&mut self) {
         remove_dir_all(&self.0).unwrap();
     }
@@ -56,27 +56,27 @@ impl Drop for Folder {
 
 #[test]
 fn an_image_with_a_later_overlay_boots_only_by_the_operators_choice() {
-    let (folder, disk) = (Folder::new("overlays"), "<source file='@base'/>");
-    folder.image("base", "", 20);
-    folder.image("committed", "base", 10);
-    folder.image("other", "elsewhere", 30);
-    folder.image("loop", "loop", 30);
-    assert_eq!(folder.boots(disk, &[]), "base");
-    folder.image("one", "base", 15);
-    folder.image("two", "one", 30);
-    let refusal = folder.boots(disk, &[]);
+    let (directory, disk) = (ImageDirectory::new("overlays"), "<source file='@base'/>");
+    directory.image("base", "", 20);
+    directory.image("committed", "base", 10);
+    directory.image("other", "elsewhere", 30);
+    directory.image("loop", "loop", 30);
+    assert_eq!(directory.boots(disk, &[]), "base");
+    directory.image("one", "base", 15);
+    directory.image("two", "one", 30);
+    let refusal = directory.boots(disk, &[]);
     assert!(
         refusal.ends_with(
             "qctl resource set web.vm boot_from=two (boot_from=base discards its writes)"
         ),
         "{refusal}"
     );
-    assert!(folder.boots(disk, &["other"]).contains("boot_from=two"));
-    assert_eq!(folder.boots(disk, &["two"]), "two");
-    folder.image("two", "one", 30);
-    assert_eq!(folder.boots(disk, &["base"]), "base");
+    assert!(directory.boots(disk, &["other"]).contains("boot_from=two"));
+    assert_eq!(directory.boots(disk, &["two"]), "two");
+    directory.image("two", "one", 30);
+    assert_eq!(directory.boots(disk, &["base"]), "base");
     assert_eq!(
-        folder.boots(disk, &[]),
+        directory.boots(disk, &[]),
         "base",
         "the choice is needed only once"
     );
@@ -84,20 +84,20 @@ fn an_image_with_a_later_overlay_boots_only_by_the_operators_choice() {
 
 #[test]
 fn a_pivot_that_was_not_recorded_is_noticed() {
-    let folder = Folder::new("pivots");
+    let directory = ImageDirectory::new("pivots");
     let copying = "<source file='@top'/><mirror type='file'><source file='@copy'/></mirror>";
     let backed =
         "<source file='@top'/><backingStore type='file'><source file='@base'/></backingStore>";
     for (disk, other) in [(copying, "copy"), (backed, "base")] {
-        folder.image("top", "", 20);
-        folder.image(other, "", 10);
-        assert_eq!(folder.boots(disk, &[]), "top");
-        folder.image(other, "", 30);
+        directory.image("top", "", 20);
+        directory.image(other, "", 10);
+        assert_eq!(directory.boots(disk, &[]), "top");
+        directory.image(other, "", 30);
         assert!(
-            folder
+            directory
                 .boots(disk, &[])
                 .contains(&format!("boot_from={other} ("))
         );
-        assert_eq!(folder.boots(disk, &[other]), other);
+        assert_eq!(directory.boots(disk, &[other]), other);
     }
 }

@@ -65,7 +65,7 @@ fn the_definition_follows_snapshots_commits_and_hot_plugs() {
 }
 
 #[test]
-fn what_libvirt_adds_at_a_boot_is_no_change() {
+fn additions_by_libvirt_at_boot_are_not_changes() {
     let mut guest = Guest::boot(&disk("vda", &["/top"]));
     let (before, state) = (guest.1.parameters(), guest.0.clone());
     guest.has(&disk("vda", &["/top", "/template"]).replace("<target", "<alias name='x'/><target"));

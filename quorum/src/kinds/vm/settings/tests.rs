@@ -35,7 +35,7 @@ fn settings(xml: &str, more: &[(&str, &str)]) -> Result<Settings, String> {
 }
 
 #[test]
-fn what_a_cluster_cannot_run_is_refused_with_its_cause() {
+fn unsupported_definitions_are_refused_with_the_cause() {
     let tpm = |backend| format!("<tpm><backend {backend}/></tpm>");
     for (xml, why) in [
         ("<network/>".to_owned(), "not a <domain>"),
@@ -74,7 +74,7 @@ fn what_a_cluster_cannot_run_is_refused_with_its_cause() {
 }
 
 #[test]
-fn storage_that_is_not_understood_needs_a_waiver_and_storage_of_one_host_needs_more() {
+fn waiver_admits_unreservable_but_not_host_local_storage() {
     let disk = |kind: &str, inner: &str| {
         format!("<disk type='{kind}'><driver cache='none'/>{inner}</disk>")
     };
@@ -125,7 +125,7 @@ fn firmware_variables_on_a_server_and_memory_in_cells_are_accepted() {
 }
 
 #[test]
-fn a_guest_keeps_the_risks_that_it_has_and_gets_no_new_one() {
+fn existing_hazards_are_tolerated_and_new_ones_refused() {
     let cached = IMAGE.replace("<driver cache='none'/>", "");
     let cookie = "<disk type='network'><source protocol='http' name='x'><cookies><cookie name='a'>b</cookie></cookies></source><readonly/></disk>";
     for (device, why) in [
@@ -151,7 +151,7 @@ fn a_guest_keeps_the_risks_that_it_has_and_gets_no_new_one() {
 }
 
 #[test]
-fn a_waiver_or_a_named_disk_leaves_no_lun_unreserved_unless_the_guest_is_older() {
+fn fence_setting_leaves_luns_unreserved_only_for_legacy_guests() {
     let folder = std::env::temp_dir().join(format!("quorum-guest-luns-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();
     let [one, two] = ["one", "two"].map(|name| format!("emu:{}/{name}?nexus=a", folder.display()));
@@ -176,7 +176,7 @@ fn a_waiver_or_a_named_disk_leaves_no_lun_unreserved_unless_the_guest_is_older()
 }
 
 #[test]
-fn a_long_definition_survives_its_parts_and_gets_the_same_identity_everywhere() {
+fn long_definition_round_trips_and_gets_a_derived_identity() {
     let words = "ü & '\n".repeat(900);
     let outer = format!(
         "<description>{}</description><on_crash>restart</on_crash>\

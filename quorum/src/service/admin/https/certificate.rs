@@ -33,10 +33,10 @@ pub(super) struct Certificate {
 
 impl Certificate {
     /// Loads the certificate, which may block. The error is a message for the operator.
-    pub(super) fn load(folder: &Path, listen: &Listen) -> Result<Self, String> {
+    pub(super) fn load(directory: &Path, listen: &Listen) -> Result<Self, String> {
         let loaded = match &listen.files {
             Some((certificate, key)) => Self::read(certificate, key),
-            None => Self::own(folder, listen),
+            None => Self::self_signed(directory, listen),
         };
         loaded.map_err(|why| format!("the certificate cannot be used: {why}"))
     }
@@ -82,8 +82,8 @@ impl Certificate {
         Ok(Self { settings, leaf })
     }
 
-    fn own(folder: &Path, listen: &Listen) -> Result<Self, Failure> {
-        let (certificate, key) = (folder.join(OWN_CERTIFICATE), folder.join(OWN_KEY));
+    fn self_signed(directory: &Path, listen: &Listen) -> Result<Self, Failure> {
+        let (certificate, key) = (directory.join(OWN_CERTIFICATE), directory.join(OWN_KEY));
         let addresses = listen
             .addresses
             .iter()

@@ -21,7 +21,7 @@ use tokio_rustls::TlsAcceptor;
 const CONNECTIONS_MAX: usize = 256;
 
 /// Maximum connections per address. A browser opens six, and several users may share an address.
-const CONNECTIONS_OF_ADDRESS_MAX: usize = 48;
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 48;
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
@@ -42,25 +42,25 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The number of connections from each address.
 #[derive(Default)]
-pub(super) struct Room(Mutex<BTreeMap<IpAddr, usize>>);
+pub(super) struct ConnectionLimiter(Mutex<BTreeMap<IpAddr, usize>>);
 
 /// Counts as one connection until dropped.
-pub(super) struct Place {
-    room: Arc<Room>,
+pub(super) struct ConnectionPermit {
+    limiter: Arc<ConnectionLimiter>,
     from: IpAddr,
 }
 
-impl Room {
-    pub(super) fn admit(self: &Arc<Self>, from: IpAddr) -> Option<Place> {
+impl ConnectionLimiter {
+    pub(super) fn admit(self: &Arc<Self>, from: IpAddr) -> Option<ConnectionPermit> {
         let (from, mut counts) = (origin_of(from), self.counts());
         let is_full = counts.values().sum::<usize>() >= CONNECTIONS_MAX
-            || counts.get(&from) >= Some(&CONNECTIONS_OF_ADDRESS_MAX);
+            || counts.get(&from) >= Some(&CONNECTIONS_PER_ADDRESS_MAX);
         if is_full {
             return None;
         }
         *counts.entry(from).or_default() += 1;
-        let room = self.clone();
-        Some(Place { room, from })
+        let limiter = self.clone();
+        Some(ConnectionPermit { limiter, from })
     }
 
     fn counts(&self) -> MutexGuard<'_, BTreeMap<IpAddr, usize>> {
@@ -68,9 +68,9 @@ impl Room {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut counts = self.room.counts();
+        let mut counts = self.limiter.counts();
         if let Some(count) = counts.remove(&self.from).filter(|count| *count > 1) {
             counts.insert(self.from, count - 1);
         }
@@ -78,9 +78,9 @@ impl Drop for Place {
 }
 
 /// Serves a connection until it closes or is no longer authorized.
-pub(super) async fn attend(
+pub(super) async fn serve_connection(
     stream: TcpStream,
-    place: Place,
+    permit: ConnectionPermit,
     certificate: Arc<Certificate>,
     gate: Arc<Gate>,
 ) {
@@ -91,10 +91,10 @@ pub(super) async fn attend(
     let Ok(Ok(stream)) = timeout(HANDSHAKE_MAX, handshake).await else {
         return;
     };
-    let (gate, peer) = (&*gate, &Peer::new(place.from, local.ip(), certificate));
+    let (gate, peer) = (&*gate, &Peer::new(permit.from, local.ip(), certificate));
     let serve =
         service_fn(
-            move |request| async move { Ok::<_, Infallible>(gate.answer(peer, request).await) },
+            move |request| async move { Ok::<_, Infallible>(gate.respond(peer, request).await) },
         );
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -125,18 +125,18 @@ fn tune(stream: &TcpStream) -> std::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::{CONNECTIONS_MAX, CONNECTIONS_OF_ADDRESS_MAX, Room};
+    use super::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX, ConnectionLimiter};
     use std::sync::Arc;
 
     #[test]
-    fn one_address_cannot_take_all_places_and_places_are_given_back() {
-        let room = Arc::new(Room::default());
-        let admit = |last| room.admit([192, 0, 2, last].into());
-        let mut places: Vec<_> = std::iter::from_fn(|| admit(0)).collect();
-        assert_eq!(places.len(), CONNECTIONS_OF_ADDRESS_MAX);
-        places.extend((1..=255).map_while(admit));
-        assert_eq!(places.len(), CONNECTIONS_MAX);
-        drop(places);
-        assert!(room.counts().is_empty());
+    fn permits_are_limited_per_address_and_released_on_drop() {
+        let limiter = Arc::new(ConnectionLimiter::default());
+        let admit = |last| limiter.admit([192, 0, 2, last].into());
+        let mut permits: Vec<_> = std::iter::from_fn(|| admit(0)).collect();
+        assert_eq!(permits.len(), CONNECTIONS_PER_ADDRESS_MAX);
+        permits.extend((1..=255).map_while(admit));
+        assert_eq!(permits.len(), CONNECTIONS_MAX);
+        drop(permits);
+        assert!(limiter.counts().is_empty());
     }
 }

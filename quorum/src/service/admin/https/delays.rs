@@ -9,7 +9,7 @@ const DELAY_MIN: Duration = Duration::from_millis(250);
 const DELAY_MAX: Duration = Duration::from_secs(16);
 
 /// An address is forgotten after this time without a wrong token.
-const MEMORY: Duration = Duration::from_mins(15);
+const RETENTION: Duration = Duration::from_mins(15);
 
 /// Beyond this many addresses, every further one gets the longest delay.
 const ADDRESSES_MAX: usize = 4096;
@@ -22,7 +22,7 @@ impl Delays {
     /// Counts a wrong token, and returns how long to delay its rejection.
     pub(super) fn count(&mut self, now: Instant, from: IpAddr) -> Duration {
         self.0
-            .retain(|_, (_, last)| now.duration_since(*last) < MEMORY);
+            .retain(|_, (_, last)| now.duration_since(*last) < RETENTION);
         if self.0.len() >= ADDRESSES_MAX && !self.0.contains_key(&from) {
             return DELAY_MAX;
         }
@@ -46,7 +46,7 @@ pub(super) fn origin_of(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    use super::{ADDRESSES_MAX, DELAY_MAX, Delays, MEMORY, origin_of};
+    use super::{ADDRESSES_MAX, DELAY_MAX, Delays, RETENTION, origin_of};
     use std::net::{IpAddr, Ipv4Addr};
     use std::time::{Duration, Instant};
 
@@ -68,13 +68,13 @@ mod tests {
         assert_eq!(delays.count(now, from("192.0.2.1")), Duration::ZERO);
         assert!(!delays.count(now, from("::ffff:192.0.2.1")).is_zero());
         assert_eq!(
-            delays.count(now + MEMORY, from("2001:db8::1")),
+            delays.count(now + RETENTION, from("2001:db8::1")),
             Duration::ZERO
         );
     }
 
     #[test]
-    fn more_addresses_than_are_remembered_all_wait() {
+    fn new_addresses_get_the_longest_delay_when_the_table_is_full() {
         let (mut delays, now) = (Delays::default(), Instant::now());
         let addresses = (0..).map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits)));
         delays

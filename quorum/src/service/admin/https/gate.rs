@@ -5,9 +5,9 @@ use super::delays::Delays;
 use super::policy::{Policy, check_right, hash_of_well_formed};
 use super::sessions::{self, Sessions};
 use super::site::{self, forbidden};
-use crate::service::admin::ask::{Verb, Way, Who};
-use crate::service::admin::intake::{Clock, Intake, Target, read_body};
-use crate::service::admin::response::{Refusal, Sent, document, response};
+use crate::service::admin::incoming::{Ingress, Verb, Who};
+use crate::service::admin::intake::{Intake, ReplyTimer, Target, read_body};
+use crate::service::admin::response::{Refusal, ResponseBody, document, response};
 use crate::service::admin::{Problem, REQUEST_BYTES_MAX};
 use crate::service::console;
 use crate::service::requests::{Caller, LogIn, LogOut, May, WhoAmI};
@@ -45,7 +45,7 @@ pub(super) struct Peer {
     certificate: Arc<Certificate>,
     /// The credential with which the last request was admitted.
     admitted: Mutex<Option<Credential>>,
-    clock: Clock,
+    clock: ReplyTimer,
 }
 
 impl Peer {
@@ -55,11 +55,11 @@ impl Peer {
             local: local.to_canonical(),
             certificate,
             admitted: Mutex::default(),
-            clock: Clock::default(),
+            clock: ReplyTimer::default(),
         }
     }
 
-    fn knows_node_as(&self, host: &str) -> bool {
+    fn accepts_host(&self, host: &str) -> bool {
         host.parse() == Ok(self.local) || self.certificate.is_for(host)
     }
 }
@@ -81,15 +81,19 @@ impl Gate {
         }
     }
 
-    pub(super) async fn answer(&self, peer: &Peer, request: Request<Incoming>) -> Response<Sent> {
-        let answered = self.judge(peer, request).await;
-        let mut response = answered.unwrap_or_else(Refusal::into_response);
-        let is_unknown = response.status() == StatusCode::UNAUTHORIZED;
+    pub(super) async fn respond(
+        &self,
+        peer: &Peer,
+        request: Request<Incoming>,
+    ) -> Response<ResponseBody> {
+        let result = self.authorize_and_handle(peer, request).await;
+        let mut response = result.unwrap_or_else(Refusal::into_response);
+        let is_unauthorized = response.status() == StatusCode::UNAUTHORIZED;
         let headers = response.headers_mut();
         for (name, value) in console::HEADERS {
             headers.insert(name, HeaderValue::from_static(value));
         }
-        if is_unknown {
+        if is_unauthorized {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         response
@@ -102,19 +106,19 @@ impl Gate {
         Some(self.caller(&credential).is_some())
     }
 
-    async fn judge(
+    async fn authorize_and_handle(
         &self,
         peer: &Peer,
         request: Request<Incoming>,
-    ) -> Result<Response<Sent>, Refusal> {
+    ) -> Result<Response<ResponseBody>, Refusal> {
         *locked(&peer.admitted) = None;
         let (head, body) = request.into_parts();
-        site::check(&head.headers, |host| peer.knows_node_as(host))?;
+        site::check(&head.headers, |host| peer.accepts_host(host))?;
         let target = Target::of(&head)?;
         if !target.is_versioned {
             let asset = console::asset(&target.path).filter(|_| target.verb == Verb::Get);
             let asset = asset.ok_or_else(Target::not_found)?;
-            let bytes = Sent::Whole(Bytes::from_static(asset.bytes));
+            let bytes = ResponseBody::Whole(Bytes::from_static(asset.bytes));
             return Ok(response(StatusCode::OK, asset.content_type, bytes));
         }
         if target.is::<LogIn>() {
@@ -144,7 +148,7 @@ impl Gate {
         let name = format!("token:{}@{}", caller.name, self.policy.borrow().node);
         let who = Who { uid, name };
         self.intake
-            .ask(&peer.clock, who, Way::Token, target, body)
+            .dispatch(&peer.clock, who, Ingress::Token, target, body)
             .await
     }
 
@@ -169,7 +173,7 @@ impl Gate {
         Ok((session, caller))
     }
 
-    async fn log_in(&self, peer: &Peer, body: &[u8]) -> Result<Response<Sent>, Refusal> {
+    async fn log_in(&self, peer: &Peer, body: &[u8]) -> Result<Response<ResponseBody>, Refusal> {
         // Discard the parser's error, which may quote the token.
         let LogIn { token } = serde_json::from_slice(body).map_err(|_quotes| {
             Problem::new(
@@ -233,7 +237,7 @@ fn check_rights(caller: &Caller, target: &Target) -> Result<(), Refusal> {
     })
 }
 
-fn with_cookie(caller: &Caller, cookie: &str) -> Response<Sent> {
+fn with_cookie(caller: &Caller, cookie: &str) -> Response<ResponseBody> {
     let mut response = document(caller);
     // Cannot fail: the cookie has only letters, digits and punctuation.
     if let Ok(cookie) = HeaderValue::from_str(cookie) {

@@ -1,7 +1,7 @@
 //! Keeps the listening sockets and the certificate in line with the policy.
 
 use super::certificate::Certificate;
-use super::connection::{Room, attend};
+use super::connection::{ConnectionLimiter, serve_connection};
 use super::gate::Gate;
 use super::{Listen, Policy, State};
 use crate::service::requests::Listening;
@@ -23,16 +23,16 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const LOAD_MAX: Duration = Duration::from_secs(2);
 
 /// Delay before retrying a failed `accept`.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-type Shown = Option<Arc<Certificate>>;
+type CurrentCertificate = Option<Arc<Certificate>>;
 
 pub(super) struct Listeners {
-    folder: PathBuf,
+    directory: PathBuf,
     gate: Arc<Gate>,
-    room: Arc<Room>,
+    limiter: Arc<ConnectionLimiter>,
     /// The last certificate that could be used.
-    certificate: watch::Sender<Shown>,
+    certificate: watch::Sender<CurrentCertificate>,
     /// The load in progress. At most one thread reads the files, however long that takes.
     loading: Option<JoinHandle<Result<Certificate, String>>>,
     /// The accept task of each address. Each owns its connections, which close with it.
@@ -40,11 +40,11 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    pub(super) fn new(folder: PathBuf, gate: Gate) -> Self {
+    pub(super) fn new(directory: PathBuf, gate: Gate) -> Self {
         Self {
-            folder,
+            directory,
             gate: Arc::new(gate),
-            room: Arc::default(),
+            limiter: Arc::default(),
             certificate: watch::Sender::new(None),
             loading: None,
             accepting: BTreeMap::new(),
@@ -127,8 +127,8 @@ impl Listeners {
     }
 
     async fn load(&mut self, listen: &Listen) -> Result<Certificate, String> {
-        let (folder, listen) = (self.folder.clone(), listen.clone());
-        let load = || tokio::task::spawn_blocking(move || Certificate::load(&folder, &listen));
+        let (directory, listen) = (self.directory.clone(), listen.clone());
+        let load = || tokio::task::spawn_blocking(move || Certificate::load(&directory, &listen));
         // Discard a late result, which may be for other settings.
         let pending = self.loading.take().filter(|task| !task.is_finished());
         if pending.is_some() {
@@ -145,8 +145,13 @@ impl Listeners {
             return Ok(());
         }
         let listener = TcpListener::bind(address).await?;
-        let (gate, room) = (self.gate.clone(), self.room.clone());
-        let task = tokio::spawn(accept(listener, gate, room, self.certificate.subscribe()));
+        let (gate, limiter) = (self.gate.clone(), self.limiter.clone());
+        let task = tokio::spawn(accept(
+            listener,
+            gate,
+            limiter,
+            self.certificate.subscribe(),
+        ));
         self.accepting.insert(address, task);
         Ok(())
     }
@@ -155,20 +160,20 @@ impl Listeners {
 async fn accept(
     listener: TcpListener,
     gate: Arc<Gate>,
-    room: Arc<Room>,
-    certificate: watch::Receiver<Shown>,
+    limiter: Arc<ConnectionLimiter>,
+    certificate: watch::Receiver<CurrentCertificate>,
 ) {
     let mut connections = JoinSet::new();
     loop {
         let Ok((stream, from)) = listener.accept().await else {
             // The host has no descriptors left, for example.
-            sleep(ACCEPT_AGAIN).await;
+            sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         while connections.try_join_next().is_some() {}
-        let shown = certificate.borrow().clone();
-        if let Some((place, shown)) = room.admit(from.ip()).zip(shown) {
-            connections.spawn(attend(stream, place, shown, gate.clone()));
+        let current = certificate.borrow().clone();
+        if let Some((permit, current)) = limiter.admit(from.ip()).zip(current) {
+            connections.spawn(serve_connection(stream, permit, current, gate.clone()));
         }
     }
 }

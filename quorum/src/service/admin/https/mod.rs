@@ -55,15 +55,15 @@ impl HttpsServer {
     /// `report` is called for the journal whenever the addresses, the certificate or an error
     /// change.
     pub(in crate::service) fn start(
-        folder: PathBuf,
-        on_ask: impl Fn(Ask) + Send + Sync + 'static,
+        directory: PathBuf,
+        on_request: impl Fn(Ask) + Send + Sync + 'static,
         report: impl Fn(&Listening) + Send + 'static,
     ) -> io::Result<Self> {
         let (policy, policies) = watch::channel(Arc::default());
         let (states, state) = watch::channel(None);
         let thread = runtime::thread("qctl-https", move || async move {
-            let gate = Gate::new(policies.clone(), Intake::open(on_ask));
-            Listeners::new(folder, gate)
+            let gate = Gate::new(policies.clone(), Intake::open(on_request));
+            Listeners::new(directory, gate)
                 .run(policies, states, report)
                 .await;
         })?;

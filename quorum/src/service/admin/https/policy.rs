@@ -1,7 +1,7 @@
 //! Where a node listens and which tokens it accepts, as plain values.
 
 use crate::service::random;
-use crate::service::requests::{Caller, May, Need, Route, names};
+use crate::service::requests::{Caller, May, Need, Route, match_path};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use std::collections::BTreeMap;
 use std::io;
@@ -80,7 +80,7 @@ pub(super) fn check_right(caller: &Caller, route: &Route, path: &str) -> Result<
             need.may()
         ));
     }
-    let in_path = names(route.path, path).unwrap_or_default();
+    let in_path = match_path(route.path, path).unwrap_or_default();
     let is_own =
         |(field, group): &(&str, &str)| *field == "group" && groups.iter().any(|own| own == group);
     let is_covered = match need {

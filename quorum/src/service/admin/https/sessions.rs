@@ -15,7 +15,7 @@ const COOKIE_ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
 const IDLE_MAX: Duration = Duration::from_hours(12);
 
 /// Maximum sessions per token. A further login evicts the token's least recently used session.
-const SESSIONS_OF_TOKEN_MAX: usize = 64;
+const SESSIONS_PER_TOKEN_MAX: usize = 64;
 
 /// The sessions, keyed by the hash of their cookie so that lookup timing reveals nothing.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl Sessions {
             .0
             .iter()
             .filter(|(_, session)| session.token_hash == hash);
-        if of_token.clone().count() >= SESSIONS_OF_TOKEN_MAX {
+        if of_token.clone().count() >= SESSIONS_PER_TOKEN_MAX {
             let idlest = of_token.min_by_key(|(_, session)| session.used);
             let idlest = idlest.map(|(id, _)| id.clone()).unwrap_or_default();
             self.0.remove(&idlest);
@@ -78,7 +78,7 @@ pub(super) fn id_in(headers: &HeaderMap) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{IDLE_MAX, SESSIONS_OF_TOKEN_MAX, Sessions, id_in};
+    use super::{IDLE_MAX, SESSIONS_PER_TOKEN_MAX, Sessions, id_in};
     use hyper::HeaderMap;
     use std::time::Instant;
 
@@ -91,10 +91,10 @@ mod tests {
             sessions.begin(now, "anna").unwrap().parse().unwrap(),
         );
         let id = id_in(&headers).unwrap();
-        for _ in 0..2 * SESSIONS_OF_TOKEN_MAX {
+        for _ in 0..2 * SESSIONS_PER_TOKEN_MAX {
             sessions.begin(now, "wall").unwrap();
         }
-        assert_eq!(sessions.0.len(), SESSIONS_OF_TOKEN_MAX + 1);
+        assert_eq!(sessions.0.len(), SESSIONS_PER_TOKEN_MAX + 1);
         assert_eq!(sessions.resume(now, &id).as_deref(), Some("anna"));
         assert_eq!(sessions.resume(now + IDLE_MAX, &id), None);
     }

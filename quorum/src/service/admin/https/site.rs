@@ -27,7 +27,7 @@ pub(super) fn check(headers: &HeaderMap, is_ours: impl Fn(&str) -> bool) -> Resu
     if origins.all(|origin| origin.as_bytes().eq_ignore_ascii_case(own.as_bytes())) {
         return Ok(());
     }
-    Err(from_another_site())
+    Err(cross_site_error())
 }
 
 /// Checks a request that relies on the cookie, which a browser sends automatically, even for a page
@@ -37,12 +37,12 @@ pub(super) fn check_session(headers: &HeaderMap, is_change: bool) -> Result<(), 
     let site = headers.get("sec-fetch-site");
     let is_foreign = site.is_some_and(|site| site != "same-origin" && site != "none");
     if is_foreign || is_change && !headers.contains_key(ORIGIN) {
-        return Err(from_another_site());
+        return Err(cross_site_error());
     }
     Ok(())
 }
 
-fn from_another_site() -> Refusal {
+fn cross_site_error() -> Refusal {
     forbidden(
         "the request does not come from this node's own page",
         "open the page of this node; a script sends its token in the header Authorization",

@@ -2,7 +2,7 @@ use super::Parts;
 use crate::service::requests::{
     AddResource, GetEvents, GetWaiting, GoAlone, HoldCluster, Invite, MoveGroup, NewDisk,
     NewResource, PlanNetworkFails, Request, ReturnToCluster, SetConfig, SetNetwork, SetNode,
-    StartGroup, StopCluster, Terms, WantDisk, names,
+    StartGroup, StopCluster, Terms, WantDisk, match_path,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -118,7 +118,7 @@ fn bodies_are_as_they_were_released() {
 }
 
 #[test]
-fn what_a_request_leaves_out_is_not_in_its_query() {
+fn unset_fields_are_omitted_from_the_query() {
     let events = GetEvents {
         after: 7,
         follow: false,
@@ -136,7 +136,7 @@ fn what_a_request_leaves_out_is_not_in_its_query() {
 }
 
 #[test]
-fn a_name_never_makes_another_path() {
+fn names_cannot_alter_the_path() {
     for name in ["web/stop", "", "a b", "..%2f", "é"] {
         let group = name.to_owned();
         assert!(Parts::of(&StartGroup { group }).is_err(), "{name:?}");
@@ -147,11 +147,11 @@ fn a_name_never_makes_another_path() {
 fn a_path_is_recognized_with_its_names() {
     let form = "/groups/{group}/start";
     assert_eq!(
-        names(form, "/groups/web/start"),
+        match_path(form, "/groups/web/start"),
         Some(vec![("group", "web")])
     );
     assert_eq!(
-        names(form, "/groups/web/start/"),
+        match_path(form, "/groups/web/start/"),
         Some(vec![("group", "web")])
     );
     for other in [
@@ -160,6 +160,6 @@ fn a_path_is_recognized_with_its_names() {
         "/groups/web/start/it",
         "/",
     ] {
-        assert_eq!(names(form, other), None, "{other}");
+        assert_eq!(match_path(form, other), None, "{other}");
     }
 }

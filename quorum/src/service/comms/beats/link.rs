@@ -4,14 +4,14 @@
 //! use while new ones are dialled, and the first to receive traffic takes over. The others close at
 //! their idle timeout.
 
-use super::session::{Session, Way};
+use super::session::{SendMode, Session};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
 /// Maximum connections per link. The one that has been quiet longest is evicted.
-const LINES_MAX: usize = 4;
+const CONNECTIONS_MAX: usize = 4;
 
 /// Maximum concurrent dials, so a handshake may take four dial intervals.
 const DIALS_MAX: usize = 4;
@@ -21,23 +21,23 @@ pub(super) const DIAL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The dial interval after [`SLOW_DIAL_AFTER`] without a response, when the machine is probably
 /// off.
-const SELDOM: Duration = Duration::from_secs(1);
+const SLOW_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 
-const LONG: Duration = Duration::from_secs(10);
+const SLOW_DIAL_AFTER: Duration = Duration::from_secs(10);
 
 /// Keep-alive interval for a connection whose datagrams bypass QUIC. It would close after 30 s of
 /// idleness.
-const USED_EVERY: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One connection.
-pub(super) struct Line {
+pub(super) struct LinkConnection {
     pub(super) connection: quinn::Connection,
     /// The session for sealed datagrams, or `None` with a node of an earlier version.
     session: Option<Arc<Session>>,
     used: Instant,
-    packets_heard: u64,
+    packets_received: u64,
     /// When a packet last arrived, or the connection was established.
-    heard: Instant,
+    last_received: Instant,
     /// Whether a packet has arrived since the handshake, which shows that the peer accepted this
     /// node.
     proved: bool,
@@ -48,7 +48,7 @@ pub(super) struct Line {
 /// The connections to one address of one node.
 #[derive(Default)]
 pub(super) struct Link {
-    lines: Vec<Line>,
+    connections: Vec<LinkConnection>,
     dials: VecDeque<AbortHandle>,
     next_dial: Option<Instant>,
     /// When the current series of unanswered dials began.
@@ -63,89 +63,101 @@ pub(super) struct Link {
 
 impl Link {
     /// Adds a connection, and returns the one that it evicts, if any.
-    pub(super) fn take(
+    pub(super) fn add_connection(
         &mut self,
         connection: quinn::Connection,
         session: Option<Arc<Session>>,
         now: Instant,
-    ) -> Option<Line> {
+    ) -> Option<LinkConnection> {
         for dial in self.dials.drain(..) {
             dial.abort();
         }
-        let packets_heard = connection.stats().udp_rx.datagrams;
-        self.lines.push(Line {
+        let packets_received = connection.stats().udp_rx.datagrams;
+        self.connections.push(LinkConnection {
             connection,
             session,
             used: now,
-            packets_heard,
-            heard: now,
+            packets_received,
+            last_received: now,
             proved: false,
             unanswered_since: None,
         });
-        if self.lines.len() <= LINES_MAX {
+        if self.connections.len() <= CONNECTIONS_MAX {
             return None;
         }
-        let places = 0..self.lines.len();
-        let oldest = places.min_by_key(|place| self.lines.get(*place).map(|line| line.heard));
-        oldest.map(|place| self.lines.remove(place))
+        let places = 0..self.connections.len();
+        let oldest =
+            places.min_by_key(|place| self.connections.get(*place).map(|conn| conn.last_received));
+        oldest.map(|place| self.connections.remove(place))
     }
 
     /// Forgets a connection that has ended.
-    pub(super) fn lost(&mut self, id: usize) {
-        self.lines.retain(|line| line.connection.stable_id() != id);
+    pub(super) fn remove_connection(&mut self, id: usize) {
+        self.connections
+            .retain(|conn| conn.connection.stable_id() != id);
     }
 
     /// Returns the connection to send on: the one that last received a packet.
-    pub(super) fn best(&mut self) -> Option<&mut Line> {
-        self.lines.iter_mut().max_by_key(|line| line.heard)
+    pub(super) fn best(&mut self) -> Option<&mut LinkConnection> {
+        self.connections
+            .iter_mut()
+            .max_by_key(|conn| conn.last_received)
     }
 
     /// Returns whether the connection in use is unresponsive. Idle connections are ignored.
-    fn is_silent(&self, now: Instant, patience: Duration) -> bool {
-        let used = self.lines.iter().max_by_key(|line| line.heard);
-        used.is_none_or(|line| line.is_silent(now, patience))
+    fn is_unresponsive(&self, now: Instant, timeout: Duration) -> bool {
+        let used = self
+            .connections
+            .iter()
+            .max_by_key(|conn| conn.last_received);
+        used.is_none_or(|conn| conn.is_unresponsive(now, timeout))
     }
 
     /// Returns how datagrams travel on the best connection, or `None` if there is no connection.
-    pub(super) fn way(&mut self) -> Option<Way> {
-        let line = self.best()?;
-        let session = line.sealed().cloned();
-        Some(session.map_or(Way::Quic, Way::Sealed))
+    pub(super) fn send_mode(&mut self) -> Option<SendMode> {
+        let conn = self.best()?;
+        let session = conn.sealed().cloned();
+        Some(session.map_or(SendMode::Quic, SendMode::Sealed))
     }
 
     /// Sends the keep-alives that the peer needs when there is no other traffic. The peer may be
     /// using any of the connections.
-    pub(super) fn keep(&mut self, now: Instant, silent_for: Duration) {
-        for session in self.lines.iter().filter_map(|line| line.session.as_ref()) {
-            session.keep(now, silent_for);
-        }
-        if let Some(line) = self.best().filter(|line| line.session.is_some())
-            && now.saturating_duration_since(line.used) >= USED_EVERY
+    pub(super) fn keep_alive(&mut self, now: Instant, silent_for: Duration) {
+        for session in self
+            .connections
+            .iter()
+            .filter_map(|conn| conn.session.as_ref())
         {
-            line.used = now;
-            let _ended = line.connection.send_datagram(Vec::new().into());
+            session.keep_alive(now, silent_for);
+        }
+        if let Some(conn) = self.best().filter(|conn| conn.session.is_some())
+            && now.saturating_duration_since(conn.used) >= KEEP_ALIVE_INTERVAL
+        {
+            conn.used = now;
+            let _ended = conn.connection.send_datagram(Vec::new().into());
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.lines.is_empty() && self.dials.is_empty()
+        self.connections.is_empty() && self.dials.is_empty()
     }
 
     /// Accounts for the packets received since the last call, and returns whether the link works.
-    pub(super) fn listen(&mut self, now: Instant, patience: Duration) -> bool {
-        for line in &mut self.lines {
-            let sealed = line.session.as_ref();
-            let packets = line.connection.stats().udp_rx.datagrams
-                + sealed.map_or(0, |session| session.heard());
-            if packets > line.packets_heard {
-                line.packets_heard = packets;
-                line.heard = now;
-                line.proved = true;
-                line.unanswered_since = None;
+    pub(super) fn check_liveness(&mut self, now: Instant, timeout: Duration) -> bool {
+        for conn in &mut self.connections {
+            let sealed = conn.session.as_ref();
+            let packets = conn.connection.stats().udp_rx.datagrams
+                + sealed.map_or(0, |session| session.packets_received());
+            if packets > conn.packets_received {
+                conn.packets_received = packets;
+                conn.last_received = now;
+                conn.proved = true;
+                conn.unanswered_since = None;
             }
         }
-        let is_open = |line: &Line| line.proved && line.connection.close_reason().is_none();
-        let works = self.lines.iter().any(is_open) && !self.is_silent(now, patience);
+        let is_open =
+            |conn: &LinkConnection| conn.proved && conn.connection.close_reason().is_none();
+        let works = self.connections.iter().any(is_open) && !self.is_unresponsive(now, timeout);
         if works {
             self.dialled_since = None;
         }
@@ -153,25 +165,31 @@ impl Link {
     }
 
     /// Handles a stall of this node: see [`Session::reset_after_stall`].
-    pub(super) fn excuse(&mut self) {
-        for line in &mut self.lines {
-            line.unanswered_since = None;
-            if let Some(session) = &line.session {
-                session.excuse();
+    pub(super) fn reset_after_stall(&mut self) {
+        for conn in &mut self.connections {
+            conn.unanswered_since = None;
+            if let Some(session) = &conn.session {
+                session.reset_after_stall();
             }
         }
     }
 
     /// Returns whether it is time to dial.
-    pub(super) fn wants_dial(&self, now: Instant, patience: Duration) -> bool {
+    pub(super) fn wants_dial(&self, now: Instant, timeout: Duration) -> bool {
         let due = self.next_dial.is_none_or(|next| next <= now);
-        self.is_dialled && due && self.is_silent(now, patience)
+        self.is_dialled && due && self.is_unresponsive(now, timeout)
     }
 
     pub(super) fn dialled(&mut self, dial: AbortHandle, now: Instant) {
         let since = *self.dialled_since.get_or_insert(now);
-        let is_long = now.saturating_duration_since(since) >= LONG;
-        self.next_dial = Some(now + if is_long { SELDOM } else { DIAL_INTERVAL });
+        let is_long = now.saturating_duration_since(since) >= SLOW_DIAL_AFTER;
+        self.next_dial = Some(
+            now + if is_long {
+                SLOW_DIAL_INTERVAL
+            } else {
+                DIAL_INTERVAL
+            },
+        );
         self.dials.push_back(dial);
         if self.dials.len() > DIALS_MAX
             && let Some(oldest) = self.dials.pop_front()
@@ -188,13 +206,13 @@ impl Link {
     /// Aborts all dials and closes all connections.
     pub(super) fn close(self, code: quinn::VarInt, why: &[u8]) {
         self.dials.iter().for_each(AbortHandle::abort);
-        for line in self.lines {
-            line.connection.close(code, why);
+        for conn in self.connections {
+            conn.connection.close(code, why);
         }
     }
 }
 
-impl Line {
+impl LinkConnection {
     /// Sends a datagram, or drops it if it cannot be sent now, as any network may.
     pub(super) fn send(&mut self, bytes: &[u8], now: Instant) {
         if self.connection.send_datagram(bytes.to_vec().into()).is_ok() {
@@ -204,14 +222,16 @@ impl Line {
 
     /// Returns the session, once its sealed datagrams are known to arrive.
     fn sealed(&self) -> Option<&Arc<Session>> {
-        self.session.as_ref().filter(|session| session.is_heard())
+        self.session
+            .as_ref()
+            .filter(|session| session.is_confirmed())
     }
 
-    fn is_silent(&self, now: Instant, patience: Duration) -> bool {
+    fn is_unresponsive(&self, now: Instant, timeout: Duration) -> bool {
         let since = match self.sealed() {
             Some(session) => session.unanswered_since(),
             None => self.unanswered_since,
         };
-        since.is_some_and(|since| now.saturating_duration_since(since) > patience)
+        since.is_some_and(|since| now.saturating_duration_since(since) > timeout)
     }
 }

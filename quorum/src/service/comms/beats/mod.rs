@@ -18,12 +18,12 @@
 //! * a link that is unresponsive for a few heartbeats is redialled, at first four times a second,
 //!   while the old connection stays in use.
 
+mod check_trigger;
+mod endpoint;
 mod link;
-mod looks;
 mod seal;
 mod session;
 mod socket;
-mod station;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -33,11 +33,11 @@ use super::{CommsError, Peers, SameKey, host, tls};
 use crate::arbiter::make_thread_urgent;
 use crate::service::identity::Identity;
 use crate::service::runtime;
+use endpoint::{BeatEndpoint, TaskContext};
 use quorum_core::ids::NodeNumber;
 use quorum_core::views::Prefix;
-use session::Ways;
+use session::Routes;
 use socket::{Sessions, Socket};
-use station::{Outlook, Station};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -92,8 +92,8 @@ pub enum BeatEvent {
 #[derive(Debug)]
 pub struct Beats {
     queue: Option<mpsc::Sender<Vec<Outgoing>>>,
-    wishes: watch::Sender<Wishes>,
-    ways: Arc<Ways>,
+    desired_state: watch::Sender<DesiredState>,
+    routes: Arc<Routes>,
     sessions: Arc<Sessions>,
     roster: Arc<Roster>,
     addresses: Vec<SocketAddr>,
@@ -114,7 +114,7 @@ pub struct Outgoing {
 
 /// The settings that can change while the endpoint runs.
 #[derive(Clone, Debug)]
-struct Wishes {
+struct DesiredState {
     peers: Peers,
     /// Networks that must not carry cluster traffic in either direction.
     avoided: Vec<Prefix>,
@@ -142,10 +142,10 @@ impl Beats {
         on_event: impl Fn(BeatEvent) + Send + Sync + 'static,
     ) -> Result<Self, CommsError> {
         let protocols = &[tls::SEALED_BEATS, tls::BEATS];
-        Self::speak(protocols, identity, listen, heartbeat, Arc::new(on_event))
+        Self::start_with_protocols(protocols, identity, listen, heartbeat, Arc::new(on_event))
     }
 
-    fn speak(
+    fn start_with_protocols(
         protocols: &'static [&'static [u8]],
         identity: &Arc<Identity>,
         listen: &[SocketAddr],
@@ -164,55 +164,55 @@ impl Beats {
             .migration(false)
             .max_incoming(host::HANDSHAKES_MAX);
         let (queue, datagrams) = mpsc::channel(QUEUE_MAX);
-        let (wishes, changes) = watch::channel(Wishes {
+        let (desired_state, changes) = watch::channel(DesiredState {
             peers: Peers::new(),
             avoided: Vec::new(),
             heartbeat,
         });
-        let (news, inbox) = mpsc::unbounded_channel();
+        let (events, inbox) = mpsc::unbounded_channel();
         let own = addresses.clone();
         let sessions = Arc::new(Sessions::new(roster.clone(), on_event.clone()));
-        let outlook = Outlook {
-            news,
+        let context = TaskContext {
+            events,
             roster: roster.clone(),
             sessions: sessions.clone(),
             on_event,
         };
-        let ways = Arc::new(Ways::default());
-        let for_station = ways.clone();
+        let routes = Arc::new(Routes::default());
+        let endpoint_routes = routes.clone();
         let identity = identity.clone();
         let thread = runtime::thread("qctl-beats", move || async move {
             if let Err(refused) = make_thread_urgent() {
-                (outlook.on_event)(BeatEvent::Unprivileged(format!("{refused:?}")));
+                (context.on_event)(BeatEvent::Unprivileged(format!("{refused:?}")));
             }
             let ports: Result<Vec<_>, _> = sockets
                 .into_iter()
-                .map(|socket| Socket::open(socket, server.clone(), outlook.sessions.clone()))
+                .map(|socket| Socket::open(socket, server.clone(), context.sessions.clone()))
                 .collect();
             // Cannot fail: the sockets are bound and non-blocking.
             let Ok(ports) = ports else { return };
-            let station = Station {
+            let endpoint = BeatEndpoint {
                 identity,
                 transport,
                 protocols,
                 own,
                 ports,
-                callers: BTreeMap::new(),
+                client_configs: BTreeMap::new(),
                 links: BTreeMap::new(),
                 avoided: Vec::new(),
                 heartbeat,
                 networks: 1,
-                looked: Instant::now(),
-                ways: for_station,
-                outlook,
+                checked_at: Instant::now(),
+                routes: endpoint_routes,
+                context,
             };
-            station.run(datagrams, changes, inbox).await;
+            endpoint.run(datagrams, changes, inbox).await;
         });
         let thread = thread.map_err(CommsError::Thread)?;
         Ok(Self {
             queue: Some(queue),
-            wishes,
-            ways,
+            desired_state,
+            routes,
             sessions,
             roster,
             addresses,
@@ -232,23 +232,24 @@ impl Beats {
     /// [`SameKey`], in which case the previous list stays in force.
     pub fn set_peers(&self, peers: Peers) -> Result<(), SameKey> {
         self.roster.set(&peers)?;
-        self.wishes.send_modify(|wishes| wishes.peers = peers);
+        self.desired_state
+            .send_modify(|desired_state| desired_state.peers = peers);
         Ok(())
     }
 
     /// Sets the networks that the nodes must not use, and closes the connections there.
     pub fn avoid(&self, networks: Vec<Prefix>) {
-        self.wishes.send_if_modified(|wishes| {
-            let changes = wishes.avoided != networks;
-            wishes.avoided = networks;
+        self.desired_state.send_if_modified(|desired_state| {
+            let changes = desired_state.avoided != networks;
+            desired_state.avoided = networks;
             changes
         });
     }
 
     /// Sets the heartbeat interval, from which the link timeout is derived.
     pub fn set_heartbeat(&self, heartbeat: Duration) {
-        self.wishes
-            .send_modify(|wishes| wishes.heartbeat = heartbeat);
+        self.desired_state
+            .send_modify(|desired_state| desired_state.heartbeat = heartbeat);
     }
 
     /// Sends a datagram to a node on every network. Never blocks; a datagram that cannot be sent is
@@ -272,13 +273,13 @@ impl Beats {
             return Err(TooLong(length));
         }
         datagrams.sort_by_key(|one| one.to);
-        let datagrams = self.ways.send(datagrams);
+        let datagrams = self.routes.send(datagrams);
         if let Some(queue) = self.queue.as_ref().filter(|_| !datagrams.is_empty()) {
             // A full queue means that the thread is stalled, so these heartbeats would be late
             // anyway.
             drop(queue.try_send(datagrams));
         }
-        self.sessions.looks.sent();
+        self.sessions.check_trigger.on_sent();
         Ok(())
     }
 }

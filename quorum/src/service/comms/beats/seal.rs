@@ -45,25 +45,25 @@ pub(super) struct Seal {
     ours: LessSafeKey,
     theirs: LessSafeKey,
     last: AtomicU64,
-    opened: Mutex<Opened>,
+    replay_window: Mutex<ReplayWindow>,
 }
 
 impl Seal {
     /// Derives the local end of a connection's session. Returns `None` during the handshake.
     pub(super) fn of(connection: &quinn::Connection) -> Option<Self> {
         let mut secrets = [0; SECRET_BYTES];
-        let drawn = connection.export_keying_material(&mut secrets, LABEL, &[]);
-        drawn.ok()?;
+        let exported = connection.export_keying_material(&mut secrets, LABEL, &[]);
+        exported.ok()?;
         Self::new(&secrets, connection.side().is_client())
     }
 
-    fn new(secrets: &[u8; SECRET_BYTES], calls: bool) -> Option<Self> {
+    fn new(secrets: &[u8; SECRET_BYTES], is_client: bool) -> Option<Self> {
         let (session, keys) = secrets.split_first_chunk()?;
-        let (caller, called) = keys.split_at(KEY_BYTES);
-        let (ours, theirs) = if calls {
-            (caller, called)
+        let (client, server) = keys.split_at(KEY_BYTES);
+        let (ours, theirs) = if is_client {
+            (client, server)
         } else {
-            (called, caller)
+            (server, client)
         };
         let key = |bytes| UnboundKey::new(&CHACHA20_POLY1305, bytes).map(LessSafeKey::new);
         Some(Self {
@@ -71,12 +71,14 @@ impl Seal {
             ours: key(ours).ok()?,
             theirs: key(theirs).ok()?,
             last: AtomicU64::new(0),
-            opened: Mutex::default(),
+            replay_window: Mutex::default(),
         })
     }
 
-    fn opened(&self) -> MutexGuard<'_, Opened> {
-        self.opened.lock().unwrap_or_else(PoisonError::into_inner)
+    fn replay_window(&self) -> MutexGuard<'_, ReplayWindow> {
+        self.replay_window
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Seals the datagrams into one packet, and returns its number and bytes. Returns `None` if a
@@ -86,11 +88,11 @@ impl Seal {
         datagrams: impl Iterator<Item = &'a [u8]>,
     ) -> Option<(u64, Vec<u8>)> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
-        let heard = self.opened().highest;
+        let ack = self.replay_window().highest;
         let mut packet = vec![MARK];
         packet.extend(self.session.to_be_bytes());
         packet.extend(number.to_be_bytes());
-        packet.extend(heard.to_be_bytes());
+        packet.extend(ack.to_be_bytes());
         for datagram in datagrams {
             packet.extend(u16::try_from(datagram.len()).ok()?.to_be_bytes());
             packet.extend(datagram);
@@ -103,14 +105,14 @@ impl Seal {
     }
 
     /// Decrypts a packet. Returns `None` if the peer did not seal it, or it is a replay.
-    pub(super) fn open<'a>(&self, packet: &'a mut [u8]) -> Option<Said<'a>> {
+    pub(super) fn open<'a>(&self, packet: &'a mut [u8]) -> Option<Plaintext<'a>> {
         let (head, sealed) = packet.split_at_mut_checked(HEAD_BYTES)?;
         let number = u64::from_be_bytes(*head.last_chunk()?);
         let (nonce, head) = (nonce(number), Aad::from(&*head));
         let text = self.theirs.open_in_place(nonce, head, sealed).ok()?;
-        let (heard, datagrams) = text.split_first_chunk()?;
-        self.opened().is_first(number).then_some(Said {
-            heard: u64::from_be_bytes(*heard),
+        let (ack, datagrams) = text.split_first_chunk()?;
+        self.replay_window().is_first(number).then_some(Plaintext {
+            ack: u64::from_be_bytes(*ack),
             datagrams: Datagrams(datagrams),
         })
     }
@@ -137,9 +139,9 @@ fn nonce(number: u64) -> Nonce {
 
 /// The contents of a decrypted packet.
 #[derive(Debug)]
-pub(super) struct Said<'a> {
+pub(super) struct Plaintext<'a> {
     /// The highest packet number that the peer has accepted, or 0 if none.
-    pub(super) heard: u64,
+    pub(super) ack: u64,
     pub(super) datagrams: Datagrams<'a>,
 }
 
@@ -166,18 +168,18 @@ impl<'a> Iterator for Datagrams<'a> {
 
 /// The anti-replay window: the highest accepted packet number and a bitmap of recent ones.
 #[derive(Debug, Default)]
-struct Opened {
+struct ReplayWindow {
     highest: u64,
     /// The bitmap, in which the lowest bit stands for `highest`.
     seen: u64,
 }
 
-impl Opened {
+impl ReplayWindow {
     /// Records a packet number. Returns `false` if it was seen before, or is older than the window.
     fn is_first(&mut self, number: u64) -> bool {
-        self.seen = moved(self.seen, number.saturating_sub(self.highest));
+        self.seen = shift_left(self.seen, number.saturating_sub(self.highest));
         self.highest = self.highest.max(number);
-        let bit = moved(1, self.highest - number);
+        let bit = shift_left(1, self.highest - number);
         let is_first = bit != 0 && self.seen & bit == 0;
         self.seen |= bit;
         is_first
@@ -185,7 +187,7 @@ impl Opened {
 }
 
 /// Shifts left, discarding the bits that overflow.
-fn moved(bits: u64, places: u64) -> u64 {
+fn shift_left(bits: u64, places: u64) -> u64 {
     let places = u32::try_from(places).ok();
     places
         .and_then(|places| bits.checked_shl(places))
@@ -194,66 +196,66 @@ fn moved(bits: u64, places: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Opened, SECRET_BYTES, Seal, is_sealed, session_of};
+    use super::{ReplayWindow, SECRET_BYTES, Seal, is_sealed, session_of};
 
     fn ends(secret: u8) -> (Seal, Seal) {
         let mut secrets = [secret; SECRET_BYTES];
         secrets[SECRET_BYTES - 1] = !secret;
-        let end = |calls| Seal::new(&secrets, calls).unwrap();
+        let end = |is_client| Seal::new(&secrets, is_client).unwrap();
         (end(true), end(false))
     }
 
     fn open(seal: &Seal, packet: &[u8]) -> Option<Vec<Vec<u8>>> {
         let mut packet = packet.to_vec();
-        let said = seal.open(&mut packet)?;
-        Some(said.datagrams.map(<[u8]>::to_vec).collect())
+        let contents = seal.open(&mut packet)?;
+        Some(contents.datagrams.map(<[u8]>::to_vec).collect())
     }
 
     #[test]
-    fn the_other_end_opens_a_packet_once_and_nobody_else_does() {
-        let (caller, called) = ends(1);
-        let said: [&[u8]; 3] = [b"promise", b"", b"heartbeat"];
-        let (_, packet) = caller.seal(said.into_iter()).unwrap();
+    fn only_the_peer_opens_a_packet_and_only_once() {
+        let (client, server) = ends(1);
+        let contents: [&[u8]; 3] = [b"promise", b"", b"heartbeat"];
+        let (_, packet) = client.seal(contents.into_iter()).unwrap();
         assert!(is_sealed(&packet));
-        assert_eq!(session_of(&packet), Some(called.session));
-        assert_eq!(open(&caller, &packet), None, "its own sender");
+        assert_eq!(session_of(&packet), Some(server.session));
+        assert_eq!(open(&client, &packet), None, "its own sender");
         assert_eq!(open(&ends(2).1, &packet), None, "another session");
         assert_eq!(
-            open(&called, &packet),
-            Some(said.map(<[u8]>::to_vec).into())
+            open(&server, &packet),
+            Some(contents.map(<[u8]>::to_vec).into())
         );
-        assert_eq!(open(&called, &packet), None, "a second time");
+        assert_eq!(open(&server, &packet), None, "a second time");
     }
 
     #[test]
-    fn a_packet_with_any_byte_changed_or_missing_stays_closed() {
-        let (caller, called) = ends(1);
-        let (_, packet) = called.seal([&b"grant"[..]].into_iter()).unwrap();
+    fn corrupt_or_truncated_packet_is_rejected() {
+        let (client, server) = ends(1);
+        let (_, packet) = server.seal([&b"grant"[..]].into_iter()).unwrap();
         for place in 0..packet.len() {
             let mut changed = packet.clone();
             changed[place] ^= 1;
-            assert_eq!(open(&caller, &changed), None, "{place}");
-            assert_eq!(open(&caller, &packet[..place]), None, "{place}");
+            assert_eq!(open(&client, &changed), None, "{place}");
+            assert_eq!(open(&client, &packet[..place]), None, "{place}");
         }
-        assert!(open(&caller, &packet).is_some());
+        assert!(open(&client, &packet).is_some());
     }
 
     #[test]
-    fn each_end_tells_what_it_has_heard() {
-        let (caller, called) = ends(1);
+    fn each_end_acknowledges_its_highest_received_packet() {
+        let (client, server) = ends(1);
         let seal = |end: &Seal| end.seal(std::iter::empty()).unwrap();
-        let heard = |end: &Seal, mut packet: Vec<u8>| end.open(&mut packet).unwrap().heard;
-        let (lost, _) = seal(&caller);
-        assert_eq!(heard(&caller, seal(&called).1), 0, "{lost} never came");
-        let (number, packet) = seal(&caller);
-        assert_eq!(heard(&called, packet), 1);
-        assert_eq!(heard(&caller, seal(&called).1), number);
+        let ack = |end: &Seal, mut packet: Vec<u8>| end.open(&mut packet).unwrap().ack;
+        let (lost, _) = seal(&client);
+        assert_eq!(ack(&client, seal(&server).1), 0, "{lost} never came");
+        let (number, packet) = seal(&client);
+        assert_eq!(ack(&server, packet), 1);
+        assert_eq!(ack(&client, seal(&server).1), number);
     }
 
     #[test]
-    fn packets_may_overtake_each_other_and_come_once() {
-        let mut opened = Opened::default();
-        let mut is_first = |number| opened.is_first(number);
+    fn window_accepts_reordering_and_rejects_replays() {
+        let mut window = ReplayWindow::default();
+        let mut is_first = |number| window.is_first(number);
         assert!(is_first(1) && is_first(3) && is_first(2));
         assert!(!is_first(1) && !is_first(2) && !is_first(3));
         assert!(is_first(66) && !is_first(3));

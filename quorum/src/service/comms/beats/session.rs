@@ -1,6 +1,6 @@
 //! The session for one connection's sealed datagrams, which any thread can send directly.
 
-use super::seal::{Said, Seal};
+use super::seal::{Plaintext, Seal};
 use super::socket::Socket;
 use super::{Beats, Outgoing};
 use crate::service::comms::Fingerprint;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) node: NodeNumber,
-    pub(super) who: Fingerprint,
+    pub(super) fingerprint: Fingerprint,
     /// The peer's address, as reported in events.
     pub(super) address: SocketAddr,
     /// The remote and local addresses, in the form that the socket needs.
@@ -29,26 +29,26 @@ pub(super) struct Session {
 #[derive(Debug, Default)]
 struct Traffic {
     /// The number of packets received.
-    heard: u64,
+    packets_received: u64,
     /// Whether the peer has acknowledged any packet.
-    is_heard: bool,
+    is_confirmed: bool,
     /// The number and send time of the first unacknowledged packet.
     unanswered: Option<(u64, Instant)>,
     /// Since when an acknowledgement has been due to the peer.
-    owes_since: Option<Instant>,
+    ack_due_since: Option<Instant>,
 }
 
 impl Session {
     /// Creates the session. Returns `None` during the handshake.
     pub(super) fn new(
-        (node, who): (NodeNumber, Fingerprint),
+        (node, fingerprint): (NodeNumber, Fingerprint),
         address: SocketAddr,
         connection: &quinn::Connection,
         socket: Arc<Socket>,
     ) -> Option<Self> {
         Some(Self {
             node,
-            who,
+            fingerprint,
             address,
             to: connection.remote_address(),
             from: connection.local_ip(),
@@ -68,13 +68,13 @@ impl Session {
     }
 
     /// Returns the number of packets received.
-    pub(super) fn heard(&self) -> u64 {
-        self.traffic().heard
+    pub(super) fn packets_received(&self) -> u64 {
+        self.traffic().packets_received
     }
 
     /// Returns whether sealed packets reach the peer. Some firewalls pass only QUIC.
-    pub(super) fn is_heard(&self) -> bool {
-        self.traffic().is_heard
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.traffic().is_confirmed
     }
 
     /// Returns when the first unacknowledged packet was sent.
@@ -84,23 +84,23 @@ impl Session {
 
     /// Forgets unacknowledged packets after a stall of this node, which says nothing about the
     /// peer.
-    pub(super) fn excuse(&self) {
+    pub(super) fn reset_after_stall(&self) {
         self.traffic().unanswered = None;
     }
 
     /// Decrypts a packet from the peer, and updates the traffic state.
-    pub(super) fn open<'a>(&self, packet: &'a mut [u8]) -> Option<Said<'a>> {
-        let said = self.seal.open(packet)?;
+    pub(super) fn open<'a>(&self, packet: &'a mut [u8]) -> Option<Plaintext<'a>> {
+        let contents = self.seal.open(packet)?;
         let mut traffic = self.traffic();
-        traffic.heard += 1;
-        traffic.is_heard |= said.heard > 0;
+        traffic.packets_received += 1;
+        traffic.is_confirmed |= contents.ack > 0;
         traffic
             .unanswered
-            .take_if(|(number, _)| *number <= said.heard);
-        if !said.datagrams.is_empty() || said.heard == 0 {
-            traffic.owes_since.get_or_insert_with(Instant::now);
+            .take_if(|(number, _)| *number <= contents.ack);
+        if !contents.datagrams.is_empty() || contents.ack == 0 {
+            traffic.ack_due_since.get_or_insert_with(Instant::now);
         }
-        Some(said)
+        Some(contents)
     }
 
     /// Sends the datagrams in as few packets as possible.
@@ -126,7 +126,7 @@ impl Session {
             return;
         };
         let mut traffic = self.traffic();
-        traffic.owes_since = None;
+        traffic.ack_due_since = None;
         if !datagrams.is_empty() {
             let sent = || (number, Instant::now());
             traffic.unanswered.get_or_insert_with(sent);
@@ -143,12 +143,12 @@ impl Session {
 
     /// Sends an empty packet if the peer has not yet confirmed that sealed packets pass, or if an
     /// acknowledgement has been due for `silent_for`.
-    pub(super) fn keep(&self, now: Instant, silent_for: Duration) {
+    pub(super) fn keep_alive(&self, now: Instant, silent_for: Duration) {
         let traffic = self.traffic();
         let owes = traffic
-            .owes_since
+            .ack_due_since
             .is_some_and(|since| now.saturating_duration_since(since) >= silent_for);
-        let greets = !traffic.is_heard;
+        let greets = !traffic.is_confirmed;
         drop(traffic);
         if owes || greets {
             self.send(&[]);
@@ -158,7 +158,7 @@ impl Session {
 
 /// How datagrams go to a node over one network.
 #[derive(Clone, Debug)]
-pub(super) enum Way {
+pub(super) enum SendMode {
     /// Sealed, and sent by the calling thread.
     Sealed(Arc<Session>),
     /// Over QUIC, by the endpoint's thread.
@@ -167,48 +167,48 @@ pub(super) enum Way {
 
 /// All routes to one node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct AllWays {
-    ways: Vec<Way>,
+pub(super) struct PeerRoutes {
+    routes: Vec<SendMode>,
     /// Whether any network is unresponsive or has no sealed session yet.
-    one_fails: bool,
+    is_degraded: bool,
     /// Time without an acknowledgement after which all networks are used, so that no second
     /// datagram is lost.
     pub(super) late: Duration,
 }
 
-impl AllWays {
+impl PeerRoutes {
     /// Adds the route over one network.
-    pub(super) fn add(&mut self, way: Option<Way>, works: bool) {
-        self.one_fails |= !works || !matches!(way, Some(Way::Sealed(_)));
-        self.ways.extend(way);
+    pub(super) fn add(&mut self, mode: Option<SendMode>, works: bool) {
+        self.is_degraded |= !works || !matches!(mode, Some(SendMode::Sealed(_)));
+        self.routes.extend(mode);
     }
 
     /// Returns the routes to use for the datagrams with this turn.
-    fn of(&self, turn: Option<u64>) -> &[Way] {
-        let is_late = |way: &Way| {
-            let Way::Sealed(session) = way else {
+    fn select(&self, turn: Option<u64>) -> &[SendMode] {
+        let is_late = |mode: &SendMode| {
+            let SendMode::Sealed(session) = mode else {
                 return true;
             };
             let since = session.unanswered_since();
             since.is_some_and(|since| since.elapsed() > self.late)
         };
-        let all_answer = !self.one_fails && !self.ways.iter().any(is_late);
+        let all_answer = !self.is_degraded && !self.routes.iter().any(is_late);
         let turn = turn.filter(|_| all_answer);
-        let place = turn.and_then(|turn| turn.checked_rem(self.ways.len().try_into().ok()?));
+        let place = turn.and_then(|turn| turn.checked_rem(self.routes.len().try_into().ok()?));
         let place = place.and_then(|place| usize::try_from(place).ok());
-        let one = place.and_then(|place| self.ways.get(place..=place));
-        one.unwrap_or(&self.ways)
+        let one = place.and_then(|place| self.routes.get(place..=place));
+        one.unwrap_or(&self.routes)
     }
 }
 
 /// The routes to each node.
-pub(super) type Table = BTreeMap<NodeNumber, AllWays>;
+pub(super) type Table = BTreeMap<NodeNumber, PeerRoutes>;
 
 /// The current routing table, which the endpoint publishes to all senders.
 #[derive(Debug, Default)]
-pub(super) struct Ways(RwLock<Arc<Table>>);
+pub(super) struct Routes(RwLock<Arc<Table>>);
 
-impl Ways {
+impl Routes {
     pub(super) fn set(&self, table: Table) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
     }
@@ -218,25 +218,25 @@ impl Ways {
     pub(super) fn send(&self, mut datagrams: Vec<Outgoing>) -> Vec<Outgoing> {
         // Clone the table, so that the lock is not held while sending.
         let table = Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner));
-        let mut by_station = Vec::new();
+        let mut via_endpoint = Vec::new();
         for to_one in datagrams.chunk_by(|one, other| one.to == other.to) {
             let Some(first) = to_one.first() else {
                 continue;
             };
             // If one datagram needs every network, the others to the same node go with it.
             let turn = to_one.iter().map(|one| one.turn).min().flatten();
-            let ways = table.get(&first.to).map(|ways| ways.of(turn));
-            for way in ways.into_iter().flatten() {
-                if let Way::Sealed(session) = way {
+            let routes = table.get(&first.to).map(|routes| routes.select(turn));
+            for mode in routes.into_iter().flatten() {
+                if let SendMode::Sealed(session) = mode {
                     session.send_all(to_one);
                 }
             }
-            let by_quic = |way: &Way| matches!(way, Way::Quic);
-            if ways.is_none_or(|ways| ways.iter().any(by_quic)) {
-                by_station.push(first.to);
+            let by_quic = |mode: &SendMode| matches!(mode, SendMode::Quic);
+            if routes.is_none_or(|routes| routes.iter().any(by_quic)) {
+                via_endpoint.push(first.to);
             }
         }
-        datagrams.retain(|one| by_station.contains(&one.to));
+        datagrams.retain(|one| via_endpoint.contains(&one.to));
         datagrams
     }
 }

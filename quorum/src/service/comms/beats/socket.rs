@@ -6,11 +6,11 @@
 //!                 └────sealed───► session ──► callback
 //! ```
 
-use super::looks::Looks;
+use super::check_trigger::CheckTrigger;
 use super::seal::{is_sealed, session_of};
 use super::session::Session;
 use super::{Beat, BeatEvent};
-use crate::host::realtime::rest_if_long_at_work;
+use crate::host::realtime::throttle_if_busy;
 use crate::service::comms::roster::Roster;
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::{SndBuf, SndBufForce};
@@ -27,14 +27,14 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Size of the send buffer, in bytes.
-const ROOM: usize = 8 << 20;
+const SEND_BUFFER_BYTES: usize = 8 << 20;
 
 /// The sessions of all connections that are open.
 pub(super) struct Sessions {
     open: RwLock<BTreeMap<u64, Weak<Session>>>,
     roster: Arc<Roster>,
     on_event: Arc<dyn Fn(BeatEvent) + Send + Sync>,
-    pub(super) looks: Looks,
+    pub(super) check_trigger: CheckTrigger,
 }
 
 impl fmt::Debug for Sessions {
@@ -49,7 +49,7 @@ impl Sessions {
             open: RwLock::default(),
             roster,
             on_event,
-            looks: Looks::new(),
+            check_trigger: CheckTrigger::new(),
         }
     }
 
@@ -61,26 +61,26 @@ impl Sessions {
     }
 
     /// Delivers the datagrams of a sealed packet, if a current member sealed it.
-    fn take(&self, packet: &mut [u8]) {
+    fn deliver(&self, packet: &mut [u8]) {
         let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
         let session = session_of(packet).and_then(|number| open.get(&number)?.upgrade());
         drop(open);
         let is_member = |session: &Arc<Session>| {
-            let number = self.roster.number(session.who);
+            let number = self.roster.number(session.fingerprint);
             number == Some(session.node)
         };
         let Some(session) = session.filter(is_member) else {
             return;
         };
-        let said = session.open(packet);
-        for bytes in said.into_iter().flat_map(|said| said.datagrams) {
+        let contents = session.open(packet);
+        for bytes in contents.into_iter().flat_map(|contents| contents.datagrams) {
             (self.on_event)(BeatEvent::Received(Beat {
                 from: session.node,
                 address: session.address,
                 bytes: bytes.to_vec(),
             }));
         }
-        self.looks.heard();
+        self.check_trigger.on_received();
     }
 }
 
@@ -107,8 +107,8 @@ impl Socket {
     ) -> io::Result<Port> {
         // Packets to machines that are off occupy the buffer for seconds, until address resolution
         // fails. Without the privilege to force the size, the host's limit applies.
-        if setsockopt(&socket, SndBufForce, &ROOM).is_err() {
-            setsockopt(&socket, SndBuf, &ROOM)?;
+        if setsockopt(&socket, SndBufForce, &SEND_BUFFER_BYTES).is_err() {
+            setsockopt(&socket, SndBuf, &SEND_BUFFER_BYTES)?;
         }
         let state = UdpSocketState::new((&socket).into())?;
         #[expect(
@@ -139,13 +139,13 @@ impl Socket {
 
     /// Processes and removes the sealed packets in a batch, and returns the number of bytes left.
     /// Each packet but the last has `stride` bytes.
-    fn sort(&self, received: &mut [u8], each: usize) -> usize {
+    fn extract_sealed(&self, received: &mut [u8], stride: usize) -> usize {
         let (mut at, mut kept) = (0, 0);
         while at < received.len() {
-            let end = received.len().min(at + each.max(1));
+            let end = received.len().min(at + stride.max(1));
             let packet = &mut received[at..end];
             if is_sealed(packet) {
-                self.sessions.take(packet);
+                self.sessions.deliver(packet);
             } else {
                 received.copy_within(at..end, kept);
                 kept += end - at;
@@ -158,7 +158,7 @@ impl Socket {
 
 impl AsyncUdpSocket for Socket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        Box::pin(Room)
+        Box::pin(AlwaysWritable)
     }
 
     fn try_send(&self, packet: &Transmit<'_>) -> io::Result<()> {
@@ -170,14 +170,14 @@ impl AsyncUdpSocket for Socket {
         &self,
         context: &mut Context<'_>,
         buffers: &mut [IoSliceMut<'_>],
-        about: &mut [RecvMeta],
+        meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let most = buffers.len().min(about.len());
+        let most = buffers.len().min(meta.len());
         let count = loop {
             let mut ready = ready!(self.io.poll_read_ready(context))?;
             let receive = |io: &AsyncFd<UdpSocket>| {
                 let socket = io.get_ref().into();
-                self.state.recv(socket, buffers, about)
+                self.state.recv(socket, buffers, meta)
             };
             match ready.try_io(receive) {
                 Ok(Ok(count)) => {
@@ -195,10 +195,10 @@ impl AsyncUdpSocket for Socket {
             }
         };
         // Any host can flood the socket, and this thread has a high priority.
-        rest_if_long_at_work();
-        for (buffer, about) in buffers.iter_mut().zip(about).take(count) {
-            let received = buffer.get_mut(..about.len).unwrap_or_default();
-            about.len = self.sort(received, about.stride);
+        throttle_if_busy();
+        for (buffer, meta) in buffers.iter_mut().zip(meta).take(count) {
+            let received = buffer.get_mut(..meta.len).unwrap_or_default();
+            meta.len = self.extract_sealed(received, meta.stride);
         }
         Poll::Ready(Ok(count))
     }
@@ -222,9 +222,9 @@ impl AsyncUdpSocket for Socket {
 
 /// A poller that never waits for buffer space.
 #[derive(Debug)]
-struct Room;
+struct AlwaysWritable;
 
-impl UdpPoller for Room {
+impl UdpPoller for AlwaysWritable {
     fn poll_writable(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 struct Node {
     identity: Arc<Identity>,
     beats: Beats,
-    heard: Receiver<Vec<u8>>,
+    received: Receiver<Vec<u8>>,
 }
 
 impl Node {
@@ -20,26 +20,32 @@ impl Node {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("quorum-beats-{}-{number}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        let identity = Arc::new(Identity::open_or_make(&folder).unwrap());
-        std::fs::remove_dir_all(folder).unwrap();
-        let (tell, heard) = channel();
+        let directory = std::env::temp_dir().join(name);
+        let identity = Arc::new(Identity::open_or_make(&directory).unwrap());
+        std::fs::remove_dir_all(directory).unwrap();
+        let (sender, received) = channel();
         let on_event = move |event| {
             if let BeatEvent::Received(beat) = event {
-                let _over = tell.send(beat.bytes);
+                let _over = sender.send(beat.bytes);
             }
         };
         let listen = ["127.0.0.1:0".parse().unwrap()];
-        let often = Duration::from_millis(20);
-        let beats = Beats::speak(protocols, &identity, &listen, often, Arc::new(on_event));
+        let interval = Duration::from_millis(20);
+        let beats = Beats::start_with_protocols(
+            protocols,
+            &identity,
+            &listen,
+            interval,
+            Arc::new(on_event),
+        );
         Self {
             identity,
             beats: beats.unwrap(),
-            heard,
+            received,
         }
     }
 
-    fn knows(&self, other: &Self) {
+    fn set_peer(&self, other: &Self) {
         let peer = Peer {
             fingerprint: other.identity.fingerprint(),
             addresses: other.beats.addresses().to_vec(),
@@ -50,13 +56,13 @@ impl Node {
 }
 
 #[test]
-fn nodes_of_either_version_hear_each_other_for_as_long_as_they_talk() {
+fn old_and_new_nodes_keep_exchanging_heartbeats() {
     const OLD: &[&[u8]] = &[tls::BEATS];
     const NEW: &[&[u8]] = &[tls::SEALED_BEATS, tls::BEATS];
     for versions in [[OLD, NEW], [NEW, OLD], [NEW, NEW]] {
         let [a, b] = versions.map(Node::new);
-        a.knows(&b);
-        b.knows(&a);
+        a.set_peer(&b);
+        b.set_peer(&a);
         let until = Instant::now() + Duration::from_secs(30);
         // After 20 datagrams, both nodes have switched to their best common protocol.
         let (mut to_a, mut to_b) = (0, 0);
@@ -66,8 +72,8 @@ fn nodes_of_either_version_hear_each_other_for_as_long_as_they_talk() {
                 node.beats.send(NodeNumber(1), b"I live".to_vec()).unwrap();
             }
             std::thread::sleep(Duration::from_millis(5));
-            to_a += a.heard.try_iter().count();
-            to_b += b.heard.try_iter().count();
+            to_a += a.received.try_iter().count();
+            to_b += b.received.try_iter().count();
         }
     }
 }

@@ -14,19 +14,19 @@
 //!   from there;
 //! * an outbox is bounded, and `Room` reports when a full one accepts messages again.
 
-mod courier;
-mod office;
+mod acceptor;
 mod reader;
+mod sender;
 #[cfg(test)]
 mod tests;
 
-use super::guest::Guest;
+use super::joiner::Guest;
 use super::roster::Roster;
 use super::{CommsError, Peers, SameKey, host, tls};
 use crate::service::identity::Identity;
 use crate::service::invite::Invitations;
 use crate::service::runtime;
-use office::Office;
+use acceptor::Acceptor;
 use quorum_core::database::Database;
 use quorum_core::ids::NodeNumber;
 use std::collections::BTreeMap;
@@ -109,7 +109,7 @@ const REDIALS_MAX: usize = 4096;
 pub struct Records {
     redials: Option<mpsc::Sender<NodeNumber>>,
     peers: watch::Sender<Peers>,
-    outlook: Outlook,
+    context: TaskContext,
     addresses: Vec<SocketAddr>,
     thread: Option<JoinHandle<()>>,
 }
@@ -131,16 +131,16 @@ impl Records {
     ) -> Result<Self, CommsError> {
         let sockets = host::bind(listen)?;
         let addresses = host::addresses(&sockets)?;
-        let outlook = Outlook {
+        let context = TaskContext {
             roster: Arc::default(),
             invitations: invitations.clone(),
             outboxes: Arc::default(),
-            callers: Arc::default(),
+            inbound: Arc::default(),
             on_event: OnEvent(Arc::new(on_event)),
         };
         let protocols = [tls::RECORDS, tls::JOIN];
         let invited = Some(invitations.clone());
-        let crypto = tls::server(identity, &protocols, outlook.roster.clone(), invited);
+        let crypto = tls::server(identity, &protocols, context.roster.clone(), invited);
         let crypto = crypto.map_err(CommsError::Key)?;
         let mut server = quinn::ServerConfig::with_crypto(Arc::new(crypto));
         server
@@ -148,8 +148,9 @@ impl Records {
             .migration(false)
             .max_incoming(host::HANDSHAKES_MAX);
         let (peers, changes) = watch::channel(Peers::new());
-        let (redials, wanted) = mpsc::channel(REDIALS_MAX);
-        let (own, identity, seen) = (addresses.clone(), identity.clone(), outlook.clone());
+        let (redials, redial_requests) = mpsc::channel(REDIALS_MAX);
+        let (own, identity, thread_context) =
+            (addresses.clone(), identity.clone(), context.clone());
         let thread = runtime::thread("qctl-records", move || async move {
             let endpoints: Result<Vec<_>, _> = sockets
                 .into_iter()
@@ -157,21 +158,21 @@ impl Records {
                 .collect();
             // Cannot fail: the sockets are bound and non-blocking.
             let Ok(endpoints) = endpoints else { return };
-            let office = Office {
+            let acceptor = Acceptor {
                 identity,
                 transport: Arc::new(transport_between_members()),
                 own,
                 endpoints,
-                couriers: BTreeMap::new(),
-                outlook: seen,
+                senders: BTreeMap::new(),
+                context: thread_context,
             };
-            office.run(changes, wanted).await;
+            acceptor.run(changes, redial_requests).await;
         });
         let thread = thread.map_err(CommsError::Thread)?;
         Ok(Self {
             redials: Some(redials),
             peers,
-            outlook,
+            context,
             addresses,
             thread: Some(thread),
         })
@@ -188,7 +189,7 @@ impl Records {
     /// # Errors
     /// [`SameKey`], in which case the previous list stays in force.
     pub fn set_peers(&self, peers: Peers) -> Result<(), SameKey> {
-        self.outlook.roster.set(&peers)?;
+        self.context.roster.set(&peers)?;
         self.peers.send_replace(peers);
         Ok(())
     }
@@ -210,7 +211,7 @@ impl Records {
         if bytes.len() > Self::BYTES_MAX {
             return Err(NotSent::TooLong(bytes.len()));
         }
-        let outboxes = self.outlook.outboxes();
+        let outboxes = self.context.outboxes();
         let outbox = outboxes.get(&to).ok_or(NotSent::Down)?;
         outbox.put(bytes)
     }
@@ -295,17 +296,17 @@ impl std::fmt::Debug for OnEvent {
 
 /// The state that all tasks share.
 #[derive(Clone, Debug)]
-struct Outlook {
+struct TaskContext {
     roster: Arc<Roster>,
     invitations: Invitations,
     outboxes: Arc<Mutex<BTreeMap<NodeNumber, Outbox>>>,
     /// The latest incoming connection from each node.
-    callers: Arc<Mutex<BTreeMap<NodeNumber, quinn::Connection>>>,
+    inbound: Arc<Mutex<BTreeMap<NodeNumber, quinn::Connection>>>,
     on_event: OnEvent,
 }
 
-impl Outlook {
-    fn tell(&self, event: RecordEvent) {
+impl TaskContext {
+    fn emit(&self, event: RecordEvent) {
         (self.on_event.0)(event);
     }
 
@@ -313,8 +314,8 @@ impl Outlook {
         self.outboxes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn callers(&self) -> MutexGuard<'_, BTreeMap<NodeNumber, quinn::Connection>> {
-        self.callers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn inbound(&self) -> MutexGuard<'_, BTreeMap<NodeNumber, quinn::Connection>> {
+        self.inbound.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens the outbox for a node, and emits `Up`.
@@ -326,7 +327,7 @@ impl Outlook {
             fill: fill.clone(),
         };
         self.outboxes().insert(to, outbox);
-        self.tell(RecordEvent::Up { to });
+        self.emit(RecordEvent::Up { to });
         (queue, fill)
     }
 
@@ -334,7 +335,7 @@ impl Outlook {
     fn down(&self, to: NodeNumber, why: String) {
         let was_up = self.outboxes().remove(&to).is_some();
         if was_up {
-            self.tell(RecordEvent::Down { to, why });
+            self.emit(RecordEvent::Down { to, why });
         }
     }
 }

@@ -1,46 +1,53 @@
 //! Serves incoming connections from members and joiners.
 
-use super::{HELLO, Outlook, RecordEvent, Records};
-use crate::service::comms::host::{self, Ending};
-use crate::service::comms::{guest, tls};
+use super::{HELLO, RecordEvent, Records, TaskContext};
+use crate::service::comms::host::{self, CloseReason};
+use crate::service::comms::{joiner, tls};
 use quorum_core::ids::NodeNumber;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// Accepts connections, with at most one concurrent handshake per permit.
-pub(super) async fn answer(
+pub(super) async fn accept_loop(
     endpoint: quinn::Endpoint,
     handshakes: Arc<Semaphore>,
-    guests: Arc<Semaphore>,
-    outlook: Outlook,
+    joiners: Arc<Semaphore>,
+    context: TaskContext,
 ) {
     while let Some(incoming) = endpoint.accept().await {
         let Ok(permit) = handshakes.clone().try_acquire_owned() else {
             incoming.ignore();
             continue;
         };
-        let (guests, outlook) = (guests.clone(), outlook.clone());
+        let (joiners, context) = (joiners.clone(), context.clone());
         tokio::spawn(async move {
-            let handshake = tokio::time::timeout(host::HANDSHAKE_TIME, incoming).await;
+            let handshake = tokio::time::timeout(host::HANDSHAKE_TIMEOUT, incoming).await;
             drop(permit);
             let Ok(Ok(connection)) = handshake else {
                 return;
             };
-            let Some((who, protocol)) = tls::who(&connection) else {
+            let Some((fingerprint, protocol)) = tls::peer_identity(&connection) else {
                 return;
             };
             if protocol == tls::JOIN {
-                let on_event = |guest| outlook.tell(RecordEvent::Guest(guest));
-                guest::receive(connection, who, &outlook.invitations, &guests, on_event).await;
-            } else if let Some(node) = outlook.roster.number(who) {
-                if is_copy(node, &connection, &outlook) {
+                let on_event = |guest| context.emit(RecordEvent::Guest(guest));
+                joiner::receive(
+                    connection,
+                    fingerprint,
+                    &context.invitations,
+                    &joiners,
+                    on_event,
+                )
+                .await;
+            } else if let Some(node) = context.roster.number(fingerprint) {
+                if is_clone(node, &connection, &context) {
                     let why = b"another machine with the same key is this node";
-                    return connection.close(Ending::Stranger.code(), why);
+                    return connection.close(CloseReason::NotMember.code(), why);
                 }
-                let ending = read(node, &connection, &outlook).await;
-                connection.close(ending.code(), b"no message of this protocol");
+                let reason = read(node, &connection, &context).await;
+                connection.close(reason.code(), b"no message of this protocol");
             } else {
-                connection.close(Ending::Stranger.code(), b"not a member");
+                connection.close(CloseReason::NotMember.code(), b"not a member");
             }
         });
     }
@@ -48,70 +55,76 @@ pub(super) async fn answer(
 
 /// Returns whether the connection comes from an unlisted address while the real node is connected.
 /// That indicates a machine that was cloned with its key.
-fn is_copy(node: NodeNumber, connection: &quinn::Connection, outlook: &Outlook) -> bool {
-    let is_at_home = |caller: &quinn::Connection| {
-        let who = tls::who(caller).map(|(who, _)| who);
-        who.is_some_and(|who| outlook.roster.is_at(who, caller.remote_address()))
+fn is_clone(node: NodeNumber, connection: &quinn::Connection, context: &TaskContext) -> bool {
+    let is_at_listed_address = |caller: &quinn::Connection| {
+        let fingerprint = tls::peer_identity(caller).map(|(fingerprint, _)| fingerprint);
+        fingerprint
+            .is_some_and(|fingerprint| context.roster.is_at(fingerprint, caller.remote_address()))
     };
-    let callers = outlook.callers();
-    let present = callers.get(&node);
+    let inbound = context.inbound();
+    let present = inbound.get(&node);
     let present = present.filter(|caller| caller.close_reason().is_none());
-    present.is_some_and(is_at_home) && !is_at_home(connection)
+    present.is_some_and(is_at_listed_address) && !is_at_listed_address(connection)
 }
 
 /// Delivers a connection's messages while its node is a member.
-async fn read(node: NodeNumber, connection: &quinn::Connection, outlook: &Outlook) -> Ending {
-    let greeted = tokio::time::timeout(host::HANDSHAKE_TIME, async {
-        let (mut answers, mut stream) = connection.accept_bi().await.ok()?;
+async fn read(
+    node: NodeNumber,
+    connection: &quinn::Connection,
+    context: &TaskContext,
+) -> CloseReason {
+    let greeted = tokio::time::timeout(host::HANDSHAKE_TIMEOUT, async {
+        let (mut reply_stream, mut stream) = connection.accept_bi().await.ok()?;
         let mut hello = [0; HELLO.len()];
         stream.read_exact(&mut hello).await.ok()?;
-        answers.write_all(&HELLO).await.ok()?;
-        (hello == HELLO).then_some((stream, answers))
+        reply_stream.write_all(&HELLO).await.ok()?;
+        (hello == HELLO).then_some((stream, reply_stream))
     });
     // Keep the sending half open: the peer would take dropping it for the end of the link.
-    let Ok(Some((mut stream, _answers))) = greeted.await else {
-        return Ending::Nonsense;
+    let Ok(Some((mut stream, _reply_stream))) = greeted.await else {
+        return CloseReason::ProtocolViolation;
     };
     // Parse the certificate once, since it never changes and costs more than a message.
-    let who = tls::who(connection).map(|(who, _)| who);
-    let is_member = || who.and_then(|who| outlook.roster.number(who));
-    let older = outlook.callers().insert(node, connection.clone());
+    let fingerprint = tls::peer_identity(connection).map(|(fingerprint, _)| fingerprint);
+    let is_member = || fingerprint.and_then(|fingerprint| context.roster.number(fingerprint));
+    let older = context.inbound().insert(node, connection.clone());
     if let Some(older) = older {
-        older.close(Ending::Replaced.code(), b"replaced");
+        older.close(CloseReason::Replaced.code(), b"replaced");
     }
     loop {
-        let bytes = match message(&mut stream).await {
+        let bytes = match read_message(&mut stream).await {
             Ok(bytes) => bytes,
-            Err(ending) => return ending,
+            Err(reason) => return reason,
         };
         if is_member() != Some(node) {
-            return Ending::Stranger;
+            return CloseReason::NotMember;
         }
         let is_latest = {
-            let callers = outlook.callers();
-            let latest = callers.get(&node).map(quinn::Connection::stable_id);
+            let inbound = context.inbound();
+            let latest = inbound.get(&node).map(quinn::Connection::stable_id);
             latest == Some(connection.stable_id())
         };
         if !is_latest {
-            return Ending::Replaced;
+            return CloseReason::Replaced;
         }
-        outlook.tell(RecordEvent::Received { from: node, bytes });
+        context.emit(RecordEvent::Received { from: node, bytes });
     }
 }
 
 /// Reads one message. Memory is allocated only as its bytes arrive.
-async fn message(stream: &mut quinn::RecvStream) -> Result<Vec<u8>, Ending> {
+async fn read_message(stream: &mut quinn::RecvStream) -> Result<Vec<u8>, CloseReason> {
     let mut length = [0; 4];
     let read = stream.read_exact(&mut length).await;
-    read.map_err(|_ended| Ending::Gone)?;
-    let length = usize::try_from(u32::from_be_bytes(length)).map_err(|_large| Ending::Nonsense)?;
+    read.map_err(|_ended| CloseReason::Gone)?;
+    let length = usize::try_from(u32::from_be_bytes(length))
+        .map_err(|_large| CloseReason::ProtocolViolation)?;
     if length > Records::BYTES_MAX {
-        return Err(Ending::Nonsense);
+        return Err(CloseReason::ProtocolViolation);
     }
     let mut bytes = Vec::new();
     while bytes.len() < length {
         let chunk = stream.read_chunk(length - bytes.len(), true).await;
-        let chunk = chunk.ok().flatten().ok_or(Ending::Gone)?;
+        let chunk = chunk.ok().flatten().ok_or(CloseReason::Gone)?;
         bytes.extend_from_slice(&chunk.bytes);
     }
     Ok(bytes)

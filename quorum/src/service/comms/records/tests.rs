@@ -1,6 +1,6 @@
 //! Tests of protocol violations by a member, and of network outages.
 
-use super::courier::DIAL_TIME;
+use super::sender::DIAL_TIMEOUT;
 use super::{HELLO, RecordEvent, Records};
 use crate::service::comms::{Peer, Peers, host, tls};
 use crate::service::identity::{Identity, SERVER_NAME};
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// Connects as a member, and sends the hello and `bytes`. Returns why the connection closed, and
 /// the messages that the node received.
-fn say(bytes: Vec<u8>) -> (quinn::ConnectionError, Vec<Vec<u8>>) {
-    let folder = |name| {
+fn send_raw(bytes: Vec<u8>) -> (quinn::ConnectionError, Vec<Vec<u8>>) {
+    let directory = |name| {
         let name = format!(
             "quorum-records-{}-{name}-{}",
             std::process::id(),
@@ -24,9 +24,9 @@ fn say(bytes: Vec<u8>) -> (quinn::ConnectionError, Vec<Vec<u8>>) {
         std::env::temp_dir().join(name)
     };
     let identity = |name| {
-        let folder = folder(name);
-        let identity = Identity::open_or_make(&folder).unwrap();
-        std::fs::remove_dir_all(folder).unwrap();
+        let directory = directory(name);
+        let identity = Identity::open_or_make(&directory).unwrap();
+        std::fs::remove_dir_all(directory).unwrap();
         Arc::new(identity)
     };
     let (node, member) = (identity("node"), identity("member"));
@@ -70,17 +70,20 @@ fn say(bytes: Vec<u8>) -> (quinn::ConnectionError, Vec<Vec<u8>>) {
 }
 
 #[test]
-fn a_length_beyond_the_bound_ends_the_connection_and_what_came_before_it_counts() {
+fn oversized_message_closes_the_connection_after_earlier_ones_arrive() {
     let too_long = u32::try_from(Records::BYTES_MAX).unwrap() + 1;
     for length in [too_long, u32::MAX] {
         let mut bytes = vec![0, 0, 0, 2, b'o', b'k'];
         bytes.extend(length.to_be_bytes());
         bytes.extend(vec![0; usize::from(length == u32::MAX)]);
-        let (why, received) = say(bytes);
+        let (why, received) = send_raw(bytes);
         let quinn::ConnectionError::ApplicationClosed(close) = &why else {
             panic!("{why}");
         };
-        assert_eq!(close.error_code, host::Ending::Nonsense.code());
+        assert_eq!(
+            close.error_code,
+            host::CloseReason::ProtocolViolation.code()
+        );
         assert_eq!(received, [b"ok"]);
     }
 }
@@ -92,10 +95,10 @@ fn behind_firewall(
     drops: fn(&[u8]) -> bool,
 ) -> ([Records; 2], Receiver<RecordEvent>, Arc<AtomicBool>) {
     let start = |name: &str| {
-        let folder = format!("quorum-{test}-{}-{name}", std::process::id());
-        let folder = std::env::temp_dir().join(folder);
-        let identity = Arc::new(Identity::open_or_make(&folder).unwrap());
-        std::fs::remove_dir_all(folder).unwrap();
+        let directory = format!("quorum-{test}-{}-{name}", std::process::id());
+        let directory = std::env::temp_dir().join(directory);
+        let identity = Arc::new(Identity::open_or_make(&directory).unwrap());
+        std::fs::remove_dir_all(directory).unwrap();
         let (events, seen) = channel();
         let listen = ["127.0.0.1:0".parse().unwrap()];
         let report = move |event| drop(events.send(event));
@@ -157,7 +160,7 @@ fn a_redial_that_fails_is_repeated() {
     let next = || seen.recv_timeout(Duration::from_secs(60)).unwrap();
     is_closed.store(true, Ordering::Relaxed);
     a.redial(NodeNumber(2));
-    std::thread::sleep(DIAL_TIME + Duration::from_millis(500));
+    std::thread::sleep(DIAL_TIMEOUT + Duration::from_millis(500));
     is_closed.store(false, Ordering::Relaxed);
     // Only a further dial ends the old connection.
     assert!(matches!(next(), RecordEvent::Down { .. }));

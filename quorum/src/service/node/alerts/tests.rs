@@ -1,6 +1,6 @@
 //! Tests of the environment that alert agents receive, including a run of one of Debian's agents.
 
-use super::{Agent, Teller, environment};
+use super::{Agent, AlertOrigin, environment};
 use crate::service::events::Event;
 use quorum_core::views::EVENTS;
 use serde_json::json;
@@ -18,13 +18,13 @@ fn event(kind: &str, of: &[&str]) -> Event {
     serde_json::from_value(event).unwrap()
 }
 
-fn found(event: &Event) -> BTreeMap<&'static str, String> {
-    let teller = Teller {
+fn variables_for(event: &Event) -> BTreeMap<&'static str, String> {
+    let origin = AlertOrigin {
         cluster: "office".into(),
         node: "a".into(),
     };
     let nodes = [("a", 1), ("b", 2)].map(|(name, number)| (name.to_owned(), number));
-    let environment = environment(event, &teller, &nodes.into());
+    let environment = environment(event, &origin, &nodes.into());
     let count = environment.len();
     let found: BTreeMap<_, _> = environment.into_iter().collect();
     assert_eq!(found.len(), count, "a variable is there twice");
@@ -32,22 +32,22 @@ fn found(event: &Event) -> BTreeMap<&'static str, String> {
 }
 
 #[test]
-fn an_agent_finds_what_pacemaker_would_tell_it() {
-    let told = |event: &Event, names: &str| {
-        let found = found(event);
+fn agent_gets_the_same_environment_as_under_pacemaker() {
+    let values = |event: &Event, names: &str| {
+        let found = variables_for(event);
         let value = |name: &str| found[format!("CRM_alert_{name}").as_str()].clone();
         names.split(' ').map(value).collect::<Vec<_>>().join(" ")
     };
     let failed = event("resource-failed", &["web.service", "web", "a"]);
     let names = "kind rsc node nodeid task interval rc target_rc status exec_time desc";
     assert_eq!(
-        told(&failed, names),
+        values(&failed, names),
         "resource web.service a 1 monitor 5000 1 0 4 12 it happened"
     );
     let lost = event("node-lost", &["b"]);
-    assert_eq!(told(&lost, "kind node nodeid desc"), "node b 2 lost");
+    assert_eq!(values(&lost, "kind node nodeid desc"), "node b 2 lost");
     assert_eq!(
-        told(
+        values(
             &lost,
             "timestamp timestamp_epoch timestamp_usec node_sequence"
         ),
@@ -55,20 +55,20 @@ fn an_agent_finds_what_pacemaker_would_tell_it() {
     );
     let fenced = event("node-fenced", &["b"]);
     assert_eq!(
-        told(&fenced, "kind node task rc desc"),
+        values(&fenced, "kind node task rc desc"),
         "fencing b off 0 Operation off of b by a for qctl@a: OK"
     );
 }
 
 #[test]
-fn an_agent_of_debian_s_understands_every_event() {
+fn debian_file_agent_handles_every_event() {
     if !Path::new(FILE_AGENT).exists() {
         return test_support::skip("it needs the package pacemaker-common");
     }
-    let heard = std::env::temp_dir().join(format!("quorum-alerts-{}", std::process::id()));
+    let output_file = std::env::temp_dir().join(format!("quorum-alerts-{}", std::process::id()));
     let agent = Agent {
         program: FILE_AGENT.into(),
-        to: heard.display().to_string(),
+        to: output_file.display().to_string(),
         ..Agent::default()
     };
     let mut lines = Vec::new();
@@ -78,10 +78,10 @@ fn an_agent_of_debian_s_understands_every_event() {
         } else {
             &["b"]
         };
-        let environment = found(&event(kind, of));
+        let environment = variables_for(&event(kind, of));
         agent.run(&environment.into_iter().collect()).unwrap();
-        let written = std::fs::read_to_string(&heard).unwrap();
-        std::fs::remove_file(&heard).unwrap();
+        let written = std::fs::read_to_string(&output_file).unwrap();
+        std::fs::remove_file(&output_file).unwrap();
         // For an unknown kind of alert, the agent dumps its environment.
         assert_eq!(
             written.contains("CRM_alert_desc=it happened"),

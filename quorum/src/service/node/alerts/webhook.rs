@@ -27,7 +27,7 @@ const OPTIONS: &str = "-q --silent --globoff --proto =http,https --max-time 10 -
 
 /// Posts the event, and waits for the response.
 pub(super) fn post(file: &str, cluster: &str, node: &str, event: &Event) -> Result<(), String> {
-    let url = url_in(file)?;
+    let url = read_url(file)?;
     let text: String = event.text.chars().take(TEXT_CHARS_MAX).collect();
     let body = json!({
         // Slack, Mattermost and Google Chat show this field.
@@ -75,7 +75,7 @@ fn quoted(text: &str) -> String {
 }
 
 /// Reads the URL from the file. Errors never include the file's contents.
-pub(super) fn url_in(file: &str) -> Result<String, String> {
+pub(super) fn read_url(file: &str) -> Result<String, String> {
     // Opening a FIFO would block forever.
     if !Path::new(file).is_file() {
         return Err(format!("there is no file {file}"));
@@ -106,7 +106,7 @@ mod tests {
     use super::only_url;
 
     #[test]
-    fn a_file_has_one_url_however_it_was_saved() {
+    fn url_file_may_have_a_bom_comments_and_quotes_but_only_one_url() {
         let url = "https://chat.example/hooks/x";
         for saved in [
             format!("{url}\n"),

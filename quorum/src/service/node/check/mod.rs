@@ -6,82 +6,86 @@
 //! repeated.
 
 mod findings;
-mod look;
+mod self_check;
 mod takeover;
 mod warnings;
 
 pub use crate::service::documents::{Check, Finding};
-pub(super) use look::Look;
+pub(super) use self_check::Look;
 
-use super::inquiries::Inquiries;
-use super::{Letter, Service, clock};
+use super::pending_queries::PendingQueries;
+use super::{Event, Service, clock};
 use crate::host::now;
 use crate::service::admin::Ask;
-use findings::{Answer, Compared};
-use look::Task;
+use findings::{CheckReply, Comparison};
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
 use quorum_core::times::ClusterTimes;
+use self_check::Task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Timeout for the nodes' replies. An unresponsive disk delays its node's reply by two seconds.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval at which unanswered queries are repeated.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait for heartbeats from an address before reporting it as unreachable.
-const SILENCE: Duration = Duration::from_secs(2);
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// The cluster checks that this node coordinates, and the state of its own self-check.
 #[derive(Debug, Default)]
-pub(super) struct Surveys {
+pub(super) struct ClusterChecks {
     /// Each node's result, with its time of arrival.
-    open: Inquiries<(Look, u64)>,
+    open: PendingQueries<(Look, u64)>,
     /// The requesters of the running self-check; empty if none is running.
-    askers: Vec<(NodeNumber, u64)>,
+    requesters: Vec<(NodeNumber, u64)>,
     /// This node's result. It is sent once every address is reachable, or at `report_at`.
-    found: Option<Look>,
-    tell_at: Instant,
-    ask_again: Instant,
+    own_result: Option<Look>,
+    report_at: Instant,
+    retry_at: Instant,
     /// The addresses at which other nodes are reachable.
-    pub(super) heard: BTreeSet<(NodeNumber, SocketAddr)>,
+    pub(super) reachable: BTreeSet<(NodeNumber, SocketAddr)>,
 }
 
-impl Surveys {
+impl ClusterChecks {
     /// Returns whether no check is pending.
     pub(super) fn is_empty(&self) -> bool {
-        self.open.is_empty() && self.found.is_none()
+        self.open.is_empty() && self.own_result.is_none()
     }
 }
 
 impl Service {
     /// Starts a check of all nodes, or with `of=members` only of the current members, which reply
     /// promptly.
-    pub(super) fn survey(&mut self, ask: Ask) {
+    pub(super) fn start_cluster_check(&mut self, ask: Ask) {
         let members = self.members();
-        let of_members = ask.query.get("of").is_some_and(|of| of == "members");
+        let members_only = ask.query.get("of").is_some_and(|of| of == "members");
         let views = self.node.views();
         let nodes = views.nodes.values();
         // Skip nodes that are leaving, because their absence is intended.
         let nodes = nodes.filter(|node| !(node.leaving || node.evicted));
         let nodes = nodes.map(|node| node.number);
-        let nodes = nodes.filter(|node| !of_members || members.contains(node));
+        let nodes = nodes.filter(|node| !members_only || members.contains(node));
         let all = nodes.chain([self.me]).collect();
-        let ticket = self.callers.surveys.open.begin(ask, ANSWER_MAX, all);
-        self.ask_for_looks();
-        self.look_here(self.me, ticket);
+        let ticket = self
+            .callers
+            .cluster_checks
+            .open
+            .begin(ask, REPLY_TIMEOUT, all);
+        self.request_self_checks();
+        self.start_self_check(self.me, ticket);
     }
 
     /// Queries all members that have not replied. A node that is not a member yet may be one by the
     /// next retry.
-    fn ask_for_looks(&mut self) {
-        self.callers.surveys.ask_again = now() + ASK_AGAIN;
+    fn request_self_checks(&mut self) {
+        self.callers.cluster_checks.retry_at = now() + RETRY_INTERVAL;
         let members = self.members();
-        let open = self.callers.surveys.open.unanswered();
+        let open = self.callers.cluster_checks.open.unanswered();
         let open: Vec<(u64, Vec<NodeNumber>)> = open
             .map(|(ticket, nodes)| (ticket, nodes.intersection(&members).copied().collect()))
             .collect();
@@ -96,95 +100,112 @@ impl Service {
     }
 
     /// Starts a self-check at a node's request. One run serves all requests that arrive meanwhile.
-    pub(super) fn look_here(&mut self, from: NodeNumber, ticket: u64) {
-        if self.callers.surveys.askers.contains(&(from, ticket)) {
+    pub(super) fn start_self_check(&mut self, from: NodeNumber, ticket: u64) {
+        if self
+            .callers
+            .cluster_checks
+            .requesters
+            .contains(&(from, ticket))
+        {
             return;
         }
-        self.callers.surveys.askers.push((from, ticket));
-        if self.callers.surveys.askers.len() > 1 {
+        self.callers.cluster_checks.requesters.push((from, ticket));
+        if self.callers.cluster_checks.requesters.len() > 1 {
             return;
         }
-        self.callers.surveys.tell_at = now() + SILENCE;
+        self.callers.cluster_checks.report_at = now() + UNREACHABLE_AFTER;
         let views = self.node.views();
         let disks = views.cluster.disks.iter().flat_map(|set| set.all());
         let task = Task {
             seat: self.seat.clone(),
-            copy: self.node.copy().database().clone(),
+            replica: self.node.copy().database().clone(),
             disks: (disks.cloned().collect(), self.finder()),
         };
-        let to = self.letters.clone();
+        let to = self.inbox_tx.clone();
         let alerts = self.alerts.inspect();
         let look = move || {
-            let mut look = task.look();
+            let mut look = task.run();
             (look.alerts, look.networks) = (alerts(), warnings::own_networks());
             // If the service has exited, the result is not needed.
-            let _ended = to.send(Letter::Looked(Box::new(look)));
+            let _ended = to.send(Event::SelfCheckDone(Box::new(look)));
         };
         let thread = std::thread::Builder::new().name("look".into()).spawn(look);
         if thread.is_err() {
             // This node will not reply, which the check reports as a finding.
-            self.callers.surveys.askers.clear();
+            self.callers.cluster_checks.requesters.clear();
         }
     }
 
     /// Stores the result of this node's self-check.
-    pub(super) fn looked(&mut self, look: Look) {
-        self.callers.surveys.found = Some(look);
+    pub(super) fn on_self_check_done(&mut self, look: Look) {
+        self.callers.cluster_checks.own_result = Some(look);
     }
 
     /// Sends this node's result to all requesters.
-    fn tell_look(&mut self) {
-        let Some(mut look) = self.callers.surveys.found.take() else {
+    fn send_self_check(&mut self) {
+        let Some(mut look) = self.callers.cluster_checks.own_result.take() else {
             return;
         };
         let views = self.node.views();
-        look.silent = look::silent(views, &self.members(), &self.callers.surveys.heard);
-        if !look.silent.is_empty() && now() < self.callers.surveys.tell_at {
-            self.callers.surveys.found = Some(look);
+        look.silent = self_check::unreachable_addresses(
+            views,
+            &self.members(),
+            &self.callers.cluster_checks.reachable,
+        );
+        if !look.silent.is_empty() && now() < self.callers.cluster_checks.report_at {
+            self.callers.cluster_checks.own_result = Some(look);
             return;
         }
         look.clock_ms = clock().clock.wall_ms;
         let bytes = serde_json::to_vec(&look).unwrap_or_default();
-        for (node, ticket) in std::mem::take(&mut self.callers.surveys.askers) {
+        for (node, ticket) in std::mem::take(&mut self.callers.cluster_checks.requesters) {
             if node == self.me {
-                self.look_came(node, ticket, &bytes);
+                self.on_self_check_reply(node, ticket, &bytes);
             } else {
                 let look = bytes.clone();
-                self.send_or_keep(&[node], &Message::Looked { ticket, look });
+                self.send_or_queue(&[node], &Message::Looked { ticket, look });
             }
         }
     }
 
     /// Records a node's result, ignoring unknown fields from later versions.
-    pub(super) fn look_came(&mut self, from: NodeNumber, ticket: u64, look: &[u8]) {
+    pub(super) fn on_self_check_reply(&mut self, from: NodeNumber, ticket: u64, look: &[u8]) {
         if let Ok(look) = serde_json::from_slice(look) {
             let look = (look, clock().clock.wall_ms);
-            self.callers.surveys.open.came(from, ticket, look);
+            self.callers
+                .cluster_checks
+                .open
+                .record_reply(from, ticket, look);
         }
     }
 
     /// Advances the pending checks, and compares the results of those that are complete.
-    pub(super) fn finish_surveys(&mut self) {
-        self.tell_look();
-        if !self.callers.surveys.open.is_empty() && now() >= self.callers.surveys.ask_again {
-            self.ask_for_looks();
+    pub(super) fn poll_cluster_checks(&mut self) {
+        self.send_self_check();
+        if !self.callers.cluster_checks.open.is_empty()
+            && now() >= self.callers.cluster_checks.retry_at
+        {
+            self.request_self_checks();
         }
-        for over in self.callers.surveys.open.over() {
-            let check = self.compare(over.answers);
-            over.ask.reply.look(check);
+        for finished in self.callers.cluster_checks.open.take_finished() {
+            let check = self.compare_self_checks(finished.answers);
+            finished.ask.reply.look(check);
         }
     }
 
     /// Returns the comparison for another thread to carry out, because it reads every group.
-    fn compare(
+    fn compare_self_checks(
         &self,
-        looks: BTreeMap<NodeNumber, (Look, u64)>,
+        results: BTreeMap<NodeNumber, (Look, u64)>,
     ) -> impl FnOnce() -> Check + Send + 'static {
         let (Some(mode), Some(profile)) = (self.seat.mode(), self.seat.profile()) else {
             unreachable!("a seat is checked when it is read")
         };
-        let answers = looks.into_iter().map(|(node, (look, clock_ms))| {
-            let answer = Answer { look, clock_ms };
+        let answers = results.into_iter().map(|(node, (look, clock_ms))| {
+            let answer = CheckReply {
+                self_check: look,
+                clock_ms,
+            };
             (self.name_of(node), answer)
         });
         let answers = answers.collect();
@@ -193,13 +214,13 @@ impl Service {
         let (views, versions) = (self.node.views().clone(), self.versions());
         let (cluster, seen_by) = (self.seat.name.clone(), self.name_of(self.me));
         move || {
-            let compared = Compared {
+            let compared = Comparison {
                 views: &views,
                 times: &ClusterTimes::of(profile, mode),
-                answers,
+                replies: answers,
                 online,
                 versions,
-                programs: look::programs(&views),
+                programs: self_check::programs(&views),
             };
             let findings = compared.findings();
             Check {

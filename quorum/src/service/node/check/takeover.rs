@@ -3,8 +3,8 @@
 //! Any of these disks may be needed for the next majority, so the slowest one decides.
 
 use super::Finding;
-use super::findings::Compared;
-use super::look::micros;
+use super::findings::Comparison;
+use super::self_check::micros;
 use crate::service::disk::{Seat, rehearse};
 use quorum_core::database::Database;
 use quorum_core::times::ClusterTimes;
@@ -31,11 +31,11 @@ pub(super) struct Timing {
 /// Measures these disks concurrently, as a takeover reads them.
 pub(super) fn measure(
     disks: Vec<(String, Seat)>,
-    copy: &Database,
+    replica: &Database,
     until: Instant,
 ) -> BTreeMap<String, Timing> {
     let measure = |name, seat| {
-        let measured = rehearse(seat, copy.clone(), until)?;
+        let measured = rehearse(seat, replica.clone(), until)?;
         let timing = Timing {
             round_trip_us: micros(measured.round_trip),
             read_us: micros(measured.read),
@@ -105,12 +105,12 @@ impl Timing {
     }
 }
 
-impl Compared<'_> {
+impl Comparison<'_> {
     /// Returns a finding for each path that is too slow, or else for the slowest path. Returns none
     /// if there are no measurements.
     pub(super) fn takeover(&self) -> Vec<Finding> {
-        let paths = self.answers.iter().flat_map(|(node, answer)| {
-            let timings = answer.look.takeover.iter();
+        let paths = self.replies.iter().flat_map(|(node, answer)| {
+            let timings = answer.self_check.takeover.iter();
             timings.map(move |(disk, timing)| (node, disk, timing))
         });
         let mut paths: Vec<_> = paths.collect();
@@ -131,7 +131,7 @@ mod tests {
     use quorum_core::arbitration::Mode;
     use quorum_core::times::Profile;
 
-    fn judged(round_trip_ms: u64, read_ms: u64, unfinished: bool) -> (bool, String) {
+    fn evaluate(round_trip_ms: u64, read_ms: u64, unfinished: bool) -> (bool, String) {
         let timing = Timing {
             round_trip_us: round_trip_ms * 1000,
             read_us: read_ms * 1000,
@@ -143,16 +143,16 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_judged_by_its_round_trip_and_by_the_read_of_its_log() {
+    fn path_is_rated_by_round_trip_and_log_read_time() {
         let near = "a takeover needs about 2.8 s; the slowest path: b reaches pi in 1 ms and reads its log in 3 ms";
-        assert_eq!(judged(1, 3, false), (true, near.to_owned()));
-        assert!(judged(50, 60, false).0);
-        let (good, text) = judged(90, 100, false);
+        assert_eq!(evaluate(1, 3, false), (true, near.to_owned()));
+        assert!(evaluate(50, 60, false).0);
+        let (good, text) = evaluate(90, 100, false);
         assert!(
             !good && text.ends_with("allow a round trip of 77 ms"),
             "{text}"
         );
         let narrow = "a takeover needs more than 4.8 s: b reaches pi in 20 ms and reads its log in more than 3000 ms";
-        assert_eq!(judged(20, 3000, true), (false, narrow.to_owned()));
+        assert_eq!(evaluate(20, 3000, true), (false, narrow.to_owned()));
     }
 }

@@ -2,7 +2,7 @@
 //! it does not change the exit code.
 
 use super::Finding;
-use super::findings::Compared;
+use super::findings::Comparison;
 use crate::kinds::address::on_host;
 use quorum_core::views::Prefix;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +38,7 @@ fn warning(about: &str, text: String, next: String) -> Finding {
     }
 }
 
-impl Compared<'_> {
+impl Comparison<'_> {
     pub(super) fn warnings(&self) -> Vec<Finding> {
         let others = [self.single_node(), self.single_network()];
         let others = others.into_iter().flatten().chain(self.duplicates());
@@ -76,23 +76,23 @@ impl Compared<'_> {
     /// Warns if the nodes communicate over only one network although they all share another.
     fn single_network(&self) -> Option<Finding> {
         let mut used = Vec::new();
-        for name in self.answers.keys() {
+        for name in self.replies.keys() {
             let [address] = &self.views.nodes.get(name)?.addresses[..] else {
                 return None;
             };
             used.push(address.parse::<SocketAddr>().ok()?);
         }
-        let first = self.answers.values().next().filter(|_| used.len() > 1)?;
+        let first = self.replies.values().next().filter(|_| used.len() > 1)?;
         let is_remote = |address: &SocketAddr| !address.ip().is_loopback();
         let mut prefixes = first
-            .look
+            .self_check
             .networks
             .keys()
             .filter(|_| used.iter().all(is_remote));
         prefixes.find_map(|text| {
             let prefix: Prefix = text.parse().ok()?;
-            let answers = self.answers.values();
-            let there = answers.map(|answer| answer.look.networks.get(text).copied());
+            let answers = self.replies.values();
+            let there = answers.map(|answer| answer.self_check.networks.get(text).copied());
             let there: Vec<IpAddr> = there.collect::<Option<_>>()?;
             // The bridge of a container engine has the same address on every host.
             let is_shared = there.iter().collect::<BTreeSet<_>>().len() == there.len();
@@ -100,7 +100,7 @@ impl Compared<'_> {
             if !is_shared || is_used || !self.views.serves_cluster(there[0]) {
                 return None;
             }
-            let nodes = self.answers.keys().zip(used.iter().zip(there));
+            let nodes = self.replies.keys().zip(used.iter().zip(there));
             let commands = nodes.map(|(node, (old, new))| {
                 let new = SocketAddr::new(new, old.port());
                 format!("qctl node set {node} address={old},{new}")
@@ -117,13 +117,13 @@ impl Compared<'_> {
 
     fn alerts(&self) -> Vec<Finding> {
         let mut lacking: BTreeMap<(&String, &String), Vec<&str>> = BTreeMap::new();
-        for (node, answer) in &self.answers {
-            for lack in &answer.look.alerts {
+        for (node, answer) in &self.replies {
+            for lack in &answer.self_check.alerts {
                 lacking.entry(lack).or_default().push(node);
             }
         }
         let warnings = lacking.into_iter().map(|((alert, why), nodes)| {
-            let place = if nodes.len() == self.answers.len() {
+            let place = if nodes.len() == self.replies.len() {
                 "every node".to_owned()
             } else {
                 nodes.join(" and ")

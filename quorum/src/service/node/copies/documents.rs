@@ -25,11 +25,11 @@ impl Service {
     }
 
     fn data_copy(&self, group: &Group, node: &Node) -> DataCopy {
-        let is_heard =
+        let is_reachable =
             |other: quorum_core::membership::Seen| other.node == node.number && other.heard;
-        let is_heard = node.number == self.me || self.node.others().any(is_heard);
+        let is_reachable = node.number == self.me || self.node.others().any(is_reachable);
         let report = self.copies.report(node.number, &group.name);
-        let report = report.filter(|_| is_heard).cloned().unwrap_or_default();
+        let report = report.filter(|_| is_reachable).cloned().unwrap_or_default();
         let record = group.copies.as_ref();
         let is_doubted = record.is_some_and(|one| one.is_doubted(&self.node.views().cluster));
         let is_busy = report.follows.is_some() || report.doing.is_some();
@@ -47,7 +47,7 @@ impl Service {
         let lacks = report.is_partial && state == "stale";
         let lacks = lacks.then(|| "it is empty or only partly filled".to_owned());
         let doubt = is_doubted.then(|| "the cluster's log was recovered".to_owned());
-        let offline = (!is_heard).then(|| format!("{} is offline", node.name));
+        let offline = (!is_reachable).then(|| format!("{} is offline", node.name));
         let holder = group
             .node()
             .and_then(|name| self.node.views().nodes.get(name));
@@ -101,7 +101,7 @@ impl Service {
     }
 
     /// Returns a problem for each copy that a failover could not use, and for each fault.
-    pub(in crate::service::node) fn copy_troubles(&self) -> Vec<String> {
+    pub(in crate::service::node) fn copy_problems(&self) -> Vec<String> {
         let views = self.node.views();
         let is_needed = |copy: &DataCopy| {
             let runs = views

@@ -11,16 +11,16 @@
 //! copy, and a reply within a report names the query that it belongs to.
 
 mod documents;
-mod part;
 mod refusals;
 mod replica;
 mod report;
+mod resource_copy;
 
-pub(super) use refusals::{of_silence, of_surveys};
+pub(super) use refusals::{location_refusal, missing_reply_refusal};
 pub(super) use report::Reports;
 
-use super::canvass::Question as Asked;
-use super::{Letter, Places, Service, clock, telling};
+use super::peer_query::Question as Asked;
+use super::{Event, Places, Service, clock, event_text};
 use crate::host::now;
 use crate::kinds::Place;
 use crate::kinds::standby::{Peer, Site};
@@ -31,7 +31,7 @@ use quorum_core::level::Level;
 use quorum_core::node::{Answer, Message};
 use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
-use replica::{Charge, Mail};
+use replica::{WorkerInput, WorkerMessage};
 use report::Report;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -39,52 +39,52 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 /// The author of every change of a record.
-pub(super) const ASKED_BY: &str = "copies";
+pub(super) const AUTHOR: &str = "copies";
 /// The first ticket used for proposals, far above the tickets of client requests.
 const FIRST_TICKET: u64 = 1 << 62;
 /// Interval at which the threads get membership updates. Database changes reach them immediately.
-const MIND_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a node may be unreachable before it is removed from the record.
 const ABSENT_AFTER: Duration = Duration::from_millis(250);
 /// Interval at which reports are repeated, because a connection may have lost one.
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// The first pause between two requests to a member that has never reported. Each further pause
 /// is four times as long, because version 0.1.1 never replies and logs every request as an error.
-const FIRST_GREETING_PAUSE: Duration = Duration::from_millis(500);
+const FIRST_REQUEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// A message from a group's thread to the service.
 #[derive(Debug)]
-pub(super) enum Note {
+pub(super) enum CopyEvent {
     /// A proposal for the owner. The number is returned with the reply.
-    Ask(u64, Proposal),
+    Propose(u64, Proposal),
     Report(Box<Report>),
-    Trouble(String),
+    Error(String),
 }
 
 /// The service's handle to a group's thread.
-struct Kept {
-    mail: Sender<Mail>,
-    charge: Charge,
+struct WorkerHandle {
+    sender: Sender<WorkerMessage>,
+    input: WorkerInput,
     /// The ticket of the pending proposal, and the thread's own number for it.
-    asked: Option<(u64, u64)>,
+    pending: Option<(u64, u64)>,
 }
 
 pub(super) struct Replication {
     places: Places,
     known: SharedMap<String, Group>,
     replicated: BTreeSet<String>,
-    kept: BTreeMap<String, Kept>,
+    workers: BTreeMap<String, WorkerHandle>,
     /// The latest reports of each node, including this one. A node with an entry supports
     /// replication.
     reports: BTreeMap<NodeNumber, Reports>,
     /// Changes that wait for a newer report, with the times at which they arrived.
     pub(super) deferred: Vec<(Ask, Instant)>,
     next_ticket: u64,
-    minded: (Position, Instant),
+    last_poll: (Position, Instant),
     reported_at: Instant,
     /// For each member that has never reported: the incarnation that was asked, when to ask again,
     /// and the pause after that.
-    greetings: BTreeMap<NodeNumber, (Option<Life>, Instant, Duration)>,
+    report_requests: BTreeMap<NodeNumber, (Option<Life>, Instant, Duration)>,
 }
 
 impl Replication {
@@ -93,13 +93,13 @@ impl Replication {
             places: places.clone(),
             known: SharedMap::default(),
             replicated: BTreeSet::new(),
-            kept: BTreeMap::new(),
+            workers: BTreeMap::new(),
             reports: BTreeMap::new(),
             deferred: Vec::new(),
             next_ticket: FIRST_TICKET,
-            minded: (Position::START, Instant::ZERO),
+            last_poll: (Position::START, Instant::ZERO),
             reported_at: Instant::ZERO,
-            greetings: BTreeMap::new(),
+            report_requests: BTreeMap::new(),
         }
     }
 
@@ -107,14 +107,14 @@ impl Replication {
         ticket >= FIRST_TICKET
     }
 
-    pub(super) fn answered(&mut self, ticket: u64, answer: &Answer) {
+    pub(super) fn on_reply(&mut self, ticket: u64, answer: &Answer) {
         let entry = match answer {
             Answer::Done { position, .. } => Some(*position),
             Answer::Refused { .. } | Answer::TooOld | Answer::Unknown { .. } => None,
         };
-        for kept in self.kept.values_mut() {
-            if let Some((_, number)) = kept.asked.take_if(|(open, _)| *open == ticket) {
-                let _has_ended = kept.mail.send(Mail::Answer(number, entry));
+        for worker in self.workers.values_mut() {
+            if let Some((_, number)) = worker.pending.take_if(|(open, _)| *open == ticket) {
+                let _has_ended = worker.sender.send(WorkerMessage::Reply(number, entry));
             }
         }
     }
@@ -122,7 +122,7 @@ impl Replication {
     /// Resets the backoff for this node, because the previous connection may have lost the request
     /// for its reports.
     pub(super) fn reconnected(&mut self, node: NodeNumber) {
-        self.greetings.remove(&node);
+        self.report_requests.remove(&node);
     }
 
     fn report(&self, node: NodeNumber, group: &str) -> Option<&Report> {
@@ -132,14 +132,14 @@ impl Replication {
 
 impl Service {
     /// Forwards changes to the groups' threads.
-    pub(super) fn mind_copies(&mut self) {
+    pub(super) fn poll_copies(&mut self) {
         let (at, position) = (now(), self.node.copy().position());
-        let (known, then) = self.copies.minded;
-        let is_news = position != known && !self.copies.replicated.is_empty();
-        if !is_news && at < then + MIND_EVERY {
+        let (known, then) = self.copies.last_poll;
+        let has_changed = position != known && !self.copies.replicated.is_empty();
+        if !has_changed && at < then + POLL_INTERVAL {
             return;
         }
-        self.copies.minded = (position, at);
+        self.copies.last_poll = (position, at);
         let (copies, groups) = (&mut self.copies, &self.node.views().groups);
         for name in groups.changed_since(&copies.known) {
             match groups.get(name).and_then(|group| group.replicated().next()) {
@@ -148,31 +148,38 @@ impl Service {
             };
         }
         copies.known = groups.clone();
-        let names = copies.replicated.iter().chain(copies.kept.keys());
+        let names = copies.replicated.iter().chain(copies.workers.keys());
         for name in names.cloned().collect::<BTreeSet<String>>() {
-            self.charge(&name, at);
+            self.update_copy_worker(&name, at);
         }
         let since = at.saturating_since(self.copies.reported_at);
-        if since >= REPORT_EVERY && !self.copies.kept.is_empty() {
+        if since >= REPORT_EVERY && !self.copies.workers.is_empty() {
             self.send_reports();
         }
-        self.greet(at);
+        self.request_missing_reports(at);
     }
 
     /// Asks the members that have never reported for their reports.
-    fn greet(&mut self, at: Instant) {
+    fn request_missing_reports(&mut self, at: Instant) {
         let Replication {
-            reports, greetings, ..
+            reports,
+            report_requests,
+            ..
         } = &mut self.copies;
         let unknown = self.node.others();
         let unknown = unknown.filter(|other| other.member && !reports.contains_key(&other.node));
         let mut due = Vec::new();
         for other in unknown {
-            let first = (other.life, at, FIRST_GREETING_PAUSE);
-            let known = greetings.get(&other.node).filter(|one| one.0 == other.life);
-            let (life, due_at, pause) = known.copied().unwrap_or(first);
+            let first = (other.life, at, FIRST_REQUEST_PAUSE);
+            let known = report_requests
+                .get(&other.node)
+                .filter(|one| one.0 == other.life);
+            let (incarnation, due_at, pause) = known.copied().unwrap_or(first);
             if at >= due_at {
-                greetings.insert(other.node, (life, at + pause, pause.saturating_mul(4)));
+                report_requests.insert(
+                    other.node,
+                    (incarnation, at + pause, pause.saturating_mul(4)),
+                );
                 due.push(other.node);
             }
         }
@@ -181,47 +188,48 @@ impl Service {
         }
     }
 
-    fn charge(&mut self, name: &str, at: Instant) {
-        let Some(charge) = self.charge_of(name, at) else {
+    fn update_copy_worker(&mut self, name: &str, at: Instant) {
+        let Some(input) = self.copy_worker_input(name, at) else {
             // Require a lease, because a replica that is being fetched again has no groups.
             if self.node.lease().acts(at)
-                && let Some(kept) = self.copies.kept.remove(name)
+                && let Some(worker) = self.copies.workers.remove(name)
             {
-                let _has_ended = kept.mail.send(Mail::Retire);
+                let _has_ended = worker.sender.send(WorkerMessage::Retire);
                 self.copies.reports.entry(self.me).or_default().remove(name);
                 self.send_reports();
             }
             return;
         };
-        if let Some(kept) = self.copies.kept.get_mut(name) {
-            if kept.charge != charge {
-                kept.charge = charge.clone();
-                let _has_ended = kept.mail.send(Mail::Charge(Box::new(charge)));
+        if let Some(worker) = self.copies.workers.get_mut(name) {
+            if worker.input != input {
+                worker.input = input.clone();
+                let _has_ended = worker.sender.send(WorkerMessage::Input(Box::new(input)));
             }
             return;
         }
-        let (letters, group) = (self.letters.clone(), name.to_owned());
-        let tell = move |note| drop(letters.send(Letter::Copies(group.clone(), Box::new(note))));
+        let (inbox, group) = (self.inbox_tx.clone(), name.to_owned());
+        let emit = move |event| drop(inbox.send(Event::Copies(group.clone(), Box::new(event))));
         // If the thread cannot be spawned, the next poll retries.
-        if let Ok(mail) = replica::start(&self.copies.places, name, charge.clone(), tell) {
+        if let Ok(sender) = replica::start(&self.copies.places, name, input.clone(), emit) {
             let asked = None;
-            let kept = Kept {
-                mail,
-                charge,
-                asked,
+            let worker = WorkerHandle {
+                sender,
+                input,
+                pending: asked,
             };
-            self.copies.kept.insert(name.to_owned(), kept);
+            self.copies.workers.insert(name.to_owned(), worker);
         }
     }
 
     /// Returns the input for this group's thread, or `None` if this node keeps no copy of the
     /// group.
-    fn charge_of(&self, name: &str, at: Instant) -> Option<Charge> {
+    fn copy_worker_input(&self, name: &str, at: Instant) -> Option<WorkerInput> {
         let views = self.node.views();
         let group = views.groups.get(name)?;
         let me = views.nodes.values().find(|node| node.number == self.me)?;
-        let has_it = group.node() == Some(&me.name) && group.replicated().next().is_some();
-        if !group.has_copy_on(&me.name) && !has_it {
+        let is_assigned_here =
+            group.node() == Some(&me.name) && group.replicated().next().is_some();
+        if !group.has_copy_on(&me.name) && !is_assigned_here {
             return None;
         }
         let record = group.copies.as_ref();
@@ -237,7 +245,7 @@ impl Service {
         duty.assignment = group
             .assignment
             .clone()
-            .filter(|_| has_it || !self.node.has_left());
+            .filter(|_| is_assigned_here || !self.node.has_left());
         duty.record.clone_from(&group.copies);
         duty.is_doubted = record.is_some_and(|record| record.is_doubted(&views.cluster));
         duty.is_fresh = self.node.lease().acts(at) || self.node.has_left();
@@ -278,7 +286,7 @@ impl Service {
             folder: Some(self.copies.places.copies().join(name).join(&resource.name)),
             ..Place::default()
         };
-        Some(Charge {
+        Some(WorkerInput {
             keys: leading.map(|one| one.keys.clone()).unwrap_or_default(),
             closed_keys: closed
                 .map(|one| one.closed_keys.clone())
@@ -287,7 +295,7 @@ impl Service {
                 .or(closed)
                 .map(|one| one.lineages.clone())
                 .unwrap_or_default(),
-            asked: asked.filter(|asked| asked.split(' ').next() == assignment.as_deref()),
+            query: asked.filter(|asked| asked.split(' ').next() == assignment.as_deref()),
             answers: peers.iter().filter_map(answer).collect(),
             is_held: group.held,
             places: group.replicated().map(place).collect(),
@@ -310,7 +318,7 @@ impl Service {
 
     fn peer(&self, group: &Group, node: &views::Node, at: Instant) -> Peer {
         let seen = self.node.others().find(|other| other.node == node.number);
-        let is_heard = seen.is_some_and(|seen| seen.heard || at < seen.since + ABSENT_AFTER);
+        let is_reachable = seen.is_some_and(|seen| seen.heard || at < seen.since + ABSENT_AFTER);
         let report = self.copies.report(node.number, &group.name);
         let follows = report
             .filter(|one| one.is_whole)
@@ -327,7 +335,7 @@ impl Service {
             name: node.name.clone(),
             number: node.number.0,
             addresses: addresses.filter(|one| views.serves_cluster(*one)).collect(),
-            is_present: is_heard
+            is_present: is_reachable
                 && !node.leaving
                 && group.has_copy_on(&node.name)
                 && !is_asynchronous,
@@ -336,35 +344,38 @@ impl Service {
     }
 
     /// Handles a message from a group's thread.
-    pub(super) fn copies_noted(&mut self, group: String, note: Note) {
-        match note {
-            Note::Ask(number, proposal) => self.ask_for_record(group, number, proposal),
-            Note::Report(report) if self.copies.kept.contains_key(&group) => {
+    pub(super) fn on_copy_event(&mut self, group: String, event: CopyEvent) {
+        match event {
+            CopyEvent::Propose(number, proposal) => {
+                self.propose_copy_record(group, number, proposal);
+            }
+            CopyEvent::Report(report) if self.copies.workers.contains_key(&group) => {
                 let own = self.copies.reports.entry(self.me).or_default();
                 own.insert(group, *report);
                 self.send_reports();
             }
-            Note::Report(_) => {}
-            Note::Trouble(why) => {
+            CopyEvent::Report(_) => {}
+            CopyEvent::Error(why) => {
                 let node = self.name_of(self.me);
                 let text = format!("{group}: the copy on {node}: {why}");
                 let of = ["copies", &group, &node];
-                self.journal.tell(telling::happening("trouble", &of, text));
+                self.journal
+                    .tell(event_text::new_event("trouble", &of, text));
             }
         }
     }
 
-    fn ask_for_record(&mut self, group: String, number: u64, proposal: Proposal) {
-        let Some(kept) = self.copies.kept.get_mut(&group) else {
+    fn propose_copy_record(&mut self, group: String, number: u64, proposal: Proposal) {
+        let Some(worker) = self.copies.workers.get_mut(&group) else {
             return;
         };
         self.copies.next_ticket += 1;
         let ticket = self.copies.next_ticket;
-        if let Some((abandoned, _)) = kept.asked.replace((ticket, number)) {
+        if let Some((abandoned, _)) = worker.pending.replace((ticket, number)) {
             self.node.forget(abandoned);
         }
         let question = &proposal.question;
-        let before = kept.charge.duty.record.iter().flat_map(|one| &one.current);
+        let before = worker.input.duty.record.iter().flat_map(|one| &one.current);
         let stale = before.filter(|node| !question.current.contains(node));
         let stale: Vec<&str> = stale.map(String::as_str).collect();
         let mut reason = format!(
@@ -375,7 +386,7 @@ impl Service {
             reason += &format!(", and no longer on {}", stale.join(", "));
         }
         let verb = proposal.into_verb(group, clock().clock.wall_ms);
-        let request = self.request(verb, ASKED_BY.into(), reason, false, None);
+        let request = self.request(verb, AUTHOR.into(), reason, false, None);
         self.node.ask(clock(), ticket, request);
     }
 
@@ -403,11 +414,11 @@ impl Service {
     }
 
     /// Handles another node's reports about its copies.
-    pub(super) fn copies_reported(&mut self, node: NodeNumber, reports: Reports, wants_ours: bool) {
+    pub(super) fn on_copy_reports(&mut self, node: NodeNumber, reports: Reports, wants_ours: bool) {
         let before = self.copies.reports.insert(node, reports);
         if before.as_ref() != self.copies.reports.get(&node) {
             // Poll immediately, because a start on that node may be waiting for this node.
-            self.copies.minded.1 = Instant::ZERO;
+            self.copies.last_poll.1 = Instant::ZERO;
         }
         if wants_ours {
             self.send_reports_to(node);

@@ -1,7 +1,7 @@
 //! Reasons to refuse a change to a replicated group that the nodes know and the owner does not.
 
 use super::super::Service;
-use super::super::prospects::{Prospect, ProspectSeen};
+use super::super::planned_resources::{Prospect, ProspectSeen};
 use crate::kinds::standby::Survey;
 use crate::service::admin::Problem;
 use quorum_core::Instant;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// A node reports a change of its copy within this time.
 const REPORTED_WITHIN: Duration = Duration::from_secs(3);
-const SILENCE: &str = "not every node has checked the place of its copy in time";
+const NOT_ALL_CHECKED: &str = "not every node has checked the place of its copy in time";
 
 impl Service {
     /// Refuses new copies while a member lacks support for replication, or a node that would keep a
@@ -37,8 +37,8 @@ impl Service {
             return Err(Problem::new(code::REFUSED, what, next));
         }
         let mut nodes = self.node.views().nodes.values().filter(|node| {
-            let is_meant = only.is_empty() || only.contains(&node.name);
-            is_meant && !node.evicted && node.number != self.me
+            let is_allowed = only.is_empty() || only.contains(&node.name);
+            is_allowed && !node.evicted && node.number != self.me
         });
         match nodes.find(|node| !members.contains(&node.number)) {
             Some(node) => {
@@ -57,9 +57,9 @@ impl Service {
         self.may_use_copy(verb).is_err() && crate::host::now() < since + REPORTED_WITHIN
     }
 
-    pub(in crate::service::node) fn judge_deferred_changes(&mut self) {
+    pub(in crate::service::node) fn retry_deferred_changes(&mut self) {
         for (ask, since) in std::mem::take(&mut self.copies.deferred) {
-            self.change_since(ask, since);
+            self.handle_change_since(ask, since);
         }
     }
 
@@ -93,7 +93,7 @@ impl Service {
 
 /// Returns the error for a change that creates copies, for use when a node has not checked their
 /// locations.
-pub(in crate::service::node) fn of_silence(verb: &Verb) -> Option<Problem> {
+pub(in crate::service::node) fn missing_reply_refusal(verb: &Verb) -> Option<Problem> {
     let resources = if let Verb::CreateGroup { resources, .. } = verb {
         resources.as_slice()
     } else if let Verb::AddResource { resource, .. } = verb {
@@ -104,16 +104,16 @@ pub(in crate::service::node) fn of_silence(verb: &Verb) -> Option<Problem> {
     let new = resources
         .iter()
         .find(|one| Resource::replicates(&one.kind, None))?;
-    let what = format!("{}: {SILENCE}. Nothing was written", new.name);
+    let what = format!("{}: {NOT_ALL_CHECKED}. Nothing was written", new.name);
     Some(Problem::new(code::REFUSED, what, "repeat the command"))
 }
 
 /// Returns why new copies cannot be created, based on what the nodes found at their locations.
-pub(in crate::service::node) fn of_surveys(
-    told: &[(String, Vec<ProspectSeen>)],
+pub(in crate::service::node) fn location_refusal(
+    reported: &[(String, Vec<ProspectSeen>)],
     all_have_answered: bool,
 ) -> Option<Problem> {
-    let all = told.iter().flat_map(|(node, all)| {
+    let all = reported.iter().flat_map(|(node, all)| {
         let surveys = all.iter().filter_map(ProspectSeen::survey);
         surveys.map(move |(name, survey)| (name, node.as_str(), survey))
     });
@@ -121,14 +121,15 @@ pub(in crate::service::node) fn of_surveys(
     names.into_iter().find_map(|name| {
         let found = all.clone().filter(|(one, ..)| *one == name);
         let found: Vec<(&str, &Survey)> = found.map(|(_, node, survey)| (node, survey)).collect();
-        let silent = || (!all_have_answered).then(|| (SILENCE.to_owned(), "repeat the command"));
-        let (why, next) = obstacle(&found, all_have_answered).or_else(silent)?;
+        let unanswered =
+            || (!all_have_answered).then(|| (NOT_ALL_CHECKED.to_owned(), "repeat the command"));
+        let (why, next) = obstacle(&found, all_have_answered).or_else(unanswered)?;
         let what = format!("{name}: {why}. Nothing was written");
         Some(Problem::new(code::REFUSED, what, next))
     })
 }
 
-fn obstacle(found: &[(&str, &Survey)], are_all: bool) -> Option<(String, &'static str)> {
+fn obstacle(found: &[(&str, &Survey)], all_replied: bool) -> Option<(String, &'static str)> {
     let each = |of: &dyn Fn(&Survey) -> Option<String>| {
         let found = found
             .iter()
@@ -144,7 +145,7 @@ fn obstacle(found: &[(&str, &Survey)], are_all: bool) -> Option<(String, &'stati
     if let (1.., text) = each(&|survey| survey.refusal.clone()) {
         return Some((text, "fix that, and repeat the command"));
     }
-    if are_all
+    if all_replied
         && found
             .iter()
             .all(|(_, survey)| survey.is_source == Some(false))

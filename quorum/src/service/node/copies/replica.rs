@@ -1,11 +1,11 @@
 //! The thread of one replicated group. It inspects this node's copies, asks the replica controller
 //! ([`Steward`]) for the next action, and performs it.
 
-use super::Note;
-use super::part::Part;
+use super::CopyEvent;
 use super::report::{Keys, Report};
-use crate::kinds::standby::gate::{self, Leave};
-use crate::kinds::standby::{Progress, Sight, Site, files};
+use super::resource_copy::ResourceCopy;
+use crate::kinds::standby::gate::{self, Permission};
+use crate::kinds::standby::{CopyObservation, Progress, Site, files};
 use crate::kinds::{Outcome, Place, Trouble};
 use crate::service::node::Places;
 use quorum_core::copies::{
@@ -24,7 +24,7 @@ const STANDBY_EVERY: Duration = Duration::from_millis(500);
 /// Minimum delay before an action is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(30);
 /// How long copies are inspected ten times as often after a start or stop has made progress.
-const HURRY_FOR: Duration = Duration::from_secs(3);
+const FAST_POLL_FOR: Duration = Duration::from_secs(3);
 /// Interval at which the gates are read during fast polling. That costs much less than an
 /// inspection.
 const GATES_EVERY: Duration = Duration::from_millis(2);
@@ -34,18 +34,18 @@ const MARK_EVERY: Duration = Duration::from_mins(1);
 /// nodes.
 const LAGS_EVERY: Duration = Duration::from_secs(1);
 /// Timeout after which an unanswered proposal is made again.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The initial pause after a failed step. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long an error must last before it is reported, because every start and stop causes transient
 /// errors.
-const TROUBLE_AFTER: Duration = Duration::from_secs(5);
+const REPORT_ERROR_AFTER: Duration = Duration::from_secs(5);
 const TEXT_MAX: usize = 400;
 
 /// The state that the service passes to a group's thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Charge {
+pub(super) struct WorkerInput {
     pub(super) duty: Duty,
     pub(super) site: Site,
     /// Whether an operator has put the group on hold.
@@ -59,12 +59,12 @@ pub(super) struct Charge {
     /// The histories of all primaries on the group's node.
     pub(super) lineages: BTreeMap<String, String>,
     /// The id of the current query from the group's node.
-    pub(super) asked: Option<String>,
+    pub(super) query: Option<String>,
     /// The last reply of each other node: the query's id, and that node's histories by resource.
     pub(super) answers: BTreeMap<String, (String, BTreeMap<String, String>)>,
 }
 
-impl Charge {
+impl WorkerInput {
     pub(super) fn assignment(&self) -> Option<Position> {
         self.duty.assignment.as_ref().map(|one| one.at)
     }
@@ -82,10 +82,10 @@ impl Charge {
     }
 }
 
-pub(super) enum Mail {
-    Charge(Box<Charge>),
+pub(super) enum WorkerMessage {
+    Input(Box<WorkerInput>),
     /// The log entry that resulted from the proposal with this number, or `None` if it was refused.
-    Answer(u64, Option<Position>),
+    Reply(u64, Option<Position>),
     /// This node no longer keeps a copy.
     Retire,
 }
@@ -94,23 +94,23 @@ pub(super) enum Mail {
 pub(super) fn start(
     places: &Places,
     group: &str,
-    charge: Charge,
-    tell: impl Fn(Note) + Send + 'static,
-) -> io::Result<Sender<Mail>> {
-    let (mail, mailbox) = channel();
-    let (folder, notes) = (places.copies(), places.state.join("copies").join(group));
-    let lock = folder.join(format!(".{group}.lock"));
+    input: WorkerInput,
+    emit: impl Fn(CopyEvent) + Send + 'static,
+) -> io::Result<Sender<WorkerMessage>> {
+    let (sender, inbox) = channel();
+    let (dir, state_dir) = (places.copies(), places.state.join("copies").join(group));
+    let lock = dir.join(format!(".{group}.lock"));
     let run = move || {
         // The thread of an earlier incarnation of the service, or of a deleted group, may still be
         // running.
-        let lock = files::make_folder(&folder).map(|()| File::create(lock));
+        let lock = files::create_directory(&dir).map(|()| File::create(lock));
         if let Ok(Ok(lock)) = &lock {
             let _or_without = lock.lock();
         }
-        let post = Post {
-            mailbox,
-            tell: Box::new(tell),
-            charge,
+        let link = ServiceLink {
+            inbox,
+            emit: Box::new(emit),
+            input,
             answer: None,
             end: None,
             report: Report {
@@ -120,12 +120,12 @@ pub(super) fn start(
             sent: None,
             filling: None,
         };
-        Replica::new(post, notes).run();
+        Replica::new(link, state_dir).run();
     };
     std::thread::Builder::new()
         .name("copies".into())
         .spawn(run)?;
-    Ok(mail)
+    Ok(sender)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -135,10 +135,10 @@ enum End {
 }
 
 /// The thread's connection to the service.
-struct Post {
-    mailbox: Receiver<Mail>,
-    tell: Box<dyn Fn(Note)>,
-    charge: Charge,
+struct ServiceLink {
+    inbox: Receiver<WorkerMessage>,
+    emit: Box<dyn Fn(CopyEvent)>,
+    input: WorkerInput,
     answer: Option<(u64, Option<Position>)>,
     end: Option<End>,
     report: Report,
@@ -147,20 +147,20 @@ struct Post {
     filling: Option<(Instant, u16)>,
 }
 
-impl Post {
+impl ServiceLink {
     /// Drains the inbox, waiting at most `within` for the first message. Returns whether there was
     /// any.
-    fn collect(&mut self, mut within: Duration) -> bool {
-        let mut has_mail = false;
+    fn drain_inbox(&mut self, mut within: Duration) -> bool {
+        let mut has_message = false;
         while self.end.is_none() {
-            match self.mailbox.recv_timeout(std::mem::take(&mut within)) {
-                Ok(Mail::Charge(charge)) => self.charge = *charge,
-                Ok(Mail::Answer(number, entry)) => self.answer = Some((number, entry)),
-                Ok(Mail::Retire) => self.end = Some(End::Retire),
+            match self.inbox.recv_timeout(std::mem::take(&mut within)) {
+                Ok(WorkerMessage::Input(input)) => self.input = *input,
+                Ok(WorkerMessage::Reply(number, entry)) => self.answer = Some((number, entry)),
+                Ok(WorkerMessage::Retire) => self.end = Some(End::Retire),
                 Err(RecvTimeoutError::Disconnected) => self.end = Some(End::Leave),
-                Err(RecvTimeoutError::Timeout) => return has_mail,
+                Err(RecvTimeoutError::Timeout) => return has_message,
             }
-            has_mail = true;
+            has_message = true;
         }
         true
     }
@@ -168,12 +168,12 @@ impl Post {
     fn send_report(&mut self) {
         if self.sent.as_ref() != Some(&self.report) {
             self.sent = Some(self.report.clone());
-            (self.tell)(Note::Report(Box::new(self.report.clone())));
+            (self.emit)(CopyEvent::Report(Box::new(self.report.clone())));
         }
     }
 
     /// Records the fill progress, in thousandths, and estimates the remaining time.
-    fn fill(&mut self, filled: Option<u16>) {
+    fn record_fill_progress(&mut self, filled: Option<u16>) {
         let first = filled.map(|filled| {
             let earlier = self.filling.filter(|(_, first)| *first <= filled);
             earlier.unwrap_or((Instant::now(), filled))
@@ -188,11 +188,11 @@ impl Post {
 
     /// Reports the progress of a long action, and aborts the action if the group has moved.
     fn progress(&mut self, began: Option<Position>, doing: &str, filled: Option<u16>) -> Outcome {
-        self.collect(Duration::ZERO);
-        self.report.doing = Some(line(doing));
-        self.fill(filled);
+        self.drain_inbox(Duration::ZERO);
+        self.report.doing = Some(one_line(doing));
+        self.record_fill_progress(filled);
         self.send_report();
-        match self.end.is_none() && self.charge.assignment() == began {
+        match self.end.is_none() && self.input.assignment() == began {
             true => Ok(()),
             false => Err(Trouble("the group has moved meanwhile".into())),
         }
@@ -200,19 +200,19 @@ impl Post {
 }
 
 struct Replica {
-    post: Post,
-    notes: PathBuf,
-    parts: Vec<Part>,
-    steward: Steward,
+    link: ServiceLink,
+    state_dir: PathBuf,
+    parts: Vec<ResourceCopy>,
+    controller: Steward,
     /// The pending proposal, with its number and the time it was sent.
-    asked: Option<(u64, Question, Instant)>,
-    questions: u64,
+    pending: Option<(u64, Question, Instant)>,
+    proposal_count: u64,
     /// The assignment and the time before which no copy tries to follow again. A new assignment
     /// ends the wait.
-    rests: Option<(Option<Position>, Instant)>,
+    backoff: Option<(Option<Position>, Instant)>,
     pause: Duration,
     /// When the current run of errors began.
-    trouble: Option<Instant>,
+    failing_since: Option<Instant>,
     /// When this node was last without a lease, so that its groups were frozen.
     frozen_at: Option<Instant>,
     /// The last action.
@@ -223,17 +223,17 @@ struct Replica {
 }
 
 impl Replica {
-    fn new(post: Post, notes: PathBuf) -> Self {
+    fn new(link: ServiceLink, state_dir: PathBuf) -> Self {
         Self {
-            post,
-            notes,
+            link,
+            state_dir,
             parts: Vec::new(),
-            steward: Steward::default(),
-            asked: None,
-            questions: 0,
-            rests: None,
+            controller: Steward::default(),
+            pending: None,
+            proposal_count: 0,
+            backoff: None,
             pause: PAUSE_MIN,
-            trouble: None,
+            failing_since: None,
             frozen_at: None,
             last: None,
             known: (Duty::default(), Instant::now(), Instant::now()),
@@ -242,20 +242,24 @@ impl Replica {
     }
 
     fn run(mut self) {
-        while self.post.end.is_none() {
+        while self.link.end.is_none() {
             let requests = self.requests();
-            let pause = self.turn().unwrap_or_else(|why| self.failed(&why));
-            self.post.send_report();
+            let pause = self.step().unwrap_or_else(|why| self.on_error(&why));
+            self.link.send_report();
             let until = Instant::now() + pause;
             let left = || until.saturating_duration_since(Instant::now());
-            let step = if self.hurries() { GATES_EVERY } else { pause };
-            while !self.post.collect(step.min(left())) {
+            let step = if self.needs_fast_polling() {
+                GATES_EVERY
+            } else {
+                pause
+            };
+            while !self.link.drain_inbox(step.min(left())) {
                 if left().is_zero() || self.requests() != requests {
                     break;
                 }
             }
         }
-        if self.post.end == Some(End::Retire) {
+        if self.link.end == Some(End::Retire) {
             for part in std::mem::take(&mut self.parts) {
                 self.retire(part);
             }
@@ -263,125 +267,130 @@ impl Replica {
     }
 
     fn requests(&self) -> Vec<[Option<String>; 2]> {
-        Vec::from_iter(self.parts.iter().map(|part| gate::requests(&part.folder)))
+        Vec::from_iter(self.parts.iter().map(|part| gate::requests(&part.dir)))
     }
 
-    fn retire(&self, part: Part) {
-        if let Err(Trouble(why)) = part.retire(&self.post.charge.site) {
-            (self.post.tell)(Note::Trouble(line(&why)));
+    fn retire(&self, part: ResourceCopy) {
+        if let Err(Trouble(why)) = part.retire(&self.link.input.site) {
+            (self.link.emit)(CopyEvent::Error(one_line(&why)));
         }
     }
 
     /// Records an error, and returns the pause before the next attempt.
-    fn failed(&mut self, Trouble(why): &Trouble) -> Duration {
-        let (why, since) = (line(why), *self.trouble.get_or_insert_with(Instant::now));
-        self.post.report.doing = None;
-        if since.elapsed() < TROUBLE_AFTER {
-            return if self.hurries() {
+    fn on_error(&mut self, Trouble(why): &Trouble) -> Duration {
+        let (why, since) = (
+            one_line(why),
+            *self.failing_since.get_or_insert_with(Instant::now),
+        );
+        self.link.report.doing = None;
+        if since.elapsed() < REPORT_ERROR_AFTER {
+            return if self.needs_fast_polling() {
                 PAUSE_MIN / 10
             } else {
                 PAUSE_MIN
             };
         }
-        if self.post.report.trouble.replace(why.clone()).is_none() {
-            (self.post.tell)(Note::Trouble(why));
+        if self.link.report.trouble.replace(why.clone()).is_none() {
+            (self.link.emit)(CopyEvent::Error(why));
         }
         STANDBY_EVERY
     }
 
     /// Returns whether a start or stop on this node has just made progress. After a long
     /// checkpoint, a failed inspection is the only sign that the server has begun to stop.
-    fn hurries(&self) -> bool {
+    fn needs_fast_polling(&self) -> bool {
         let is_stopping = self.known.0.assignment.iter().any(|one| one.released);
-        let changes = self.parts.iter().map(Part::changed_at);
-        let changes = changes.chain(self.trouble.filter(|_| is_stopping));
+        let changes = self.parts.iter().map(ResourceCopy::changed_at);
+        let changes = changes.chain(self.failing_since.filter(|_| is_stopping));
         let last = changes.fold(self.known.1, Instant::max);
-        self.post.charge.own_assignment().is_some() && last.elapsed() < HURRY_FOR
+        self.link.input.own_assignment().is_some() && last.elapsed() < FAST_POLL_FOR
     }
 
     /// Inspects the copies and performs at most one action. Returns the pause before the next
     /// iteration.
-    fn turn(&mut self) -> Result<Duration, Trouble> {
-        let charge = self.post.charge.clone();
-        if let Some((is_entry, actions)) = self.answer() {
+    fn step(&mut self) -> Result<Duration, Trouble> {
+        let input = self.link.input.clone();
+        if let Some((is_entry, actions)) = self.take_reply() {
             if !is_entry {
                 // Do not repeat a refused proposal immediately, because each one takes space in the
                 // log.
                 return Ok(PAUSE_MIN);
             }
             for action in actions {
-                self.carry_out(&charge, action)?;
+                self.perform(&input, action)?;
             }
         }
         // The actions that a reply allows refer to `parts` by index, so keep it stable until then.
-        if self.asked.is_none() {
-            self.open_parts(&charge)?;
+        if self.pending.is_none() {
+            self.open_parts(&input)?;
         }
-        self.take_note(&charge)?;
-        let copies = self.inspect(&charge)?;
-        let mut duty = charge.duty.clone();
-        duty.is_forced = self.parts.iter().any(|part| part.is_behind(&charge));
+        self.track_changes(&input)?;
+        let copies = self.inspect(&input)?;
+        let mut duty = input.duty.clone();
+        duty.is_forced = self.parts.iter().any(|part| part.is_behind(&input));
         duty.is_mark_due = self.known.2.elapsed() >= MARK_EVERY;
-        let action = self.steward.decide(&duty, &copies);
-        let is_resting = self.rests.is_some_and(|(assignment, until)| {
-            assignment == charge.assignment() && Instant::now() < until
+        let action = self.controller.decide(&duty, &copies);
+        let is_backing_off = self.backoff.is_some_and(|(assignment, until)| {
+            assignment == input.assignment() && Instant::now() < until
         });
         let before = std::mem::replace(&mut self.last, action.clone());
         match action {
-            Some(Action::Follow(_) | Action::Continue(_)) if is_resting => return Ok(PAUSE_MIN),
+            Some(Action::Follow(_) | Action::Continue(_)) if is_backing_off => {
+                return Ok(PAUSE_MIN);
+            }
             Some(action) => {
                 // An action that changes nothing must not be repeated without a pause.
-                let is_again = before.as_ref() == Some(&action);
-                self.post.send_report();
-                return Ok(match self.carry_out(&charge, action)? {
+                let is_repeat = before.as_ref() == Some(&action);
+                self.link.send_report();
+                return Ok(match self.perform(&input, action)? {
                     false => STANDBY_EVERY,
-                    true if is_again => REPEAT_AFTER,
+                    true if is_repeat => REPEAT_AFTER,
                     true => Duration::ZERO,
                 });
             }
             None => {}
         }
-        let (is_mine, mut pause) = (charge.own_assignment().is_some(), STANDBY_EVERY);
-        let speed = if self.hurries() { 10 } else { 1 };
+        let (is_mine, mut pause) = (input.own_assignment().is_some(), STANDBY_EVERY);
+        let speed = if self.needs_fast_polling() { 10 } else { 1 };
         for (part, copy) in self.parts.iter_mut().zip(&copies) {
             if duty.is_fresh && duty.assignment.is_none() {
                 part.standby.rest()?;
             }
-            if duty.is_fresh && part.warm_up(&charge)? {
+            if duty.is_fresh && part.warm_up(&input)? {
                 pause = Duration::ZERO;
             }
             if is_mine && copy.is_open() {
-                if gate::is_forced(&part.folder) && self.asked.is_none() {
-                    part.note_history(&charge)?;
+                if gate::is_forced(&part.dir) && self.pending.is_none() {
+                    part.record_history(&input)?;
                 }
-                part.standby.tend(&charge.site)?;
+                part.standby.tend(&input.site)?;
             }
             if is_mine {
                 pause = pause.min(part.standby.interval() / speed);
             }
         }
-        (self.trouble, self.post.report.trouble) = (None, None);
+        (self.failing_since, self.link.report.trouble) = (None, None);
         Ok(pause)
     }
 
     /// Takes the reply to the pending proposal, if it has arrived. Returns whether the proposal was
     /// logged, and the actions that this allows.
-    fn answer(&mut self) -> Option<(bool, Vec<Action>)> {
-        let answer = self.post.answer.take();
-        let (number, question, since) = self.asked.take()?;
+    fn take_reply(&mut self) -> Option<(bool, Vec<Action>)> {
+        let answer = self.link.answer.take();
+        let (number, question, since) = self.pending.take()?;
         match answer.filter(|(to, _)| *to == number) {
             Some((_, entry)) => {
-                return Some((entry.is_some(), self.steward.recorded(&question, entry)));
+                return Some((entry.is_some(), self.controller.recorded(&question, entry)));
             }
-            None if since.elapsed() > ANSWER_MAX => self.steward.give_up(),
-            None => self.asked = Some((number, question, since)),
+            None if since.elapsed() > REPLY_TIMEOUT => self.controller.give_up(),
+            None => self.pending = Some((number, question, since)),
         }
         None
     }
 
     /// Records when the duty changed, and has the data read again for a new query or another start.
-    fn take_note(&mut self, charge: &Charge) -> Outcome {
-        if !charge.duty.is_fresh {
+    fn track_changes(&mut self, input: &WorkerInput) -> Outcome {
+        if !input.duty.is_fresh {
             self.frozen_at = Some(Instant::now());
         }
         let (known, assigned_at, recorded_at) = &mut self.known;
@@ -389,15 +398,15 @@ impl Replica {
             let marks = duty.record.iter().flat_map(|one| one.marks.values());
             Vec::from_iter(marks.map(|mark| mark.start))
         };
-        let is_new = starts(known) != starts(&charge.duty);
-        if known.assignment != charge.duty.assignment {
+        let is_new = starts(known) != starts(&input.duty);
+        if known.assignment != input.duty.assignment {
             *assigned_at = Instant::now();
         }
-        if known.record != charge.duty.record {
+        if known.record != input.duty.record {
             *recorded_at = Instant::now();
         }
-        known.clone_from(&charge.duty);
-        if is_new || self.open_question(charge).is_some() {
+        known.clone_from(&input.duty);
+        if is_new || self.unanswered_query(input).is_some() {
             for part in &mut self.parts {
                 part.standby.refresh(false)?;
             }
@@ -406,68 +415,72 @@ impl Replica {
     }
 
     /// Returns the query from the group's node, unless this node has already replied to it.
-    fn open_question(&self, charge: &Charge) -> Option<String> {
-        let answered = self.post.report.answers.as_ref().map(|(to, _)| to);
-        charge.asked.clone().filter(|asked| Some(asked) != answered)
+    fn unanswered_query(&self, input: &WorkerInput) -> Option<String> {
+        let answered = self.link.report.answers.as_ref().map(|(to, _)| to);
+        input.query.clone().filter(|asked| Some(asked) != answered)
     }
 
     /// Opens and retires copies so that they match the group's resources.
-    fn open_parts(&mut self, charge: &Charge) -> Outcome {
-        if self.parts.iter().map(|part| &part.place).eq(&charge.places) {
+    fn open_parts(&mut self, input: &WorkerInput) -> Outcome {
+        if self.parts.iter().map(|part| &part.place).eq(&input.places) {
             return Ok(());
         }
         let mut before = BTreeMap::new();
         for part in std::mem::take(&mut self.parts) {
-            let mut places = charge.places.iter();
+            let mut places = input.places.iter();
             if places.any(|place| place.resource == part.place.resource) {
                 before.insert(part.place.resource.clone(), part);
             } else {
                 self.retire(part);
             }
         }
-        for place in &charge.places {
+        for place in &input.places {
             let same = before
                 .remove(&place.resource)
                 .filter(|part| part.place == *place);
-            let open = || Part::open(place, self.notes.join(&place.resource));
+            let open = || ResourceCopy::open(place, self.state_dir.join(&place.resource));
             self.parts.push(same.map_or_else(open, Ok)?);
         }
         Ok(())
     }
 
-    fn inspect(&mut self, charge: &Charge) -> Result<Vec<Inspection>, Trouble> {
-        let (mut copies, mut sights) = (Vec::new(), Vec::new());
-        let question = self.open_question(charge);
+    fn inspect(&mut self, input: &WorkerInput) -> Result<Vec<Inspection>, Trouble> {
+        let (mut copies, mut observations) = (Vec::new(), Vec::new());
+        let question = self.unanswered_query(input);
         for part in &mut self.parts {
-            match part.inspect(charge) {
-                Ok((copy, sight)) => {
+            match part.inspect(input) {
+                Ok((copy, observation)) => {
                     copies.push(copy);
-                    sights.push(sight);
+                    observations.push(observation);
                 }
                 Err(why) => {
                     // A start would otherwise wait for its whole timeout, and not learn the reason.
                     if self
-                        .trouble
-                        .is_some_and(|since| since.elapsed() >= TROUBLE_AFTER)
+                        .failing_since
+                        .is_some_and(|since| since.elapsed() >= REPORT_ERROR_AFTER)
                     {
                         // A frozen server cannot respond, and that is no reason to fail its start.
                         if self
                             .frozen_at
-                            .is_none_or(|at| at.elapsed() >= 2 * TROUBLE_AFTER)
+                            .is_none_or(|at| at.elapsed() >= 2 * REPORT_ERROR_AFTER)
                         {
                             part.refuse(&why.0)?;
                         }
-                        let answers = &mut self.post.report.answers;
+                        let answers = &mut self.link.report.answers;
                         *answers = question.map(|to| (to, BTreeMap::new())).or(answers.take());
                     }
                     return Err(why);
                 }
             }
         }
-        let questions: Vec<String> = self.parts.iter().filter_map(Part::question).collect();
+        let questions: Vec<String> = self
+            .parts
+            .iter()
+            .filter_map(ResourceCopy::query_id)
+            .collect();
         let asks = Some(questions.join(", ")).filter(|asks| !asks.is_empty());
         for copy in &mut copies {
-            let answers = charge.answers.iter();
+            let answers = input.answers.iter();
             let answers = answers.filter(|(_, (to, _))| Some(to) == asks.as_ref());
             let lineage = |all: &BTreeMap<String, String>| all.get(&copy.resource)?.parse().ok();
             let answers = answers.map(|(node, (_, all))| (node.clone(), lineage(all)));
@@ -477,7 +490,7 @@ impl Replica {
         let is_settled = |copy: &Inspection| match copy.look.role {
             Role::Apart => true,
             Role::Follows(at) => {
-                at == charge.assignment() && (copy.lineage.is_some() || !copy.starts_closed)
+                at == input.assignment() && (copy.lineage.is_some() || !copy.starts_closed)
             }
             Role::Primary => false,
         };
@@ -486,27 +499,24 @@ impl Replica {
             let text = |copy: &Inspection| {
                 Some((copy.resource.clone(), copy.lineage.as_ref()?.to_string()))
             };
-            self.post.report.answers = Some((question, whole.filter_map(text).collect()));
+            self.link.report.answers = Some((question, whole.filter_map(text).collect()));
         }
-        self.post.report.asks = asks;
-        self.report_roles(charge, &copies);
-        self.report_health(charge, &copies, sights);
+        self.link.report.asks = asks;
+        self.report_roles(input, &copies);
+        self.report_health(input, &copies, observations);
         Ok(copies)
     }
 
-    fn report_roles(&mut self, charge: &Charge, copies: &[Inspection]) {
-        let (own, report) = (charge.own_assignment(), &mut self.post.report);
+    fn report_roles(&mut self, input: &WorkerInput, copies: &[Inspection]) {
+        let (own, report) = (input.own_assignment(), &mut self.link.report);
         let keys = |is_meant: fn(&Inspection) -> bool| {
             let meant = self
                 .parts
                 .iter()
                 .zip(copies)
                 .filter(|(_, copy)| is_meant(copy));
-            let key = |(part, copy): (&Part, &Inspection)| {
-                Some((
-                    copy.resource.clone(),
-                    gate::key(&part.folder, own.as_ref()?)?,
-                ))
+            let key = |(part, copy): (&ResourceCopy, &Inspection)| {
+                Some((copy.resource.clone(), gate::key(&part.dir, own.as_ref()?)?))
             };
             Keys(meant.filter_map(key).collect())
         };
@@ -525,7 +535,7 @@ impl Replica {
         };
         report.lineages = copies.iter().filter_map(history).collect();
         let looks = || copies.iter().map(|copy| &copy.look);
-        let follows = charge.assignment();
+        let follows = input.assignment();
         let follows = follows.filter(|_| looks().all(|look| look.role == Role::Follows(follows)));
         report.follows = follows.map(|at| at.to_string());
         report.has_looked = true;
@@ -535,10 +545,19 @@ impl Replica {
         report.doing = None;
     }
 
-    fn report_health(&mut self, charge: &Charge, copies: &[Inspection], sights: Vec<Sight>) {
-        self.post
-            .fill(sights.iter().filter_map(|sight| sight.filled).min());
-        let (record, report) = (charge.duty.record.as_ref(), &mut self.post.report);
+    fn report_health(
+        &mut self,
+        input: &WorkerInput,
+        copies: &[Inspection],
+        observations: Vec<CopyObservation>,
+    ) {
+        self.link.record_fill_progress(
+            observations
+                .iter()
+                .filter_map(|observation| observation.filled)
+                .min(),
+        );
+        let (record, report) = (input.duty.record.as_ref(), &mut self.link.report);
         let lack = |copy: &Inspection| {
             let lineage = copy
                 .lineage
@@ -546,47 +565,62 @@ impl Replica {
                 .filter(|_| copy.look.role != Role::Primary)?;
             lineage.lacks(record?.marks.get(&copy.resource)?)
         };
-        let is_named = record.is_some_and(|record| record.names(&charge.duty.me));
+        let is_named = record.is_some_and(|record| record.names(&input.duty.me));
         let mut lacks = copies.iter().filter_map(lack);
         let lack = lacks.find(|lack| is_named || *lack == Lack::OtherData);
         report.is_foreign = lack == Some(Lack::OtherData);
-        let flaw = sights.iter().find_map(|sight| sight.flaw.as_deref());
-        report.flaw = flaw.map(line).or(lack.map(|lack| format!("it {lack}")));
-        let lines = |of: fn(&Sight) -> &Vec<String>| {
-            sights.iter().flat_map(of).map(|text| line(text)).collect()
+        let flaw = observations
+            .iter()
+            .find_map(|observation| observation.flaw.as_deref());
+        report.flaw = flaw.map(one_line).or(lack.map(|lack| format!("it {lack}")));
+        let lines = |of: fn(&CopyObservation) -> &Vec<String>| {
+            observations
+                .iter()
+                .flat_map(of)
+                .map(|text| one_line(text))
+                .collect()
         };
-        report.faults = lines(|sight| &sight.faults);
-        report.warnings = lines(|sight| &sight.warnings);
-        report.timeline = sights.iter().find_map(|sight| sight.timeline);
+        report.faults = lines(|observation| &observation.faults);
+        report.warnings = lines(|observation| &observation.warnings);
+        report.timeline = observations
+            .iter()
+            .find_map(|observation| observation.timeline);
         let mut lags = BTreeMap::new();
-        for (node, (_, lag)) in sights.iter().flat_map(|sight| &sight.replayed) {
+        for (node, (_, lag)) in observations
+            .iter()
+            .flat_map(|observation| &observation.replayed)
+        {
             *lags.entry(node.clone()).or_default() += *lag;
         }
         let is_due = self.lags_at.is_none_or(|at| at.elapsed() > LAGS_EVERY);
         if is_due || !lags.keys().eq(report.lags.keys()) {
             (report.lags, self.lags_at) = (lags, Some(Instant::now()));
         }
-        let facts = copies.iter().zip(sights);
+        let facts = copies.iter().zip(observations);
         report.facts = facts
-            .map(|(copy, sight)| (copy.resource.clone(), sight.facts))
+            .map(|(copy, observation)| (copy.resource.clone(), observation.facts))
             .collect();
     }
 
     /// Performs an action. Returns whether the next action may follow soon.
-    fn carry_out(&mut self, charge: &Charge, action: Action) -> Result<bool, Trouble> {
-        let (site, began, post) = (&charge.site, charge.assignment(), &mut self.post);
-        let mut progress = |doing: &str, filled| post.progress(began, doing, filled);
+    fn perform(&mut self, input: &WorkerInput, action: Action) -> Result<bool, Trouble> {
+        let (site, began, link) = (&input.site, input.assignment(), &mut self.link);
+        let mut progress = |doing: &str, filled| link.progress(began, doing, filled);
         let (index, done) = match action {
             Action::Record(proposal) => {
-                self.questions += 1;
-                self.asked = Some((self.questions, proposal.question.clone(), Instant::now()));
-                (self.post.tell)(Note::Ask(self.questions, proposal));
+                self.proposal_count += 1;
+                self.pending = Some((
+                    self.proposal_count,
+                    proposal.question.clone(),
+                    Instant::now(),
+                ));
+                (self.link.emit)(CopyEvent::Propose(self.proposal_count, proposal));
                 // The reply wakes this thread.
                 return Ok(false);
             }
-            Action::Follow(index) => return self.follow(charge, index, true),
-            Action::Continue(index) => return self.follow(charge, index, false),
-            Action::Part(index) => return self.parts[index].part(site).map(|()| true),
+            Action::Follow(index) => return self.follow(input, index, true),
+            Action::Continue(index) => return self.follow(input, index, false),
+            Action::Part(index) => return self.parts[index].detach(site).map(|()| true),
             Action::Create(index) => (index, self.parts[index].standby.create(site, &mut progress)),
             Action::WaitFor(index, nodes) => {
                 let part = &mut self.parts[index];
@@ -599,13 +633,16 @@ impl Replica {
                 let standby = &mut self.parts[index].standby;
                 return standby.wait_for_any(site, &nodes, acks).map(|()| true);
             }
-            Action::Promote(index, awaited) => (index, self.parts[index].promote(charge, &awaited)),
+            Action::Promote(index, awaited) => (index, self.parts[index].promote(input, &awaited)),
             Action::Open(index) => {
                 let part = &mut self.parts[index];
                 let opened = part.standby.open(site);
-                (index, opened.and_then(|()| part.leave(Leave::Open)))
+                (
+                    index,
+                    opened.and_then(|()| part.signal_gate(Permission::Open)),
+                )
             }
-            Action::Finish(index) => return self.parts[index].finish(charge).map(|()| true),
+            Action::Finish(index) => return self.parts[index].finish(input).map(|()| true),
             Action::Refuse(index, why) => (index, Err(Trouble(why))),
             other => return Err(Trouble(format!("{other:?} is unknown to this program"))),
         };
@@ -616,34 +653,34 @@ impl Replica {
     /// Makes a copy follow the primary. With `may_overwrite`, the copy may be rewound or refilled.
     fn follow(
         &mut self,
-        charge: &Charge,
+        input: &WorkerInput,
         index: usize,
-        may_give_up: bool,
+        may_overwrite: bool,
     ) -> Result<bool, Trouble> {
-        let (at, post) = (charge.assignment(), &mut self.post);
-        let mut progress = |doing: &str, filled| post.progress(at, doing, filled);
+        let (at, link) = (input.assignment(), &mut self.link);
+        let mut progress = |doing: &str, filled| link.progress(at, doing, filled);
         let progress: &mut Progress<'_> = &mut progress;
-        let Some(followed) = self.parts[index].follow(charge, may_give_up.then_some(progress))
+        let Some(followed) = self.parts[index].follow(input, may_overwrite.then_some(progress))
         else {
             return Ok(false);
         };
         // Back off if the copy keeps dropping its connection, except when continuing with a closed
         // primary, which does not wait long.
-        let is_again = self.rests.is_some_and(|(earlier, until)| {
-            earlier == at && until.elapsed() < 2 * PAUSE_MAX && may_give_up
+        let is_repeat = self.backoff.is_some_and(|(earlier, until)| {
+            earlier == at && until.elapsed() < 2 * PAUSE_MAX && may_overwrite
         });
-        self.pause = if is_again {
+        self.pause = if is_repeat {
             PAUSE_MAX.min(self.pause * 2)
         } else {
             PAUSE_MIN
         };
-        self.rests = Some((at, Instant::now() + self.pause));
+        self.backoff = Some((at, Instant::now() + self.pause));
         followed.map(|()| true)
     }
 }
 
 /// Converts a tool's output to a single line of limited length.
-pub(super) fn line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     let plain = |c: char| if c.is_control() { ' ' } else { c };
     text.chars().map(plain).take(TEXT_MAX).collect()
 }

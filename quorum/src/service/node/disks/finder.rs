@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Timeout for probing a disk that this node does not use yet.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The file that stores [`DiskNames`], in the state directory.
 const FILE: &str = "disk-names.json";
@@ -27,8 +27,8 @@ impl DiskNames {
     ///
     /// # Errors
     /// When the file cannot be read or parsed.
-    pub fn read(folder: &Path) -> io::Result<Self> {
-        match files::read(&folder.join(FILE), BYTES_MAX)? {
+    pub fn read(dir: &Path) -> io::Result<Self> {
+        match files::read(&dir.join(FILE), BYTES_MAX)? {
             Some(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::other),
             None => Ok(Self::default()),
         }
@@ -39,10 +39,10 @@ impl DiskNames {
     ///
     /// # Errors
     /// When the file cannot be written. The previous file is then unchanged.
-    pub fn write(&self, folder: &Path) -> io::Result<()> {
-        std::fs::create_dir_all(folder)?;
+    pub fn write(&self, dir: &Path) -> io::Result<()> {
+        std::fs::create_dir_all(dir)?;
         let text = serde_json::to_vec_pretty(self).map_err(io::Error::other)?;
-        files::replace(&folder.join(FILE), 0o644, &text)
+        files::replace(&dir.join(FILE), 0o644, &text)
     }
 }
 
@@ -82,12 +82,12 @@ impl Finder {
     /// Returns the first name that resolves to the disk, trying this host's override, the seat's
     /// name, the cluster's and udev's.
     pub(in crate::service::node) fn find(&self, place: &DiskPlace) -> Result<String, String> {
-        self.find_by(place, |seat| disk::reach(seat, LOOK_MAX))
+        self.find_by(place, |seat| disk::reach(seat, PROBE_TIMEOUT))
     }
 
     /// Checks that some name resolves to the disk, reading only its identity.
     pub(in crate::service::node) fn probe(&self, place: &DiskPlace) -> Result<(), String> {
-        let found = self.find_by(place, |seat| disk::identify(seat, LOOK_MAX));
+        let found = self.find_by(place, |seat| disk::identify(seat, PROBE_TIMEOUT));
         found.map(drop)
     }
 

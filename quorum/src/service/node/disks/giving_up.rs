@@ -8,8 +8,8 @@
 use crate::host::now;
 use crate::service::admin::{Ask, Problem};
 use crate::service::files;
-use crate::service::node::inquiries::{Inquiries, Outcome};
-use crate::service::node::{Seat, Service, clock, telling};
+use crate::service::node::pending_queries::{Outcome, PendingQueries};
+use crate::service::node::{Seat, Service, clock, event_text};
 use crate::service::requests::{GiveUpDisks, GivenUp};
 use quorum_core::change::code;
 use quorum_core::ids::{NodeNumber, Position};
@@ -20,21 +20,21 @@ use std::path::Path;
 
 /// The marker file, in the state directory. It holds the time of the previous recovery, and the
 /// cluster's id.
-const NOTE: &str = "disks-given-up";
+const MARKER_FILE: &str = "disks-given-up";
 
 /// Exit code for a temporary failure.
-const NOT_YET: u8 = 2;
+const TRY_AGAIN: u8 = 2;
 
 /// Reads the marker of this seat's cluster. An unreadable marker is binding too, until the cluster
 /// has an owner.
-pub(super) fn read_note(folder: &Path, seat: &Seat) -> Option<u64> {
-    let note = files::read(&folder.join(NOTE), 256).transpose()?;
-    let text = note.ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    recovery_in(&text.unwrap_or_default(), &seat.cluster)
+pub(super) fn read_marker(dir: &Path, seat: &Seat) -> Option<u64> {
+    let marker = files::read(&dir.join(MARKER_FILE), 256).transpose()?;
+    let text = marker.ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    parse_marker(&text.unwrap_or_default(), &seat.cluster)
 }
 
-fn recovery_in(note: &str, own: &str) -> Option<u64> {
-    let (recovered, cluster) = note.split_once(' ').unwrap_or((note, own));
+fn parse_marker(marker: &str, own: &str) -> Option<u64> {
+    let (recovered, cluster) = marker.split_once(' ').unwrap_or((marker, own));
     match recovered.parse() {
         Ok(recovered) => (cluster.trim_end() == own).then_some(recovered),
         Err(_) => Some(u64::MAX),
@@ -42,51 +42,54 @@ fn recovery_in(note: &str, own: &str) -> Option<u64> {
 }
 
 /// The problem that is reported while a node has given up its disks.
-pub(super) const TROUBLE: &str = "this machine has given the quorum disks up for `qctl cluster recover`, and waits for the node \
+pub(super) const PROBLEM: &str = "this machine has given the quorum disks up for `qctl cluster recover`, and waits for the node \
     that recovers. If that was abandoned, on every node: qctl cluster start --from-disk";
 
 /// This node's pending queries for the other nodes' agreement.
 #[derive(Debug, Default)]
 pub(in crate::service::node) struct GivingUp {
     /// Each node replies with its replica's position and, if it refuses, the reason.
-    answers: Inquiries<(Position, Option<String>)>,
+    queries: PendingQueries<(Position, Option<String>)>,
 }
 
 impl GivingUp {
-    pub(in crate::service::node) fn came(
+    pub(in crate::service::node) fn on_reply(
         &mut self,
         from: NodeNumber,
         ticket: u64,
         copy: Position,
         why: Option<String>,
     ) {
-        self.answers.came(from, ticket, (copy, why));
+        self.queries.record_reply(from, ticket, (copy, why));
     }
 }
 
 impl Service {
     /// Handles the request that precedes a recovery of the cluster on this node.
-    pub(in crate::service::node) fn give_up_disks(&mut self, ask: Ask, wish: GiveUpDisks) {
-        if wish.ends && self.disks.custody.has_given_disks_up() {
+    pub(in crate::service::node) fn give_up_disks(&mut self, ask: Ask, request: GiveUpDisks) {
+        if request.ends && self.disks.custody.has_given_disks_up() {
             // Stop the service, because the recovery rewrites this node's replica.
-            self.asked_to_stop = true;
+            self.stop_requested = true;
             return ask.reply.answer(GivenUp { copies: [].into() });
         }
-        let others = match self.nodes_to_ask(&wish.without) {
+        let others = match self.nodes_to_ask(&request.without) {
             Ok(others) => others,
             Err(problem) => return ask.reply.fail(problem),
         };
         let all = others.iter().copied().chain([self.me]).collect();
         let giving_up = &mut self.disks.giving_up;
-        let (ticket, binds) = (giving_up.answers.begin(ask, AGREEMENT_MAX, all), wish.binds);
+        let (ticket, binds) = (
+            giving_up.queries.begin(ask, AGREEMENT_MAX, all),
+            request.binds,
+        );
         let recovered_ms = Custody::last_recovery(&self.node);
         let question = Message::GiveUp {
             ticket,
             binds,
             recovered_ms: Some(recovered_ms),
         };
-        self.send_or_keep(&others, &question);
-        self.give_up_for(self.me, ticket, binds, recovered_ms);
+        self.send_or_queue(&others, &question);
+        self.on_give_up_query(self.me, ticket, binds, recovered_ms);
     }
 
     /// Returns all other nodes, except those that are declared to be off and are in fact
@@ -98,16 +101,16 @@ impl Service {
             return refuse(what.into(), "qctl cluster disk replace OLD NEW".into());
         }
         // Within this time, a live node's heartbeats arrive and working disks are taken.
-        let listens = self.times.discovery + self.times.turn();
-        let is_recent = |at| now().saturating_since(at) < listens;
+        let grace = self.times.discovery + self.times.turn();
+        let is_recent = |at| now().saturating_since(at) < grace;
         // A few missed heartbeats do not show that a node is off.
-        let mut unheard = self.node.others().filter(|other| !other.heard);
+        let mut unreachable = self.node.others().filter(|other| !other.heard);
         if is_recent(self.started)
-            || unheard.any(|other| is_recent(other.since))
-            || !self.disks.giving_up.answers.is_empty()
+            || unreachable.any(|other| is_recent(other.since))
+            || !self.disks.giving_up.queries.is_empty()
         {
             let what = "this machine still listens for the others";
-            return Err(Problem::new(NOT_YET, what, "the same command again"));
+            return Err(Problem::new(TRY_AGAIN, what, "the same command again"));
         }
         let nodes = &self.node.views().nodes;
         if !self.node.views().has_node(self.me) {
@@ -119,20 +122,20 @@ impl Service {
         if let Some(name) = without.iter().find(|name| !nodes.contains_key(*name)) {
             return refuse(format!("there is no node {name}"), "qctl node list".into());
         }
-        let heard = self.node.others().filter(|other| other.heard);
-        let heard: BTreeSet<NodeNumber> = heard.map(|other| other.node).collect();
+        let reachable = self.node.others().filter(|other| other.heard);
+        let reachable: BTreeSet<NodeNumber> = reachable.map(|other| other.node).collect();
         let mut asked = Vec::new();
         for node in nodes.values().filter(|node| !node.evicted) {
             let (name, is_on) = (
                 &node.name,
-                node.number == self.me || heard.contains(&node.number),
+                node.number == self.me || reachable.contains(&node.number),
             );
             match (is_on, without.contains(name)) {
                 (true, true) => {
                     let next = format!("the same command without --without {name}");
                     return refuse(format!("{name} is on, and is asked like the others"), next);
                 }
-                (false, false) => return Err(is_silent(name)),
+                (false, false) => return Err(unreachable_error(name)),
                 (true, false) if node.number != self.me => asked.push(node.number),
                 (true, false) | (false, true) => {}
             }
@@ -141,7 +144,7 @@ impl Service {
     }
 
     /// Handles a node's query whether this node gives up the disks.
-    pub(in crate::service::node) fn give_up_for(
+    pub(in crate::service::node) fn on_give_up_query(
         &mut self,
         from: NodeNumber,
         ticket: u64,
@@ -151,9 +154,9 @@ impl Service {
         let copy = self.node.copy().position();
         let why = self.agree_to_give_up(binds, recovered_ms).err();
         if from == self.me {
-            self.disks.giving_up.came(from, ticket, copy, why);
+            self.disks.giving_up.on_reply(from, ticket, copy, why);
         } else {
-            self.send_or_keep(&[from], &Message::GivenUp { ticket, copy, why });
+            self.send_or_queue(&[from], &Message::GivenUp { ticket, copy, why });
         }
     }
 
@@ -168,11 +171,11 @@ impl Service {
         let custody = &mut self.disks.custody;
         let recovered = custody.give_disks_up(&mut self.node, clock(), recovered_ms);
         let text = format!("{} {}", recovered.ok_or_else(has_owner)?, self.seat.cluster);
-        let note = self.state.join(NOTE);
-        let written = files::replace(&note, 0o644, text.as_bytes());
-        written.map_err(|why| format!("{}: {why}", note.display()))?;
+        let marker = self.state.join(MARKER_FILE);
+        let written = files::replace(&marker, 0o644, text.as_bytes());
+        written.map_err(|why| format!("{}: {why}", marker.display()))?;
         let text = "this machine has given the quorum disks up for a recovery";
-        self.journal.tell(telling::quorum_disk(text.into()));
+        self.journal.tell(event_text::quorum_disk(text.into()));
         Ok(())
     }
 
@@ -181,15 +184,15 @@ impl Service {
         self.disks.custody.abandon_recovery(&mut self.node, clock());
     }
 
-    pub(super) fn remove_note(&self) {
-        let _stays = std::fs::remove_file(self.state.join(NOTE));
+    pub(super) fn remove_give_up_marker(&self) {
+        let _stays = std::fs::remove_file(self.state.join(MARKER_FILE));
     }
 
-    pub(in crate::service::node) fn mind_giving_up(&mut self) {
-        if self.disks.giving_up.answers.is_empty() {
+    pub(in crate::service::node) fn poll_giving_up(&mut self) {
+        if self.disks.giving_up.queries.is_empty() {
             return;
         }
-        for outcome in self.disks.giving_up.answers.over() {
+        for outcome in self.disks.giving_up.queries.take_finished() {
             self.finish_giving_up(outcome);
         }
     }
@@ -198,10 +201,10 @@ impl Service {
         let Outcome {
             ask,
             answers,
-            silent,
+            unresponsive,
         } = outcome;
-        if let Some(node) = silent.first() {
-            return ask.reply.fail(is_silent(&self.name_of(*node)));
+        if let Some(node) = unresponsive.first() {
+            return ask.reply.fail(unreachable_error(&self.name_of(*node)));
         }
         let mut refusals = answers.iter();
         if let Some((node, why)) = refusals.find_map(|(node, (_, why))| Some((node, why.as_ref()?)))
@@ -222,7 +225,7 @@ impl Service {
     }
 }
 
-fn is_silent(node: &str) -> Problem {
+fn unreachable_error(node: &str) -> Problem {
     let what =
         format!("{node} does not answer, and might go on with the old disks. Nothing was given up");
     let next = format!(
@@ -233,15 +236,15 @@ fn is_silent(node: &str) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use super::recovery_in;
+    use super::parse_marker;
 
     #[test]
-    fn a_note_binds_its_own_cluster_and_a_damaged_one_binds_too() {
-        assert_eq!(recovery_in("17 alpha", "alpha"), Some(17));
-        assert_eq!(recovery_in("17 alpha", "beta"), None);
+    fn marker_binds_its_own_cluster_and_also_when_damaged() {
+        assert_eq!(parse_marker("17 alpha", "alpha"), Some(17));
+        assert_eq!(parse_marker("17 alpha", "beta"), None);
         // Earlier versions did not write the cluster's id.
-        assert_eq!(recovery_in("17", "alpha"), Some(17));
-        assert_eq!(recovery_in("", "alpha"), Some(u64::MAX));
-        assert_eq!(recovery_in("no number", "alpha"), Some(u64::MAX));
+        assert_eq!(parse_marker("17", "alpha"), Some(17));
+        assert_eq!(parse_marker("", "alpha"), Some(u64::MAX));
+        assert_eq!(parse_marker("no number", "alpha"), Some(u64::MAX));
     }
 }

@@ -14,14 +14,14 @@ const BYTES_MAX: u64 = 64 * 1024;
 
 /// Reads the set of this seat's cluster. The set is only a hint where to search, so an unreadable
 /// file is treated as missing.
-pub(super) fn read(folder: &Path, seat: &Seat) -> Option<LastSet> {
-    let bytes = files::read(&folder.join(FILE), BYTES_MAX).ok()??;
+pub(super) fn read(dir: &Path, seat: &Seat) -> Option<LastSet> {
+    let bytes = files::read(&dir.join(FILE), BYTES_MAX).ok()??;
     let (cluster, set): (&str, LastSet) = minicbor::decode(&bytes).ok()?;
     (cluster == seat.cluster).then_some(set)
 }
 
-pub(super) fn write(folder: &Path, seat: &Seat, set: &LastSet) -> io::Result<()> {
+pub(super) fn write(dir: &Path, seat: &Seat, set: &LastSet) -> io::Result<()> {
     let bytes = minicbor::to_vec((&seat.cluster, set));
     let bytes = bytes.map_err(|why| io::Error::other(why.to_string()))?;
-    files::replace(&folder.join(FILE), 0o644, &bytes)
+    files::replace(&dir.join(FILE), 0o644, &bytes)
 }

@@ -15,7 +15,6 @@
 //! | `giving_up` | gets every node's agreement before a lost majority is given up |
 //! | `visibility` | asks all members whether they see a disk |
 
-mod alone;
 mod finder;
 mod giving_up;
 mod last_set;
@@ -23,21 +22,23 @@ mod release;
 mod reports;
 mod seat_writer;
 mod set;
-mod sight;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod visibility;
+mod without_disk;
 
 pub use finder::DiskNames;
 pub(super) use finder::Finder;
-pub(super) use set::{document, document_without_owner, next_loss, problems, sharing, wwid_of};
-pub(super) use sight::Sights;
+pub(super) use set::{
+    document, document_without_owner, next_loss, problems, shared_failure_domains, wwid_of,
+};
+pub(super) use visibility::VisibilityQueries;
 
-use super::{Letter, Seat, Service, clock, telling};
+use super::{Event, Seat, Service, clock, event_text};
 use crate::arbiter::Ownership;
 use crate::host::now;
 use crate::service::disk;
-use alone::Silence;
 use giving_up::GivingUp;
 use quorum_core::node;
 use quorum_core::tenancy::custody::{
@@ -51,6 +52,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
+use without_disk::DiskOutage;
 
 /// The quorum disks that this node uses.
 pub(super) struct Disks {
@@ -63,7 +65,7 @@ pub(super) struct Disks {
     last_set: Option<LastSet>,
     seat_writer: SeatWriter,
     reports: Reports,
-    silence: Silence,
+    outage: DiskOutage,
     pub(super) giving_up: GivingUp,
 }
 
@@ -72,14 +74,14 @@ impl Disks {
     ///
     /// # Errors
     /// When a thread cannot be spawned.
-    pub(super) fn new(own: disk::Seat, seat: &Seat, letters: Sender<Letter>) -> io::Result<Self> {
+    pub(super) fn new(own: disk::Seat, seat: &Seat, inbox: Sender<Event>) -> io::Result<Self> {
         let last_set = last_set::read(&own.state_dir, seat);
         let start = Start {
             set: last_set.clone(),
             came_to: seat.wwid.clone(),
             without_disk: seat.without_disk,
             returns: seat.returns,
-            given_up: giving_up::read_note(&own.state_dir, seat),
+            given_up: giving_up::read_marker(&own.state_dir, seat),
         };
         let mut disks = Self {
             custody: Custody::new(start),
@@ -88,15 +90,15 @@ impl Disks {
             last_set,
             seat_writer: SeatWriter::default(),
             reports: Reports::default(),
-            silence: Silence::default(),
+            outage: DiskOutage::default(),
             giving_up: GivingUp::default(),
         };
         let first = if seat.without_disk {
-            disks.seat_at(&alone::instead(&own.state_dir), None)
+            disks.seat_at(&without_disk::substitute_disk(&own.state_dir), None)
         } else {
             own
         };
-        let first = OpenSlot::start(Slot::FIRST, first, None, letters)?;
+        let first = OpenSlot::start(Slot::FIRST, first, None, inbox)?;
         disks.slots.insert(Slot::FIRST, first);
         Ok(disks)
     }
@@ -111,8 +113,8 @@ impl Disks {
     }
 
     /// Returns the longest allowed interval between two feeds of the arbiters.
-    pub(super) fn feed_every(&self) -> Duration {
-        self.seat.feed_every()
+    pub(super) fn feed_interval(&self) -> Duration {
+        self.seat.feed_interval()
     }
 
     /// The longest time that a held disk took for its last clean round.
@@ -123,9 +125,9 @@ impl Disks {
 
     /// Returns the quorum disk problems to show to the operator.
     pub(super) fn troubles(&self) -> Vec<String> {
-        let alone = self.silence.told();
+        let alone = self.outage.warning();
         let waits = self.custody.has_given_disks_up();
-        let waits = waits.then(|| giving_up::TROUBLE.to_owned());
+        let waits = waits.then(|| giving_up::PROBLEM.to_owned());
         let troubles = [
             alone,
             self.reports.unseen(),
@@ -149,31 +151,32 @@ impl Service {
             match output? {
                 Output::Node(output) => return Some(output),
                 // The cluster is being destroyed: nothing is contended for or written any more.
-                _ if self.ending.is_some() => {}
-                Output::Find(slot, place) => self.look_for(slot, place),
+                _ if self.teardown.is_some() => {}
+                Output::Find(slot, place) => self.spawn_disk_search(slot, place),
                 Output::AtSeat(slot) => {
                     if let Err(why) = self.open_slot(slot, self.own_disk(), None) {
-                        self.journal.tell(telling::trouble("disk", why));
+                        self.journal.tell(event_text::trouble("disk", why));
                     }
                 }
                 Output::Arbiter(slot, ArbiterOrder::Leave) => {
                     let left = self.disks.slots.remove(&slot);
                     left.into_iter().for_each(|one| one.contender.leave());
                 }
-                Output::Claim(slot, claim) => self.at(slot, |one| {
+                Output::Claim(slot, claim) => self.with_slot(slot, |one| {
                     one.claim(*claim, self.node.copy().database().clone());
                 }),
                 Output::Arbiter(slot, order) => {
                     // The order may start an arbiter, whose first key needs the current marks.
                     let marks = self.node.key_marks(now());
-                    self.at(slot, |one| {
+                    self.with_slot(slot, |one| {
                         one.contender.feed_with(marks);
                         one.contender.order(order);
                     });
                 }
-                Output::Log(slot, job) => self.at(slot, |one| one.writer.perform(job)),
-                Output::Look(slot) => self.at(slot, |one| {
-                    one.contender.look_with(self.node.copy().database().clone());
+                Output::Log(slot, job) => self.with_slot(slot, |one| one.writer.perform(job)),
+                Output::Look(slot) => self.with_slot(slot, |one| {
+                    one.contender
+                        .read_log_with(self.node.copy().database().clone());
                 }),
                 Output::Uses(slot, place) => self.use_disk(slot, &place),
                 Output::KeepSeat => self.write_seat(),
@@ -182,7 +185,7 @@ impl Service {
                     self.write_seat();
                 }
                 Output::Voters(found) => self.keep_seat_in_set(&found),
-                Output::RemoveNote => self.remove_note(),
+                Output::RemoveNote => self.remove_give_up_marker(),
                 Output::Report(report) => self.report(report),
                 // Ignore outputs that a later version of the core may add.
                 _ => {}
@@ -190,7 +193,7 @@ impl Service {
         }
     }
 
-    fn at(&self, slot: Slot, act: impl FnOnce(&OpenSlot)) {
+    fn with_slot(&self, slot: Slot, act: impl FnOnce(&OpenSlot)) {
         if let Some(one) = self.disks.slots.get(&slot) {
             act(one);
         }
@@ -207,14 +210,14 @@ impl Service {
         seat: disk::Seat,
         wwid: Option<&str>,
     ) -> Result<(), String> {
-        let opened = OpenSlot::start(slot, seat, wwid, self.letters.clone());
+        let opened = OpenSlot::start(slot, seat, wwid, self.inbox_tx.clone());
         let opened = opened.map_err(|why| why.to_string())?;
         self.disks.slots.insert(slot, opened);
         Ok(())
     }
 
     /// Handles an update from a slot.
-    pub(super) fn disk_news(&mut self, slot: Slot, news: News, ownership: Option<Ownership>) {
+    pub(super) fn on_disk_update(&mut self, slot: Slot, news: News, ownership: Option<Ownership>) {
         if let Some(one) = self.disks.slots.get_mut(&slot) {
             if let News::Log(_, LogNews::Opened { incarnation, .. }) = &news {
                 one.contender.claimed(*incarnation);
@@ -228,8 +231,8 @@ impl Service {
 
     /// Feeds the arbiters, so that they keep defending while the node is alive, and forwards new
     /// proofs of ownership.
-    pub(super) fn look_at_disk(&mut self) {
-        if self.ending.is_none() && self.disks.seat_writer.take_retry() {
+    pub(super) fn poll_disks(&mut self) {
+        if self.teardown.is_none() && self.disks.seat_writer.take_retry() {
             self.write_seat();
         }
         let marks = self.node.key_marks(now());
@@ -242,16 +245,16 @@ impl Service {
         }
     }
 
-    fn look_for(&self, slot: Slot, place: DiskPlace) {
-        let (finder, letters) = (self.finder(), self.letters.clone());
+    fn spawn_disk_search(&self, slot: Slot, place: DiskPlace) {
+        let (finder, inbox) = (self.finder(), self.inbox_tx.clone());
         std::thread::spawn(move || {
             let name = finder.find(&place);
-            let _ended = letters.send(Letter::DiskFound(slot, Box::new(place), name));
+            let _ended = inbox.send(Event::DiskFound(slot, Box::new(place), name));
         });
     }
 
     /// Handles the result of a search for a disk.
-    pub(super) fn disk_found(
+    pub(super) fn on_disk_search_done(
         &mut self,
         slot: Slot,
         place: &DiskPlace,
@@ -259,11 +262,11 @@ impl Service {
     ) {
         let seat = name.map(|name| self.disks.seat_at(&name, place.log_bytes));
         let found = seat.and_then(|seat| self.open_slot(slot, seat, Some(&place.wwid)));
-        self.disk_news(slot, News::Found(found), None);
+        self.on_disk_update(slot, News::Found(found), None);
     }
 
     /// Makes the seat name this disk.
-    fn sit_at(&mut self, slot: Slot, place: &DiskPlace) {
+    fn set_seat_disk(&mut self, slot: Slot, place: &DiskPlace) {
         if let Some(one) = self.disks.slots.get(&slot) {
             self.seat.disk.clone_from(&one.name);
             self.seat.log_bytes = place.log_bytes;
@@ -272,15 +275,15 @@ impl Service {
     }
 
     fn use_disk(&mut self, slot: Slot, place: &DiskPlace) {
-        self.sit_at(slot, place);
+        self.set_seat_disk(slot, place);
         self.report_use(place);
     }
 
     /// Keeps the seat pointing at a voting disk, because a machine that loses its replica can find
     /// the cluster only through its seat.
     fn keep_seat_in_set(&mut self, found: &[(Slot, DiskPlace)]) {
-        let copy = self.node.copy().database();
-        if let Some(set) = LastSet::after(self.disks.last_set.as_ref(), copy) {
+        let replica = self.node.copy().database();
+        if let Some(set) = LastSet::after(self.disks.last_set.as_ref(), replica) {
             self.disks.last_set = Some(set);
             self.write_seat();
         }
@@ -298,13 +301,13 @@ impl Service {
         };
         let own = found.iter().find(is_own);
         if let Some((slot, place)) = own.or(found.first().filter(|_| is_known)) {
-            self.sit_at(*slot, place);
+            self.set_seat_disk(*slot, place);
             self.write_seat();
         }
     }
 
     fn write_seat(&mut self) {
-        let (folder, set) = (self.state.clone(), self.disks.last_set.clone());
-        self.disks.seat_writer.write(folder, self.seat.clone(), set);
+        let (dir, set) = (self.state.clone(), self.disks.last_set.clone());
+        self.disks.seat_writer.write(dir, self.seat.clone(), set);
     }
 }

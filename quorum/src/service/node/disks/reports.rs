@@ -1,8 +1,8 @@
 //! Turns the quorum disk manager's reports into journal events and problems for `status`.
 
 use crate::host::now;
-use crate::service::node::repeated::Repeated;
-use crate::service::node::{Service, telling};
+use crate::service::node::throttle::ReportThrottle;
+use crate::service::node::{Service, event_text};
 use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
 use quorum_core::tenancy::custody::Report;
 use quorum_core::views::DiskPlace;
@@ -11,11 +11,11 @@ use quorum_core::views::DiskPlace;
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     /// Why this node cannot contend for the quorum disk.
-    no_disk: Repeated,
+    no_disk: ReportThrottle,
     /// Why the current quorum disk cannot be found.
     unseen: Option<String>,
     /// Why the cluster cannot move to the requested disk.
-    next_fails: String,
+    move_error: String,
     /// The node from which this node is taking the disk, unless it has handed the disk over.
     victim: Option<NodeNumber>,
 }
@@ -39,7 +39,7 @@ impl Service {
         }
         if let Some(found) = self.node.contradiction() {
             let node = self.name_of(found.node);
-            troubles.push(telling::contradiction(&found, &node));
+            troubles.push(event_text::contradiction(&found, &node));
         }
         troubles
     }
@@ -48,13 +48,13 @@ impl Service {
         let reports = &mut self.disks.reports;
         let happening = match report {
             Report::Event(event) => return self.report_event(&event),
-            Report::Holds => return reports.no_disk.ends(),
-            Report::TermOver(why) => telling::term_over(&why),
-            Report::CannotContend(why) if reports.no_disk.is_news(now(), &why) => {
-                telling::trouble("disk", why)
+            Report::Holds => return reports.no_disk.reset(),
+            Report::TermOver(why) => event_text::term_over(&why),
+            Report::CannotContend(why) if reports.no_disk.should_report(now(), &why) => {
+                event_text::trouble("disk", why)
             }
-            Report::LogEnded(why) => telling::trouble("log", why),
-            Report::HasLeftFor(place) => telling::quorum_disk(format!(
+            Report::LogEnded(why) => event_text::trouble("log", why),
+            Report::HasLeftFor(place) => event_text::quorum_disk(format!(
                 "the cluster has gone to another quorum disk, {} ({}), as the log of this one says",
                 place.name, place.wwid
             )),
@@ -66,9 +66,9 @@ impl Service {
                 if reports.unseen.replace(text.clone()).as_ref() == Some(&text) {
                     return;
                 }
-                telling::quorum_disk(text)
+                event_text::quorum_disk(text)
             }
-            Report::NextFails(why) if reports.next_fails != why => {
+            Report::NextFails(why) if reports.move_error != why => {
                 let Some(next) = &self.node.views().cluster.next_disk else {
                     return;
                 };
@@ -76,13 +76,13 @@ impl Service {
                     "the cluster cannot go to the quorum disk {} yet: {why}. To keep the present one: qctl cluster disk {}",
                     next.name, self.seat.disk
                 );
-                reports.next_fails = why;
-                telling::quorum_disk(text)
+                reports.move_error = why;
+                event_text::quorum_disk(text)
             }
             Report::OfTheSet(place, trouble) => {
                 reports.unseen = None;
                 let name = place.short_name();
-                telling::quorum_disk(match trouble {
+                event_text::quorum_disk(match trouble {
                     Some(why) => format!("this machine cannot use the quorum disk {name}: {why}"),
                     None => format!("this machine can use the quorum disk {name} again"),
                 })
@@ -96,7 +96,7 @@ impl Service {
         self.disks.reports.unseen = None;
         let (name, wwid) = (&self.seat.disk, &place.wwid);
         let text = format!("this machine uses the quorum disk {name} ({wwid})");
-        self.journal.tell(telling::quorum_disk(text));
+        self.journal.tell(event_text::quorum_disk(text));
     }
 
     /// Logs an arbitration event. After a takeover without a hand-over, also logs that the previous
@@ -117,9 +117,9 @@ impl Service {
         } else if matches!(event, Event::Held { .. })
             && let Some(node) = victim.take()
         {
-            self.journal.tell(telling::fenced(&self.name_of(node)));
+            self.journal.tell(event_text::fenced(&self.name_of(node)));
         }
-        if let Some(happening) = telling::of_disk(event) {
+        if let Some(happening) = event_text::disk_event(event) {
             self.journal.tell(happening);
         }
     }

@@ -19,7 +19,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct SeatWriter {
     /// The sequence number of the last requested write.
-    ordered: u64,
+    requested: u64,
     /// The number of the last write that began. A write holds this lock until it ends.
     begun: Arc<Mutex<u64>>,
     failure: Arc<Mutex<Option<Failure>>>,
@@ -33,9 +33,9 @@ struct Failure {
 
 impl SeatWriter {
     /// Starts a write. The latest write wins, however slow the file system is.
-    pub(super) fn write(&mut self, folder: PathBuf, seat: Seat, set: Option<LastSet>) {
-        self.ordered += 1;
-        let (number, begun) = (self.ordered, Arc::clone(&self.begun));
+    pub(super) fn write(&mut self, dir: PathBuf, seat: Seat, set: Option<LastSet>) {
+        self.requested += 1;
+        let (number, begun) = (self.requested, Arc::clone(&self.begun));
         let failure = Arc::clone(&self.failure);
         let write = move || {
             let mut begun = lock(&begun);
@@ -43,9 +43,9 @@ impl SeatWriter {
                 return;
             }
             *begun = number;
-            let mut written = seat.write(&folder);
+            let mut written = seat.write(&dir);
             if let Some(set) = set {
-                written = written.and(last_set::write(&folder, &seat, &set));
+                written = written.and(last_set::write(&dir, &seat, &set));
             }
             *lock(&failure) = written.err().map(Failure::of);
         };

@@ -64,7 +64,7 @@ pub(in crate::service::node) fn document_without_owner(
 /// Returns a problem for each unresponsive disk. Such a disk stops nothing, but still needs an
 /// operator's attention.
 pub(in crate::service::node) fn problems(set: &DiskSet) -> Vec<String> {
-    let silent = set.all().into_iter().filter(|one| !set.responds(&one.wwid));
+    let unresponsive = set.all().into_iter().filter(|one| !set.responds(&one.wwid));
     let problem = |place: &DiskPlace| {
         let name = place.short_name();
         match (set.counts(&place.wwid), set.may_fail()) {
@@ -75,14 +75,14 @@ pub(in crate::service::node) fn problems(set: &DiskSet) -> Vec<String> {
             }
         }
     };
-    silent.map(problem).collect()
+    unresponsive.map(problem).collect()
 }
 
 /// Returns the effect of losing one more disk, if a majority would remain.
 pub(in crate::service::node) fn next_loss(set: &DiskSet) -> Option<Plan> {
     let (all, needed) = (set.present.len(), set.needed());
-    let well = set.present.iter().filter(|one| set.responds(&one.wwid));
-    let left = well.count().saturating_sub(1);
+    let healthy = set.present.iter().filter(|one| set.responds(&one.wwid));
+    let left = healthy.count().saturating_sub(1);
     (set.may_fail() > 0).then(|| Plan {
         what: format!(
             "one of the {all} quorum disks fails ({left} still respond, and {needed} are needed)"
@@ -93,7 +93,7 @@ pub(in crate::service::node) fn next_loss(set: &DiskSet) -> Option<Plan> {
 }
 
 /// Returns a disk's failure domain: the host that serves it, or its array.
-fn home(place: &DiskPlace) -> Option<String> {
+fn failure_domain(place: &DiskPlace) -> Option<String> {
     if let Some(rest) = place.name.strip_prefix("iscsi://") {
         let portal = rest.split(['/', ',']).next()?;
         let host = match portal.split_once(']') {
@@ -111,24 +111,24 @@ fn home(place: &DiskPlace) -> Option<String> {
 
 /// Returns a message for each host or array whose failure would take out more than one of these
 /// disks.
-pub(in crate::service::node) fn sharing(disks: &[DiskPlace]) -> Vec<String> {
-    let mut homes: std::collections::BTreeMap<String, Vec<&str>> = [].into();
+pub(in crate::service::node) fn shared_failure_domains(disks: &[DiskPlace]) -> Vec<String> {
+    let mut domains: std::collections::BTreeMap<String, Vec<&str>> = [].into();
     for place in disks {
-        if let Some(home) = home(place) {
-            homes.entry(home).or_default().push(&place.name);
+        if let Some(domain) = failure_domain(place) {
+            domains.entry(domain).or_default().push(&place.name);
         }
     }
-    let shared = homes.into_iter().filter(|(_, names)| names.len() > 1);
-    let sentence = |(home, names): (String, Vec<&str>)| {
+    let shared = domains.into_iter().filter(|(_, names)| names.len() > 1);
+    let message = |(domain, names): (String, Vec<&str>)| {
         let names = names.join(" and ");
-        format!("the quorum disks {names} are on {home}, so they fail together")
+        format!("the quorum disks {names} are on {domain}, so they fail together")
     };
-    shared.map(sentence).collect()
+    shared.map(message).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::sharing;
+    use super::shared_failure_domains;
     use quorum_core::views::DiskPlace;
 
     #[test]
@@ -140,12 +140,12 @@ mod tests {
             disk("naa.1", "iscsi://[fd00::1]:3260/iqn.2026-01.test:a/0"),
             disk("naa.2", "iscsi://[fd00::2]:3260/iqn.2026-01.test:a/0"),
         ];
-        assert_eq!(sharing(&apart), [""; 0]);
+        assert_eq!(shared_failure_domains(&apart), [""; 0]);
         let more = [
             disk("naa.600a098038304437415d4b6a59684a53", "/dev/sdd"),
             disk("naa.3", "iscsi://[fd00::2]:3261/iqn.2026-01.test:b/0"),
         ];
-        let found = sharing(&[&apart[..], &more].concat());
+        let found = shared_failure_domains(&[&apart[..], &more].concat());
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].contains("/dev/sdb and /dev/sdd are on one array"));
         assert!(found[1].contains("are on the host fd00::2"));

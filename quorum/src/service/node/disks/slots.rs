@@ -2,7 +2,7 @@
 
 use crate::arbiter::Ownership;
 use crate::service::disk::{self, Contender, Writer};
-use crate::service::node::Letter;
+use crate::service::node::Event;
 use quorum_core::Instant;
 use quorum_core::database::Database;
 use quorum_core::tenancy::custody::{LogClaim, News, Slot};
@@ -27,17 +27,17 @@ impl OpenSlot {
         slot: Slot,
         seat: disk::Seat,
         wwid: Option<&str>,
-        letters: Sender<Letter>,
+        inbox: Sender<Event>,
     ) -> io::Result<Self> {
         let report = move |news, ownership| {
-            let _ended = letters.send(Letter::Disk(slot, Box::new(news), ownership));
+            let _ended = inbox.send(Event::Disk(slot, Box::new(news), ownership));
         };
-        let of_log = report.clone();
-        let of_log = Box::new(move |ticket, news| of_log(News::Log(ticket, news), None));
+        let report_log = report.clone();
+        let report_log = Box::new(move |ticket, news| report_log(News::Log(ticket, news), None));
         Ok(Self {
             name: seat.disk.clone(),
-            writer: Writer::of_slot(seat.log_name(), seat.times, seat.node.0, of_log)?,
-            contender: Contender::of_slot(seat, wwid.map(str::to_owned), Box::new(report))?,
+            writer: Writer::for_slot(seat.log_name(), seat.times, seat.node.0, report_log)?,
+            contender: Contender::for_slot(seat, wwid.map(str::to_owned), Box::new(report))?,
             ownership: None,
             proof: Instant::ZERO,
         })
@@ -45,9 +45,9 @@ impl OpenSlot {
 
     /// Claims the log. Has no effect if the hold has just ended, which the quorum disk manager is
     /// about to learn.
-    pub(super) fn claim(&self, claim: LogClaim, copy: Database) {
+    pub(super) fn claim(&self, claim: LogClaim, replica: Database) {
         if let (Some(lun), Some(ownership)) = (self.contender.lun(), &self.ownership) {
-            self.writer.claim_on(claim, lun, ownership.clone(), copy);
+            self.writer.claim_on(claim, lun, ownership.clone(), replica);
         }
     }
 

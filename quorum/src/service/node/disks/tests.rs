@@ -4,7 +4,7 @@
 use crate::host::now;
 use crate::service::disk;
 use crate::service::identity::Identity;
-use crate::service::node::{Letter, Places, Seat, Service, clock};
+use crate::service::node::{Event, Places, Seat, Service, clock};
 use crate::service::store::Store;
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Transaction, What};
@@ -17,19 +17,19 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 /// Timeout of each wait. On an idle host, nothing here takes a tenth of it.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn folder(name: &str) -> PathBuf {
+fn test_dir(name: &str) -> PathBuf {
     std::env::temp_dir().join(format!("qctl-disks-{name}-{}", std::process::id()))
 }
 
 /// The only node of a new cluster, with an emulated disk.
-fn service(folder: &Path) -> Service {
+fn service(dir: &Path) -> Service {
     static NUMBER: AtomicU8 = AtomicU8::new(200);
     let [.., high, low] = std::process::id().to_be_bytes();
     let last = NUMBER.fetch_add(1, Ordering::Relaxed);
     let listen = format!("127.{high}.{low}.{last}:47000").parse().unwrap();
-    let places = Places::under(folder);
+    let places = Places::under(dir);
     let identity = Identity::open_or_make(&places.config).unwrap();
     let cluster = ClusterId([7; 16]);
     let (mode, profile) = ("pr".to_owned(), "default".to_owned());
@@ -73,7 +73,7 @@ fn service(folder: &Path) -> Service {
         name: "alpha".into(),
         node: 1,
         own_name: "a".into(),
-        disk: format!("emu:{}?nexus=a", folder.join("disk").display()),
+        disk: format!("emu:{}?nexus=a", dir.join("disk").display()),
         log_bytes: None,
         wwid: None,
         without_disk: false,
@@ -87,26 +87,26 @@ fn service(folder: &Path) -> Service {
     };
     seat.write(&places.state).unwrap();
     let service = Service::open(&places, PathBuf::from("/bin/false")).unwrap();
-    disk::make(&service.disks.seat, PATIENCE).unwrap();
+    disk::create_log(&service.disks.seat, TIMEOUT).unwrap();
     service
 }
 
-fn turn(service: &mut Service, take: impl FnOnce(&mut Service, Letter)) {
-    if let Ok(letter) = service.mailbox.recv_timeout(service.idle()) {
-        take(service, letter);
+fn step(service: &mut Service, take: impl FnOnce(&mut Service, Event)) {
+    if let Ok(event) = service.inbox.recv_timeout(service.idle_timeout()) {
+        take(service, event);
     }
-    service.look_at_disk();
+    service.poll_disks();
     service.node.tick(clock());
-    service.carry_out();
+    service.execute_outputs();
 }
 
 /// Runs the service, and returns whether it begins a new epoch.
-fn gives_orders(service: &mut Service) -> bool {
+fn begins_new_epoch(service: &mut Service) -> bool {
     let began = Instant::now();
     let epoch = |service: &Service| service.node.copy().position().epoch;
     let before = epoch(service);
-    while epoch(service) == before && began.elapsed() < PATIENCE {
-        turn(service, Service::take_with_others);
+    while epoch(service) == before && began.elapsed() < TIMEOUT {
+        step(service, Service::handle_event_batch);
     }
     epoch(service) != before
 }
@@ -123,49 +123,49 @@ fn has_disk(service: &Service) -> bool {
 fn wait(mut is_over: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_over() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain");
+        assert!(began.elapsed() < TIMEOUT, "waited in vain");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
 #[test]
 fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
-    let folder = folder("lost");
-    let mut service = service(&folder);
+    let dir = test_dir("lost");
+    let mut service = service(&dir);
     wait(|| {
-        turn(&mut service, Service::take);
+        step(&mut service, Service::handle_event);
         // A node that has just booted claims the log as soon as it holds the disk.
         disk(&service).ownership.is_some()
     });
     // Once the log is open, stop feeding the arbiter, so that it gives up the disk.
-    let (mut of_log, mut others) = (Vec::new(), Vec::new());
+    let (mut log_events, mut others) = (Vec::new(), Vec::new());
     wait(|| {
-        if of_log.is_empty() {
+        if log_events.is_empty() {
             disk(&service).contender.feed(false);
         }
-        let letters = service.mailbox.try_iter();
-        let (new, rest): (Vec<_>, Vec<_>) = letters.partition(
-            |letter| matches!(letter, Letter::Disk(_, news, _) if matches!(**news, News::Log(..))),
+        let events = service.inbox.try_iter();
+        let (new, rest): (Vec<_>, Vec<_>) = events.partition(
+            |event| matches!(event, Event::Disk(_, news, _) if matches!(**news, News::Log(..))),
         );
-        of_log.extend(new);
+        log_events.extend(new);
         others.extend(rest);
-        let is_end = |letter: &Letter| matches!(letter, Letter::Disk(_, news, _) if matches!(**news, News::Ended(_)));
+        let is_end = |event: &Event| matches!(event, Event::Disk(_, news, _) if matches!(**news, News::Ended(_)));
         others.iter().any(is_end)
     });
     // Deliver the log's events last, as if the thread that opened it had been delayed.
-    for letter in others.into_iter().chain(of_log) {
-        service.take(letter);
+    for event in others.into_iter().chain(log_events) {
+        service.handle_event(event);
     }
-    assert!(gives_orders(&mut service), "nobody can take the disk");
+    assert!(begins_new_epoch(&mut service), "nobody can take the disk");
     drop(service);
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
-fn a_node_that_hears_at_once_that_its_disk_was_lost_and_won_again_gives_orders() {
-    let folder = folder("late");
-    let mut service = service(&folder);
-    assert!(gives_orders(&mut service));
+fn node_begins_an_epoch_if_disk_loss_and_win_arrive_together() {
+    let dir = test_dir("late");
+    let mut service = service(&dir);
+    assert!(begins_new_epoch(&mut service));
     // The arbiter is not fed, so it loses the disk.
     wait(|| !has_disk(&service));
     // Close the log, as an unanswered write would.
@@ -176,31 +176,34 @@ fn a_node_that_hears_at_once_that_its_disk_was_lost_and_won_again_gives_orders()
         disk(&service).contender.feed(false);
         has_disk(&service) && !service.node.lease().acts(now())
     });
-    assert!(gives_orders(&mut service), "the disk is held for nothing");
+    assert!(
+        begins_new_epoch(&mut service),
+        "the disk is held for nothing"
+    );
     drop(service);
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn a_seat_that_could_not_be_written_is_reported_and_written_later() {
-    let folder = folder("seat");
-    let mut service = service(&folder);
+    let dir = test_dir("seat");
+    let mut service = service(&dir);
     let state = service.state.clone();
     let is_reported = |service: &Service| service.disks.seat_writer.trouble().is_some();
     // Unlike missing permissions, a file in place of the directory makes the write fail for root
     // too.
-    service.state = folder.join("file");
+    service.state = dir.join("file");
     std::fs::write(&service.state, "").unwrap();
     service.seat.wwid = Some("another disk".into());
     service.write_seat();
     wait(|| is_reported(&service));
     service.state = state;
     wait(|| {
-        service.look_at_disk();
+        service.poll_disks();
         !is_reported(&service)
     });
     let seat = Seat::read(&service.state).unwrap().unwrap();
     assert_eq!(seat.wwid.as_deref(), Some("another disk"));
     drop(service);
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(dir).unwrap();
 }

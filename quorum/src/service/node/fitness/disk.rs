@@ -29,8 +29,8 @@ pub(super) fn is_lost(disk: &Path) -> bool {
 /// are.
 fn is_given_up(device: &Path, depth: usize) -> bool {
     // A partition is a subdirectory of its disk's directory.
-    let folders = [Some(device), device.parent()].into_iter().flatten();
-    let mut states = folders.map(|folder| fs::read_to_string(folder.join("device/state")));
+    let dirs = [Some(device), device.parent()].into_iter().flatten();
+    let mut states = dirs.map(|dir| fs::read_to_string(dir.join("device/state")));
     if let Some(state) = states.find_map(Result::ok) {
         return LOST.contains(&state.trim());
     }
@@ -63,8 +63,8 @@ mod tests {
             symlink(path, mapped.join("slaves").join(name)).unwrap();
         }
         let lost = || {
-            let folders = [paths[0].clone(), paths[0].join("part1"), mapped.clone()];
-            folders.map(|folder| is_given_up(&folder, DEPTH_MAX))
+            let dirs = [paths[0].clone(), paths[0].join("part1"), mapped.clone()];
+            dirs.map(|dir| is_given_up(&dir, DEPTH_MAX))
         };
         assert_eq!(lost(), [false, false, false]);
         write(paths[0].join("device/state"), "transport-offline\n").unwrap();

@@ -35,86 +35,86 @@ const AGENTS: &str = "/usr/lib/ocf/resource.d";
 const PROGRAMS: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
 
 /// Delay that coalesces a burst of events, such as those of a package installation.
-const TOGETHER: Duration = Duration::from_millis(50);
+const DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// Watches directories with inotify.
-pub(super) struct Files {
+pub(super) struct FileWatcher {
     inotify: Arc<Inotify>,
-    has_ended: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
     /// A watch that produces no event until it is removed, which wakes the thread.
-    last: WatchDescriptor,
+    wake_watch: WatchDescriptor,
 }
 
-impl Files {
+impl FileWatcher {
     /// Starts the thread. `notify` is called after each change in a directory added by
     /// [`Self::add_watches`], until it returns `false`.
-    pub(super) fn watch(tell: impl Fn() -> bool + Send + 'static) -> io::Result<Self> {
+    pub(super) fn watch(notify: impl Fn() -> bool + Send + 'static) -> io::Result<Self> {
         let inotify = Arc::new(Inotify::init(InitFlags::IN_CLOEXEC)?);
-        let last = inotify.add_watch("/", AddWatchFlags::IN_DELETE_SELF)?;
-        let has_ended = Arc::new(AtomicBool::new(false));
-        let (events, ends) = (Arc::clone(&inotify), Arc::clone(&has_ended));
-        let hear = move || {
-            while events.read_events().is_ok() && !ends.load(Ordering::Acquire) && tell() {
-                thread::sleep(TOGETHER);
+        let wake_watch = inotify.add_watch("/", AddWatchFlags::IN_DELETE_SELF)?;
+        let is_stopped = Arc::new(AtomicBool::new(false));
+        let (events, ends) = (Arc::clone(&inotify), Arc::clone(&is_stopped));
+        let run = move || {
+            while events.read_events().is_ok() && !ends.load(Ordering::Acquire) && notify() {
+                thread::sleep(DEBOUNCE);
             }
         };
-        thread::Builder::new().name("files".into()).spawn(hear)?;
+        thread::Builder::new().name("files".into()).spawn(run)?;
         Ok(Self {
             inotify,
-            has_ended,
-            last,
+            is_stopped,
+            wake_watch,
         })
     }
 
     /// Starts watching the directories in which these resources find their prerequisites.
-    pub(super) fn look_for<'a>(&self, places: impl Iterator<Item = &'a Place>) {
-        let folders: BTreeSet<PathBuf> = places.flat_map(Self::folders_of).collect();
-        let there = folders.iter().filter_map(|folder| nearest(folder));
-        let there: BTreeSet<&Path> = there.collect();
+    pub(super) fn add_watches<'a>(&self, places: impl Iterator<Item = &'a Place>) {
+        let dirs: BTreeSet<PathBuf> = places.flat_map(Self::dirs_of).collect();
+        let existing = dirs.iter().filter_map(|dir| nearest(dir));
+        let existing: BTreeSet<&Path> = existing.collect();
         let names = AddWatchFlags::IN_CREATE
             | AddWatchFlags::IN_DELETE
             | AddWatchFlags::IN_MOVE
             | AddWatchFlags::IN_ONLYDIR;
         let contents = AddWatchFlags::IN_CLOSE_WRITE | AddWatchFlags::IN_ATTRIB;
-        for folder in there {
+        for dir in existing {
             // Something is written to /dev/null all the time.
-            let is_written = !folder.starts_with("/dev");
+            let is_written = !dir.starts_with("/dev");
             let changes = if is_written { names | contents } else { names };
             // Periodic checks cover a directory that cannot be watched. Watching a directory twice
             // is harmless.
-            let _unwatched = self.inotify.add_watch(folder, changes);
+            let _unwatched = self.inotify.add_watch(dir, changes);
         }
     }
 
     /// Returns the directories in which a resource finds its prerequisites.
-    pub(super) fn folders_of(place: &Place) -> Vec<PathBuf> {
-        let folder = |parameter: &str| {
+    pub(super) fn dirs_of(place: &Place) -> Vec<PathBuf> {
+        let dir = |parameter: &str| {
             let path = place.parameters.get(parameter)?.split(' ').next()?;
             let path = Path::new(path).parent()?;
             path.is_absolute().then(|| path.to_owned())
         };
         let mut kind = place.kind.split(':');
-        let mut folders: Vec<PathBuf> = match (kind.next(), kind.next()) {
-            (Some(FILESYSTEM), _) => return folder("disk").into_iter().collect(),
+        let mut dirs: Vec<PathBuf> = match (kind.next(), kind.next()) {
+            (Some(FILESYSTEM), _) => return dir("disk").into_iter().collect(),
             (Some("unit"), _) => return UNITS.map(PathBuf::from).into(),
             (Some("vm"), _) => return LIBVIRT.map(PathBuf::from).into(),
-            (Some("program"), _) => folder("command").into_iter().collect(),
+            (Some("program"), _) => dir("command").into_iter().collect(),
             (Some("ocf"), Some(provider)) => vec![Path::new(AGENTS).join(provider)],
             _ => return Vec::new(),
         };
-        folders.extend(PROGRAMS.map(PathBuf::from));
-        folders
+        dirs.extend(PROGRAMS.map(PathBuf::from));
+        dirs
     }
 }
 
-impl Drop for Files {
+impl Drop for FileWatcher {
     fn drop(&mut self) {
-        self.has_ended.store(true, Ordering::Release);
-        let _last_event = self.inotify.rm_watch(self.last);
+        self.is_stopped.store(true, Ordering::Release);
+        let _last_event = self.inotify.rm_watch(self.wake_watch);
     }
 }
 
 /// Returns the directory, or its nearest existing ancestor.
-fn nearest(folder: &Path) -> Option<&Path> {
-    folder.ancestors().find(|folder| folder.is_dir())
+fn nearest(dir: &Path) -> Option<&Path> {
+    dir.ancestors().find(|dir| dir.is_dir())
 }

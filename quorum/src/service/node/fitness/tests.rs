@@ -1,5 +1,5 @@
-use super::files::Files;
-use super::{Fitness, parts};
+use super::files::FileWatcher;
+use super::{Fitness, candidates};
 use crate::kinds::Place;
 use crate::kinds::address::Changes;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
@@ -14,7 +14,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 /// Timeout that only a stalled machine exceeds. A full check runs once a minute anyway.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An interval longer than any test, so that no periodic check runs and only a kernel event can
 /// make a node fit.
@@ -33,7 +33,7 @@ fn needs(names: &[&str]) -> Value {
 
 /// A logical volume exists only on the node that has activated it.
 #[test]
-fn a_disk_that_the_group_itself_activates_is_expected_on_no_other_node() {
+fn disk_activated_by_its_group_is_not_required_on_other_nodes() {
     let disk = "groups/db/resources/disk/parameters";
     let resource =
         |name: &str, kind: &str| (format!("groups/db/resources/{name}/kind"), kind.into());
@@ -57,7 +57,7 @@ fn a_disk_that_the_group_itself_activates_is_expected_on_no_other_node() {
             .iter()
             .map(|(key, value)| (key.as_str(), value.clone()))
             .collect();
-        let parts = parts("alpha", "b", &views(&entries));
+        let parts = candidates("alpha", "b", &views(&entries));
         let disk = parts.into_iter().find(|part| part.place.resource == "disk");
         disk.unwrap().fits()
     };
@@ -66,32 +66,32 @@ fn a_disk_that_the_group_itself_activates_is_expected_on_no_other_node() {
     assert!(why.contains("does not see /dev/no-such/volume"), "{why}");
 }
 
-fn folder(name: &str) -> PathBuf {
-    let folder = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
-    create_dir(&folder).unwrap();
-    folder
+fn test_dir(name: &str) -> PathBuf {
+    let dir = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
+    create_dir(&dir).unwrap();
+    dir
 }
 
 #[test]
 fn a_file_that_appears_is_reported_by_the_kernel() {
-    let folder = folder("appears");
-    let program = folder.join("later/program");
-    let (to, told) = channel();
-    let files = Files::watch(move || to.send(()).is_ok()).unwrap();
+    let dir = test_dir("appears");
+    let program = dir.join("later/program");
+    let (to, reports) = channel();
+    let files = FileWatcher::watch(move || to.send(()).is_ok()).unwrap();
     let place = Place {
         kind: "program".into(),
         parameters: [("command".into(), program.display().to_string())].into(),
         ..Place::default()
     };
     // The program's directory does not exist yet.
-    files.look_for([&place].into_iter());
-    create_dir(folder.join("later")).unwrap();
-    told.recv_timeout(PATIENCE).unwrap();
-    files.look_for([&place].into_iter());
-    while told.try_recv().is_ok() {}
+    files.add_watches([&place].into_iter());
+    create_dir(dir.join("later")).unwrap();
+    reports.recv_timeout(TIMEOUT).unwrap();
+    files.add_watches([&place].into_iter());
+    while reports.try_recv().is_ok() {}
     write(&program, "").unwrap();
-    told.recv_timeout(PATIENCE).unwrap();
-    remove_dir_all(folder).unwrap();
+    reports.recv_timeout(TIMEOUT).unwrap();
+    remove_dir_all(dir).unwrap();
 }
 
 #[test]
@@ -106,28 +106,28 @@ fn a_node_is_fit_again_when_its_link_is_back() {
         ip("link add near type veth peer name far");
         ip("address add 192.0.2.1/24 dev near");
         ip("link set near up");
-        let (to, told) = channel();
+        let (to, reports) = channel();
         let mut fitness = Fitness::with_interval(NEVER, move |unfit| drop(to.send(unfit))).unwrap();
         let address = "groups/web/resources/ip/parameters/address";
         let groups = views(&[
             ("groups/web/resources/ip/kind", "address".into()),
             (address, "192.0.2.9/24".into()),
         ]);
-        fitness.know("alpha", "a", &groups);
-        let unfit = told.recv_timeout(PATIENCE).unwrap();
+        fitness.update_groups("alpha", "a", &groups);
+        let unfit = reports.recv_timeout(TIMEOUT).unwrap();
         assert!(unfit["web"].contains("near has no link"), "{unfit:?}");
         let changes = Changes::listen().unwrap();
         ip("link set far up");
-        assert!(changes.wait(PATIENCE));
+        assert!(changes.wait(TIMEOUT));
         // The kernel reports the link of `near` in a later message.
         let has_link = |one: InterfaceAddress| {
             one.interface_name == "near" && one.flags.contains(InterfaceFlags::IFF_RUNNING)
         };
         while !getifaddrs().unwrap().any(has_link) {
-            assert!(changes.wait(PATIENCE));
+            assert!(changes.wait(TIMEOUT));
         }
-        fitness.of_networks()();
-        assert!(told.recv_timeout(PATIENCE).unwrap().is_empty());
+        fitness.network_change_callback()();
+        assert!(reports.recv_timeout(TIMEOUT).unwrap().is_empty());
         nix::Result::Ok(())
     });
     if let Err(why) = test.join().unwrap() {
@@ -136,11 +136,11 @@ fn a_node_is_fit_again_when_its_link_is_back() {
 }
 
 #[test]
-fn a_node_is_fit_as_soon_as_what_was_missing_is_there() {
-    let folder = folder("fit");
-    let program = folder.join("type");
+fn node_is_fit_as_soon_as_a_missing_program_appears() {
+    let dir = test_dir("fit");
+    let program = dir.join("type");
     let command = program.display().to_string();
-    let (to, told) = channel();
+    let (to, reports) = channel();
     let mut fitness = Fitness::with_interval(NEVER, move |unfit| drop(to.send(unfit))).unwrap();
     let groups = views(&[
         ("groups/web/resources/site/kind", "program".into()),
@@ -149,13 +149,13 @@ fn a_node_is_fit_as_soon_as_what_was_missing_is_there() {
             command.as_str().into(),
         ),
     ]);
-    fitness.know("alpha", "a", &groups);
-    let unfit = told.recv_timeout(PATIENCE).unwrap();
+    fitness.update_groups("alpha", "a", &groups);
+    let unfit = reports.recv_timeout(TIMEOUT).unwrap();
     assert!(unfit["web"].starts_with("site: "), "{unfit:?}");
     // The script reports that it does not know the action, so any parameter is accepted.
-    let ready = folder.join("ready");
+    let ready = dir.join("ready");
     test_support::write_script(&ready, "#!/bin/sh\nexit 3\n");
     std::fs::rename(ready, program).unwrap();
-    assert!(told.recv_timeout(PATIENCE).unwrap().is_empty());
-    remove_dir_all(folder).unwrap();
+    assert!(reports.recv_timeout(TIMEOUT).unwrap().is_empty());
+    remove_dir_all(dir).unwrap();
 }

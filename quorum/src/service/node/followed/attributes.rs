@@ -27,7 +27,7 @@ impl Attribute {
     }
 }
 
-fn travels(name: &str) -> bool {
+fn is_replicated(name: &str) -> bool {
     name.starts_with("user.")
         || ["system.posix_acl_access", "system.posix_acl_default"].contains(&name)
 }
@@ -49,33 +49,34 @@ pub(super) fn attributes_of(path: &Path) -> Result<Vec<Attribute>, String> {
 /// Sets these attributes and removes all other replicated ones, which the file may have inherited
 /// from its directory.
 pub(super) fn set_attributes(path: &Path, attributes: &[Attribute]) -> Result<(), String> {
-    let told = |why: Errno| format!("its attributes cannot be set: {why}");
+    let describe = |why: Errno| format!("its attributes cannot be set: {why}");
     for name in names(path)? {
         if !attributes.iter().any(|one| one.name == name) {
-            lremovexattr(path, name.as_str()).map_err(told)?;
+            lremovexattr(path, name.as_str()).map_err(describe)?;
         }
     }
-    for Attribute { name, value } in attributes.iter().filter(|one| travels(&one.name)) {
-        lsetxattr(path, name.as_str(), value, XattrFlags::empty()).map_err(told)?;
+    for Attribute { name, value } in attributes.iter().filter(|one| is_replicated(&one.name)) {
+        lsetxattr(path, name.as_str(), value, XattrFlags::empty()).map_err(describe)?;
     }
     Ok(())
 }
 
 fn names(path: &Path) -> Result<Vec<String>, String> {
-    let told = |why: Errno| format!("its attributes cannot be read: {why}");
-    let list = whole(|| llistxattr_query(path), |list| llistxattr(path, list));
+    let describe = |why: Errno| format!("its attributes cannot be read: {why}");
+    let list = read_sized(|| llistxattr_query(path), |list| llistxattr(path, list));
     let list = match list {
         Err(Errno::NOTSUP | Errno::NOSYS) => return Ok(Vec::new()),
-        list => list.map_err(told)?,
+        list => list.map_err(describe)?,
     };
     let names = list.split(|byte| *byte == 0).map(String::from_utf8_lossy);
     // Skip names that are not UTF-8, because they would arrive altered on other nodes.
-    let names = names.filter(|name| travels(name) && !name.contains(char::REPLACEMENT_CHARACTER));
+    let names =
+        names.filter(|name| is_replicated(name) && !name.contains(char::REPLACEMENT_CHARACTER));
     Ok(names.map(|name| name.into_owned()).collect())
 }
 
 fn value(path: &Path, name: &str) -> Result<Option<Vec<u8>>, String> {
-    let value = whole(
+    let value = read_sized(
         || lgetxattr_query(path, name),
         |value| lgetxattr(path, name, value),
     );
@@ -89,7 +90,7 @@ fn value(path: &Path, name: &str) -> Result<Option<Vec<u8>>, String> {
 
 /// Reads a value of unknown length. The length is queried first, because it is zero for nearly
 /// every file. A value that has grown meanwhile is read again with the largest buffer.
-fn whole(
+fn read_sized(
     length: impl Fn() -> Result<usize, Errno>,
     read: impl Fn(&mut [u8]) -> Result<usize, Errno>,
 ) -> Result<Vec<u8>, Errno> {

@@ -2,7 +2,7 @@
 //! them.
 
 use super::attributes::{Attribute, attributes_of, set_attributes};
-use crate::service::files::{self, beside, read, set_aside};
+use crate::service::files::{self, read, set_aside, with_suffix};
 use minicbor::{Decode, Encode};
 use nix::unistd::{Gid, Uid, chown};
 use quorum_core::views::FILES_BYTES_MAX;
@@ -24,7 +24,7 @@ struct Entry {
     #[n(1)]
     below: String,
     #[n(2)]
-    what: What,
+    content: Content,
     #[n(3)]
     mode: u32,
     #[n(4)]
@@ -38,11 +38,11 @@ struct Entry {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-enum What {
+enum Content {
     #[n(0)]
     File(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(1)]
-    Folder,
+    Directory,
     #[n(2)]
     Link(#[n(0)] String),
 }
@@ -56,15 +56,15 @@ pub(super) fn pack(paths: &[String]) -> Result<Vec<u8>, String> {
     }
     let packed = minicbor::to_vec(&entries).map_err(|why| why.to_string())?;
     if packed.len() > FILES_BYTES_MAX {
-        return Err(too_much());
+        return Err(too_large_error());
     }
     Ok(packed)
 }
 
-fn too_much() -> String {
-    let most = FILES_BYTES_MAX / 1024;
+fn too_large_error() -> String {
+    let limit = FILES_BYTES_MAX / 1024;
     format!(
-        "the files that travel with it have more than {most} KiB: put them on a disk of the group"
+        "the files that travel with it have more than {limit} KiB: put them on a disk of the group"
     )
 }
 
@@ -75,27 +75,27 @@ fn pack_below(
     bytes: &mut u64,
 ) -> Result<(), String> {
     let path = join(Path::new(root), below);
-    let told = |why: io::Error| format!("{}: {why}", path.display());
+    let report = |why: io::Error| format!("{}: {why}", path.display());
     let found = match fs::symlink_metadata(&path) {
         Err(why) if why.kind() == ErrorKind::NotFound => return Ok(()),
-        found => found.map_err(told)?,
+        found => found.map_err(report)?,
     };
     let text = |path: &Path| {
         let text = path.to_str().map(str::to_owned);
         text.ok_or_else(|| format!("{} has a name that is no text", path.display()))
     };
     let kind = found.file_type();
-    let what = if kind.is_dir() {
-        What::Folder
+    let content = if kind.is_dir() {
+        Content::Directory
     } else if kind.is_symlink() {
-        What::Link(text(&fs::read_link(&path).map_err(told)?)?)
+        Content::Link(text(&fs::read_link(&path).map_err(report)?)?)
     } else if kind.is_file() {
         *bytes += found.len();
         if *bytes > FILES_BYTES_MAX as u64 {
-            return Err(too_much());
+            return Err(too_large_error());
         }
-        let most = FILES_BYTES_MAX as u64;
-        What::File(read(&path, most).map_err(told)?.unwrap_or_default())
+        let limit = FILES_BYTES_MAX as u64;
+        Content::File(read(&path, limit).map_err(report)?.unwrap_or_default())
     } else {
         // Skip sockets and other special files; the programs that need them create them.
         return Ok(());
@@ -105,7 +105,7 @@ fn pack_below(
             "more than {ENTRIES_MAX} files would travel with it"
         ));
     }
-    let is_folder = what == What::Folder;
+    let is_dir = content == Content::Directory;
     let attributes = if found.file_type().is_symlink() {
         Vec::new()
     } else {
@@ -113,21 +113,21 @@ fn pack_below(
     };
     *bytes += attributes.iter().map(Attribute::bytes).sum::<u64>();
     if *bytes > FILES_BYTES_MAX as u64 {
-        return Err(too_much());
+        return Err(too_large_error());
     }
     entries.push(Entry {
         attributes: (!attributes.is_empty()).then_some(attributes),
         root: root.to_owned(),
         below: text(below)?,
-        what,
+        content,
         mode: found.mode() & 0o7777,
         uid: found.uid(),
         gid: found.gid(),
     });
-    if is_folder {
-        let names = fs::read_dir(&path).map_err(told)?;
+    if is_dir {
+        let names = fs::read_dir(&path).map_err(report)?;
         let names = names.map(|entry| entry.map(|entry| entry.file_name()));
-        let mut names: Vec<_> = names.collect::<io::Result<_>>().map_err(told)?;
+        let mut names: Vec<_> = names.collect::<io::Result<_>>().map_err(report)?;
         names.sort();
         for name in names {
             pack_below(root, &below.join(name), entries, bytes)?;
@@ -146,13 +146,18 @@ fn join(root: &Path, below: &Path) -> PathBuf {
 }
 
 /// Stores this state of the files as the node's baseline.
-pub(super) fn remember(note: &Path, state: &[u8]) -> Result<(), String> {
-    let of = |why: io::Error| format!("{}: {why}", note.display());
-    if read(note, FILES_BYTES_MAX as u64).ok().flatten().as_deref() == Some(state) {
+pub(super) fn save_baseline(baseline_path: &Path, state: &[u8]) -> Result<(), String> {
+    let of = |why: io::Error| format!("{}: {why}", baseline_path.display());
+    if read(baseline_path, FILES_BYTES_MAX as u64)
+        .ok()
+        .flatten()
+        .as_deref()
+        == Some(state)
+    {
         return Ok(());
     }
     // The files may contain secrets.
-    files::replace(note, 0o600, state).map_err(of)
+    files::replace(baseline_path, 0o600, state).map_err(of)
 }
 
 /// What to do with the local files.
@@ -160,65 +165,65 @@ pub(super) fn remember(note: &Path, state: &[u8]) -> Result<(), String> {
 enum Step {
     Nothing,
     /// Replace them with the cluster's files.
-    LayDown,
+    Restore,
     /// Both sides have changed: restore the cluster's files, and set the local ones aside.
-    LayDownBeside,
+    RestoreKeepingLocal,
 }
 
 /// Chooses the step from the `local` files, this node's `baseline` and the files `stored` in the
 /// cluster.
-fn step(here: &[u8], had: Option<&[u8]>, kept: &[u8]) -> Step {
+fn step(local: &[u8], baseline: Option<&[u8]>, stored: &[u8]) -> Step {
     let nothing = minicbor::to_vec(Vec::<Entry>::new()).unwrap_or_default();
-    if here == kept {
+    if local == stored {
         Step::Nothing
-    } else if here == nothing || had == Some(here) {
-        Step::LayDown
-    } else if had == Some(kept) {
+    } else if local == nothing || baseline == Some(local) {
+        Step::Restore
+    } else if baseline == Some(stored) {
         // Only the local files have changed. The cluster picks up the change once the resource
         // runs.
         Step::Nothing
     } else {
-        Step::LayDownBeside
+        Step::RestoreKeepingLocal
     }
 }
 
 /// Restores the cluster's files on this node. Returns a warning about files that were changed both
 /// locally and in the cluster.
-pub(super) fn lay_down(
+pub(super) fn restore(
     paths: &[String],
-    kept: &[u8],
-    note: &Path,
+    stored: &[u8],
+    baseline_path: &Path,
 ) -> Result<Option<String>, String> {
-    let here = pack(paths)?;
-    let had = read(note, FILES_BYTES_MAX as u64).ok().flatten();
-    let step = step(&here, had.as_deref(), kept);
+    let local = pack(paths)?;
+    let baseline = read(baseline_path, FILES_BYTES_MAX as u64).ok().flatten();
+    let step = step(&local, baseline.as_deref(), stored);
     if step == Step::Nothing {
         return Ok(None);
     }
-    let entries: Vec<Entry> = minicbor::decode(kept).map_err(|why| why.to_string())?;
-    let (mut aside, mut told) = (Vec::new(), Vec::new());
+    let entries: Vec<Entry> = minicbor::decode(stored).map_err(|why| why.to_string())?;
+    let (mut aside, mut report) = (Vec::new(), Vec::new());
     for root in paths {
         let own: Vec<&Entry> = entries.iter().filter(|entry| entry.root == *root).collect();
         let replaced = replace(
             Path::new(root),
             &own,
-            step == Step::LayDownBeside,
-            &mut told,
+            step == Step::RestoreKeepingLocal,
+            &mut report,
         );
         aside.extend(replaced.map_err(|why| format!("{root}: {why}"))?);
     }
-    remember(note, kept)?;
+    save_baseline(baseline_path, stored)?;
     let aside: Vec<String> = aside
         .iter()
         .map(|path| path.display().to_string())
         .collect();
     if !aside.is_empty() {
-        told.push(format!(
+        report.push(format!(
             "files were changed on this node and in the cluster: the cluster's are used, and this node's are {}",
             aside.join(", ")
         ));
     }
-    Ok((!told.is_empty()).then(|| told.join("; ")))
+    Ok((!report.is_empty()).then(|| report.join("; ")))
 }
 
 /// Replaces `root` with a tree that is first built under a temporary name, so readers see either
@@ -230,11 +235,11 @@ fn replace(
     root: &Path,
     entries: &[&Entry],
     keeps_old: bool,
-    told: &mut Vec<String>,
+    report: &mut Vec<String>,
 ) -> io::Result<Option<PathBuf>> {
     // Strip any trailing slash, which would put the temporary name inside the directory.
     let root = &root.components().collect::<PathBuf>();
-    let new = beside(root, "qctl-new");
+    let new = with_suffix(root, "qctl-new");
     remove(&new)?;
     if let Some(above) = root.parent() {
         fs::create_dir_all(above)?;
@@ -249,11 +254,11 @@ fn replace(
             ));
         }
         let path = join(&new, below);
-        match &entry.what {
+        match &entry.content {
             // Keep the file private until it has its final owner and mode.
-            What::File(bytes) => files::write_new(&path, 0o600, bytes)?,
-            What::Folder => fs::create_dir(&path)?,
-            What::Link(to) => {
+            Content::File(bytes) => files::write_new(&path, 0o600, bytes)?,
+            Content::Directory => fs::create_dir(&path)?,
+            Content::Link(to) => {
                 symlink(to, &path)?;
                 continue;
             }
@@ -263,11 +268,11 @@ fn replace(
         fs::set_permissions(&path, Permissions::from_mode(entry.mode))?;
         let attributes = entry.attributes.as_deref().unwrap_or_default();
         if let Err(why) = set_attributes(&path, attributes) {
-            told.push(format!("{}: {why}", join(root, below).display()));
+            report.push(format!("{}: {why}", join(root, below).display()));
         }
     }
-    let is_there = fs::symlink_metadata(root).is_ok();
-    let aside = if is_there && keeps_old {
+    let exists = fs::symlink_metadata(root).is_ok();
+    let aside = if exists && keeps_old {
         Some(set_aside(root, "before-cluster")?)
     } else {
         remove(root)?;
@@ -276,7 +281,7 @@ fn replace(
     if !entries.is_empty() {
         fs::rename(&new, root)?;
     }
-    files::sync_folder(root)?;
+    files::sync_parent_dir(root)?;
     Ok(aside)
 }
 
@@ -294,7 +299,7 @@ fn remove(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Step, lay_down, pack, remember, step};
+    use super::{Step, pack, restore, save_baseline, step};
     use rustix::fs::{XattrFlags, lsetxattr};
     use rustix::io::Errno;
     use std::fs::{self, Permissions};
@@ -308,29 +313,37 @@ mod tests {
 
     /// The encoding must match what versions without attribute support have stored.
     #[test]
-    fn a_file_without_attributes_has_the_bytes_that_it_always_had() {
-        let folder = std::env::temp_dir().join(format!("quorum-plain-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let paths = [folder.display().to_string()];
+    fn file_without_attributes_keeps_its_old_encoding() {
+        let dir = std::env::temp_dir().join(format!("quorum-plain-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let paths = [dir.display().to_string()];
         let packed = pack(&paths).unwrap();
-        fs::remove_dir_all(&folder).unwrap();
+        fs::remove_dir_all(&dir).unwrap();
         // One entry, an array of six.
         assert_eq!(packed[..2], [0x81, 0x86]);
     }
 
     #[test]
-    fn who_has_changed_the_files_decides() {
+    fn step_depends_on_which_side_changed_the_files() {
         assert_eq!(step(b"1", None, b"1"), Step::Nothing);
         assert_eq!(step(b"2", Some(b"1"), b"1"), Step::Nothing, "people here");
-        assert_eq!(step(b"1", Some(b"1"), b"2"), Step::LayDown, "the cluster");
-        assert_eq!(step(b"3", Some(b"1"), b"2"), Step::LayDownBeside, "both");
-        assert_eq!(step(b"3", None, b"2"), Step::LayDownBeside, "nobody knows");
+        assert_eq!(step(b"1", Some(b"1"), b"2"), Step::Restore, "the cluster");
+        assert_eq!(
+            step(b"3", Some(b"1"), b"2"),
+            Step::RestoreKeepingLocal,
+            "both"
+        );
+        assert_eq!(
+            step(b"3", None, b"2"),
+            Step::RestoreKeepingLocal,
+            "nobody knows"
+        );
     }
 
     #[test]
-    fn a_folder_is_laid_down_as_it_was_and_a_conflict_leaves_the_old_one_beside_it() {
-        let folder = std::env::temp_dir().join(format!("quorum-followed-{}", std::process::id()));
-        let etc = folder.join("etc");
+    fn directory_is_restored_exactly_and_a_conflict_keeps_the_old_one() {
+        let dir = std::env::temp_dir().join(format!("quorum-followed-{}", std::process::id()));
+        let etc = dir.join("etc");
         fs::create_dir_all(etc.join("sub")).unwrap();
         fs::write(etc.join("sub/key"), "secret").unwrap();
         fs::set_permissions(etc.join("sub/key"), Permissions::from_mode(0o640)).unwrap();
@@ -343,25 +356,25 @@ mod tests {
         attribute("user.origin", b"anna");
         attribute("system.posix_acl_access", ACL);
         let paths = [etc.display().to_string()];
-        let note = folder.join("note");
-        let kept = pack(&paths).unwrap();
+        let baseline_path = dir.join("note");
+        let stored = pack(&paths).unwrap();
 
         // Simulate another node, which has none of the files.
         fs::remove_dir_all(&etc).unwrap();
-        assert_eq!(lay_down(&paths, &kept, &note), Ok(None));
-        assert_eq!(pack(&paths).unwrap(), kept);
+        assert_eq!(restore(&paths, &stored, &baseline_path), Ok(None));
+        assert_eq!(pack(&paths).unwrap(), stored);
 
         // A user changes a file on that node while the resource is offline. Then the cluster's
         // files change too.
         fs::write(etc.join("sub/key"), "mine").unwrap();
-        assert_eq!(lay_down(&paths, &kept, &note), Ok(None));
+        assert_eq!(restore(&paths, &stored, &baseline_path), Ok(None));
         assert_eq!(fs::read_to_string(etc.join("sub/key")).unwrap(), "mine");
-        remember(&note, b"older").unwrap();
-        let told = lay_down(&paths, &kept, &note).unwrap().unwrap();
-        assert!(told.contains("etc.before-cluster"), "{told}");
-        assert_eq!(pack(&paths).unwrap(), kept);
-        let old = folder.join("etc.before-cluster/sub/key");
+        save_baseline(&baseline_path, b"older").unwrap();
+        let report = restore(&paths, &stored, &baseline_path).unwrap().unwrap();
+        assert!(report.contains("etc.before-cluster"), "{report}");
+        assert_eq!(pack(&paths).unwrap(), stored);
+        let old = dir.join("etc.before-cluster/sub/key");
         assert_eq!(fs::read_to_string(old).unwrap(), "mine");
-        fs::remove_dir_all(&folder).unwrap();
+        fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -1,11 +1,11 @@
 //! The service's side of the [watch](super::watch): notices go to the other nodes, and records to
 //! the owner.
 
-use super::super::people::{Waiting, Whom};
-use super::super::telling::happening;
-use super::super::{Letter, Service, clock};
+use super::super::event_text::new_event;
+use super::super::pending::{PendingChange, Requester};
+use super::super::{Event, Service, clock};
 use super::returning;
-use super::watch::{Known, Notices, Report, Reporter, Watch, first_notices};
+use super::watch::{Notices, Report, Reporter, Snapshot, Watch, first_notices};
 use crate::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Setting, Verb};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A request that has had no effect is repeated after this time.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The service's state for the cluster's guests.
 #[derive(Default)]
@@ -29,18 +29,18 @@ pub(in crate::service::node) struct Guests {
     unfit: BTreeMap<String, String>,
     notices: Notices,
     /// The last request for each group, and when it was made.
-    asked: BTreeMap<String, (Verb, Instant)>,
+    last_requests: BTreeMap<String, (Verb, Instant)>,
 }
 
 impl Service {
     fn guest_reporter(&self) -> Reporter {
-        let letters = self.letters.clone();
-        Arc::new(move |report| drop(letters.send(Letter::Guests(Box::new(report)))))
+        let inbox = self.inbox_tx.clone();
+        Arc::new(move |report| drop(inbox.send(Event::Guests(Box::new(report)))))
     }
 
-    fn known_for_guests(&self) -> Known {
+    fn guest_snapshot(&self) -> Snapshot {
         let node = self.node.name_of(self.me).unwrap_or(&self.seat.own_name);
-        Known {
+        Snapshot {
             views: self.node.copy().database().views().clone(),
             cluster: self.seat.name.clone(),
             node: node.to_owned(),
@@ -49,37 +49,37 @@ impl Service {
 
     /// Called before the node first reports its state, which must already name the guests that
     /// were started by hand.
-    pub(in crate::service::node) fn begin_to_watch_guests(&mut self) {
+    pub(in crate::service::node) fn start_watching_guests(&mut self) {
         self.watch_guests(self.node.copy().position());
         if self.resources.guests.watched.is_some() {
-            self.guests_reported(Report::Notices(first_notices(&self.known_for_guests())));
+            self.on_guest_report(Report::Notices(first_notices(&self.guest_snapshot())));
         }
     }
 
     /// Updates the watch with the database's changes since position `before`.
     pub(in crate::service::node) fn watch_guests(&mut self, before: Position) {
-        let copy = self.node.copy();
+        let replica = self.node.copy();
         let (watch, database) = self.resources.guests.watched.take().unzip();
-        if let Some((database, records)) = database.zip(copy.records_after(before)) {
+        if let Some((database, records)) = database.zip(replica.records_after(before)) {
             let deleted = returning::deleted(&database, records);
             if !deleted.is_empty() {
-                let (known, report) = (self.known_for_guests(), self.guest_reporter());
-                returning::give_back_later(deleted, known, self.state.clone(), report);
+                let (snapshot, report) = (self.guest_snapshot(), self.guest_reporter());
+                returning::give_back_later(deleted, snapshot, self.state.clone(), report);
             }
         }
-        let groups = &copy.database().views().groups;
-        let asked = &mut self.resources.guests.asked;
+        let groups = &replica.database().views().groups;
+        let asked = &mut self.resources.guests.last_requests;
         asked.retain(|group, _| groups.contains_key(group));
         if groups.values().all(|group| group.guests().next().is_none()) {
-            return self.guests_reported(Report::Notices(Notices::new()));
+            return self.on_guest_report(Report::Notices(Notices::new()));
         }
         match watch.map_or_else(|| Watch::start(self.guest_reporter()), Ok) {
             Ok(watch) => {
-                watch.know(self.known_for_guests());
-                self.resources.guests.watched = Some((watch, copy.database().picture()));
+                watch.update(self.guest_snapshot());
+                self.resources.guests.watched = Some((watch, replica.database().picture()));
             }
             Err(why) => {
-                let trouble = super::super::telling::trouble("guests", why.to_string());
+                let trouble = super::super::event_text::trouble("guests", why.to_string());
                 self.journal.tell(trouble);
             }
         }
@@ -87,10 +87,10 @@ impl Service {
 
     /// Returns all guests to libvirt, because the cluster is being destroyed.
     pub(in crate::service::node) fn give_guests_back(&self) {
-        let known = self.known_for_guests();
-        for group in known.views.groups.values() {
-            for text in returning::give_back(group, &known, None) {
-                self.journal.tell(happening("guest", &[&group.name], text));
+        let snapshot = self.guest_snapshot();
+        for group in snapshot.views.groups.values() {
+            for text in returning::give_back(group, &snapshot, None) {
+                self.journal.tell(new_event("guest", &[&group.name], text));
             }
         }
     }
@@ -103,7 +103,7 @@ impl Service {
         self.node.unfit(clock(), all);
     }
 
-    pub(in crate::service::node) fn guests_reported(&mut self, report: Report) {
+    pub(in crate::service::node) fn on_guest_report(&mut self, report: Report) {
         match report {
             Report::Notices(notices) => self.report_notices(notices),
             Report::Record((group, resource), assignment, record) => {
@@ -127,7 +127,7 @@ impl Service {
                         .collect(),
                     running: record.running,
                 };
-                self.ask_for_guest(group, verb, reason);
+                self.submit_guest_change(group, verb, reason);
             }
             Report::Off((group, _), assignment) => {
                 let present = self.node.views().groups.get(&group);
@@ -135,11 +135,11 @@ impl Service {
                 if present.is_some_and(|one| one.at == assignment && !one.released) {
                     let reason =
                         format!("the guest of {group} has shut itself down, and stays off");
-                    self.ask_for_guest(group.clone(), Verb::StopGroup { group }, reason);
+                    self.submit_guest_change(group.clone(), Verb::StopGroup { group }, reason);
                 }
             }
             Report::Event(group, text) => {
-                self.journal.tell(happening("guest", &[&group], text));
+                self.journal.tell(new_event("guest", &[&group], text));
             }
         }
     }
@@ -161,7 +161,7 @@ impl Service {
                 .group_of(key)
                 .or(Notice::Fault.group_of(key))
             {
-                self.journal.tell(happening(
+                self.journal.tell(new_event(
                     "trouble",
                     &["guest", group],
                     format!("{group}: {text}"),
@@ -175,19 +175,23 @@ impl Service {
 
     /// Submits a change for a guest. A new request is sent immediately; an identical one is
     /// repeated only when no reply is pending.
-    fn ask_for_guest(&mut self, group: String, verb: Verb, reason: String) {
-        let last = self.resources.guests.asked.get(&group);
+    fn submit_guest_change(&mut self, group: String, verb: Verb, reason: String) {
+        let last = self.resources.guests.last_requests.get(&group);
         let last = last.filter(|(last, _)| *last == verb);
-        if last.is_some_and(|(_, at)| now() < *at + ASK_AGAIN || self.people.is_asking()) {
+        if last.is_some_and(|(_, at)| {
+            now() < *at + RETRY_INTERVAL || self.pending.has_internal_request()
+        }) {
             return;
         }
         self.resources
             .guests
-            .asked
+            .last_requests
             .insert(group, (verb.clone(), now()));
         let name = self.name_of(self.me);
         let request = self.request(verb, name, reason, false, None);
-        let ticket = self.people.take(Waiting::new(Whom::Nobody, None, false));
+        let ticket = self
+            .pending
+            .insert(PendingChange::new(Requester::Internal, None, false));
         self.node.ask(clock(), ticket, request);
     }
 }

@@ -16,7 +16,7 @@ pub(super) use watch::Report;
 
 use super::Service;
 use super::documents::{Resource, Room};
-use super::telling::happening;
+use super::event_text::new_event;
 use crate::kinds::vm::MOVED_LIVE;
 use quorum_core::guest::Notice;
 use quorum_core::migration::{Stage, Step, Verdict, group_of_side, source_side};
@@ -27,25 +27,25 @@ use quorum_core::views::{self, Group, Size};
 use std::collections::BTreeMap;
 
 /// Memory reserved for the host, in MiB, in addition to a sixteenth of its total.
-const KEPT_MIB: u64 = 512;
+const RESERVED_MIB: u64 = 512;
 /// Interval in seconds between progress events of a migration, after its first seconds.
 const EVENT_EVERY: u64 = 10;
 
 /// Returns this machine's default capacity for groups, which an operator can override.
-pub(super) fn size_of_host() -> Size {
+pub(super) fn host_capacity() -> Size {
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let total = super::pulse::memory(&meminfo).map(|memory| memory.total_bytes >> 20);
     let processors = std::thread::available_parallelism();
     Size {
         memory: total.map_or(0, |total| {
-            total.saturating_sub(total / 16 + KEPT_MIB).max(1)
+            total.saturating_sub(total / 16 + RESERVED_MIB).max(1)
         }),
         processors: processors.map_or(0, |count| count.get() as u64),
     }
 }
 
 /// Returns whether any group specifies memory or processors.
-pub(super) fn counts_room(node: &Node) -> bool {
+pub(super) fn tracks_capacity(node: &Node) -> bool {
     let mut groups = node.views().groups.values();
     groups.any(|group| group.size != Size::default())
 }
@@ -62,7 +62,7 @@ pub(super) fn room(node: &Node, seen: &Seen, one: &views::Node) -> Room {
 
 /// Returns the text that follows "is online on a" for a guest that is migrating or has failed to
 /// migrate.
-pub(super) fn moving(node: &Node, group: &Group) -> Option<String> {
+pub(super) fn migration_status(node: &Node, group: &Group) -> Option<String> {
     let here = node.views().nodes.get(group.node()?)?;
     let Some(open) = &group.migration else {
         if let Some(to) = &group.target {
@@ -73,13 +73,13 @@ pub(super) fn moving(node: &Node, group: &Group) -> Option<String> {
             .paused
             .then(|| format!(", and could not move live to {}: {why}", failure.node));
     };
-    let side = || {
+    let endpoint = || {
         node.states()
             .get(&here.number)?
             .groups
             .get(&source_side(&group.name))
     };
-    let progress = || side()?.said.get(Step::Send.name()).map(String::as_str);
+    let progress = || endpoint()?.said.get(Step::Send.name()).map(String::as_str);
     let how = match open.stage {
         Stage::Check => "both nodes are checking that it can",
         Stage::Quiet => "its other resources are stopping",
@@ -125,21 +125,21 @@ impl Service {
     /// Logs the events of a migration. Returns `false` if the update is not about a migration
     /// endpoint.
     pub(super) fn report_migration(&mut self, news: &News) -> bool {
-        let side = group_of_side(news.group());
-        let (group, node) = (side.unwrap_or(news.group()), self.name_of(self.me));
+        let endpoint = group_of_side(news.group());
+        let (group, node) = (endpoint.unwrap_or(news.group()), self.name_of(self.me));
         let text = if let News::Says(_, text) = news {
             let seconds = text
                 .split_once(" s, ")
                 .and_then(|(seconds, _)| seconds.parse::<u64>().ok());
             let is_due =
                 seconds.is_none_or(|seconds| seconds < EVENT_EVERY || seconds % EVENT_EVERY == 0);
-            if side.is_some() && is_due && !text.is_empty() && Verdict::of(text).is_none() {
+            if endpoint.is_some() && is_due && !text.is_empty() && Verdict::of(text).is_none() {
                 Some(format!("{group} is leaving {node}: {text}"))
             } else {
                 text.starts_with(MOVED_LIVE)
                     .then(|| format!("{group} on {node} {text}"))
             }
-        } else if let (Some(_), News::Failed(_, why) | News::Failing(_, why)) = (side, news) {
+        } else if let (Some(_), News::Failed(_, why) | News::Failing(_, why)) = (endpoint, news) {
             Some(format!(
                 "a step of the migration of {group} has failed on {node}, and starts again: {why}"
             ))
@@ -148,8 +148,8 @@ impl Service {
         };
         if let Some(text) = text {
             self.journal
-                .tell(happening("migration", &[group, &node], text));
+                .tell(new_event("migration", &[group, &node], text));
         }
-        side.is_some()
+        endpoint.is_some()
     }
 }

@@ -3,7 +3,7 @@
 //! A node acts only on a deletion that it has seen as a record. After a long absence it gets the
 //! whole database instead, and then its old definition could name disks that are out of date.
 
-use super::watch::{Known, Report, Reporter};
+use super::watch::{Report, Reporter, Snapshot};
 use crate::kinds::vm::{self, Definition};
 use quorum_core::database::{Database, Effect, What};
 use quorum_core::guest::ORIGIN;
@@ -13,7 +13,7 @@ use std::fs::{create_dir_all, write};
 use std::path::{Path, PathBuf};
 
 /// The subdirectory of a node's state directory that stores the definitions of deleted guests.
-const KEPT: &str = "deleted-guests";
+const DELETED_GUESTS_DIR: &str = "deleted-guests";
 
 fn effects(record: &Record) -> &[Effect] {
     match &record.transaction().what {
@@ -49,10 +49,15 @@ pub(super) fn deleted<'a>(
 }
 
 /// Runs [`give_back`] on a separate thread.
-pub(super) fn give_back_later(groups: Vec<Group>, known: Known, state: PathBuf, report: Reporter) {
+pub(super) fn give_back_later(
+    groups: Vec<Group>,
+    snapshot: Snapshot,
+    state: PathBuf,
+    report: Reporter,
+) {
     let work = move || {
         for group in groups {
-            for text in give_back(&group, &known, Some(&state)) {
+            for text in give_back(&group, &snapshot, Some(&state)) {
                 report(Report::Event(group.name.clone(), text));
             }
         }
@@ -66,17 +71,17 @@ pub(super) fn give_back_later(groups: Vec<Group>, known: Known, state: PathBuf, 
 /// Defines the guests of this group in libvirt, if they were handed over and last ran on this node.
 /// Their definitions are also saved under `state`, because the node that last ran them may be off.
 /// Returns the events.
-pub(super) fn give_back(group: &Group, known: &Known, state: Option<&Path>) -> Vec<String> {
-    let (mut events, node) = (Vec::new(), &known.node);
+pub(super) fn give_back(group: &Group, snapshot: &Snapshot, state: Option<&Path>) -> Vec<String> {
+    let (mut events, node) = (Vec::new(), &snapshot.node);
     for guest in group.guests() {
         let origin = guest.parameters.get(ORIGIN);
         let Some((origin, definition)) = origin.zip(Definition::of(&guest.parameters).ok()) else {
             continue;
         };
         let name = definition.name();
-        if let Some(folder) = state.map(|state| state.join(KEPT)) {
-            let file = folder.join(format!("{name}.xml"));
-            let kept = create_dir_all(&folder).and_then(|()| write(&file, definition.indented()));
+        if let Some(dir) = state.map(|state| state.join(DELETED_GUESTS_DIR)) {
+            let file = dir.join(format!("{name}.xml"));
+            let kept = create_dir_all(&dir).and_then(|()| write(&file, definition.indented()));
             events.extend(
                 kept.err()
                     .map(|why| format!("{} cannot be written: {why}", file.display())),
@@ -84,7 +89,7 @@ pub(super) fn give_back(group: &Group, known: &Known, state: Option<&Path>) -> V
         }
         if group.node().or(group.last.as_deref()).unwrap_or(origin) == node {
             events.push(
-                match vm::give_back(&definition, &vm::owner(&known.cluster, &group.name)) {
+                match vm::give_back(&definition, &vm::owner(&snapshot.cluster, &group.name)) {
                     Ok(()) => {
                         format!("libvirt on {node} has the guest {name} again, without autostart")
                     }

@@ -23,7 +23,7 @@ use std::thread::Builder;
 use std::time::Duration;
 
 /// Longest interval between two scans.
-const LOOK: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum length of a notice in characters. Notices are sent with every state update of the node.
 const NOTICE_MAX: usize = 600;
 /// The parameters in which resources of other types name disks.
@@ -49,18 +49,18 @@ pub(super) type Reporter = Arc<dyn Fn(Report) + Send + Sync>;
 
 /// The database, and the names of the cluster and of this node.
 #[derive(Clone)]
-pub(super) struct Known {
+pub(super) struct Snapshot {
     pub(super) views: Views,
     pub(super) cluster: String,
     pub(super) node: String,
 }
 
 enum Input {
-    Known(Box<Known>),
+    Snapshot(Box<Snapshot>),
     /// libvirt has written a record, or time has passed.
-    Look,
+    Scan,
     Found(Name, Position, Findings),
-    End,
+    Stop,
 }
 
 /// The service's handle to the watch. Dropping it stops the threads.
@@ -80,14 +80,14 @@ impl Watch {
         Ok(watch)
     }
 
-    pub(super) fn know(&self, known: Known) {
-        let _ended = self.0.send(Input::Known(Box::new(known)));
+    pub(super) fn update(&self, known: Snapshot) {
+        let _ended = self.0.send(Input::Snapshot(Box::new(known)));
     }
 }
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let _ended = self.0.send(Input::End);
+        let _ended = self.0.send(Input::Stop);
     }
 }
 
@@ -95,12 +95,12 @@ impl Drop for Watch {
 /// otherwise once a second.
 fn wake(inputs: &Sender<Input>) {
     let records = Records::watch();
-    while inputs.send(Input::Look).is_ok() {
-        records.wait(LOOK);
+    while inputs.send(Input::Scan).is_ok() {
+        records.wait(SCAN_INTERVAL);
     }
 }
 
-fn place(known: &Known, group: &Group, guest: &Resource) -> Place {
+fn place(known: &Snapshot, group: &Group, guest: &Resource) -> Place {
     let mut place = Place::default();
     (place.cluster, place.node) = (known.cluster.clone(), known.node.clone());
     (place.group, place.resource) = (group.name.clone(), guest.name.clone());
@@ -123,7 +123,7 @@ fn joined(all: impl Iterator<Item = (String, String)>) -> Notices {
 
 /// Returns notices for the guests that are currently running or defined on this host outside the
 /// cluster's control.
-pub(super) fn first_notices(known: &Known) -> Notices {
+pub(super) fn first_notices(known: &Snapshot) -> Notices {
     let groups = known.views.groups.values();
     let places = groups.flat_map(|group| group.guests().map(|guest| place(known, group, guest)));
     let machines: Vec<Machine> = places.flat_map(Machine::new).collect();
@@ -131,11 +131,11 @@ pub(super) fn first_notices(known: &Known) -> Notices {
     joined(
         machines
             .iter()
-            .flat_map(|machine| of_host(machine, &census)),
+            .flat_map(|machine| host_notices(machine, &census)),
     )
 }
 
-fn of_host(machine: &Machine, census: &Census) -> impl Iterator<Item = (String, String)> {
+fn host_notices(machine: &Machine, census: &Census) -> impl Iterator<Item = (String, String)> {
     let notices = machine.notices(census);
     notices.map(|(notice, text)| (notice.key(&machine.place().group), text))
 }
@@ -171,39 +171,39 @@ impl Watcher {
     }
 
     fn run(mut self, inbox: &Receiver<Input>) {
-        let mut is_known = false;
+        let mut has_snapshot = false;
         while let Ok(first) = inbox.recv() {
-            let (mut known, mut looks) = (None, false);
+            let (mut known, mut needs_scan) = (None, false);
             for input in [first].into_iter().chain(inbox.try_iter()) {
                 match input {
-                    Input::Known(newest) => known = Some(newest),
-                    Input::Look => looks = true,
+                    Input::Snapshot(newest) => known = Some(newest),
+                    Input::Scan => needs_scan = true,
                     Input::Found(name, assignment, findings) => {
                         let one = self.assigned.get_mut(&name);
                         if let Some(one) = one.filter(|one| one.assignment == assignment) {
                             one.findings = findings;
                         }
                     }
-                    Input::End => return,
+                    Input::Stop => return,
                 }
             }
             if let Some(known) = known {
-                self.know(&known);
-                (is_known, looks) = (true, true);
+                self.update(&known);
+                (has_snapshot, needs_scan) = (true, true);
             }
-            if looks {
+            if needs_scan {
                 // A follower that has died is replaced at the next change of the database.
                 self.assigned
                     .retain(|_, one| one.tasks.send(Arc::clone(&one.task)).is_ok());
                 self.census.update();
             }
-            if is_known {
+            if has_snapshot {
                 self.report_notices();
             }
         }
     }
 
-    fn know(&mut self, known: &Known) {
+    fn update(&mut self, known: &Snapshot) {
         let mut before = std::mem::take(&mut self.machines);
         let mut here = Vec::new();
         for group in known.views.groups.values() {
@@ -292,7 +292,7 @@ impl Watcher {
             let mut reported = Findings::default();
             while let Ok(task) = inbox.recv() {
                 let task = inbox.try_iter().last().unwrap_or(task);
-                let findings = follower.look(&task, &propose);
+                let findings = follower.inspect(&task, &propose);
                 findings.record.iter().for_each(propose);
                 if findings.is_off {
                     report(Report::Off(name.clone(), assignment));
@@ -316,7 +316,7 @@ impl Watcher {
         let of_host = self
             .machines
             .values()
-            .flat_map(|machine| of_host(machine, &self.census));
+            .flat_map(|machine| host_notices(machine, &self.census));
         let of_guests = self.assigned.iter().flat_map(|((group, _), one)| {
             let faults = one.findings.faults.iter().map(|text| (Notice::Fault, text));
             let warnings = one

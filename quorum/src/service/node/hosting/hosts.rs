@@ -37,8 +37,13 @@ pub(super) struct Hosts {
 impl Hosts {
     /// Reads the hosts from the replica. `own` is the fingerprint of the node that `seat` belongs
     /// to.
-    pub(super) fn of(copy: &Database, seat: &Seat, cluster: ClusterId, own: Fingerprint) -> Self {
-        let views = copy.views();
+    pub(super) fn of(
+        replica: &Database,
+        seat: &Seat,
+        cluster: ClusterId,
+        own: Fingerprint,
+    ) -> Self {
+        let views = replica.views();
         let nodes = views.nodes.values().filter(|node| !node.evicted);
         let nodes = nodes.filter_map(|node| {
             let key = node.fingerprint.as_deref()?.parse().ok()?;
@@ -58,7 +63,7 @@ impl Hosts {
             fingerprint: host.disk.fingerprint.to_string(),
         });
         let mut nodes: Vec<Member> = members.collect();
-        if copy.position() == Position::START {
+        if replica.position() == Position::START {
             // A new node knows the others from its admission.
             let known = seat.known.iter();
             let known = known.map(|known| (known.number, known.fingerprint.clone()));
@@ -68,7 +73,7 @@ impl Hosts {
                 fingerprint,
             }));
         }
-        let witnesses = copy.below(WITNESSES);
+        let witnesses = replica.below(WITNESSES);
         let witnesses = witnesses.filter_map(|(_, value)| DiskName::parse(value.text()?));
         let witnesses = witnesses.filter(|disk| disk.kind == HostKind::Witness);
         all.extend(witnesses.map(|disk| Host {
@@ -86,7 +91,7 @@ impl Hosts {
             all,
             choice: Choice::of(&views.cluster, first, is_hosted),
             nodes,
-            position: copy.position(),
+            position: replica.position(),
         }
     }
 
@@ -110,7 +115,7 @@ impl Hosts {
     }
 
     /// Returns the hosted disk that is the only voter, if there is one.
-    pub(super) fn decides_alone(&self) -> Option<&DiskName> {
+    pub(super) fn sole_voter(&self) -> Option<&DiskName> {
         let mut disks = self.all.iter().map(|host| &host.disk);
         let voter = disks.find(|disk| has(&self.choice.layout().disks, disk.fingerprint));
         voter.filter(|_| self.choice.layout().disks.len() == 1)

@@ -13,8 +13,8 @@ mod stopping;
 mod votes;
 mod witnesses;
 
-use super::people::{Waiting, Whom};
-use super::{Places, Seat, ServeError, Service, clock, telling};
+use super::pending::{PendingChange, Requester};
+use super::{Places, Seat, ServeError, Service, clock, event_text};
 use crate::host::now;
 use crate::service::documents::MachineVersion;
 use crate::service::events::Journal;
@@ -33,14 +33,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval between polls of the database and the probes.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Delay before a request that has had no effect is repeated.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a disk must be unresponsive before it is reported. A restart of its host's service
 /// takes less.
-const SILENCE_MIN: Duration = Duration::from_secs(3);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
 
 /// This node's state for hosted disks.
 pub(super) struct Hosting {
@@ -49,11 +49,11 @@ pub(super) struct Hosting {
     /// This node's own disk and its server, or `None` in a cluster on shared disks.
     own: Option<(Arc<HostedUnit>, Server)>,
     probes: Probes,
-    looks_at: Instant,
+    next_poll: Instant,
     /// The layout that this node has last asked for, and when.
-    asked: Option<(Layout, Instant)>,
-    guests: Vec<witnesses::Pending>,
-    stops: Vec<stopping::Stop>,
+    last_request: Option<(Layout, Instant)>,
+    pending_witnesses: Vec<witnesses::Pending>,
+    stops: Vec<stopping::PendingStop>,
 }
 
 impl Hosting {
@@ -64,12 +64,12 @@ impl Hosting {
         seat: &Seat,
         times: Times,
         identity: &Arc<Identity>,
-        copy: &Database,
+        replica: &Database,
         journal: &Journal,
     ) -> Result<Self, ServeError> {
         let cluster = seat.id().ok_or(ServeError::NoCluster)?;
         let host = identity.fingerprint();
-        let hosts = Hosts::of(copy, seat, cluster, host);
+        let hosts = Hosts::of(replica, seat, cluster, host);
         let mut own = None;
         if hosts.choice.has_hosted_disks() {
             let label = Label {
@@ -80,7 +80,7 @@ impl Hosting {
             };
             let journal = journal.clone();
             let report = move |text| {
-                journal.tell(telling::quorum_disk(text));
+                journal.tell(event_text::quorum_disk(text));
             };
             let unit = Arc::new(HostedUnit::open(places, label, hosts.roster(host), report)?);
             // Ignore received rosters: a node gets the list of nodes from its own replica.
@@ -89,15 +89,18 @@ impl Hosting {
         }
         let unit = own.as_ref().map(|(unit, _)| Arc::clone(unit));
         let caller = Caller::register(cluster, seat.number(), Arc::clone(identity), unit);
-        hosts.all.iter().for_each(|one| caller.locate(&one.disk));
+        hosts
+            .all
+            .iter()
+            .for_each(|one| caller.update_addresses(&one.disk));
         Ok(Self {
             cluster,
             probes: Probes::new(Arc::clone(&caller)),
             caller,
             own,
-            looks_at: Instant::ZERO,
-            asked: None,
-            guests: Vec::new(),
+            next_poll: Instant::ZERO,
+            last_request: None,
+            pending_witnesses: Vec::new(),
             stops: Vec::new(),
         })
     }
@@ -105,38 +108,38 @@ impl Hosting {
 
 impl Service {
     fn hosts(&self) -> Hosts {
-        let (copy, key) = (self.node.copy().database(), self.identity.fingerprint());
-        Hosts::of(copy, &self.seat, self.hosting.cluster, key)
+        let (replica, key) = (self.node.copy().database(), self.identity.fingerprint());
+        Hosts::of(replica, &self.seat, self.hosting.cluster, key)
     }
 
     /// Keeps the hosted disks in step with the database. A new node must get access before it needs
     /// the disks, and an evicted one must lose it.
-    pub(super) fn mind_hosted_disks(&mut self) {
+    pub(super) fn poll_hosted_disks(&mut self) {
         let Some((unit, _)) = &self.hosting.own else {
             return;
         };
         let at = now();
-        if at < self.hosting.looks_at {
+        if at < self.hosting.next_poll {
             return;
         }
-        self.hosting.looks_at = at + LOOK;
+        self.hosting.next_poll = at + POLL_INTERVAL;
         let hosts = self.hosts();
         unit.set_roster(hosts.roster(self.identity.fingerprint()));
         for one in &hosts.all {
-            self.hosting.caller.locate(&one.disk);
+            self.hosting.caller.update_addresses(&one.disk);
         }
         let probed = hosts.candidates().map(|one| {
             let roster = hosts.roster(one.disk.fingerprint);
             (one.disk.clone(), roster)
         });
         self.hosting.probes.watch(probed.collect());
-        self.welcome_witnesses(&hosts);
-        self.go_on_with_stops();
+        self.poll_pending_witnesses(&hosts);
+        self.poll_pending_stops();
         if matches!(self.node.role(at), Role::Owner { .. })
             && self.hosting.stops.is_empty()
             && let Some(layout) = self.wanted_layout(&hosts, None)
         {
-            self.ask_for_layout(&hosts, layout);
+            self.request_layout(&hosts, layout);
         }
     }
 
@@ -161,28 +164,31 @@ impl Service {
         probed.all(|one| self.hosting.probes.has_result(one.disk.fingerprint))
     }
 
-    fn ask_for_layout(&mut self, hosts: &Hosts, layout: Layout) {
-        let asked = self.hosting.asked.as_ref();
-        let is_asked = asked.is_some_and(|(same, at)| *same == layout && now() < *at + ASK_AGAIN);
-        if is_asked || self.people.is_asking() {
+    fn request_layout(&mut self, hosts: &Hosts, layout: Layout) {
+        let asked = self.hosting.last_request.as_ref();
+        let is_asked =
+            asked.is_some_and(|(same, at)| *same == layout && now() < *at + RETRY_INTERVAL);
+        if is_asked || self.pending.has_internal_request() {
             return;
         }
         let Some(verb) = hosts.choice.verb_for(&layout) else {
             return;
         };
-        self.hosting.asked = Some((layout, now()));
-        self.ask_for_hosts(verb, "the machines that host a quorum disk have changed");
+        self.hosting.last_request = Some((layout, now()));
+        self.submit_hosting_change(verb, "the machines that host a quorum disk have changed");
     }
 
-    fn ask_for_hosts(&mut self, verb: Verb, reason: &str) {
+    fn submit_hosting_change(&mut self, verb: Verb, reason: &str) {
         let who = self.name_of(self.me);
         let request = self.request(verb, who, reason.to_owned(), false, None);
-        let ticket = self.people.take(Waiting::new(Whom::Nobody, None, false));
+        let ticket = self
+            .pending
+            .insert(PendingChange::new(Requester::Internal, None, false));
         self.node.ask(clock(), ticket, request);
     }
 
     /// Returns a problem for each disk that does not respond although its machine should be up.
-    pub(super) fn hosted_troubles(&self) -> Vec<String> {
+    pub(super) fn hosted_disk_problems(&self) -> Vec<String> {
         if self.hosting.own.is_none() {
             return Vec::new();
         }
@@ -192,7 +198,7 @@ impl Service {
         let expected = hosts.candidates();
         let expected = expected.filter(|one| one.node.is_none_or(|node| up.contains(&node)));
         let troubles = expected.filter_map(|one| {
-            let why = (self.hosting.probes).failure(one.disk.fingerprint, SILENCE_MIN)?;
+            let why = (self.hosting.probes).failure(one.disk.fingerprint, UNRESPONSIVE_AFTER)?;
             let machine = one.disk.machine();
             Some(format!(
                 "the quorum disk of {machine} does not respond: {why}"
@@ -202,9 +208,9 @@ impl Service {
     }
 
     /// Returns the hosted disk that is the only voter, if there is one.
-    pub(super) fn decides_alone(&self) -> Option<DiskName> {
+    pub(super) fn sole_voter(&self) -> Option<DiskName> {
         self.hosting.own.as_ref()?;
-        self.hosts().decides_alone().cloned()
+        self.hosts().sole_voter().cloned()
     }
 
     /// Returns the witnesses' versions, from their replies to this node's probes.
@@ -244,7 +250,7 @@ impl Service {
             }
         });
         HostedDisks {
-            decides_alone: hosts.decides_alone().map(|disk| disk.host.clone()),
+            decides_alone: hosts.sole_voter().map(|disk| disk.host.clone()),
             disks: disks.collect(),
         }
     }

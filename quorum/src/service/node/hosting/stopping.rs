@@ -8,17 +8,17 @@ use crate::host::now;
 use crate::service::admin::Ask;
 use crate::service::node::Service;
 use crate::service::node::changes::Goal;
-use crate::service::node::dry_run::only_looks;
+use crate::service::node::dry_run::is_validation_only;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
 use std::time::Duration;
 
 /// Timeout for the move, after which the node stops anyway, with a warning. A shutdown waits ten
 /// seconds for progress.
-const MOVE_MAX: Duration = Duration::from_secs(8);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A request that waits for the move.
-pub(super) struct Stop {
+pub(super) struct PendingStop {
     node: String,
     ask: Ask,
     verb: Verb,
@@ -28,7 +28,7 @@ pub(super) struct Stop {
 
 impl Service {
     /// Submits the change, but defers it if it stops the node that hosts the only voting disk.
-    pub(in crate::service::node) fn make_when_disks_allow(
+    pub(in crate::service::node) fn submit_when_disks_allow(
         &mut self,
         ask: Ask,
         verb: Verb,
@@ -38,40 +38,40 @@ impl Service {
         | Verb::LeaveNode { node }
         | Verb::EvictNode { node, .. }) = &verb
         else {
-            return self.make(ask, verb, goal, Vec::new());
+            return self.submit_change(ask, verb, goal, Vec::new());
         };
-        if self.decides_alone().is_none_or(|disk| disk.host != *node) {
+        if self.sole_voter().is_none_or(|disk| disk.host != *node) {
             let warning = self.votes().without(node).map(|lack| {
                 format!("switching {node} off now would stop every group: there is {lack}")
             });
-            return self.make(ask, verb, goal, warning.into_iter().collect());
+            return self.submit_change(ask, verb, goal, warning.into_iter().collect());
         }
-        if only_looks(&ask) || matches!(verb, Verb::EvictNode { yes: false, .. }) {
-            return self.make(ask, verb, goal, Vec::new());
+        if is_validation_only(&ask) || matches!(verb, Verb::EvictNode { yes: false, .. }) {
+            return self.submit_change(ask, verb, goal, Vec::new());
         }
         // A move would change the position that `--if` names, so in that case the owner moves the
         // vote after the change.
         let terms = ask.body::<Option<crate::service::requests::Terms>>();
         let is_conditional = terms.is_ok_and(|terms| terms.is_some_and(|it| it.only_at.is_some()));
-        let waits = if is_conditional {
+        let timeout = if is_conditional {
             Duration::ZERO
         } else {
-            MOVE_MAX
+            MOVE_TIMEOUT
         };
-        self.hosting.stops.push(Stop {
+        self.hosting.stops.push(PendingStop {
             node: node.clone(),
             ask,
             verb,
             goal,
-            until: now() + waits,
+            until: now() + timeout,
         });
-        self.go_on_with_stops();
+        self.poll_pending_stops();
     }
 
-    pub(super) fn go_on_with_stops(&mut self) {
+    pub(super) fn poll_pending_stops(&mut self) {
         for stop in std::mem::take(&mut self.hosting.stops) {
             let hosts = self.hosts();
-            let decides = hosts.decides_alone().filter(|disk| disk.host == stop.node);
+            let decides = hosts.sole_voter().filter(|disk| disk.host == stop.node);
             let away = decides.and_then(|disk| {
                 let wwid = disk.place(self.hosting.cluster).wwid;
                 let wanted = self.wanted_layout(&hosts, Some(&stop.node))?;
@@ -80,7 +80,7 @@ impl Service {
             let may_move = away.is_some() || hosts.choice.is_changing() || !self.has_probed(&hosts);
             if may_move && now() < stop.until {
                 if let Some(layout) = away {
-                    self.ask_for_layout(&hosts, layout);
+                    self.request_layout(&hosts, layout);
                 }
                 self.hosting.stops.push(stop);
                 continue;
@@ -92,7 +92,7 @@ impl Service {
                     "the quorum disk of {node} still decides alone: while {node} is off, no other node runs a group"
                 )
             });
-            self.make(
+            self.submit_change(
                 stop.ask,
                 stop.verb,
                 stop.goal,

@@ -81,7 +81,7 @@ impl Service {
 
     /// Returns the loss of quorum that switching `node` off would cause, if that would stop groups
     /// on other nodes.
-    pub(in crate::service::node) fn depends_on(&self, node: &str) -> Option<NoQuorum> {
+    pub(in crate::service::node) fn quorum_loss_without(&self, node: &str) -> Option<NoQuorum> {
         let mut groups = self.node.views().groups.values();
         let runs_elsewhere = groups.any(|group| group.node().is_some_and(|on| on != node));
         self.votes().without(node).filter(|_| runs_elsewhere)

@@ -6,7 +6,7 @@ use crate::service::admin::{Ask, Problem};
 use crate::service::comms::Guest;
 use crate::service::hosted::witness::{WitnessAdmission, WitnessRequest};
 use crate::service::hosted::{DiskName, HostKind};
-use crate::service::node::{Service, network};
+use crate::service::node::{Service, peer_messages};
 use crate::service::requests::{Invitation, InviteWitness};
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
@@ -17,11 +17,11 @@ use std::time::Duration;
 const WITNESSES_MAX: usize = 5;
 
 /// Timeout for the owner to record a witness.
-const ADMISSION_MAX: Duration = Duration::from_secs(50);
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// A joining witness that waits to be recorded.
 pub(super) struct Pending {
-    guest: Guest,
+    joiner: Guest,
     disk: DiskName,
     until: Instant,
 }
@@ -34,7 +34,7 @@ impl Service {
             return ask.reply.fail(Problem::new(code::REFUSED, what, next));
         }
         let invitations = &self.net.invitations;
-        let addresses = network::records_addresses(&self.seat);
+        let addresses = peer_messages::records_addresses(&self.seat);
         let open_for = Duration::from_millis(invite.for_ms);
         match invitations.invite(now(), open_for, addresses, self.identity.fingerprint()) {
             Ok(token) => {
@@ -52,28 +52,28 @@ impl Service {
 
     /// Handles a joiner that wants to be a witness, and refuses one whose invitation is for the
     /// other role. A joining node is returned to the caller.
-    pub(in crate::service::node) fn unless_witness(&mut self, guest: Guest) -> Option<Guest> {
-        let request = serde_json::from_slice::<WitnessRequest>(guest.request()).ok();
-        let key = guest.fingerprint();
+    pub(in crate::service::node) fn intercept_witness(&mut self, joiner: Guest) -> Option<Guest> {
+        let request = serde_json::from_slice::<WitnessRequest>(joiner.request()).ok();
+        let key = joiner.fingerprint();
         let is_invited = self.net.invitations.allows(now(), key, request.is_some());
         match (request, is_invited) {
-            (None, true) => return Some(guest),
-            (None, false) => guest.refuse("this invitation is for a witness: qctl witness join"),
-            (Some(_), false) => guest.refuse(
+            (None, true) => return Some(joiner),
+            (None, false) => joiner.refuse("this invitation is for a witness: qctl witness join"),
+            (Some(_), false) => joiner.refuse(
                 "this invitation is for a node; a witness needs one from: qctl cluster invite --witness",
             ),
             (Some(request), true) => {
                 let disk = DiskName::new(HostKind::Witness, &request.witness, &request.addresses, key);
-                match self.refuse_witness(&request, &disk) {
-                    Some(why) => guest.refuse(&why),
-                    None => self.record_witness(guest, disk),
+                match self.witness_refusal(&request, &disk) {
+                    Some(why) => joiner.refuse(&why),
+                    None => self.record_witness(joiner, disk),
                 }
             }
         }
         None
     }
 
-    fn refuse_witness(&self, request: &WitnessRequest, disk: &DiskName) -> Option<String> {
+    fn witness_refusal(&self, request: &WitnessRequest, disk: &DiskName) -> Option<String> {
         let (cluster, id, name) = (&self.seat.name, &self.seat.cluster, &disk.host);
         if let Err(why) = check_name(name) {
             return Some(format!("the name of the witness {why}"));
@@ -108,17 +108,21 @@ impl Service {
         is_full.then(|| format!("a cluster has at most {WITNESSES_MAX} witnesses"))
     }
 
-    fn record_witness(&mut self, guest: Guest, disk: DiskName) {
+    fn record_witness(&mut self, joiner: Guest, disk: DiskName) {
         let key = format!("{WITNESSES}/{}/disk", disk.host);
         let entries = vec![(key, disk.to_string().into())];
-        self.ask_for_hosts(Verb::SetConfig { entries }, "a witness was invited");
-        let until = now() + ADMISSION_MAX;
-        self.hosting.guests.push(Pending { guest, disk, until });
+        self.submit_hosting_change(Verb::SetConfig { entries }, "a witness was invited");
+        let until = now() + ADMISSION_TIMEOUT;
+        self.hosting.pending_witnesses.push(Pending {
+            joiner,
+            disk,
+            until,
+        });
     }
 
     /// Replies to the pending witnesses that are now recorded or have timed out.
-    pub(super) fn welcome_witnesses(&mut self, hosts: &Hosts) {
-        for pending in std::mem::take(&mut self.hosting.guests) {
+    pub(super) fn poll_pending_witnesses(&mut self, hosts: &Hosts) {
+        for pending in std::mem::take(&mut self.hosting.pending_witnesses) {
             if hosts.all.iter().any(|host| host.disk == pending.disk) {
                 let admission = WitnessAdmission {
                     cluster: self.seat.name.clone(),
@@ -127,12 +131,12 @@ impl Service {
                     roster: hosts.roster(pending.disk.fingerprint),
                 };
                 let answer = serde_json::to_vec(&admission).unwrap_or_default();
-                pending.guest.welcome(answer);
+                pending.joiner.welcome(answer);
             } else if now() >= pending.until {
                 let why = "the cluster did not record the witness in time; does it have an owner?";
-                pending.guest.refuse(why);
+                pending.joiner.refuse(why);
             } else {
-                self.hosting.guests.push(pending);
+                self.hosting.pending_witnesses.push(pending);
             }
         }
     }

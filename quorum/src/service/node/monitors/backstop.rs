@@ -11,7 +11,7 @@
 //! * the monitor is ordered to freeze whatever was frozen from here. Otherwise it could wake up to
 //!   a renewed lease and take a frozen resource for a running one. The usual thaw then applies.
 
-use super::links::{Reached, socket_in};
+use super::links::{ConnectedMonitors, socket_in};
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
 use crate::monitor::{State, Status, outside};
@@ -33,9 +33,9 @@ pub(super) struct Backstop {
 struct Shared {
     /// The lock is held during a freeze, so that no start or thaw is sent meanwhile.
     unconfirmed: Mutex<Unconfirmed>,
-    monitors: Reached,
+    monitors: ConnectedMonitors,
     /// The directory of the monitors' sockets.
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 /// The resources that may be running, by the names of the monitor and of the resource.
@@ -66,15 +66,15 @@ impl Phase {
 impl Backstop {
     /// Starts the thread. `report` gets a text for the journal after each freeze.
     pub(super) fn start(
-        monitors: Reached,
-        folder: PathBuf,
+        monitors: ConnectedMonitors,
+        dir: PathBuf,
         times: &ClusterTimes,
         report: impl Fn(String) + Send + 'static,
     ) -> std::io::Result<Self> {
         let shared = Arc::new(Shared {
             unconfirmed: Mutex::default(),
             monitors,
-            folder,
+            dir,
         });
         let (wake, woken) = sync_channel(1);
         // The other nodes allow `freeze` after the deadline. Most of it must remain for the work.
@@ -94,7 +94,7 @@ impl Backstop {
     /// started.
     pub(super) fn inherit(&self, monitor: &str) {
         let latest = now() + self.lease;
-        for name in outside::names(&socket_in(&self.shared.folder, monitor)) {
+        for name in outside::names(&socket_in(&self.shared.dir, monitor)) {
             self.set(monitor, &name, Phase::Inherited(latest));
         }
     }
@@ -173,7 +173,7 @@ impl Shared {
 
     fn run(&self, woken: &Receiver<()>, grace: Duration, report: impl Fn(String)) {
         // Best effort, as in the monitor.
-        let _as_it_is = make_thread_preferred();
+        let _unprivileged = make_thread_preferred();
         loop {
             let (due, at) = (self.lock().next_deadline(self.monitors.until()), now());
             let left = due.map_or(Duration::MAX, |due| due.saturating_since(at));
@@ -193,7 +193,7 @@ impl Shared {
         let overdue = unconfirmed.take_overdue(at, self.monitors.until());
         let (mut resources, mut monitors) = (Vec::new(), Vec::new());
         for (monitor, names) in &overdue {
-            let found = outside::find(&socket_in(&self.folder, monitor), names);
+            let found = outside::find(&socket_in(&self.dir, monitor), names);
             // A start that was refused leaves nothing behind, and no report either.
             let is_absent = |name: &&String| !found.iter().any(|one| one.name == **name);
             for name in names.iter().filter(is_absent) {
@@ -234,7 +234,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_resource_is_overdue_once_and_only_after_the_deadline_that_its_monitor_has() {
+    fn resource_is_overdue_once_and_only_after_its_monitors_deadline() {
         let at = |ms| Instant::since_zero(Duration::from_millis(ms));
         let phases = [
             ("started", Phase::Leased(Instant::ZERO)),

@@ -15,24 +15,24 @@ use std::time::Duration;
 pub(super) const COMMON: &str = "monitor";
 
 /// Delay before an unreachable monitor is tried again.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// An event on a connection.
 #[derive(Debug)]
-pub(super) enum Brought {
-    Reached(Client),
+pub(super) enum LinkEvent {
+    Connected(Client),
     Unreachable(String),
     News(News),
 }
 
 /// An event with the monitor's name and the connection's number.
-pub(super) type Letter = (String, u64, Brought);
+pub(super) type LinkMessage = (String, u64, LinkEvent);
 
-type Tell = Arc<dyn Fn(Letter) + Send + Sync>;
+type Callback = Arc<dyn Fn(LinkMessage) + Send + Sync>;
 
 /// The connected monitors. Extending their deadline never blocks on any of them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Reached(Arc<Mutex<Clients>>);
+pub(super) struct ConnectedMonitors(Arc<Mutex<Clients>>);
 
 #[derive(Debug, Default)]
 struct Clients {
@@ -41,7 +41,7 @@ struct Clients {
     until: Instant,
 }
 
-impl Reached {
+impl ConnectedMonitors {
     fn lock(&self) -> MutexGuard<'_, Clients> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -66,17 +66,17 @@ impl Reached {
 }
 
 /// The socket of the monitor with this name.
-pub(super) fn socket_in(folder: &Path, name: &str) -> PathBuf {
-    folder.join(format!("{name}.sock"))
+pub(super) fn socket_in(dir: &Path, name: &str) -> PathBuf {
+    dir.join(format!("{name}.sock"))
 }
 
 pub(super) struct Links {
     program: PathBuf,
-    folder: PathBuf,
-    tell: Tell,
+    dir: PathBuf,
+    emit: Callback,
     /// The number of the current connection to each monitor, which may not be established yet.
     links: BTreeMap<String, u64>,
-    reached: Reached,
+    connected: ConnectedMonitors,
     count: u64,
 }
 
@@ -85,20 +85,20 @@ impl Links {
     pub(super) fn new(
         program: PathBuf,
         socket: &Path,
-        tell: impl Fn(Letter) + Send + Sync + 'static,
+        emit: impl Fn(LinkMessage) + Send + Sync + 'static,
     ) -> Self {
         Self {
             program,
-            folder: socket.parent().unwrap_or(socket).to_owned(),
-            tell: Arc::new(tell),
+            dir: socket.parent().unwrap_or(socket).to_owned(),
+            emit: Arc::new(emit),
             links: BTreeMap::new(),
-            reached: Reached::default(),
+            connected: ConnectedMonitors::default(),
             count: 0,
         }
     }
 
-    pub(super) fn all_reached(&self) -> Reached {
-        self.reached.clone()
+    pub(super) fn connected(&self) -> ConnectedMonitors {
+        self.connected.clone()
     }
 
     /// Every monitor that an earlier service may have left, and the common one.
@@ -109,64 +109,68 @@ impl Links {
     }
 
     fn socket(&self, name: &str) -> PathBuf {
-        socket_in(&self.folder, name)
+        socket_in(&self.dir, name)
     }
 
     /// Connects to the monitor or starts it, unless that has already begun.
-    pub(super) fn reach(&mut self, name: &str) {
+    pub(super) fn connect(&mut self, name: &str) {
         if !self.links.contains_key(name) {
             self.begin(name, Duration::ZERO);
         }
     }
 
     /// Like `connect`, after a delay, for a monitor that is gone or was unreachable.
-    pub(super) fn reach_again(&mut self, name: &str) {
-        self.begin(name, AGAIN);
+    pub(super) fn reconnect(&mut self, name: &str) {
+        self.begin(name, RETRY_DELAY);
     }
 
     fn begin(&mut self, name: &str, after: Duration) {
         self.count += 1;
-        let (number, tell) = (self.count, Arc::clone(&self.tell));
-        self.reached.lock().by_name.remove(name);
+        let (number, emit) = (self.count, Arc::clone(&self.emit));
+        self.connected.lock().by_name.remove(name);
         self.links.insert(name.to_owned(), number);
         let socket = self.socket(name);
         let (program, name) = (self.program.clone(), name.to_owned());
-        let (to, of) = (Arc::clone(&tell), name.clone());
+        let (to, of) = (Arc::clone(&emit), name.clone());
         let begun = std::thread::Builder::new()
             .name("monitor".into())
             .spawn(move || {
                 std::thread::sleep(after);
                 let (news_to, news_of) = (Arc::clone(&to), of.clone());
-                let hear = move |news| news_to((news_of.clone(), number, Brought::News(news)));
-                let reached = Client::launch(&program, &socket, hear);
+                let on_update =
+                    move |news| news_to((news_of.clone(), number, LinkEvent::News(news)));
+                let connected = Client::launch(&program, &socket, on_update);
                 to((
                     of,
                     number,
-                    match reached {
-                        Ok(client) => Brought::Reached(client),
-                        Err(why) => Brought::Unreachable(why.to_string()),
+                    match connected {
+                        Ok(client) => LinkEvent::Connected(client),
+                        Err(why) => LinkEvent::Unreachable(why.to_string()),
                     },
                 ));
             });
         if let Err(why) = begun {
-            tell((name, number, Brought::Unreachable(why.to_string())));
+            emit((name, number, LinkEvent::Unreachable(why.to_string())));
         }
     }
 
     /// Returns the common deadline. A monitor that connects after an extension has not received it
     /// yet.
     pub(super) fn until(&self) -> Instant {
-        self.reached.until()
+        self.connected.until()
     }
 
     /// Returns whether `number` identifies the current connection to this monitor.
-    pub(super) fn is_present(&self, name: &str, number: u64) -> bool {
+    pub(super) fn is_current(&self, name: &str, number: u64) -> bool {
         self.links.get(name) == Some(&number)
     }
 
-    pub(super) fn reached(&self, name: &str, client: Client) {
+    pub(super) fn on_connected(&self, name: &str, client: Client) {
         let client = Arc::new(client);
-        self.reached.lock().by_name.insert(name.to_owned(), client);
+        self.connected
+            .lock()
+            .by_name
+            .insert(name.to_owned(), client);
     }
 
     /// Returns the monitors that are connected or being connected.
@@ -175,23 +179,23 @@ impl Links {
     }
 
     /// Disconnects from a monitor that is no longer needed. It exits once it has no resources.
-    pub(super) fn leave(&mut self, name: &str) {
+    pub(super) fn disconnect(&mut self, name: &str) {
         self.links.remove(name);
-        self.reached.lock().by_name.remove(name);
+        self.connected.lock().by_name.remove(name);
     }
 
     pub(super) fn client(&self, name: &str) -> Option<Arc<Client>> {
-        self.reached.client(name)
+        self.connected.client(name)
     }
 
     /// Pings all monitors, kills those that have missed `missed_max` pings, and returns their
     /// names.
-    pub(super) fn end_hanging(&self, knocks_max: u32) -> Vec<String> {
-        let reached = self.reached.lock();
-        let hang = reached
+    pub(super) fn kill_hung(&self, missed_max: u32) -> Vec<String> {
+        let connected = self.connected.lock();
+        let hang = connected
             .by_name
             .iter()
-            .filter(|(_, client)| client.knock() == knocks_max);
+            .filter(|(_, client)| client.knock() == missed_max);
         hang.map(|(name, client)| {
             client.end_monitor();
             name.clone()

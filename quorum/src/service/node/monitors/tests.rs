@@ -1,7 +1,7 @@
 //! Tests of the supervisor against fake monitors.
 
-use super::units::{name_of, text_of, unknown_spec};
-use super::{Heard, Monitors, Surroundings};
+use super::units::{name_of, tag_of, unknown_spec};
+use super::{MonitorEvent, Monitors, ResourceContext};
 use crate::host::now;
 use quorum_core::ids::{Epoch, Mode, Position};
 use quorum_core::resource::{Found, News, Order, Unit};
@@ -15,96 +15,96 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 /// Timeout of each wait. On an idle host, nothing here takes a tenth of it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Stage {
-    folder: PathBuf,
+struct Fixture {
+    dir: PathBuf,
     /// The sockets of the common monitor and of any further one.
     listeners: Vec<UnixListener>,
-    heard: Receiver<Heard>,
+    events: Receiver<MonitorEvent>,
     monitors: Monitors,
 }
 
-impl Stage {
+impl Fixture {
     /// Simulates a service that has just started on a host with these monitors.
     fn new(monitors: &[&str]) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("quorum-monitors-{}-{number}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&folder).unwrap();
-        let listen = |name: &&str| UnixListener::bind(folder.join(format!("{name}.sock")));
+        let dir = std::env::temp_dir().join(name);
+        std::fs::create_dir_all(&dir).unwrap();
+        let listen = |name: &&str| UnixListener::bind(dir.join(format!("{name}.sock")));
         let listeners = monitors.iter().map(listen).collect::<Result<_, _>>();
-        let (tell, heard) = channel();
-        let surroundings = Surroundings {
+        let (sender, received) = channel();
+        let context = ResourceContext {
             copies: PathBuf::new(),
             cluster: "alpha".into(),
             node: "a".into(),
-            held: folder.join("held"),
-            silent: Vec::new(),
+            held: dir.join("held"),
+            unreachable: Vec::new(),
         };
-        let socket = folder.join("monitor.sock");
+        let socket = dir.join("monitor.sock");
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
         let monitors = Monitors::start(
             "/bin/false".into(),
             &socket,
-            surroundings,
+            context,
             &times,
-            move |heard| {
-                let _over = tell.send(heard);
+            move |received| {
+                let _over = sender.send(received);
             },
         );
         Self {
-            folder,
+            dir,
             listeners: listeners.unwrap(),
-            heard,
+            events: received,
             monitors: monitors.unwrap(),
         }
     }
 
     /// Accepts the supervisor's connection to this monitor, and sends the hello.
-    fn greet(&self, monitor: usize) -> Line {
+    fn accept(&self, monitor: usize) -> FakeMonitor {
         let (stream, _) = self.listeners[monitor].accept().unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut line = Line(BufReader::new(stream));
-        line.say(&json!({ "say": "hello", "version": 1, "freezer": true }));
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let mut line = FakeMonitor(BufReader::new(stream));
+        line.send(&json!({ "say": "hello", "version": 1, "freezer": true }));
         line
     }
 
     /// Returns the node's next event, skipping freezer reports and error messages.
-    fn hears(&self) -> Heard {
+    fn next_event(&self) -> MonitorEvent {
         loop {
-            match self.heard.recv_timeout(PATIENCE).unwrap() {
-                Heard::Freezer(_) | Heard::Trouble(_) => {}
-                heard => return heard,
+            match self.events.recv_timeout(TIMEOUT).unwrap() {
+                MonitorEvent::Freezer(_) | MonitorEvent::Error(_) => {}
+                received => return received,
             }
         }
     }
 
-    fn hears_news(&self) -> News {
-        match self.hears() {
-            Heard::News(news) => news,
+    fn next_update(&self) -> News {
+        match self.next_event() {
+            MonitorEvent::News(news) => news,
             other => panic!("{other:?}"),
         }
     }
 }
 
-impl Drop for Stage {
+impl Drop for Fixture {
     fn drop(&mut self) {
-        let _left = std::fs::remove_dir_all(&self.folder);
+        let _left = std::fs::remove_dir_all(&self.dir);
     }
 }
 
 /// The monitor's end of a connection.
-struct Line(BufReader<UnixStream>);
+struct FakeMonitor(BufReader<UnixStream>);
 
-impl Line {
-    fn say(&mut self, what: &Value) {
+impl FakeMonitor {
+    fn send(&mut self, what: &Value) {
         writeln!(self.0.get_mut(), "{what}").unwrap();
     }
 
     /// Waits for this order and returns its id, leaving the reply to the test.
-    fn hears(&mut self, order: &str) -> Value {
+    fn expect_order(&mut self, order: &str) -> Value {
         loop {
             let mut line = String::new();
             self.0.read_line(&mut line).unwrap();
@@ -115,22 +115,22 @@ impl Line {
         }
     }
 
-    fn does(&mut self, order: &str) {
-        let id = self.hears(order);
-        self.say(&json!({ "say": "done", "id": id }));
+    fn acknowledge(&mut self, order: &str) {
+        let id = self.expect_order(order);
+        self.send(&json!({ "say": "done", "id": id }));
     }
 
     /// Replies to a `list` order with the test's unit in this state, or with an empty list.
-    fn lists(&mut self, state: Option<&str>) {
-        let id = self.hears("list");
+    fn reply_to_list(&mut self, state: Option<&str>) {
+        let id = self.expect_order("list");
         let groups: Vec<Value> = state.map(status).into_iter().collect();
-        self.say(&json!({ "say": "groups", "id": id, "groups": groups }));
+        self.send(&json!({ "say": "groups", "id": id, "groups": groups }));
     }
 
-    fn tells(&mut self, state: &str) {
+    fn report_state(&mut self, state: &str) {
         let mut changed = status(state);
         changed["say"] = "changed".into();
-        self.say(&changed);
+        self.send(&changed);
     }
 }
 
@@ -148,7 +148,7 @@ fn web() -> Unit {
 fn status(state: &str) -> Value {
     json!({
         "group": name_of(&web()),
-        "assignment": text_of(&web()),
+        "assignment": tag_of(&web()),
         "state": { "is": state, "status": 0 },
         "until_ns": 0,
     })
@@ -165,143 +165,143 @@ fn units(found: Vec<Found>) -> Vec<Unit> {
 }
 
 #[test]
-fn what_runs_counts_only_when_its_monitor_has_told_it() {
-    let stage = Stage::new(&["monitor"]);
+fn running_units_are_reported_only_after_the_monitor_lists_them() {
+    let fixture = Fixture::new(&["monitor"]);
     // A monitor on a busy host accepts the connection, but sends no list.
-    let mut line = stage.greet(0);
-    line.hears("list");
+    let mut line = fixture.accept(0);
+    line.expect_order("list");
     drop(line);
-    let mut line = stage.greet(0);
-    line.lists(Some("running"));
-    let Heard::Found(found) = stage.hears() else {
+    let mut line = fixture.accept(0);
+    line.reply_to_list(Some("running"));
+    let MonitorEvent::Found(found) = fixture.next_event() else {
         panic!("it is the last monitor");
     };
     assert_eq!(units(found), [web()]);
 }
 
 #[test]
-fn a_monitor_that_hangs_hides_nothing_that_another_one_runs() {
-    let stage = Stage::new(&["monitor", "monitor-00000001"]);
-    stage.greet(0).lists(Some("running"));
-    let Heard::FoundSome(found) = stage.hears() else {
+fn hung_monitor_does_not_hide_the_units_of_another() {
+    let fixture = Fixture::new(&["monitor", "monitor-00000001"]);
+    fixture.accept(0).reply_to_list(Some("running"));
+    let MonitorEvent::FoundSome(found) = fixture.next_event() else {
         panic!("the other one has not answered");
     };
     assert_eq!(units(found), [web()]);
 }
 
 #[test]
-fn a_connection_that_breaks_ends_nothing_and_what_was_said_meanwhile_is_said_again() {
-    let stage = Stage::new(&["monitor"]);
-    let mut line = stage.greet(0);
-    line.lists(Some("running"));
-    assert!(matches!(stage.hears(), Heard::Found(_)));
+fn lost_connection_stops_no_unit_and_missed_orders_are_resent() {
+    let fixture = Fixture::new(&["monitor"]);
+    let mut line = fixture.accept(0);
+    line.reply_to_list(Some("running"));
+    assert!(matches!(fixture.next_event(), MonitorEvent::Found(_)));
     drop(line);
-    let mut line = stage.greet(0);
-    stage
+    let mut line = fixture.accept(0);
+    fixture
         .monitors
         .order(Order::Stop(web(), Duration::from_secs(1)));
-    line.lists(Some("running"));
-    line.does("stop");
-    line.tells("ended");
-    let news = stage.hears_news();
+    line.reply_to_list(Some("running"));
+    line.acknowledge("stop");
+    line.report_state("ended");
+    let news = fixture.next_update();
     let news = match news {
         // The order may have been handled after the list.
-        News::Online(_) => stage.hears_news(),
+        News::Online(_) => fixture.next_update(),
         news => news,
     };
     assert_eq!(news, News::Offline(web()));
 }
 
 #[test]
-fn a_group_that_does_not_go_on_in_its_time_is_told_to_once_more() {
-    let stage = Stage::new(&["monitor"]);
-    let mut line = stage.greet(0);
-    line.lists(Some("frozen"));
-    assert!(matches!(stage.hears(), Heard::Found(_)));
+fn group_that_misses_its_thaw_deadline_is_reported_frozen_again() {
+    let fixture = Fixture::new(&["monitor"]);
+    let mut line = fixture.accept(0);
+    line.reply_to_list(Some("frozen"));
+    assert!(matches!(fixture.next_event(), MonitorEvent::Found(_)));
     let until = now() + Duration::from_millis(200);
-    stage.monitors.order(Order::Prolong(until));
+    fixture.monitors.order(Order::Prolong(until));
     let thaw = || Order::Thaw(web().group, web().assignment);
-    stage.monitors.order(thaw());
+    fixture.monitors.order(thaw());
     // The keeper gets the thaw too late, and reports nothing.
-    line.does("thaw");
+    line.acknowledge("thaw");
     let frozen = News::Frozen(web().group, web().assignment);
-    assert_eq!(stage.hears_news(), frozen);
+    assert_eq!(fixture.next_update(), frozen);
 }
 
 #[test]
-fn a_unit_starts_when_its_last_life_has_made_room() {
-    let stage = Stage::new(&["monitor"]);
+fn unit_starts_once_its_previous_incarnation_is_gone() {
+    let fixture = Fixture::new(&["monitor"]);
     // The monitor replies so late that the node has already given up on its unit.
-    stage.monitors.order(start());
-    let mut line = stage.greet(0);
-    line.lists(Some("left-over"));
-    line.does("kill");
-    let id = line.hears("start");
+    fixture.monitors.order(start());
+    let mut line = fixture.accept(0);
+    line.reply_to_list(Some("left-over"));
+    line.acknowledge("kill");
+    let id = line.expect_order("start");
     let why = json!({ "why": "is-there", "assignment": null });
-    line.say(&json!({ "say": "refused", "id": id, "why": why }));
-    line.tells("ended");
-    line.does("start");
-    line.tells("running");
-    assert!(matches!(stage.hears(), Heard::Found(found) if found.is_empty()));
-    assert_eq!(stage.hears_news(), News::Online(web()));
+    line.send(&json!({ "say": "refused", "id": id, "why": why }));
+    line.report_state("ended");
+    line.acknowledge("start");
+    line.report_state("running");
+    assert!(matches!(fixture.next_event(), MonitorEvent::Found(found) if found.is_empty()));
+    assert_eq!(fixture.next_update(), News::Online(web()));
 }
 
 #[test]
-fn an_earlier_end_is_no_answer_to_a_stop() {
-    let stage = Stage::new(&["monitor"]);
-    let mut line = stage.greet(0);
-    line.lists(Some("running"));
-    assert!(matches!(stage.hears(), Heard::Found(_)));
-    line.tells("clearing");
-    assert!(matches!(stage.hears_news(), News::Failing(..)));
-    line.tells("ended");
-    assert_eq!(stage.hears_news(), News::Cleared(web()));
+fn stop_of_an_exited_unit_gets_its_own_offline_report() {
+    let fixture = Fixture::new(&["monitor"]);
+    let mut line = fixture.accept(0);
+    line.reply_to_list(Some("running"));
+    assert!(matches!(fixture.next_event(), MonitorEvent::Found(_)));
+    line.report_state("clearing");
+    assert!(matches!(fixture.next_update(), News::Failing(..)));
+    line.report_state("ended");
+    assert_eq!(fixture.next_update(), News::Cleared(web()));
     let stop = Order::Stop(web(), Duration::from_secs(1));
-    stage.monitors.order(stop);
-    assert_eq!(stage.hears_news(), News::Offline(web()));
+    fixture.monitors.order(stop);
+    assert_eq!(fixture.next_update(), News::Offline(web()));
 }
 
 #[test]
 fn a_stop_that_is_forced_freezes_no_other_resource_of_the_group() {
-    let stage = Stage::new(&["monitor"]);
-    let mut line = stage.greet(0);
-    line.lists(Some("running"));
-    assert!(matches!(stage.hears(), Heard::Found(_)));
+    let fixture = Fixture::new(&["monitor"]);
+    let mut line = fixture.accept(0);
+    line.reply_to_list(Some("running"));
+    assert!(matches!(fixture.next_event(), MonitorEvent::Found(_)));
     let stop = Order::Stop(web(), Duration::from_secs(1));
-    stage.monitors.order(stop);
-    line.does("stop");
-    line.tells("frozen");
-    line.tells("killing");
-    assert!(matches!(stage.hears_news(), News::Silent(unit, _) if unit == web()));
-    line.tells("ended");
-    assert_eq!(stage.hears_news(), News::Offline(web()));
+    fixture.monitors.order(stop);
+    line.acknowledge("stop");
+    line.report_state("frozen");
+    line.report_state("killing");
+    assert!(matches!(fixture.next_update(), News::Silent(unit, _) if unit == web()));
+    line.report_state("ended");
+    assert_eq!(fixture.next_update(), News::Offline(web()));
 }
 
 #[test]
-fn a_group_that_stands_still_has_ended_before_it_is_cleared_away() {
-    let stage = Stage::new(&["monitor"]);
-    let mut line = stage.greet(0);
-    line.lists(Some("frozen"));
-    assert!(matches!(stage.hears(), Heard::Found(_)));
+fn frozen_group_is_reported_as_ending_before_its_cleanup() {
+    let fixture = Fixture::new(&["monitor"]);
+    let mut line = fixture.accept(0);
+    line.reply_to_list(Some("frozen"));
+    assert!(matches!(fixture.next_event(), MonitorEvent::Found(_)));
     let end = Order::End(web().group, web().assignment);
-    stage.monitors.order(end);
+    fixture.monitors.order(end);
     let ending = News::Ending(web().group, web().assignment);
-    assert_eq!(stage.hears_news(), ending);
-    line.does("kill");
-    line.tells("ended");
+    assert_eq!(fixture.next_update(), ending);
+    line.acknowledge("kill");
+    line.report_state("ended");
     let ended = News::Ended(web().group, web().assignment);
-    assert_eq!(stage.hears_news(), ended);
+    assert_eq!(fixture.next_update(), ended);
 }
 
 #[test]
-fn what_stands_still_from_an_earlier_life_is_killed_for_the_next_one() {
-    let stage = Stage::new(&["monitor"]);
-    let mut line = stage.greet(0);
-    line.lists(Some("frozen"));
-    assert!(matches!(stage.hears(), Heard::Found(_)));
-    stage.monitors.order(start());
-    line.does("kill");
-    line.does("start");
-    line.tells("running");
-    assert_eq!(stage.hears_news(), News::Online(web()));
+fn frozen_earlier_incarnation_is_killed_before_a_new_start() {
+    let fixture = Fixture::new(&["monitor"]);
+    let mut line = fixture.accept(0);
+    line.reply_to_list(Some("frozen"));
+    assert!(matches!(fixture.next_event(), MonitorEvent::Found(_)));
+    fixture.monitors.order(start());
+    line.acknowledge("kill");
+    line.acknowledge("start");
+    line.report_state("running");
+    assert_eq!(fixture.next_update(), News::Online(web()));
 }

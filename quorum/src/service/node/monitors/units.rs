@@ -3,7 +3,7 @@
 //! A monitor tracks commands by name, and returns the tag with which each was started. The tag
 //! identifies the unit and its assignment, so a restarted service can find out what is running.
 
-use super::Surroundings;
+use super::ResourceContext;
 use crate::kinds::worker::{CHARGE, Charge, ROLE};
 use crate::kinds::{COMMAND, Place, Trouble, about, argv, notifies};
 use crate::monitor::Start;
@@ -17,7 +17,7 @@ use std::time::Duration;
 pub(super) fn start(
     unit: &Unit,
     spec: &Spec,
-    around: &Surroundings,
+    context: &ResourceContext,
     until: Instant,
 ) -> Result<Start, Trouble> {
     let is_command = about(&spec.kind)?.name == COMMAND;
@@ -28,12 +28,12 @@ pub(super) fn start(
         // silence and clean up.
         vec!["/proc/self/exe".to_owned(), ROLE.to_owned()]
     };
-    let place = place(unit, spec, around);
-    let mut start = Start::new(name_of(unit), text_of(unit), command, until);
+    let place = place(unit, spec, context);
+    let mut start = Start::new(name_of(unit), tag_of(unit), command, until);
     start.notifies = !is_command || notifies(&spec.parameters)?;
     start.environment = [
-        ("QCTL_CLUSTER", &around.cluster),
-        ("QCTL_NODE", &around.node),
+        ("QCTL_CLUSTER", &context.cluster),
+        ("QCTL_NODE", &context.node),
         ("QCTL_GROUP", &unit.group),
         ("QCTL_RESOURCE", &unit.resource),
         ("QCTL_FENCE", &fence(unit.assignment).to_string()),
@@ -48,7 +48,7 @@ pub(super) fn start(
             quick_ms: ms(spec.checks.quick),
             thorough_ms: ms(spec.checks.thorough),
             patience_ms: ms(spec.start_within),
-            held: Some(around.held.join(&unit.group)),
+            held: Some(context.held.join(&unit.group)),
         };
         let charge = serde_json::to_string(&charge).map_err(|why| Trouble(why.to_string()))?;
         start.environment.insert(CHARGE.to_owned(), charge);
@@ -57,18 +57,18 @@ pub(super) fn start(
     Ok(start)
 }
 
-fn place(unit: &Unit, spec: &Spec, around: &Surroundings) -> Place {
+fn place(unit: &Unit, spec: &Spec, context: &ResourceContext) -> Place {
     Place {
         kind: spec.kind.clone(),
-        cluster: around.cluster.clone(),
-        node: around.node.clone(),
+        cluster: context.cluster.clone(),
+        node: context.node.clone(),
         group: unit.group.clone(),
         resource: unit.resource.clone(),
         assignment: unit.assignment.to_string(),
         parameters: spec.parameters.clone(),
-        silent: around.silent.clone(),
+        silent: context.unreachable.clone(),
         folder: crate::kinds::standby::is_replicated(&spec.kind, &spec.parameters)
-            .then(|| around.copies.join(&unit.group).join(&unit.resource)),
+            .then(|| context.copies.join(&unit.group).join(&unit.resource)),
     }
 }
 
@@ -82,11 +82,11 @@ pub(super) fn name_of(unit: &Unit) -> String {
 }
 
 /// Returns the tag with which a unit is started.
-pub(super) fn text_of(unit: &Unit) -> String {
+pub(super) fn tag_of(unit: &Unit) -> String {
     format!("{} {} {}", unit.assignment, unit.group, unit.resource)
 }
 
-pub(super) fn unit_in(text: &str) -> Option<Unit> {
+pub(super) fn parse_tag(text: &str) -> Option<Unit> {
     let mut words = text.split(' ');
     let (assignment, group, resource) = (words.next()?, words.next()?, words.next()?);
     Some(Unit {
@@ -113,17 +113,17 @@ pub(super) fn unknown_spec() -> Spec {
 
 #[cfg(test)]
 mod tests {
-    use super::{name_of, text_of, unit_in};
+    use super::{name_of, parse_tag, tag_of};
     use quorum_core::resource::Unit;
 
     #[test]
-    fn a_monitor_hands_back_which_unit_it_runs() {
+    fn tag_round_trips_and_similar_names_stay_distinct() {
         let unit = |group: &str| Unit {
             group: group.into(),
             assignment: "7.12".parse().expect("a position"),
             resource: "postgresql@sales".into(),
         };
-        assert_eq!(unit_in(&text_of(&unit("db"))), Some(unit("db")));
+        assert_eq!(parse_tag(&tag_of(&unit("db"))), Some(unit("db")));
         assert_ne!(name_of(&unit("a.b")), name_of(&unit("a-b")));
     }
 }

@@ -7,7 +7,7 @@
 mod summary;
 
 use super::Service;
-use super::canvass::Question;
+use super::peer_query::Question;
 use crate::service::admin::{Ask, Problem};
 use crate::service::comms::Guest;
 use crate::service::documents::{MachineVersion, Versions};
@@ -73,10 +73,10 @@ impl Reports {
 impl Service {
     /// Sends this node's report to a peer whose heartbeat has just arrived, unless the peer already
     /// has the report or would not understand it.
-    pub(super) fn report_version(&mut self, peer: NodeNumber, life: Life, level: Level) {
+    pub(super) fn report_version(&mut self, peer: NodeNumber, incarnation: Life, level: Level) {
         if level < Level::TWO {
             self.versions.peers.remove(&peer);
-        } else if self.versions.sent.insert(peer, life) != Some(life) {
+        } else if self.versions.sent.insert(peer, incarnation) != Some(incarnation) {
             let report = self.versions.own.clone();
             let question = serde_json::to_vec(&Question::Version { report }).unwrap_or_default();
             let ticket = 0;
@@ -114,7 +114,7 @@ impl Service {
     }
 
     /// A problem for each node whose program is below the cluster's level.
-    pub(super) fn version_troubles(&self) -> Vec<String> {
+    pub(super) fn version_problems(&self) -> Vec<String> {
         let views = self.node.views();
         let level = Level::new(views.cluster.level);
         let nodes = views.nodes.values().filter(|node| !node.evicted);
@@ -132,7 +132,7 @@ impl Service {
     /// Returns the change that `cluster upgrade` asks for, or `None` for any other request. The
     /// owner checks the nodes again, but only this check covers the witnesses and an owner of level
     /// 1.
-    pub(super) fn change_of_level(&self, ask: &Ask) -> Option<Result<Verb, Problem>> {
+    pub(super) fn level_change(&self, ask: &Ask) -> Option<Result<Verb, Problem>> {
         ask.is::<UpgradeCluster>().then(|| {
             let request: UpgradeCluster = ask.read()?;
             let level = Level::NEWEST;
@@ -142,7 +142,7 @@ impl Service {
             if let Some(obstacle) = summary::obstacle(&self.versions().machines) {
                 return Err(Problem::new(code::REFUSED, obstacle.text, obstacle.next));
             }
-            if !request.yes && !super::dry_run::only_looks(ask) {
+            if !request.yes && !super::dry_run::is_validation_only(ask) {
                 let what = format!("raising the protocol level to {level} cannot be undone");
                 let next = "qctl cluster upgrade --yes";
                 return Err(Problem::new(code::REFUSED, what, next));
@@ -153,7 +153,7 @@ impl Service {
 
     /// Refuses a machine that wants to join with a program below the cluster's level. Any other
     /// machine is returned.
-    pub(super) fn unless_too_old(&self, joiner: Guest) -> Option<Guest> {
+    pub(super) fn refuse_if_too_old(&self, joiner: Guest) -> Option<Guest> {
         let level = Level::new(self.node.views().cluster.level);
         let request = serde_json::from_slice::<WithBuild<AnyRequest>>(joiner.request());
         if request.is_ok_and(|request| request.build.level() < level) {

@@ -140,12 +140,12 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_was_never_heard_blocks_the_upgrade_but_is_no_other_version() {
-        let unheard = MachineVersion {
+    fn unreachable_machine_blocks_the_upgrade_without_mixing_versions() {
+        let unreachable = MachineVersion {
             name: "b".to_owned(),
             ..MachineVersion::default()
         };
-        let versions = of(Level::ONE, vec![new("a", "1f"), unheard]);
+        let versions = of(Level::ONE, vec![new("a", "1f"), unreachable]);
         assert!(!versions.mixed && !versions.upgrade_pending);
         let obstacle = obstacle(&versions.machines).unwrap();
         assert!(obstacle.next.ends_with("qctl node evict b"));

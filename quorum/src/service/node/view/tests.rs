@@ -101,12 +101,12 @@ fn seat() -> Seat {
 /// The service parses each database object once, when it changes. A status of 1024 groups parses
 /// none of them again.
 #[test]
-fn a_look_at_a_large_cluster_reads_nothing_anew() {
+fn status_of_a_large_cluster_parses_no_object_again() {
     let node = node();
     let before = objects_read();
-    let picture = node.picture();
+    let snapshot = node.picture();
     let status = status(
-        &picture,
+        &snapshot,
         &seat(),
         now(),
         None,
@@ -120,12 +120,12 @@ fn a_look_at_a_large_cluster_reads_nothing_anew() {
 /// A forecast calls the planner repeatedly, and each call parses only the objects that have
 /// changed.
 #[test]
-fn a_forecast_for_a_large_cluster_reads_what_would_change() {
-    let picture = node().picture();
+fn forecast_for_a_large_cluster_parses_only_changed_objects() {
+    let snapshot = node().picture();
     let before = objects_read();
     let what = WhatIf::NodeFails("a".into());
     let plan = plan(
-        &picture,
+        &snapshot,
         &times(),
         now(),
         &Votes::default(),
@@ -137,7 +137,7 @@ fn a_forecast_for_a_large_cluster_reads_what_would_change() {
 }
 
 #[test]
-fn an_owner_that_has_not_read_its_log_says_that_its_copy_may_be_old() {
+fn owner_that_has_not_read_its_log_reports_a_stale_replica() {
     let mut node = node();
     let is_behind =
         |node: &Node| status(node, &seat(), now(), None, &Votes::default(), Vec::new()).is_behind();
@@ -152,7 +152,7 @@ fn an_owner_that_has_not_read_its_log_says_that_its_copy_may_be_old() {
 }
 
 #[test]
-fn what_hands_its_work_on_and_runs_already_gets_a_warning() {
+fn running_resource_that_delegates_its_work_gets_a_warning() {
     let report = Report {
         assignment: "1.1".parse().unwrap(),
         stage: GroupStage::Online,

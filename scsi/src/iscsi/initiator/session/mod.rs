@@ -355,16 +355,16 @@ impl Session {
         data_out: &[u8],
         send: impl FnMut(Request),
     ) -> Result<Event, Broken> {
-        let (counters, counts) = response.counters();
-        self.count(counters, counts);
+        let (counters, advances_stat_sn) = response.counters();
+        self.update_counters(counters, advances_stat_sn);
         match response {
-            Response::Scsi(pdu) => self.ended(&pdu),
+            Response::Scsi(pdu) => self.handle_scsi_response(&pdu),
             Response::DataIn(pdu) => self.data_in(pdu),
             Response::R2t(pdu) => self.r2t(&pdu, data_out, send),
-            Response::Task(pdu) => Ok(self.function_answered(pdu.task_tag, pdu.answer)),
+            Response::Task(pdu) => Ok(self.handle_task_response(pdu.task_tag, pdu.answer)),
             Response::NopIn(pdu) => Ok(self.nop_in(pdu, send)),
-            Response::Reject(pdu) => self.rejected(&pdu),
-            Response::Async(pdu) => Ok(Self::message(&pdu)),
+            Response::Reject(pdu) => self.handle_reject(&pdu),
+            Response::Async(pdu) => Ok(Self::async_event(&pdu)),
             Response::Logout(pdu) => match self.waiting {
                 Some(Waiting::Logout { tag }) if tag == pdu.task_tag => {
                     self.waiting = None;
@@ -377,17 +377,17 @@ impl Session {
         }
     }
 
-    fn count(&mut self, counters: Counters, counts: bool) {
+    fn update_counters(&mut self, counters: Counters, advances_stat_sn: bool) {
         // With one connection and no error recovery, a StatSN can be wrong but never lost, so adopt
         // the target's value.
-        if counts {
+        if advances_stat_sn {
             self.exp_stat_sn = counters.stat_sn.next();
         }
         // RFC 7143 4.2.2.1: ignore a window that ends before it begins, or that shrinks.
-        let sound = !counters
+        let valid = !counters
             .max_cmd_sn
             .is_before(counters.exp_cmd_sn.plus(u32::MAX));
-        if sound && self.max_cmd_sn.is_before(counters.max_cmd_sn) {
+        if valid && self.max_cmd_sn.is_before(counters.max_cmd_sn) {
             self.max_cmd_sn = counters.max_cmd_sn;
         }
     }
@@ -396,7 +396,7 @@ impl Session {
         self.abandoned.iter().any(|one| one.tag == tag)
     }
 
-    fn ended(&mut self, pdu: &ScsiResponse) -> Result<Event, Broken> {
+    fn handle_scsi_response(&mut self, pdu: &ScsiResponse) -> Result<Event, Broken> {
         let Some(Waiting::Command {
             tag,
             direction,
@@ -521,7 +521,7 @@ impl Session {
         }
     }
 
-    fn function_answered(&mut self, tag: u32, answer: TaskAnswer) -> Event {
+    fn handle_task_response(&mut self, tag: u32, answer: TaskAnswer) -> Event {
         match self.waiting {
             Some(Waiting::Function { tag: waiting }) if waiting == tag => {
                 self.waiting = None;
@@ -549,7 +549,7 @@ impl Session {
         Event::Nothing
     }
 
-    fn rejected(&mut self, pdu: &Reject) -> Result<Event, Broken> {
+    fn handle_reject(&mut self, pdu: &Reject) -> Result<Event, Broken> {
         let refused = pdu.task_tag();
         let ours = match self.waiting {
             Some(
@@ -565,7 +565,7 @@ impl Session {
         }
     }
 
-    const fn message(pdu: &Async) -> Event {
+    const fn async_event(pdu: &Async) -> Event {
         match pdu.event {
             AsyncEvent::LogoutRequest { .. }
             | AsyncEvent::ConnectionDropped { .. }

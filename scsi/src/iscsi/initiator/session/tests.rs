@@ -35,7 +35,7 @@ fn start(session: &mut Session, cdb: &[u8], direction: Direction, data: &[u8]) -
 }
 
 /// Handles a response, and returns the event and the requests sent.
-fn take(
+fn deliver(
     session: &mut Session,
     response: Response,
     data: &[u8],
@@ -77,20 +77,20 @@ fn r2t(tag: u32, offset: u32, desired_bytes: u32) -> Response {
 }
 
 #[test]
-fn data_are_taken_in_order_within_what_was_asked_for() {
+fn data_in_must_be_in_order_and_within_the_requested_length() {
     for (data_sn, offset, bytes) in [(1, 512, 512), (0, 512, 512), (0, 0, 1025), (0, u32::MAX, 1)] {
         let mut session = session(Parameters::default());
         start(&mut session, &READ, Direction::In(1024), &[]);
-        let (event, _) = take(&mut session, data_in(1, data_sn, offset, bytes), &[]);
+        let (event, _) = deliver(&mut session, data_in(1, data_sn, offset, bytes), &[]);
         assert!(event.is_err(), "{data_sn} {offset} {bytes}");
     }
     let mut session = session(Parameters::default());
     start(&mut session, &READ, Direction::In(1024), &[]);
     for (data_sn, offset) in [(0, 0), (1, 512)] {
-        let (event, _) = take(&mut session, data_in(1, data_sn, offset, 512), &[]);
+        let (event, _) = deliver(&mut session, data_in(1, data_sn, offset, 512), &[]);
         assert!(matches!(event, Ok(Event::Data { last: None, .. })));
     }
-    let (event, _) = take(&mut session, status(1, Status::GOOD), &[]);
+    let (event, _) = deliver(&mut session, status(1, Status::GOOD), &[]);
     let ended = Event::Ended {
         status: Status::GOOD,
         sense: Vec::new(),
@@ -100,7 +100,7 @@ fn data_are_taken_in_order_within_what_was_asked_for() {
 }
 
 #[test]
-fn answers_to_what_was_not_asked_end_the_session() {
+fn unexpected_responses_break_the_session() {
     let mut session = session(Parameters::default());
     start(&mut session, &READ, Direction::In(1024), &[]);
     for response in [
@@ -114,13 +114,13 @@ fn answers_to_what_was_not_asked_end_the_session() {
             counters: counters(),
         }),
     ] {
-        let (event, sent) = take(&mut session, response.clone(), &[]);
+        let (event, sent) = deliver(&mut session, response.clone(), &[]);
         assert!(event.is_err() && sent.is_empty(), "{response:?}");
     }
 }
 
 #[test]
-fn a_target_gets_no_more_data_than_there_is_and_in_order() {
+fn r2t_must_be_in_order_and_within_the_buffer() {
     let parameters = Parameters {
         immediate_data: false,
         send_bytes_max: 512,
@@ -135,13 +135,13 @@ fn a_target_gets_no_more_data_than_there_is_and_in_order() {
     ] {
         let mut session = session(parameters);
         start(&mut session, &WRITE, Direction::Out(1024), &[3; 1024]);
-        let (event, sent) = take(&mut session, r2t(1, offset, bytes), &[3; 1024]);
+        let (event, sent) = deliver(&mut session, r2t(1, offset, bytes), &[3; 1024]);
         assert!(event.is_err() && sent.is_empty(), "{offset} {bytes}");
     }
     let mut session = session(parameters);
     let sent = start(&mut session, &WRITE, Direction::Out(1024), &[3; 1024]);
     assert!(matches!(sent.as_slice(), [Request::ScsiCommand(command)] if command.data.is_empty()));
-    let (event, sent) = take(&mut session, r2t(1, 0, 1024), &[3; 1024]);
+    let (event, sent) = deliver(&mut session, r2t(1, 0, 1024), &[3; 1024]);
     assert_eq!(event, Ok(Event::Nothing));
     let places: Vec<_> = sent
         .iter()
@@ -156,7 +156,7 @@ fn a_target_gets_no_more_data_than_there_is_and_in_order() {
 }
 
 #[test]
-fn unasked_data_go_as_far_as_the_first_burst() {
+fn unsolicited_data_is_limited_to_the_first_burst() {
     let parameters = Parameters {
         initial_r2t: false,
         send_bytes_max: 512,
@@ -182,7 +182,7 @@ fn unasked_data_go_as_far_as_the_first_burst() {
         (last.offset, last.is_final, last.transfer_tag),
         (1024, true, NO_TAG)
     );
-    let (event, sent) = take(&mut session, r2t(1, 1536, 512), &[3; 2048]);
+    let (event, sent) = deliver(&mut session, r2t(1, 1536, 512), &[3; 2048]);
     assert_eq!((event, sent.len()), (Ok(Event::Nothing), 1));
 }
 
@@ -192,7 +192,7 @@ fn the_window_closes_and_opens_as_the_target_says() {
     for tag in 1..=5 {
         assert!(session.is_window_open(), "{tag}");
         start(&mut session, &[0; 6], Direction::None, &[]);
-        take(&mut session, status(tag, Status::GOOD), &[])
+        deliver(&mut session, status(tag, Status::GOOD), &[])
             .0
             .unwrap();
     }
@@ -206,12 +206,12 @@ fn the_window_closes_and_opens_as_the_target_says() {
         tag: 9,
         aborted_by: None,
     });
-    take(&mut session, later, &[]).0.unwrap();
+    deliver(&mut session, later, &[]).0.unwrap();
     assert!(session.is_window_open());
 }
 
 #[test]
-fn what_was_given_up_is_aborted_and_its_late_answers_touch_nobody() {
+fn abandoned_task_is_aborted_and_late_responses_are_ignored() {
     let mut session = session(Parameters::default());
     start(&mut session, &READ, Direction::In(1024), &[]);
     let mut sent = Vec::new();
@@ -231,21 +231,21 @@ fn what_was_given_up_is_aborted_and_its_late_answers_touch_nobody() {
         r2t(1, 0, 512),
         data_in(1, 1, 512, 512),
     ] {
-        assert_eq!(take(&mut session, late, &[]).0, Ok(Event::Nothing));
+        assert_eq!(deliver(&mut session, late, &[]).0, Ok(Event::Nothing));
     }
     let aborted = Response::Task(TaskResponse {
         answer: TaskAnswer::COMPLETE,
         task_tag: abort_tag,
         counters: counters(),
     });
-    assert_eq!(take(&mut session, aborted, &[]).0, Ok(Event::Nothing));
+    assert_eq!(deliver(&mut session, aborted, &[]).0, Ok(Event::Nothing));
     assert!(session.abandoned.is_empty());
-    let (event, _) = take(&mut session, data_in(3, 0, 0, 512), &[]);
+    let (event, _) = deliver(&mut session, data_in(3, 0, 0, 512), &[]);
     assert!(matches!(event, Ok(Event::Data { offset: 0, .. })));
 }
 
 #[test]
-fn a_target_that_ends_nothing_is_as_good_as_gone() {
+fn too_many_abandoned_tasks_clog_the_session() {
     let mut session = session(Parameters::default());
     session.max_cmd_sn = Serial(100);
     for _ in 0..ABANDONED_MAX {
@@ -257,7 +257,7 @@ fn a_target_that_ends_nothing_is_as_good_as_gone() {
 }
 
 #[test]
-fn pings_are_answered_and_ones_own_is_sent_once() {
+fn session_replies_to_pings_and_has_one_ping_outstanding() {
     let mut session = session(Parameters::default());
     let ping = |task_tag, transfer_tag| {
         Response::NopIn(NopIn {
@@ -268,7 +268,7 @@ fn pings_are_answered_and_ones_own_is_sent_once() {
             data: b"?".to_vec(),
         })
     };
-    let (event, sent) = take(&mut session, ping(NO_TAG, 5), &[]);
+    let (event, sent) = deliver(&mut session, ping(NO_TAG, 5), &[]);
     assert_eq!(event, Ok(Event::Nothing));
     assert!(matches!(
         sent.as_slice(),
@@ -276,12 +276,15 @@ fn pings_are_answered_and_ones_own_is_sent_once() {
     ));
     assert!(session.ping(|_| {}));
     assert!(!session.ping(|_| panic!("one is not answered yet")));
-    assert_eq!(take(&mut session, ping(1, NO_TAG), &[]).0, Ok(Event::Pong));
+    assert_eq!(
+        deliver(&mut session, ping(1, NO_TAG), &[]).0,
+        Ok(Event::Pong)
+    );
     assert!(session.ping(|_| {}));
 }
 
 #[test]
-fn a_rejected_command_is_said_to_be() {
+fn rejected_command_is_reported() {
     let mut session = session(Parameters::default());
     start(&mut session, &[0; 6], Direction::None, &[]);
     let mut refused = [0; HEADER_BYTES];
@@ -291,13 +294,13 @@ fn a_rejected_command_is_said_to_be() {
         counters: counters(),
         refused,
     });
-    let (event, _) = take(&mut session, reject, &[]);
+    let (event, _) = deliver(&mut session, reject, &[]);
     assert_eq!(event, Ok(Event::Rejected(RejectReason::PROTOCOL_ERROR)));
 }
 
 proptest! {
     #[test]
-    fn no_response_makes_it_panic_or_hands_out_data_beyond_the_buffer(
+    fn arbitrary_responses_never_panic_or_overrun_the_buffer(
         frames in proptest::collection::vec((0_usize..10, any::<[u8; 48]>(), 0_usize..600), 1..30),
         write: bool,
     ) {
@@ -325,7 +328,7 @@ proptest! {
             let Ok(response) = Response::parse(decoder.next_frame().unwrap().unwrap()) else {
                 continue;
             };
-            match take(&mut session, response, if write { &data } else { &[] }).0 {
+            match deliver(&mut session, response, if write { &data } else { &[] }).0 {
                 Ok(Event::Data { offset, data, .. }) => prop_assert!(offset + data.len() <= 1024),
                 Ok(_) => {}
                 Err(_) => return Ok(()),

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn there_is_room_for_so_many_sessions_and_connections_and_no_more() {
+fn session_and_connection_limits_are_enforced() {
     let mut world = World::new();
     let mut sessions: Vec<Client> = (0..SESSIONS_MAX)
         .map(|isid| world.fresh_session("a", u8::try_from(isid).unwrap()))
@@ -24,31 +24,31 @@ fn there_is_room_for_so_many_sessions_and_connections_and_no_more() {
     assert_eq!(world.run(&mut sessions[0], &[0; 6]), "29/01");
     // Connections that never log in time out and free their slots.
     for _ in 0..10 {
-        world.pass(SECOND);
+        world.advance(SECOND);
     }
     assert!(idle.iter().all(|client| world.closes(client)));
     assert!(!sessions.iter().any(|client| world.closes(client)));
 }
 
 #[test]
-fn a_silent_client_is_asked_once_and_then_given_up() {
+fn idle_client_is_pinged_once_and_then_dropped() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
     let mut other = world.session("b", 1);
     assert_eq!(world.run(&mut client, &RESERVE6), "GOOD");
-    world.pass(15 * SECOND);
-    assert_eq!(word(&world.take(&mut client)), "ping");
-    assert_eq!(word(&world.take(&mut other)), "ping");
+    world.advance(15 * SECOND);
+    assert_eq!(summarise(&world.take(&mut client)), "ping");
+    assert_eq!(summarise(&world.take(&mut other)), "ping");
     // One answers, the other does not.
     assert_eq!(world.run(&mut other, &[0; 6]), "RESERVATION CONFLICT");
-    world.pass(15 * SECOND);
+    world.advance(15 * SECOND);
     assert!(world.closes(&client) && !world.closes(&other));
-    assert_eq!(word(&world.take(&mut other)), "ping");
+    assert_eq!(summarise(&world.take(&mut other)), "ping");
     assert_eq!(world.run(&mut other, &[0; 6]), "GOOD");
 }
 
 #[test]
-fn a_client_that_takes_nothing_is_not_listened_to_and_then_given_up() {
+fn client_that_does_not_read_is_throttled_and_then_dropped() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
     // Request 8 MiB. Only some responses are generated; the rest wait until the client reads.
@@ -68,7 +68,7 @@ fn a_client_that_takes_nothing_is_not_listened_to_and_then_given_up() {
     assert!(!interest.read && interest.write);
     let mut patient = world.session("b", 1);
     for _ in 0..10 {
-        world.pass(2 * SECOND);
+        world.advance(2 * SECOND);
         drop(world.take(&mut patient));
         assert_eq!(world.run(&mut patient, &[0; 6]), "GOOD");
     }
@@ -90,7 +90,7 @@ fn a_slow_reader_gets_all_of_its_answers() {
         request.emit(Digests::default(), &mut bytes);
         world.target.receive(world.now, client.id, &bytes);
     }
-    let answers = word(&world.take(&mut client));
+    let answers = summarise(&world.take(&mut client));
     assert_eq!(answers.matches("8192 bytes").count(), 20 * 16);
 }
 
@@ -100,7 +100,7 @@ fn garbage_costs_the_connection_and_nothing_else() {
     let mut good = world.session("a", 1);
     for garbage in [&[0xff; 2000][..], &[0; 48], &[0x01; 60]] {
         let mut bad = world.connect();
-        assert_eq!(word(&world.bytes(&mut bad, garbage)), "");
+        assert_eq!(summarise(&world.bytes(&mut bad, garbage)), "");
         assert!(world.closes(&bad));
         world.target.closed(bad.id);
     }
@@ -108,13 +108,13 @@ fn garbage_costs_the_connection_and_nothing_else() {
 }
 
 #[test]
-fn an_unknown_pdu_is_rejected_and_the_session_goes_on() {
+fn unknown_pdu_is_rejected_and_the_session_continues() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
     let mut snack = [0; 48];
     (snack[0], snack[1]) = (0x10, 0x80);
     assert_eq!(
-        word(&world.bytes(&mut client, &snack)),
+        summarise(&world.bytes(&mut client, &snack)),
         "rejected: command not supported"
     );
     assert_eq!(world.run(&mut client, &[0; 6]), "GOOD");
@@ -136,7 +136,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn no_bytes_before_or_after_the_login_make_it_panic(
+    fn arbitrary_bytes_never_panic_before_or_after_login(
         parts in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..120), 1..20),
         logged_in: bool,
     ) {
@@ -153,6 +153,6 @@ proptest! {
             }
             world.bytes(&mut client, &bytes);
         }
-        world.pass(Duration::from_secs(100));
+        world.advance(Duration::from_secs(100));
     }
 }

@@ -16,7 +16,7 @@ fn r2t_tag(responses: &[Response]) -> u32 {
 }
 
 #[test]
-fn data_come_with_the_command_unasked_or_asked_for() {
+fn write_data_can_be_immediate_unsolicited_or_solicited() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
     assert_eq!(world.write(&mut client, &write10(0, 1), &blocks(1)), "GOOD");
@@ -27,17 +27,17 @@ fn data_come_with_the_command_unasked_or_asked_for() {
     if let Request::ScsiCommand(command) = &mut request {
         command.is_final = false;
     }
-    assert_eq!(word(&world.send(&mut client, &request)), "");
+    assert_eq!(summarise(&world.send(&mut client, &request)), "");
     let rest = data_out(&client, NO_TAG, 512, 0, &data[512..]);
-    assert_eq!(word(&world.send(&mut client, &rest)), "GOOD");
+    assert_eq!(summarise(&world.send(&mut client, &rest)), "GOOD");
 
     // One immediate block, then two solicited blocks.
     let data = blocks(3);
     let request = partial(&mut client, &write10(3, 3), &data[..512], 1536, 0);
     let asked = world.send(&mut client, &request);
-    assert_eq!(word(&asked), "wants 512+1024");
+    assert_eq!(summarise(&asked), "wants 512+1024");
     let rest = data_out(&client, r2t_tag(&asked), 512, 0, &data[512..]);
-    assert_eq!(word(&world.send(&mut client, &rest)), "GOOD");
+    assert_eq!(summarise(&world.send(&mut client, &rest)), "GOOD");
 
     for (lba, byte) in [1, 1, 2, 1, 2, 3].into_iter().enumerate() {
         assert_eq!(world.block(lba as u64), [byte; 512], "block {lba}");
@@ -55,33 +55,33 @@ fn a_long_write_is_asked_for_burst_by_burst() {
     let request = partial(&mut client, &write10(0, 5), &[], 2560, 0);
     let mut asked = world.send(&mut client, &request);
     for (offset, length) in [(0, 1024), (1024, 1024), (2048, 512)] {
-        assert_eq!(word(&asked), format!("wants {offset}+{length}"));
+        assert_eq!(summarise(&asked), format!("wants {offset}+{length}"));
         let part = &data[offset as usize..(offset + length) as usize];
         let burst = data_out(&client, r2t_tag(&asked), offset, 0, part);
         asked = world.send(&mut client, &burst);
     }
-    assert_eq!(word(&asked), "GOOD");
+    assert_eq!(summarise(&asked), "GOOD");
     assert_eq!(world.block(4), [5; 512]);
 }
 
 #[test]
-fn a_refused_write_is_refused_before_its_data_and_what_still_comes_is_dropped() {
+fn conflicting_write_fails_early_and_its_data_is_discarded() {
     let mut world = World::new();
     let mut holder = world.session("a", 1);
     let mut other = world.session("b", 1);
     assert_eq!(world.run(&mut holder, &RESERVE6), "GOOD");
     let request = partial(&mut other, &write10(0, 1), &[], 512, 0);
     assert_eq!(
-        word(&world.send(&mut other, &request)),
+        summarise(&world.send(&mut other, &request)),
         "RESERVATION CONFLICT"
     );
     let late = data_out(&other, NO_TAG, 0, 0, &blocks(1));
-    assert_eq!(word(&world.send(&mut other, &late)), "");
+    assert_eq!(summarise(&world.send(&mut other, &late)), "");
     assert_eq!(world.block(0), [0; 512]);
 }
 
 #[test]
-fn data_out_of_order_end_their_command_and_reach_nothing() {
+fn out_of_order_data_fails_the_command_and_writes_nothing() {
     // (offset, DataSN, error added to the transfer tag, length)
     for (offset, data_sn, tag, bytes) in [
         (512, 0, 0, 512),
@@ -96,14 +96,14 @@ fn data_out_of_order_end_their_command_and_reach_nothing() {
         let asked = world.send(&mut client, &request);
         let tag = r2t_tag(&asked) + tag;
         let wrong = data_out(&client, tag, offset, data_sn, &vec![9; bytes]);
-        assert_eq!(word(&world.send(&mut client, &wrong)), "4b/00");
+        assert_eq!(summarise(&world.send(&mut client, &wrong)), "4b/00");
         assert_eq!(world.block(0), [0; 512]);
         assert_eq!(world.run(&mut client, &[0; 6]), "GOOD");
     }
 }
 
 #[test]
-fn preempt_and_abort_takes_a_write_whose_data_are_on_their_way() {
+fn preempt_and_abort_aborts_a_write_awaiting_data() {
     let mut world = World::new();
     let mut victim = world.session("a", 1);
     let mut winner = world.session("b", 1);
@@ -114,14 +114,14 @@ fn preempt_and_abort_takes_a_write_whose_data_are_on_their_way() {
     let (cdb, list) = preempt_and_abort(6, 5);
     assert_eq!(world.write(&mut winner, &cdb, &list), "GOOD");
     let data = data_out(&victim, r2t_tag(&asked), 0, 0, &blocks(1));
-    assert_eq!(word(&world.send(&mut victim, &data)), "");
+    assert_eq!(summarise(&world.send(&mut victim, &data)), "");
     assert_eq!(world.block(0), [0; 512]);
     assert_eq!(world.run(&mut victim, &[0; 6]), "2a/05");
     assert_eq!(world.run(&mut victim, &[0; 6]), "2f/00");
 }
 
 #[test]
-fn each_function_takes_the_tasks_that_are_its_own() {
+fn each_function_aborts_the_tasks_in_its_scope() {
     // (function, own write aborted, other's write aborted, other's next status)
     for (function, own_gone, other_gone, attention) in [
         (TaskFunction::AbortTask, true, false, "GOOD"),
@@ -148,7 +148,7 @@ fn each_function_takes_the_tasks_that_are_its_own() {
             (&mut other, other_tag, other_gone),
         ] {
             let data = data_out(client, tag, 0, 0, &blocks(1));
-            let answer = word(&world.send(client, &data));
+            let answer = summarise(&world.send(client, &data));
             assert_eq!(answer.is_empty(), gone, "{function:?}: {answer}");
         }
         assert_eq!(world.block(0) == [0; 512], own_gone);
@@ -174,7 +174,7 @@ fn a_task_that_is_not_there_cannot_be_aborted() {
 }
 
 #[test]
-fn a_read_says_how_much_it_did_not_move() {
+fn read_reports_its_residual() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
     let read = [0x28, 0, 0, 0, 0, 0, 0, 0, 1, 0];
@@ -204,7 +204,7 @@ fn a_long_read_comes_in_the_segments_that_were_agreed() {
     assert_eq!(world.run(&mut client, &[0; 6]), "29/01");
     let request = command(&mut client, &[0x28, 0, 0, 0, 0, 0, 0, 0, 4, 0], &[], 2048);
     let responses = world.send(&mut client, &request);
-    assert_eq!(word(&responses), "1000 bytes, 536 bytes, 512 bytes");
+    assert_eq!(summarise(&responses), "1000 bytes, 536 bytes, 512 bytes");
     let finals: Vec<bool> = responses
         .iter()
         .map(|response| matches!(response, Response::DataIn(data) if data.is_final))
@@ -231,13 +231,13 @@ fn fua_and_synchronize_cache_reach_the_store() {
 }
 
 #[test]
-fn a_registration_with_aptpl_is_kept_before_it_is_answered() {
+fn aptpl_registration_is_persisted_before_the_response() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
     assert_eq!(world.register(&mut client, 5, false), "GOOD");
-    assert!(world.target.backend().store().kept.is_empty());
+    assert!(world.target.backend().store().persisted.is_empty());
     assert_eq!(world.register(&mut client, 5, true), "GOOD");
-    let kept = world.target.backend().store().kept.clone();
+    let kept = world.target.backend().store().persisted.clone();
     assert_eq!(kept.len(), 1);
 
     let unit = LogicalUnit::from_image(&kept[0]).unwrap();
@@ -250,14 +250,21 @@ fn a_registration_with_aptpl_is_kept_before_it_is_answered() {
     assert_eq!(again.run(&mut client, &READ_KEYS), "16 bytes");
     // Turning APTPL off is persisted too.
     assert_eq!(again.register(&mut client, 7, false), "GOOD");
-    let off = again.target.backend().store().kept.last().unwrap().clone();
+    let off = again
+        .target
+        .backend()
+        .store()
+        .persisted
+        .last()
+        .unwrap()
+        .clone();
     assert!(!LogicalUnit::from_image(&off).unwrap().aptpl());
 }
 
 #[test]
-fn what_cannot_be_kept_is_refused_and_undone() {
+fn failure_to_persist_rolls_the_command_back() {
     let store = MemoryStore {
-        cannot_keep: true,
+        fail_persist: true,
         ..MemoryStore::default()
     };
     let mut world = World::with(settings(), "", store);
@@ -267,7 +274,7 @@ fn what_cannot_be_kept_is_refused_and_undone() {
 }
 
 #[test]
-fn a_compare_and_write_whose_data_are_not_what_its_cdb_says_is_refused() {
+fn compare_and_write_with_wrong_data_length_is_rejected() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
     let caw = |blocks| [0x89, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, blocks, 0, 0];

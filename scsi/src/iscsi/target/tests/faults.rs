@@ -12,10 +12,10 @@ fn a_delayed_command_is_answered_later() {
     assert_eq!(world.block(0), [3; 512]);
     // Other commands are not delayed.
     assert_eq!(world.run(&mut client, &TUR), "GOOD");
-    world.pass(Duration::from_millis(299));
-    assert_eq!(word(&world.take(&mut client)), "");
-    world.pass(Duration::from_millis(1));
-    assert_eq!(word(&world.take(&mut client)), "GOOD");
+    world.advance(Duration::from_millis(299));
+    assert_eq!(summarise(&world.take(&mut client)), "");
+    world.advance(Duration::from_millis(1));
+    assert_eq!(summarise(&world.take(&mut client)), "GOOD");
 }
 
 #[test]
@@ -43,14 +43,14 @@ fn a_late_effect_comes_later_unless_it_is_aborted() {
             let (cdb, list) = preempt_and_abort(6, 5);
             assert_eq!(world.write(&mut winner, &cdb, &list), "GOOD");
         }
-        world.pass(Duration::from_millis(300));
-        assert_eq!(word(&world.take(&mut victim)), "");
+        world.advance(Duration::from_millis(300));
+        assert_eq!(summarise(&world.take(&mut victim)), "");
         assert_eq!(world.block(0) == [0; 512], aborted);
     }
 }
 
 #[test]
-fn after_a_hang_nobody_is_answered() {
+fn hang_stops_responses_to_all_clients() {
     let mut world = World::faulty("on WRITE: hang");
     let mut client = world.session("a", 1);
     let mut other = world.session("b", 1);
@@ -61,7 +61,7 @@ fn after_a_hang_nobody_is_answered() {
 }
 
 #[test]
-fn a_power_cycle_takes_what_is_volatile() {
+fn power_cycle_clears_volatile_state() {
     let mut world = World::faulty("on WRITE: power-cycle");
     let mut client = world.session("a", 1);
     assert_eq!(world.register(&mut client, 5, false), "GOOD");
@@ -81,7 +81,7 @@ fn a_reset_happens_before_the_command() {
 }
 
 #[test]
-fn answers_can_be_invented() {
+fn faults_can_fake_responses() {
     for (schedule, answer) in [
         ("on WRITE: conflict", "RESERVATION CONFLICT"),
         ("on WRITE: lie", "GOOD"),
@@ -95,7 +95,7 @@ fn answers_can_be_invented() {
 }
 
 #[test]
-fn a_fault_of_a_reset_is_the_resets() {
+fn faults_can_be_injected_into_resets() {
     let reset = TaskFunction::LogicalUnitReset;
     for (schedule, answer, happened) in [
         ("on RESET: lie", "function complete", false),

@@ -22,7 +22,7 @@ fn with_chap() -> Settings {
 }
 
 #[test]
-fn a_login_names_itself_and_a_target_that_is_there() {
+fn login_must_name_the_initiator_and_an_existing_target() {
     let good = format!("InitiatorName=iqn.a TargetName={NAME}");
     assert_eq!(status(settings(), &good), "success");
     for (text, refusal) in [
@@ -46,7 +46,7 @@ fn a_login_names_itself_and_a_target_that_is_there() {
 }
 
 #[test]
-fn only_those_that_are_allowed_come_in() {
+fn only_allowed_initiators_can_log_in() {
     let allowed = Settings {
         allowed: vec!["iqn.a".to_owned()],
         ..settings()
@@ -60,7 +60,7 @@ fn only_those_that_are_allowed_come_in() {
 }
 
 #[test]
-fn with_secrets_nobody_skips_the_proof() {
+fn chap_is_mandatory_when_secrets_are_configured() {
     let text = format!("InitiatorName=iqn.a TargetName={NAME}");
     assert_eq!(status(with_chap(), &text), "authentication failed");
     let mut world = World::with(with_chap(), "", MemoryStore::default());
@@ -68,7 +68,7 @@ fn with_secrets_nobody_skips_the_proof() {
     let offer = format!("{text} AuthMethod=None");
     let request = login_request(1, Stage::Security, &offer);
     let responses = world.send(&mut client, &Request::Login(request));
-    assert_eq!(word(&responses), "login authentication failed");
+    assert_eq!(summarise(&responses), "login authentication failed");
 }
 
 /// Runs a CHAP login with `prove(id, challenge)` as the proof, and returns the target's response.
@@ -101,7 +101,7 @@ fn proof(name: &str, secret: &str, id: u8, challenge: &[u8]) -> String {
 }
 
 #[test]
-fn the_right_name_and_secret_come_in() {
+fn correct_credentials_are_accepted() {
     let response = prove(|id, challenge| proof("me", "my-long-secret", id, challenge));
     assert!(response.status.is_success());
     assert_eq!(response.next, Some(Stage::Operational));
@@ -109,7 +109,7 @@ fn the_right_name_and_secret_come_in() {
 }
 
 #[test]
-fn a_wrong_name_a_wrong_secret_and_the_targets_own_do_not() {
+fn wrong_credentials_and_the_targets_own_are_rejected() {
     for (name, secret) in [
         ("you", "my-long-secret"),
         ("me", "another-secret"),
@@ -125,7 +125,7 @@ fn a_wrong_name_a_wrong_secret_and_the_targets_own_do_not() {
 }
 
 #[test]
-fn the_target_proves_itself_when_it_is_asked() {
+fn target_authenticates_on_request() {
     let response = prove(|id, challenge| {
         let proof = proof("me", "my-long-secret", id, challenge);
         format!("{proof} CHAP_I=9 CHAP_C=0x0102030405")
@@ -138,7 +138,7 @@ fn the_target_proves_itself_when_it_is_asked() {
 }
 
 #[test]
-fn its_own_challenge_is_not_answered() {
+fn reflected_challenge_is_rejected() {
     let response = prove(|id, challenge| {
         let proof = proof("me", "my-long-secret", id, challenge);
         format!("{proof} CHAP_I={id} CHAP_C={}", chap::encode(challenge))
@@ -147,7 +147,7 @@ fn its_own_challenge_is_not_answered() {
 }
 
 #[test]
-fn a_login_that_never_ends_is_ended() {
+fn login_with_too_many_exchanges_is_refused() {
     let mut world = World::new();
     let mut client = world.connect();
     let text = format!("InitiatorName=iqn.a TargetName={NAME}");
@@ -159,7 +159,7 @@ fn a_login_that_never_ends_is_ended() {
         if responses.is_empty() {
             break;
         }
-        refused = Some(word(&responses));
+        refused = Some(summarise(&responses));
     }
     assert_eq!(
         refused.as_deref(),
@@ -175,12 +175,12 @@ fn a_stage_that_was_left_is_not_entered_again() {
     let text = format!("InitiatorName=iqn.a TargetName={NAME} AuthMethod=None");
     let request = login_request(1, Stage::Security, &text);
     assert_eq!(
-        word(&world.send(&mut client, &Request::Login(request))),
+        summarise(&world.send(&mut client, &Request::Login(request))),
         "login success"
     );
     let back = login_request(1, Stage::Security, "");
     let responses = world.send(&mut client, &Request::Login(back));
-    assert_eq!(word(&responses), "login invalid request during login");
+    assert_eq!(summarise(&responses), "login invalid request during login");
 }
 
 #[test]
@@ -191,11 +191,11 @@ fn a_login_joins_no_other_session() {
     let mut request = login_request(1, Stage::Operational, &text);
     request.tsih = 1;
     let responses = world.send(&mut client, &Request::Login(request));
-    assert_eq!(word(&responses), "login too many connections");
+    assert_eq!(summarise(&responses), "login too many connections");
 }
 
 #[test]
-fn a_discovery_is_told_the_target_and_its_addresses_and_nothing_else() {
+fn discovery_session_only_lists_the_target_and_its_addresses() {
     use crate::iscsi::pdu::TextRequest;
     let mut world = World::new();
     let mut client = world.connect();
@@ -215,12 +215,12 @@ fn a_discovery_is_told_the_target_and_its_addresses_and_nothing_else() {
         })
     };
     assert_eq!(
-        word(&world.send(&mut client, &ask(1, b"SendTargets=All\0"))),
+        summarise(&world.send(&mut client, &ask(1, b"SendTargets=All\0"))),
         "{\"TargetName\": \"iqn.2026-01.test:disk\", \"TargetAddress\": \"127.0.0.1:3260,1\", \
          \"TargetAddress\": \"127.0.0.2:3260,1\"}"
     );
     assert_eq!(
-        word(&world.send(&mut client, &ask(2, b"SendTargets=iqn.other\0"))),
+        summarise(&world.send(&mut client, &ask(2, b"SendTargets=iqn.other\0"))),
         "{}"
     );
     client.cmd_sn = Serial(3);

@@ -25,8 +25,8 @@ const NAME: &str = "iqn.2026-01.test:disk";
 #[derive(Debug, Default)]
 struct MemoryStore {
     media: MemoryMedia,
-    kept: Vec<Vec<u8>>,
-    cannot_keep: bool,
+    persisted: Vec<Vec<u8>>,
+    fail_persist: bool,
     synced: usize,
 }
 
@@ -48,10 +48,10 @@ impl Media for MemoryStore {
 
 impl Store for MemoryStore {
     fn keep(&mut self, image: &[u8]) -> Result<(), MediaError> {
-        if self.cannot_keep {
+        if self.fail_persist {
             return Err(MediaError);
         }
-        self.kept.push(image.to_vec());
+        self.persisted.push(image.to_vec());
         Ok(())
     }
 }
@@ -151,7 +151,7 @@ impl World {
     }
 
     /// Advances the clock.
-    fn pass(&mut self, span: Duration) {
+    fn advance(&mut self, span: Duration) {
         self.now += span;
         self.target.tick(self.now);
     }
@@ -184,13 +184,13 @@ impl World {
     /// Runs a command without Data-Out, and summarises the response.
     fn run(&mut self, client: &mut Client, cdb: &[u8]) -> String {
         let request = command(client, cdb, &[], 4096);
-        word(&self.send(client, &request))
+        summarise(&self.send(client, &request))
     }
 
     /// Runs a command with immediate data.
     fn write(&mut self, client: &mut Client, cdb: &[u8], data: &[u8]) -> String {
         let request = command(client, cdb, data, 0);
-        word(&self.send(client, &request))
+        summarise(&self.send(client, &request))
     }
 
     fn register(&mut self, client: &mut Client, key: u8, aptpl: bool) -> String {
@@ -218,7 +218,7 @@ impl World {
             exp_stat_sn: Serial(0),
             ref_cmd_sn: Serial(0),
         });
-        word(&self.send(client, &request))
+        summarise(&self.send(client, &request))
     }
 
     fn block(&self, lba: u64) -> [u8; 512] {
@@ -294,7 +294,7 @@ fn data_out(client: &Client, transfer_tag: u32, offset: u32, data_sn: u32, data:
 }
 
 /// Summarises each response as a status, sense code, task response or data length.
-fn word(responses: &[Response]) -> String {
+fn summarise(responses: &[Response]) -> String {
     let words: Vec<String> = responses
         .iter()
         .map(|response| match response {

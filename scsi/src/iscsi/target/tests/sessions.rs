@@ -5,7 +5,7 @@ use crate::iscsi::pdu::{LogoutReason, LogoutRequest, NopOut};
 use crate::iscsi::target::quirks::Quirk;
 
 #[test]
-fn a_new_login_of_the_same_port_ends_the_old_session_and_finds_its_registration() {
+fn relogin_replaces_the_session_and_keeps_the_registration() {
     let mut world = World::new();
     let mut old = world.session("a", 1);
     assert_eq!(world.register(&mut old, 5, false), "GOOD");
@@ -17,7 +17,7 @@ fn a_new_login_of_the_same_port_ends_the_old_session_and_finds_its_registration(
 }
 
 #[test]
-fn another_session_identifier_is_another_nexus_and_disturbs_nobody() {
+fn different_isid_is_an_independent_nexus() {
     let mut world = World::new();
     let mut owner = world.session("a", 1);
     assert_eq!(world.run(&mut owner, &RESERVE6), "GOOD");
@@ -30,13 +30,13 @@ fn another_session_identifier_is_another_nexus_and_disturbs_nobody() {
 
 #[test]
 fn an_spc2_reservation_ends_with_its_session() {
-    for polite in [true, false] {
+    for logs_out in [true, false] {
         let mut world = World::new();
         let mut holder = world.session("a", 1);
         let mut other = world.session("b", 1);
         assert_eq!(world.run(&mut holder, &RESERVE6), "GOOD");
         assert_eq!(world.run(&mut other, &[0; 6]), "RESERVATION CONFLICT");
-        if polite {
+        if logs_out {
             let logout = Request::Logout(LogoutRequest {
                 immediate: false,
                 reason: LogoutReason::CloseSession,
@@ -45,7 +45,7 @@ fn an_spc2_reservation_ends_with_its_session() {
                 cmd_sn: holder.cmd_sn,
                 exp_stat_sn: Serial(0),
             });
-            assert_eq!(word(&world.send(&mut holder, &logout)), "logout 0");
+            assert_eq!(summarise(&world.send(&mut holder, &logout)), "logout 0");
             assert!(world.closes(&holder));
         }
         world.target.closed(holder.id);
@@ -54,7 +54,7 @@ fn an_spc2_reservation_ends_with_its_session() {
 }
 
 #[test]
-fn a_command_out_of_its_turn_is_not_there() {
+fn out_of_order_command_is_ignored() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
     for wrong in [Serial(0), client.cmd_sn.plus(1), client.cmd_sn.plus(1000)] {
@@ -89,16 +89,16 @@ fn a_ping_is_answered_with_its_data() {
 }
 
 #[test]
-fn a_strict_target_ends_the_session_that_it_hears_nothing_from() {
+fn strict_target_drops_an_idle_session() {
     let mut world = World::new();
     world.target.set_quirks(&[Quirk::EndsSilent], String::new());
-    let mut heard = world.session("a", 1);
+    let mut active = world.session("a", 1);
     let silent = world.session("b", 1);
     for _ in 0..3 {
-        world.pass(Duration::from_secs(2));
-        assert_eq!(world.run(&mut heard, &[0; 6]), "GOOD");
+        world.advance(Duration::from_secs(2));
+        assert_eq!(world.run(&mut active, &[0; 6]), "GOOD");
     }
-    assert!(world.closes(&silent) && !world.closes(&heard));
+    assert!(world.closes(&silent) && !world.closes(&active));
 }
 
 #[test]
@@ -150,8 +150,8 @@ fn a_lun_that_is_not_there_answers_only_inquiry() {
         panic!("{responses:?}");
     };
     assert_eq!(inquiry.data[0], 0x7f);
-    assert_eq!(word(&run(&[0; 6], 1)), "25/00");
-    assert_eq!(word(&run(&[0; 6], 0)), "GOOD");
+    assert_eq!(summarise(&run(&[0; 6], 1)), "25/00");
+    assert_eq!(summarise(&run(&[0; 6], 0)), "GOOD");
     let reset = TaskFunction::LogicalUnitReset;
     assert_eq!(
         world.function(&mut client, reset, 1, NO_TAG),

@@ -20,13 +20,13 @@ pub(super) fn missing_records<'a>(
     if log.standing() == base.standing() {
         return (log.digest() == base.digest()).then(Vec::new);
     }
-    let (mut records, mut room) = (Vec::new(), base.bytes());
+    let (mut records, mut budget) = (Vec::new(), base.bytes());
     for record in known.filter(|record| record.position() <= base.position()) {
         if !has_same_voters(&log, base) {
             return None;
         }
         if log.follow(record.transaction()).is_ok() {
-            room = room.checked_sub(record.bytes().len())?;
+            budget = budget.checked_sub(record.bytes().len())?;
             records.push(record.clone());
         }
     }

@@ -1,8 +1,8 @@
 //! This node's state for one disk of a set: whether the disk is found, whether it is held, and how
 //! its log is used.
 
+use super::super::context::{Context, Intent};
 use super::super::io::{ArbiterOrder, Hold, LogJob, LogState, Report, Slot};
-use super::super::link::{Link, Wish};
 use crate::Instant;
 use crate::arbitration::Event;
 use crate::ids::{Epoch, NodeNumber, Position};
@@ -11,17 +11,17 @@ use crate::views::DiskPlace;
 
 /// Whether this host has a path to the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Reach {
+pub(super) enum Presence {
     /// The disk was not found. The search is repeated at this time.
     Missing(Instant),
-    Sought,
+    Searching,
     Found,
 }
 
 /// The state of this node's reservation of the disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Stand {
-    Outside,
+pub(super) enum Reservation {
+    NotHeld,
     /// This node's key has survived the challenge wait, or the disk was handed over. Expires at
     /// this time unless renewed.
     Ready(Instant),
@@ -59,9 +59,9 @@ pub(super) struct Progress {
     /// Whether the disk has been sent the base state that the records follow.
     pub(super) has_base: bool,
     /// The last position that the disk has acknowledged, or `None` until it has the base state.
-    pub(super) has: Option<Position>,
+    pub(super) acked: Option<Position>,
     /// Whether a checkpoint is being stored.
-    pub(super) stores: bool,
+    pub(super) checkpointing: bool,
     /// The positions of the rejected record and of the base when the log was last full.
     pub(super) full: Option<(Position, Position)>,
 }
@@ -70,13 +70,13 @@ pub(super) struct Progress {
 pub(super) struct Disk {
     pub(super) place: DiskPlace,
     pub(super) slot: Slot,
-    pub(super) reach: Reach,
+    pub(super) presence: Presence,
     /// Whether the disk is known to belong to this cluster. A node that was offline must not
     /// reserve a disk that has been repurposed since.
     pub(super) is_ours: bool,
     /// The intent that was last sent to the disk's arbiter.
-    pub(super) asked: Wish,
-    pub(super) stand: Stand,
+    pub(super) intent: Intent,
+    pub(super) reservation: Reservation,
     pub(super) log: Log,
     /// Whether the log has failed since the disk was taken.
     pub(super) has_failed: bool,
@@ -87,16 +87,16 @@ pub(super) struct Disk {
     /// The tail of the log when it was last claimed.
     pub(super) recent: Vec<Record>,
     /// Whether the log is being read without a claim.
-    pub(super) looks: bool,
-    pub(super) looks_again_at: Instant,
+    pub(super) inspecting: bool,
+    pub(super) next_inspection_at: Instant,
     /// The last challenger whose key showed network connectivity, and when that key was removed.
     pub(super) challenged: Option<(NodeNumber, Instant)>,
     /// When the owner became unable to write to the disk.
-    pub(super) silent_since: Option<Instant>,
+    pub(super) unresponsive_since: Option<Instant>,
     /// Whether the disk has been up to date at some point in this term.
     pub(super) was_current: bool,
     /// The problem that was last reported for the disk.
-    trouble: Option<String>,
+    problem: Option<String>,
 }
 
 impl Disk {
@@ -104,44 +104,44 @@ impl Disk {
         Self {
             place,
             slot,
-            reach: Reach::Missing(Instant::ZERO),
+            presence: Presence::Missing(Instant::ZERO),
             is_ours: false,
-            asked: Wish::Nothing,
-            stand: Stand::Outside,
+            intent: Intent::Nothing,
+            reservation: Reservation::NotHeld,
             log: Log::Closed,
             has_failed: false,
             ticket: 0,
             seen: None,
             recent: Vec::new(),
-            looks: false,
-            looks_again_at: Instant::ZERO,
+            inspecting: false,
+            next_inspection_at: Instant::ZERO,
             challenged: None,
-            silent_since: None,
+            unresponsive_since: None,
             was_current: false,
-            trouble: None,
+            problem: None,
         }
     }
 
     pub(super) fn held(slot: Slot, place: DiskPlace, hold: Hold, is_settled: bool) -> Self {
         Self {
-            reach: Reach::Found,
+            presence: Presence::Found,
             is_ours: true,
-            asked: Wish::Contend,
-            stand: Stand::Held { hold, is_settled },
+            intent: Intent::Contend,
+            reservation: Reservation::Held { hold, is_settled },
             ..Self::new(slot, place)
         }
     }
 
     pub(super) fn is_found(&self) -> bool {
-        self.reach == Reach::Found
+        self.presence == Presence::Found
     }
 
-    pub(super) fn is_well(&self) -> bool {
-        self.is_found() && self.trouble.is_none()
+    pub(super) fn is_healthy(&self) -> bool {
+        self.is_found() && self.problem.is_none()
     }
 
     pub(super) const fn hold(&self) -> Option<&Hold> {
-        if let Stand::Held { hold, .. } = &self.stand {
+        if let Reservation::Held { hold, .. } = &self.reservation {
             Some(hold)
         } else {
             None
@@ -158,86 +158,89 @@ impl Disk {
 
     /// Returns whether the disk has this term's log, except for records in flight.
     pub(super) fn is_current(&self) -> bool {
-        self.progress().is_some_and(|disk| disk.has.is_some())
+        self.progress().is_some_and(|disk| disk.acked.is_some())
     }
 
     pub(super) fn prove(&mut self, round: Instant) {
-        if let Stand::Held { hold, .. } = &mut self.stand {
+        if let Reservation::Held { hold, .. } = &mut self.reservation {
             hold.proof = hold.proof.max(round);
         }
     }
 
     pub(super) const fn settle(&mut self) {
-        if let Stand::Held { is_settled, .. } = &mut self.stand {
+        if let Reservation::Held { is_settled, .. } = &mut self.reservation {
             *is_settled = true;
         }
     }
 
     /// Tracks the progress of a challenge from the arbiter's events.
-    pub(super) fn hear_arbiter(&mut self, link: &Link<'_>, event: &Event) {
-        let (now, times) = (link.at(), link.times());
+    pub(super) fn on_arbiter_event(&mut self, cx: &Context<'_>, event: &Event) {
+        let (now, times) = (cx.at(), cx.times());
         let until = now + times.defend_interval + times.command_bound;
-        self.stand = match &self.stand {
-            Stand::Held { .. } | Stand::Parking => return,
-            Stand::Permitted(end) if event.is_ready() && now < *end => return,
-            Stand::Outside | Stand::Ready(_) | Stand::Permitted(_) | Stand::Taken(_)
+        self.reservation = match &self.reservation {
+            Reservation::Held { .. } | Reservation::Parking => return,
+            Reservation::Permitted(end) if event.is_ready() && now < *end => return,
+            Reservation::NotHeld
+            | Reservation::Ready(_)
+            | Reservation::Permitted(_)
+            | Reservation::Taken(_)
                 if event.is_ready() =>
             {
-                Stand::Ready(until)
+                Reservation::Ready(until)
             }
-            Stand::Permitted(_) if *event == Event::Taken => Stand::Taken(until),
-            Stand::Ready(_) | Stand::Permitted(_) | Stand::Taken(_)
+            Reservation::Permitted(_) if *event == Event::Taken => Reservation::Taken(until),
+            Reservation::Ready(_) | Reservation::Permitted(_) | Reservation::Taken(_)
                 if matches!(event, Event::Lost { .. } | Event::Stopped(_)) =>
             {
-                Stand::Outside
+                Reservation::NotHeld
             }
-            Stand::Outside
-            | Stand::Ready(_)
-            | Stand::Permitted(_)
-            | Stand::Taken(_)
-            | Stand::Parked => return,
+            Reservation::NotHeld
+            | Reservation::Ready(_)
+            | Reservation::Permitted(_)
+            | Reservation::Taken(_)
+            | Reservation::Parked => return,
         };
     }
 
     /// Records that the disk is no longer held, which voids everything that its log acknowledged
     /// while it was held.
-    pub(super) fn let_go(&mut self, link: &mut Link<'_>) {
-        if self.stand != Stand::Parked {
-            self.stand = Stand::Outside;
+    pub(super) fn end_hold(&mut self, cx: &mut Context<'_>) {
+        if self.reservation != Reservation::Parked {
+            self.reservation = Reservation::NotHeld;
         }
-        self.close(link);
+        self.close(cx);
         (self.log, self.has_failed) = (Log::Closed, false);
     }
 
-    pub(super) fn close(&mut self, link: &mut Link<'_>) {
+    pub(super) fn close(&mut self, cx: &mut Context<'_>) {
         if !matches!(self.log, Log::Closed | Log::Failed(_)) {
             (self.log, self.ticket) = (Log::Closed, 0);
-            link.log(self.slot, LogJob::Close);
+            cx.log(self.slot, LogJob::Close);
         }
     }
 
     /// Closes the log handle after a failure, and reports the reason.
-    pub(super) fn fail(&mut self, link: &mut Link<'_>, why: String) {
-        self.close(link);
+    pub(super) fn fail(&mut self, cx: &mut Context<'_>, why: String) {
+        self.close(cx);
         if let Some(hold) = self.hold() {
             (self.log, self.has_failed) = (Log::Failed(hold.proof), true);
-        } else if self.stand == Stand::Parking {
-            self.stand = Stand::Outside;
+        } else if self.reservation == Reservation::Parking {
+            self.reservation = Reservation::NotHeld;
         }
-        self.report(link, Some(why));
+        self.report(cx, Some(why));
     }
 
-    pub(super) fn has_parked(&mut self, link: &mut Link<'_>) {
-        link.arbiter(self.slot, ArbiterOrder::Park);
-        (self.stand, self.asked) = (Stand::Parked, Wish::Nothing);
-        self.let_go(link);
+    pub(super) fn on_mark_sent(&mut self, cx: &mut Context<'_>) {
+        cx.arbiter(self.slot, ArbiterOrder::Park);
+        (self.reservation, self.intent) = (Reservation::Parked, Intent::Nothing);
+        self.end_hold(cx);
     }
 
     /// Reports a problem with the disk when it appears and when it is resolved.
-    pub(super) fn report(&mut self, link: &mut Link<'_>, trouble: Option<String>) {
-        if self.trouble.is_some() != trouble.is_some() {
-            self.trouble.clone_from(&trouble);
-            link.report(Report::OfTheSet(self.place.clone(), trouble));
+    pub(super) fn report(&mut self, cx: &mut Context<'_>, problem: Option<String>) {
+        if self.problem.is_some() != problem.is_some() {
+            self.problem.clone_from(&problem);
+            cx.report(Report::OfTheSet(self.place.clone(), problem));
         }
     }
 }

@@ -26,34 +26,34 @@
 //! * While the set changes, anything that needs a majority needs one in both the old and the new
 //!   set.
 
+mod acquisition;
 mod catch_up;
-mod changing;
-mod choice;
+mod discovery;
 mod disk;
-mod finding;
-mod owning;
-mod taking;
-mod writing;
+mod log_choice;
+mod ownership;
+mod reconfiguration;
+mod replication;
 
-pub(super) use choice::Lead;
+pub(super) use log_choice::KnownSet;
 
+use super::context::{Context, Intent};
 use super::io::{ArbiterOrder, Ended, Hold, LogNews, News, Report, Slot};
-use super::link::{Link, Wish};
 use crate::Instant;
 use crate::ids::{DiskSince, Epoch};
 use crate::membership::DiskNews;
 use crate::node::{DiskOrder, LogOrder};
-use changing::Announcement;
-use disk::{Disk, Reach};
-use owning::Term;
-use writing::Writing;
+use disk::{Disk, Presence};
+use ownership::Term;
+use reconfiguration::Announcement;
+use replication::Writer;
 
 /// The state that single-disk mode passes to multi-disk mode.
 #[derive(Debug)]
-pub(super) struct Bequest {
+pub(super) struct HandOver {
     /// The set whose discovery caused the switch.
-    pub(super) lead: Lead,
-    pub(super) wish: Wish,
+    pub(super) known: KnownSet,
+    pub(super) intent: Intent,
     /// The single disk, if it is held and belongs to the set, and whether its settle time has
     /// passed.
     pub(super) held: Option<(Slot, Hold, bool)>,
@@ -63,21 +63,21 @@ pub(super) struct Bequest {
 
 /// Manages a node's set of quorum disks.
 #[derive(Debug)]
-pub(super) struct Several {
+pub(super) struct MultiDisk {
     /// The disks, sorted by world-wide name. Every node takes them in this order.
     disks: Vec<Disk>,
     /// The set according to this node's replica, or to the log that revealed it if that log is
     /// newer.
-    known: Lead,
+    known: KnownSet,
     /// The latest recovery that any log has shown. Logs from before it have no vote.
     since: DiskSince,
     /// Whether the list of named disks may have changed.
     is_stale: bool,
     /// The slots that the driver was last given as voters.
     voters: Vec<Slot>,
-    wish: Wish,
+    intent: Intent,
     term: Option<Term>,
-    writing: Option<Writing>,
+    writing: Option<Writer>,
     /// Whether the node has requested the log and is still waiting for it.
     node_waits: bool,
     /// The highest epoch that this node has found or claimed on any disk.
@@ -85,44 +85,44 @@ pub(super) struct Several {
     /// The last proof of this node's earlier terms.
     last_proof: Instant,
     /// When this node began to hold disks without being the owner.
-    short_since: Option<Instant>,
+    minority_since: Option<Instant>,
     announcement: Announcement,
 }
 
-impl Several {
-    pub(super) fn new(link: &mut Link<'_>, bequest: Bequest) -> Self {
-        let Bequest {
-            lead,
-            wish,
+impl MultiDisk {
+    pub(super) fn new(cx: &mut Context<'_>, hand_over: HandOver) -> Self {
+        let HandOver {
+            known: known_set,
+            intent: wish,
             held,
             proof,
-        } = bequest;
+        } = hand_over;
         let held = held.and_then(|(slot, hold, is_settled)| {
-            let place = lead.set.place(hold.wwid.as_ref()?)?.clone();
-            link.arbiter(slot, ArbiterOrder::AskFirst);
+            let place = known_set.set.place(hold.wwid.as_ref()?)?.clone();
+            cx.arbiter(slot, ArbiterOrder::AskFirst);
             Some(Disk::held(slot, place, hold, is_settled))
         });
-        let term = proof.map(|proof| Term::new(lead.set.clone(), proof));
+        let term = proof.map(|proof| Term::new(known_set.set.clone(), proof));
         let mut several = Self {
             disks: held.into_iter().collect(),
-            since: lead.since,
-            known: lead,
+            since: known_set.since,
+            known: known_set,
             is_stale: true,
             voters: Vec::new(),
-            wish,
-            node_waits: term.is_some() && link.node.waits_for_log(),
+            intent: wish,
+            node_waits: term.is_some() && cx.node.waits_for_log(),
             term,
             writing: None,
             highest: Epoch(0),
             last_proof: Instant::ZERO,
-            short_since: None,
+            minority_since: None,
             announcement: Announcement::None,
         };
         if several.term.is_some() {
             several.forget_marks();
             if !several.node_waits {
-                link.node
-                    .begin_again(link.now, "the cluster has a set of quorum disks");
+                cx.node
+                    .restart_epoch(cx.now, "the cluster has a set of quorum disks");
             }
         }
         several
@@ -130,21 +130,21 @@ impl Several {
 
     /// If the cluster has a single disk again, leaves all disks of the set and returns the node's
     /// intent for the single disk.
-    pub(super) fn hand_back(&mut self, link: &mut Link<'_>) -> Option<Wish> {
-        let cluster = &link.node.views().cluster;
-        let copy = (cluster.disk_since, link.node.copy().position());
+    pub(super) fn switch_to_single(&mut self, cx: &mut Context<'_>) -> Option<Intent> {
+        let cluster = &cx.node.views().cluster;
+        let copy = (cluster.disk_since, cx.node.copy().position());
         if cluster.disks.is_some() || copy <= self.known.rank() {
             return None;
         }
-        let wish = self.wish;
+        let intent = self.intent;
         for disk in self.disks.drain(..) {
-            link.arbiter(disk.slot, ArbiterOrder::Leave);
+            cx.arbiter(disk.slot, ArbiterOrder::Leave);
         }
         if self.term.is_none() {
-            return Some(wish);
+            return Some(intent);
         }
-        link.tell_node(DiskNews::Lost);
-        Some(Wish::Nothing)
+        cx.notify_node(DiskNews::Lost);
+        Some(Intent::Nothing)
     }
 
     pub(super) fn proof(&self) -> Option<Instant> {
@@ -153,38 +153,38 @@ impl Several {
 
     /// Runs all due steps in order. Stops early if a step leaves the node with outputs, because
     /// those must be handled first.
-    pub(super) fn advance(&mut self, link: &mut Link<'_>) {
-        let steps: [fn(&mut Self, &mut Link<'_>); 9] = [
-            Self::keep_term,
-            Self::keep_disks,
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        let steps: [fn(&mut Self, &mut Context<'_>); 9] = [
+            Self::poll_term,
+            Self::poll_disks,
             Self::contend,
             Self::take,
-            Self::read,
-            Self::begin,
+            Self::claim_logs,
+            Self::begin_term,
             Self::write,
-            Self::change,
-            Self::give_back,
+            Self::reconfigure,
+            Self::release_minority,
         ];
         for step in steps {
-            step(self, link);
-            if link.node.has_outputs() {
+            step(self, cx);
+            if cx.node.has_outputs() {
                 return;
             }
         }
     }
 
-    pub(super) fn order_disk(&mut self, link: &mut Link<'_>, order: DiskOrder) {
+    pub(super) fn order_disk(&mut self, cx: &mut Context<'_>, order: DiskOrder) {
         match order {
-            DiskOrder::StandInLine => self.wish = Wish::StandInLine,
-            DiskOrder::Contend => self.wish = Wish::Contend,
+            DiskOrder::StandInLine => self.intent = Intent::RegisterOnly,
+            DiskOrder::Contend => self.intent = Intent::Contend,
             DiskOrder::Withdraw => {
-                self.wish = Wish::Nothing;
+                self.intent = Intent::Nothing;
                 self.forget_logs();
-                self.end_term(link, DiskNews::Parked, "the disks were given back");
+                self.end_term(cx, DiskNews::Parked, "the disks were given back");
             }
             DiskOrder::LookForMark => {
                 for disk in self.disks.iter().filter(|disk| disk.is_found()) {
-                    link.arbiter(disk.slot, ArbiterOrder::LookForMark);
+                    cx.arbiter(disk.slot, ArbiterOrder::LookForMark);
                 }
             }
             // Each disk was parked when its own mark was sent, and the next round comes within a
@@ -193,68 +193,70 @@ impl Several {
         }
     }
 
-    pub(super) fn order_log(&mut self, link: &mut Link<'_>, order: LogOrder) {
+    pub(super) fn order_log(&mut self, cx: &mut Context<'_>, order: LogOrder) {
         match order {
             LogOrder::Claim => {
-                self.stop_writing(link);
+                self.stop_writing(cx);
                 self.node_waits = true;
             }
-            LogOrder::Append(record) => self.append(link, record),
-            LogOrder::Checkpoint { upto, database } => self.go_on_from(link, upto, database),
-            LogOrder::Park => self.park(link),
+            LogOrder::Append(record) => self.append(cx, record),
+            LogOrder::Checkpoint { upto, database } => self.continue_from(cx, upto, database),
+            LogOrder::Park => self.park(cx),
             LogOrder::Close => {
-                self.stop_writing(link);
+                self.stop_writing(cx);
                 self.node_waits = false;
             }
-            LogOrder::Look => self.look_at_all(link),
+            LogOrder::Look => self.inspect_logs(cx),
         }
     }
 
-    pub(super) fn hear(&mut self, link: &mut Link<'_>, slot: Slot, news: News) {
+    pub(super) fn on_event(&mut self, cx: &mut Context<'_>, slot: Slot, input: News) {
         let Some(index) = self.disks.iter().position(|disk| disk.slot == slot) else {
             // The disk is no longer needed.
-            if news == News::Found(Ok(())) {
-                link.arbiter(slot, ArbiterOrder::Leave);
+            if input == News::Found(Ok(())) {
+                cx.arbiter(slot, ArbiterOrder::Leave);
             }
             return;
         };
         let disk = &mut self.disks[index];
-        match news {
+        match input {
             News::Found(Ok(())) => {
-                (disk.reach, self.is_stale) = (Reach::Found, true);
-                link.arbiter(slot, ArbiterOrder::AskFirst);
-                disk.report(link, None);
+                (disk.presence, self.is_stale) = (Presence::Found, true);
+                cx.arbiter(slot, ArbiterOrder::AskFirst);
+                disk.report(cx, None);
             }
             News::Found(Err(why)) => {
-                disk.reach = Reach::Missing(link.at() + finding::FIND_AGAIN);
-                disk.report(link, Some(why));
+                disk.presence = Presence::Missing(cx.at() + discovery::SEARCH_INTERVAL);
+                disk.report(cx, Some(why));
             }
-            News::Held(hold) => self.holds(link, index, hold),
+            News::Held(hold) => self.on_held(cx, index, hold),
             News::Owner(_) => disk.settle(),
             News::Proved(round) => disk.prove(round),
             News::Ended(ended) => {
                 if let Some(term) = self.term.as_mut().filter(|_| disk.hold().is_some()) {
-                    term.has_lost(&ended);
+                    term.on_disk_lost(&ended);
                 }
-                disk.let_go(link);
+                disk.end_hold(cx);
                 if let Ended::Silent(why) | Ended::Lost(why) = ended {
-                    disk.report(link, Some(why));
+                    disk.report(cx, Some(why));
                 }
             }
-            News::CannotContend(why) => disk.report(link, Some(why)),
+            News::CannotContend(why) => disk.report(cx, Some(why)),
             News::Event(event) => {
-                disk.hear_arbiter(link, &event);
-                self.is_challenged(link, index, &event);
+                disk.on_arbiter_event(cx, &event);
+                self.on_challenge(cx, index, &event);
                 // The same events occur on every disk, so report them only once.
-                let first = self.disks.iter().position(Disk::is_well);
+                let first = self.disks.iter().position(Disk::is_healthy);
                 if first == Some(index) && !event.is_ready() {
-                    link.report(Report::Event(event));
+                    cx.report(Report::Event(event));
                 }
             }
-            News::Log(_, LogNews::MarkSent) => disk.has_parked(link),
-            News::Log(ticket, news) if disk.ticket == ticket => self.hear_of_log(link, index, news),
+            News::Log(_, LogNews::MarkSent) => disk.on_mark_sent(cx),
+            News::Log(ticket, input) if disk.ticket == ticket => {
+                self.on_log_event(cx, index, input);
+            }
             News::Log(..) => {}
-            News::Seen(log) => self.has_looked(link, index, log),
+            News::Seen(log) => self.on_log_inspected(cx, index, log),
         }
     }
 

@@ -1,0 +1,179 @@
+//! Executes the outputs of `Tenancy` on the arbiter, the disk and the service manager.
+//!
+//! Calls that may hang in the kernel run on separate threads ([`crate::arbitrate::mount`],
+//! [`crate::arbitrate::quorum_log`]), which report their results to the main loop.
+
+use super::{Message, Session, moment};
+use crate::arbitrate::mount::Mount;
+use crate::arbitrate::record::What;
+use crate::arbitrate::setup::STILL_IN_USE_HINT;
+use crate::arbitrate::{event_text, quorum_log};
+use crate::exit::{Exit, Failure, Outcome};
+use quorum::keeper::Kept;
+use quorum_core::tenancy::{Input, Output, Phase};
+use std::time::Duration;
+
+/// Time allowed for releasing the disk, in addition to the waits of `Tenancy`.
+const RELEASE_MARGIN: Duration = Duration::from_secs(5);
+
+impl Session<'_> {
+    /// Executes `output`. Returns the resulting input if it is available immediately.
+    pub(super) fn execute(&mut self, output: Output) -> Option<Input> {
+        match output {
+            Output::Enter(phase) => self.notify_manager(phase),
+            Output::Mount => self.on_mount(|mount| Message::Mounted(mount.mount())),
+            Output::Unmount => {
+                let log = self.claimed.take();
+                self.on_mount(move |mount| {
+                    // If the close fails, the next owner only has to read a little more.
+                    let _closed = log.map(|log| log.close());
+                    Message::Unmounted(mount.unmount())
+                });
+            }
+            Output::Detach => self.on_mount(|mount| Message::Detached(mount.detach())),
+            Output::ClaimLog => return self.claim_log(),
+            Output::KeepLog => {
+                if let Some(Ok(log)) = self.claim_result.take() {
+                    self.arbiter.claimed(log.incarnation());
+                    self.claimed = Some(log);
+                }
+            }
+            Output::DropLog => self.claimed = None,
+            Output::BlameLog => self.report_log_failure(),
+            Output::Mark => return self.send_mark(),
+            Output::Start => return self.start_command(),
+            Output::StartErrand => self.start_then_command(),
+            Output::Stop => self.command.iter().for_each(|it| it.stop(self.args.grace)),
+            Output::Kill => self.command.iter().for_each(Kept::kill),
+            Output::Fence => self.command.iter().for_each(Kept::fence),
+            Output::KillKeeper => self.command.iter().for_each(Kept::kill_keeper),
+            Output::Release => self.arbiter.release(),
+            Output::Park => self.arbiter.park(),
+            Output::DisarmWatchdog => self.arbiter.disarm_watchdog(),
+            Output::TellStopped {
+                at,
+                why,
+                handed_over,
+            } => {
+                let what = if handed_over {
+                    event_text::handed_over(&why, self.cluster)
+                } else {
+                    event_text::stopped(&why, self.cluster)
+                };
+                self.print_at(moment(at), what);
+            }
+            Output::TellUnmounted { error } => self.report_unmounted(error),
+            Output::TellMarked { error } => {
+                let epoch = self.claimed.take().map_or(0, |log| log.epoch().0);
+                self.print(What::LogParked { epoch, error });
+            }
+            Output::TellLogHangs => {
+                self.remark("the log does not answer: the disk is given back without it");
+            }
+            Output::TellAllHangs => {
+                self.remark("what was to end hangs in the kernel: it is left as it is");
+            }
+            _ => unreachable!("a tenancy of the same version"),
+        }
+        None
+    }
+
+    fn remark(&mut self, text: &str) {
+        let text = text.to_owned();
+        self.print(What::Remark { text });
+    }
+
+    fn notify_manager(&self, phase: Phase) {
+        let manager = &self.manager;
+        match phase {
+            Phase::Owning => {
+                manager.status("owner of the disk");
+                manager.ready();
+            }
+            Phase::Stopping => {
+                manager.status("stopping the command");
+                manager.stopping(self.args.grace + RELEASE_MARGIN);
+            }
+            Phase::Releasing => {
+                manager.status("giving the disk back");
+                manager.stopping(RELEASE_MARGIN);
+            }
+            Phase::Losing => {
+                manager.status("the disk is lost");
+                manager.stopping(self.stop_time);
+            }
+            Phase::Contending | _ => {}
+        }
+    }
+
+    // ------------------------------------------------------ the file system
+
+    /// Runs `act` on the file system of `--mount`, on a separate thread.
+    fn on_mount(&self, act: impl FnOnce(Mount) -> Message + Send + 'static) {
+        if let Some(mount) = self.args.mount.clone() {
+            let inbox = self.inbox_tx.clone();
+            std::thread::spawn(move || {
+                let _loop_is_over = inbox.send(act(mount));
+            });
+        }
+    }
+
+    pub(super) fn describe_mount(&self) -> String {
+        let mount = self.args.mount.as_ref();
+        mount.map_or_else(String::new, Mount::describe)
+    }
+
+    pub(super) fn print_unmounted(&mut self, error: Option<String>) {
+        let what = self.describe_mount();
+        self.print(What::Unmounted { what, error });
+    }
+
+    fn report_unmounted(&mut self, error: Option<String>) {
+        self.print_unmounted(error.clone());
+        if let Some(error) = error {
+            let what = self.describe_mount();
+            let failure = Failure::new(
+                Exit::Unknown,
+                format!("{what} could not be unmounted, so the disk was not given back: {error}"),
+                format!("{STILL_IN_USE_HINT}, and start and stop this node's qctl once more"),
+            );
+            self.history.failure = Some(failure.outcome(Outcome::Unknown));
+        }
+    }
+
+    // -------------------------------------------------------------- the log
+
+    fn claim_log(&self) -> Option<Input> {
+        let (Some(log), Some(ownership)) = (&self.log, self.arbiter.ownership()) else {
+            return Some(Input::LogFailed { fenced: true });
+        };
+        let inbox = self.inbox_tx.clone();
+        log.claim(ownership, move |claimed| {
+            let _loop_is_over = inbox.send(Message::Log(claimed));
+        });
+        None
+    }
+
+    fn report_log_failure(&mut self) {
+        let Some(Err(error)) = self.claim_result.take() else {
+            return;
+        };
+        if let Some(place) = &self.args.log {
+            self.history.failure = Some(quorum_log::failure(place, &self.args.disk, &error));
+        }
+        self.remark(&format!("the quorum log cannot be used: {error}"));
+    }
+
+    fn send_mark(&mut self) -> Option<Input> {
+        let (Some(log), Some(ownership)) = (self.claimed.clone(), self.arbiter.ownership()) else {
+            return Some(Input::NotMarked);
+        };
+        let epoch = log.epoch().0;
+        self.print(What::LogParking { epoch });
+        let inbox = self.inbox_tx.clone();
+        quorum_log::park(log, ownership, move |sent| {
+            let _loop_is_over = inbox.send(Message::Parked(sent));
+        });
+        None
+    }
+}

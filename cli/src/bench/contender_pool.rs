@@ -1,0 +1,369 @@
+//! Starts, signals and replaces a benchmark's contenders, and collects their events.
+//!
+//! Each node has one process at a time. Events are kept as long as the analysis of a takeover may
+//! need them.
+
+use super::events::Check;
+use super::test_disk::{CLUSTER, TestDisk, interrupted};
+use crate::arbitrate::record::{Record, What};
+use crate::clock;
+use crate::contest::contender::{Contender, ContenderConfig};
+use crate::contest::{Contest, ContestMessage, Sent};
+use crate::exit::{Exit, Failure};
+use nix::sys::signal::Signal;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Timeout for every wait, long enough for any profile.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How long events are kept. A challenge starts at most this long before the owner is lost.
+const RETENTION_NS: u64 = 60_000_000_000;
+
+/// Maximum skew between lines on two pipes of the same process.
+const PIPE_SKEW: Duration = Duration::from_millis(40);
+
+/// The options shared by all contenders.
+pub(super) struct ContenderOptions {
+    pub(super) mode: &'static str,
+    pub(super) profile: &'static str,
+    pub(super) options: Vec<String>,
+    /// Whether the contenders use a quorum log.
+    pub(super) has_log: bool,
+}
+
+/// How many commands a contender has sent.
+#[derive(Clone, Copy, Default)]
+pub(super) struct CommandCounts {
+    /// Number of commands of any kind, including resets.
+    pub(super) all: u32,
+    /// Number of TEST UNIT READY commands.
+    pub(super) polls: u32,
+}
+
+/// The running contenders and their events.
+pub(super) struct ContenderPool<'a> {
+    contest: &'a mut Contest,
+    site: &'a TestDisk,
+    options: &'a ContenderOptions,
+    /// Per-node overrides of the disk's name.
+    names: BTreeMap<u8, String>,
+    nodes: BTreeMap<u8, Contender>,
+    /// The received events, in order.
+    pub(super) records: Vec<Record>,
+    sent: BTreeMap<u8, CommandCounts>,
+    /// The incarnations of the processes whose output has closed.
+    exited: BTreeSet<u32>,
+}
+
+impl<'a> ContenderPool<'a> {
+    /// Creates an empty pool.
+    pub(super) fn new(
+        contest: &'a mut Contest,
+        site: &'a TestDisk,
+        options: &'a ContenderOptions,
+    ) -> Self {
+        Self {
+            contest,
+            site,
+            options,
+            names: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            records: Vec::new(),
+            sent: BTreeMap::new(),
+            exited: BTreeSet::new(),
+        }
+    }
+
+    /// Sets the disk name that `node` uses from its next start.
+    pub(super) fn set_disk_name(&mut self, node: u8, name: String) {
+        self.names.insert(node, name);
+    }
+
+    /// Starts a node's process.
+    pub(super) fn start(&mut self, node: u8, trace: bool) -> Result<(), Failure> {
+        let files = self.site.files_of(node);
+        let initiator = self.site.initiator_of(node);
+        let role = ContenderConfig {
+            node,
+            disk: self
+                .names
+                .get(&node)
+                .map_or_else(|| self.site.name_of(node), String::as_str),
+            initiator: &initiator,
+            profile: self.options.profile,
+            mode: self.options.mode,
+            cluster: CLUSTER,
+            host_files: files.as_deref(),
+            options: &self.options.options,
+            trace,
+        };
+        self.sent.insert(node, CommandCounts::default());
+        let contender = self.contest.start(&role).map_err(|error| {
+            Failure::new(
+                Exit::CannotOpen,
+                format!("a contender could not be started: {error}"),
+                "see the limits of this process (ulimit -a)",
+            )
+        })?;
+        self.nodes.insert(node, contender);
+        Ok(())
+    }
+
+    /// Sends a signal, and returns the time just before it was sent.
+    pub(super) fn signal(&self, node: u8, signal: Signal) -> u64 {
+        let at_ns = clock::now().monotonic_ns;
+        if let Some(contender) = self.nodes.get(&node) {
+            contender.signal(signal);
+        }
+        at_ns
+    }
+
+    /// Returns a node's process ID.
+    pub(super) fn pid(&self, node: u8) -> Option<u32> {
+        self.nodes.get(&node).map(Contender::pid)
+    }
+
+    /// Waits for a node's process to exit and returns its exit code.
+    pub(super) fn wait_for_exit(&mut self, node: u8) -> Result<Option<i32>, Failure> {
+        let Some(incarnation) = self.nodes.get(&node).map(Contender::incarnation) else {
+            return Ok(None);
+        };
+        // The exit may already have been seen during another wait.
+        if !self.exited.remove(&incarnation) {
+            self.wait_for("a contender to end", |message| {
+                matches!(message, ContestMessage::Exited(ended) if *ended == incarnation)
+                    .then_some(())
+            })?;
+            self.exited.remove(&incarnation);
+        }
+        let ended = self.nodes.remove(&node);
+        Ok(ended.and_then(|mut contender| contender.wait()))
+    }
+
+    /// Sends SIGTERM to a node and waits for it to exit.
+    pub(super) fn stop(&mut self, node: u8) -> Result<Option<i32>, Failure> {
+        self.signal(node, Signal::SIGTERM);
+        self.wait_for_exit(node)
+    }
+
+    /// Takes a disk that the last owner has parked, and releases it.
+    pub(super) fn release_parked_disk(&mut self) -> Result<(), Failure> {
+        self.start(1, false)?;
+        self.wait_for_new_owner(None)?;
+        self.stop(1).map(|_code| ())
+    }
+
+    /// Stops the waiting nodes before the owner, so that none of them takes the disk.
+    pub(super) fn stop_all(&mut self, owner: Option<u8>) -> Result<(), Failure> {
+        let waiting: Vec<u8> = self
+            .nodes
+            .keys()
+            .copied()
+            .filter(|node| Some(*node) != owner)
+            .collect();
+        for node in waiting.into_iter().chain(owner) {
+            self.stop(node)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a node other than `not` becomes the owner, and returns that node.
+    pub(super) fn wait_for_new_owner(&mut self, not: Option<u8>) -> Result<u8, Failure> {
+        self.wait_for("an owner", |message| {
+            let record = event(message)?;
+            let owner = matches!(record.what, What::Owner { .. });
+            (owner && Some(record.node) != not).then_some(record.node)
+        })
+    }
+
+    /// Waits until a node other than `not` has become the owner since `since_ns` and has claimed
+    /// the log, if any. A service would start at that point. Returns the node.
+    pub(super) fn wait_until_ready(
+        &mut self,
+        not: Option<u8>,
+        since_ns: u64,
+    ) -> Result<u8, Failure> {
+        // One deadline for the whole wait: an owner reports every round of its defence.
+        let end = clock::since_boot() + WAIT_TIMEOUT;
+        loop {
+            let owners = self.records.iter().filter(|record| {
+                record.monotonic_ns >= since_ns
+                    && Some(record.node) != not
+                    && matches!(record.what, What::Owner { .. })
+            });
+            // On a busy host, an owner may stop before it has claimed the log.
+            let claims = |record: &Record| matches!(record.what, What::LogClaimed { .. });
+            let ready = owners.map(|record| record.node).find(|node| {
+                !self.options.has_log || self.events_since(*node, since_ns).any(claims)
+            });
+            if let Some(node) = ready {
+                return Ok(node);
+            }
+            self.wait_with_deadline(end, "an owner", |_| Some(()))?;
+        }
+    }
+
+    /// Notifies every node except `by` of a hand-over.
+    pub(super) fn notify_hand_over(&self, by: u8) {
+        for (_, contender) in self.nodes.iter().filter(|(node, _)| **node != by) {
+            contender.signal(Signal::SIGUSR1);
+        }
+    }
+
+    /// Waits until the owner `node` has sent the hand-over mark. Returns false if it lost the disk
+    /// instead.
+    pub(super) fn wait_until_parked(&mut self, node: u8) -> Result<bool, Failure> {
+        self.wait_for("the owner to park", |message| {
+            let record = event(message)?;
+            let from_node = record.node == node;
+            let parked = from_node && matches!(record.what, What::LogParked { .. });
+            let ended =
+                from_node && matches!(record.what, What::Fenced { .. } | What::Stopped { .. });
+            (parked || ended).then_some(parked)
+        })
+    }
+
+    /// Returns the event with which `node` lost the disk since `since_ns`, if any.
+    pub(super) fn loss(&self, node: u8, since_ns: u64) -> Option<&Record> {
+        self.events_since(node, since_ns)
+            .find(|record| matches!(record.what, What::Fenced { .. } | What::Stopped { .. }))
+    }
+
+    /// Waits until `node` holds the disk.
+    pub(super) fn wait_until_held(&mut self, node: u8) -> Result<(), Failure> {
+        self.wait_for("the disk to be held", |message| {
+            let record = event(message)?;
+            (record.node == node && matches!(record.what, What::Held { .. })).then_some(())
+        })
+    }
+
+    /// Returns the last node that became the owner after `after_ns`, if any.
+    pub(super) fn owner_since(&self, after_ns: u64) -> Option<u8> {
+        let mut owners = self.records.iter().filter(|record| {
+            record.monotonic_ns > after_ns && matches!(record.what, What::Owner { .. })
+        });
+        owners.next_back().map(|record| record.node)
+    }
+
+    /// Waits until `node` has challenged the holder.
+    pub(super) fn wait_until_contending(&mut self, node: u8) -> Result<(), Failure> {
+        self.wait_for("a contender to wait", |message| {
+            let record = event(message)?;
+            let waits = matches!(record.what, What::Waiting { .. } | What::Lost { .. });
+            (waits && record.node == node).then_some(())
+        })
+    }
+
+    /// Collects events for `span`.
+    pub(super) fn listen(&mut self, span: Duration) -> Result<(), Failure> {
+        let end = clock::since_boot() + span;
+        loop {
+            let left = end.saturating_sub(clock::since_boot());
+            if left.is_zero() {
+                return Ok(());
+            }
+            if let Some(message) = self.contest.receive(left) {
+                self.record(&message)?;
+            }
+        }
+    }
+
+    /// Returns the number of commands that `node` has sent since its start, including all that
+    /// preceded its latest event.
+    pub(super) fn sent(&mut self, node: u8) -> Result<CommandCounts, Failure> {
+        self.listen(PIPE_SKEW)?;
+        Ok(self.sent.get(&node).copied().unwrap_or_default())
+    }
+
+    /// Returns the events of `node` since `after_ns`.
+    pub(super) fn events_since(&self, node: u8, after_ns: u64) -> impl Iterator<Item = &Record> {
+        self.records
+            .iter()
+            .filter(move |record| record.node == node && record.monotonic_ns >= after_ns)
+    }
+
+    /// Drops events that are too old to belong to any takeover.
+    pub(super) fn prune_events(&mut self) {
+        let before = clock::now().monotonic_ns.saturating_sub(RETENTION_NS);
+        self.records.retain(|record| {
+            record.monotonic_ns >= before || matches!(record.what, What::Started { .. })
+        });
+    }
+
+    fn wait_for<T>(
+        &mut self,
+        what: &str,
+        wanted: impl FnMut(&ContestMessage) -> Option<T>,
+    ) -> Result<T, Failure> {
+        self.wait_with_deadline(clock::since_boot() + WAIT_TIMEOUT, what, wanted)
+    }
+
+    fn wait_with_deadline<T>(
+        &mut self,
+        end: Duration,
+        what: &str,
+        mut wanted: impl FnMut(&ContestMessage) -> Option<T>,
+    ) -> Result<T, Failure> {
+        loop {
+            let left = end.saturating_sub(clock::since_boot());
+            let Some(message) = self.contest.receive(left) else {
+                return Err(Failure::new(
+                    Exit::TimedOut,
+                    format!("waited for {what} for {} s", WAIT_TIMEOUT.as_secs()),
+                    "qctl arbitrate --wait DISK   (tells what keeps it)",
+                ));
+            };
+            self.record(&message)?;
+            if let Some(found) = wanted(&message) {
+                return Ok(found);
+            }
+        }
+    }
+
+    fn record(&mut self, message: &ContestMessage) -> Result<(), Failure> {
+        match message {
+            ContestMessage::Event(record) => self.records.push((**record).clone()),
+            ContestMessage::Sent(node, sent) => {
+                let counted = self.sent.entry(*node).or_default();
+                counted.all += 1;
+                counted.polls += u32::from(*sent == Sent::TestUnitReady);
+            }
+            ContestMessage::Exited(incarnation) => {
+                self.exited.insert(*incarnation);
+            }
+            ContestMessage::Interrupted => return Err(interrupted()),
+        }
+        Ok(())
+    }
+}
+
+fn event(message: &ContestMessage) -> Option<&Record> {
+    if let ContestMessage::Event(record) = message {
+        Some(record)
+    } else {
+        None
+    }
+}
+
+/// Checks that a deposed node did not act as the owner after its successor took over, and that it
+/// exited with 106.
+pub(super) fn check_stepped_down(
+    check: &mut Check,
+    pool: &ContenderPool<'_>,
+    loser: u8,
+    since_ns: u64,
+    code: Option<i32>,
+) {
+    let acted = pool.events_since(loser, since_ns).find(|record| {
+        matches!(
+            record.what,
+            What::Held { .. } | What::Owner { .. } | What::Defended { .. } | What::Retaken { .. }
+        )
+    });
+    check.count(match (acted, code) {
+        (Some(record), _) => Err(format!("node {loser} told of {:?}", record.what)),
+        (None, Some(106)) => Ok(()),
+        (None, code) => Err(format!("node {loser} ended with {code:?} and not with 106")),
+    });
+}

@@ -1,0 +1,241 @@
+//! The events that a benchmark prints: its start, each run, and the complete outcome.
+
+use super::conditions::Conditions;
+use super::peer::Figure;
+use super::series::{Series, Summary, format_value};
+use crate::clock::Moment;
+use crate::output::{BAD, FAINT, GOOD, Report, STRONG, WARN};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+/// The JSON schema name of all benchmark events.
+const SCHEMA: &str = "bench";
+
+/// The event for the start of a benchmark.
+pub(super) struct BenchStarted<'a> {
+    /// The benchmark's name.
+    pub(super) bench: &'static str,
+    /// The conditions at the start.
+    pub(super) conditions: &'a Conditions,
+}
+
+impl Report for BenchStarted<'_> {
+    fn schema(&self) -> &'static str {
+        SCHEMA
+    }
+
+    fn json(&self) -> Value {
+        event(
+            "began",
+            json!({ "bench": self.bench, "conditions": self.conditions }),
+        )
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        writeln!(
+            page,
+            "{STRONG}{}{STRONG:#} on {}",
+            self.bench,
+            self.conditions.describe()
+        )
+    }
+}
+
+/// The event for a completed run.
+pub(super) struct Run<'a> {
+    /// The measured operation.
+    pub(super) name: &'a str,
+    /// The run's number, starting at 1.
+    pub(super) run: usize,
+    /// Total number of runs.
+    pub(super) of: usize,
+    /// The measured value.
+    pub(super) value: f64,
+    /// The unit of `value`.
+    pub(super) unit: &'static str,
+    /// This host's worst timer delay during the run.
+    pub(super) lateness_ms: f64,
+    /// Whether that delay is too long to count as normal for this host.
+    pub(super) late: bool,
+}
+
+impl Report for Run<'_> {
+    fn schema(&self) -> &'static str {
+        SCHEMA
+    }
+
+    fn json(&self) -> Value {
+        event(
+            "run",
+            json!({
+                "name": self.name,
+                "run": self.run,
+                "of": self.of,
+                "value": self.value,
+                "unit": self.unit,
+                "lateness_ms": self.lateness_ms,
+                "late": self.late,
+            }),
+        )
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        let late = if self.late {
+            format!("  {WARN}late: timers {:.1} ms{WARN:#}", self.lateness_ms)
+        } else {
+            String::new()
+        };
+        writeln!(
+            page,
+            "{FAINT}{:>5}/{:<5}{FAINT:#} {:<24} {:>9.1} {}{late}",
+            self.run, self.of, self.name, self.value, self.unit
+        )
+    }
+}
+
+/// A property that must hold in every run.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Check {
+    /// A description of the property.
+    pub(super) name: String,
+    /// Number of runs in which the property held.
+    pub(super) passed: usize,
+    /// Number of runs that violated the property.
+    pub(super) failed: usize,
+    /// A description of the first violation.
+    pub(super) seen: Option<String>,
+}
+
+impl Check {
+    /// Creates a check with no results.
+    pub(super) fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            passed: 0,
+            failed: 0,
+            seen: None,
+        }
+    }
+
+    /// Records the result of one run.
+    pub(super) fn count(&mut self, held: Result<(), String>) {
+        match held {
+            Ok(()) => self.passed += 1,
+            Err(seen) => {
+                self.failed += 1;
+                self.seen.get_or_insert(seen);
+            }
+        }
+    }
+}
+
+/// The complete result of a benchmark.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Outcome {
+    /// The benchmark's name.
+    pub(super) bench: String,
+    /// The conditions under which the benchmark ran.
+    pub(super) conditions: Conditions,
+    /// The measurements.
+    pub(super) series: Vec<Series>,
+    /// The safety checks.
+    pub(super) checks: Vec<Check>,
+    /// Measurements of other systems.
+    pub(super) peers: Vec<Figure>,
+    /// Notes on what was omitted and why.
+    pub(super) remarks: Vec<String>,
+}
+
+impl Outcome {
+    /// Returns whether every check held in every run.
+    pub(super) fn passed(&self) -> bool {
+        self.checks.iter().all(|check| check.failed == 0)
+    }
+
+    /// Returns the outcome as a JSON event.
+    pub(super) fn document(&self) -> Value {
+        let mut value = serde_json::to_value(self).unwrap_or_default();
+        for (place, series) in self.series.iter().enumerate() {
+            value["series"][place]["summary"] = json!(series.summary());
+        }
+        event("outcome", value)
+    }
+}
+
+impl Report for Outcome {
+    fn schema(&self) -> &'static str {
+        SCHEMA
+    }
+
+    fn json(&self) -> Value {
+        self.document()
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        writeln!(
+            page,
+            "\n{STRONG}{:<44} {:>7} {:>5} {:>10} {:>10} {:>10} {:>10} {:>10}{STRONG:#}",
+            "", "n", "late", "min", "p50", "p99", "p99.9", "max"
+        )?;
+        for series in &self.series {
+            let name = format!("{} ({})", series.name, series.unit);
+            match series.summary() {
+                Some(summary) => row(page, &name, &summary)?,
+                None => writeln!(page, "{name:<44} {:>7}", 0)?,
+            }
+        }
+        for check in &self.checks {
+            let (mark, style) = if check.failed == 0 {
+                ("ok", GOOD)
+            } else {
+                ("FAILED", BAD)
+            };
+            let (name, passed, failed) = (&check.name, check.passed, check.failed);
+            write!(
+                page,
+                "{style}{mark:<6}{style:#} {name}: {passed} held, {failed} did not"
+            )?;
+            match &check.seen {
+                Some(seen) => writeln!(page, " ({seen})")?,
+                None => writeln!(page)?,
+            }
+        }
+        for peer in &self.peers {
+            writeln!(page, "peer   {}", peer.describe())?;
+        }
+        for remark in &self.remarks {
+            writeln!(page, "note   {remark}")?;
+        }
+        let [before, ..] = self.conditions.load_start;
+        let [after, ..] = self.conditions.load_end;
+        writeln!(
+            page,
+            "{FAINT}load {before:.2} at the start, {after:.2} at the end{FAINT:#}"
+        )
+    }
+}
+
+fn row(page: &mut dyn Write, name: &str, summary: &Summary) -> io::Result<()> {
+    let maybe = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), format_value);
+    writeln!(
+        page,
+        "{name:<44} {:>7} {:>5} {:>10} {STRONG}{:>10}{STRONG:#} {:>10} {:>10} {:>10}",
+        summary.n,
+        summary.late,
+        format_value(summary.min),
+        format_value(summary.p50),
+        maybe(summary.p99),
+        maybe(summary.p999),
+        format_value(summary.max)
+    )
+}
+
+fn event(name: &str, fields: Value) -> Value {
+    let Moment { time, monotonic_ns } = crate::clock::now();
+    let mut value = json!({ "event": name, "time": time, "monotonic_ns": monotonic_ns });
+    if let (Value::Object(all), Value::Object(fields)) = (&mut value, fields) {
+        all.extend(fields);
+    }
+    value
+}

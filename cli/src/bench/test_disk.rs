@@ -1,0 +1,238 @@
+//! The disk under test: locally served, emulated, or a real disk after confirmation.
+//!
+//! A benchmark registers, reserves, preempts and resets, but does not write to the medium. On a
+//! real disk it therefore has the guards of every dangerous command: it refuses a disk that this
+//! host uses or that has registrations, and only prints its plan unless `--yes` is given.
+
+use super::Contended;
+use crate::Context;
+use crate::contest::served::{REMARK, ServedTarget};
+use crate::contest::temp_dir::TempDir;
+use crate::disk::change::{Change, Step};
+use crate::disk::condition::{Admission, Condition};
+use crate::disk::guard;
+use crate::disk::plan::Plan;
+use crate::disk::session::{DiskArg, Session};
+use crate::exit::{Exit, Failure};
+use quorum_core::arbitration::Mode;
+use scsi::disk::{Identity, Way};
+use scsi::reservation::{ResetScope, Verb};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The contenders' cluster.
+pub(super) const CLUSTER: &str = "bench";
+
+/// The default prefix of initiator names.
+const INITIATOR: &str = "iqn.2026-01.local.qctl:bench";
+
+/// Timeout for each command sent before the benchmark starts.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The disk under test.
+pub(super) struct TestDisk {
+    /// The disk's name for each contender.
+    names: Vec<String>,
+    initiator: String,
+    /// The transport to the disk.
+    pub(super) way: Way,
+    /// The disk's identity.
+    pub(super) identity: Identity,
+    /// Notes on what was omitted and why.
+    pub(super) remarks: Vec<String>,
+    /// Whether each contender simulates a separate host.
+    simulated_hosts: bool,
+    dir: TempDir,
+    /// The local target and its directory, which is dropped after the target.
+    served: Option<(ServedTarget, TempDir)>,
+}
+
+/// Serves a new disk with a quorum log. Its files are in memory if the log can be created there.
+fn serve() -> Result<(ServedTarget, TempDir), Failure> {
+    let serve = |dir: TempDir| Ok((ServedTarget::with_log(dir.path(), CLUSTER)?, dir));
+    serve(TempDir::in_memory("bench-disk")?)
+        .or_else(|_: Failure| serve(TempDir::new("bench-disk")?))
+}
+
+impl TestDisk {
+    /// Opens the disk for the contenders. Returns `None` if the user only asked for the plan.
+    pub(super) fn contended(
+        args: &Contended,
+        context: &mut Context,
+    ) -> Result<Option<Self>, Failure> {
+        let count = usize::from(args.contenders);
+        let site = Self::open(&args.disks, count, context)?;
+        let mut session = site.session(context)?;
+        if site.is_emulated_here() || consented(args, &mut session, context)? {
+            return Ok(Some(site));
+        }
+        Ok(None)
+    }
+
+    /// Opens a disk for `count` contenders, each with its own nexus.
+    pub(super) fn open(
+        disks: &[String],
+        count: usize,
+        context: &mut Context,
+    ) -> Result<Self, Failure> {
+        let dir = TempDir::new("bench")?;
+        let served = disks.is_empty().then(serve).transpose()?;
+        let names = match (&served, disks) {
+            (Some((target, _)), _) => vec![target.url().to_owned(); count],
+            (None, [one]) => names_of(one, count)?,
+            (None, several) if several.len() == count => several.to_vec(),
+            (None, several) => {
+                return Err(Failure::usage(
+                    format!("{} names for {count} contenders", several.len()),
+                    "name the disk once for each: --contenders says how many",
+                ));
+            }
+        };
+        let initiator = context.global.initiator.clone();
+        let mut site = Self {
+            names,
+            initiator: initiator.unwrap_or_else(|| INITIATOR.to_owned()),
+            way: Way::Iscsi,
+            identity: Identity::default(),
+            remarks: served.iter().map(|_| REMARK.to_owned()).collect(),
+            simulated_hosts: false,
+            dir,
+            served,
+        };
+        let session = site.session(context)?;
+        if let Some(path) = session.disk.paths.first() {
+            site.way = path.way;
+        }
+        site.identity = session.disk.identity.clone();
+        let loopback = ["iscsi://127.", "iscsi://[::1]"];
+        site.simulated_hosts = match site.way {
+            Way::Emulated => true,
+            Way::Iscsi => loopback
+                .iter()
+                .any(|start| session.disk.paths[0].name.starts_with(start)),
+            Way::SgIo | Way::IocPr | Way::Nvme => false,
+        };
+        Ok(site)
+    }
+
+    /// Returns the disk's display name.
+    pub(super) fn name(&self) -> &str {
+        &self.names[0]
+    }
+
+    /// Returns the disk name that `node` uses.
+    pub(super) fn name_of(&self, node: u8) -> &str {
+        &self.names[usize::from(node - 1)]
+    }
+
+    /// Returns the contenders' default `--log` value, if the disk comes with a quorum log.
+    pub(super) fn log(&self) -> Option<&'static str> {
+        self.served.as_ref().map(|_| "disk")
+    }
+
+    /// Returns the iSCSI initiator name of `node`.
+    pub(super) fn initiator_of(&self, node: u8) -> String {
+        format!("{}-{node}", self.initiator)
+    }
+
+    /// Returns the directory for the files of `node`, if it simulates a separate host.
+    pub(super) fn files_of(&self, node: u8) -> Option<PathBuf> {
+        self.simulated_hosts
+            .then(|| self.dir.path().join(format!("host{node}")))
+    }
+
+    /// Opens a session under an initiator name that no contender uses.
+    pub(super) fn session(&self, context: &mut Context) -> Result<Session, Failure> {
+        let arg = DiskArg {
+            disk: self.name().to_owned(),
+            timeout: TIMEOUT,
+            via: None,
+        };
+        let before = context.global.initiator.replace(self.initiator_of(0));
+        let session = Session::open(&arg, context);
+        context.global.initiator = before;
+        session
+    }
+
+    /// Returns whether the disk is emulated locally, so that no other host can be affected.
+    const fn is_emulated_here(&self) -> bool {
+        self.served.is_some() || matches!(self.way, Way::Emulated)
+    }
+}
+
+/// Derives a disk name for each of `count` contenders from a single name.
+fn names_of(name: &str, count: usize) -> Result<Vec<String>, Failure> {
+    if name.starts_with("iscsi://") {
+        return Ok(vec![name.to_owned(); count]);
+    }
+    if let Some(file) = name.strip_prefix("emu:") {
+        let file = file.split_once('?').map_or(file, |(file, _)| file);
+        return Ok((1..=count)
+            .map(|node| format!("emu:{file}?nexus=bench{node}"))
+            .collect());
+    }
+    if count == 1 {
+        return Ok(vec![name.to_owned()]);
+    }
+    Err(Failure::usage(
+        format!("{name} is one nexus, and {count} contenders need one each"),
+        "name the disk once for each contender, as it is seen through different nexuses (LIO's tcm_loop, or \
+         several HBAs), or name it by iscsi://",
+    ))
+}
+
+fn consented(
+    args: &Contended,
+    session: &mut Session,
+    context: &mut Context,
+) -> Result<bool, Failure> {
+    let condition = Condition::with_admission(session, 0);
+    let mut refusals = guard::in_use(&session.disk);
+    if condition.admission == Some(Admission::ShutOut) {
+        refusals.push("another nexus has an SPC-2 reservation on it".to_owned());
+    }
+    match condition.reading() {
+        Some(reading) => {
+            let state = &reading.state;
+            if state.reservation.is_some() || !state.registrations.is_empty() {
+                refusals.push("somebody is registered on it, or holds it".to_owned());
+            }
+        }
+        None if args.mode()? == Mode::Persistent => {
+            refusals.push("its persistent reservations cannot be read".to_owned());
+        }
+        None => {}
+    }
+    let change = Change {
+        name: "BENCH",
+        steps: vec![Step {
+            path: 0,
+            verb: Verb::Reset {
+                scope: ResetScope::Lun,
+                escalate: false,
+            },
+        }],
+        expectation: Box::new(|_| Ok(())),
+        spc2: true,
+        remarks: vec![format!(
+            "{} contenders register, reserve, preempt, reset the LUN and release, again and again; nothing is \
+             written to the medium, and nothing of them is left in the end",
+            args.contenders
+        )],
+    };
+    let losses = vec![
+        "every host's queued commands on this disk are aborted, again and again".to_owned(),
+        "nobody else can use it meanwhile".to_owned(),
+    ];
+    let plan = Plan::new(session, &condition, &change, losses, refusals);
+    args.consent.confirm(session, context, plan)
+}
+
+/// Returns the error for an interrupted benchmark.
+pub(super) fn interrupted() -> Failure {
+    Failure::new(
+        Exit::Command(130),
+        "interrupted",
+        "`qctl disk show` tells whether anything of the contenders is left on a real disk",
+    )
+}

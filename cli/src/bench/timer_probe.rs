@@ -1,0 +1,102 @@
+//! Measures this host's timer latency during a benchmark, with a thread that only wakes at a fixed
+//! rate and records how late it was.
+
+use super::series::Series;
+use crate::clock;
+use quorum::arbiter::make_thread_urgent;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// Interval between wake-ups.
+const PERIOD: Duration = Duration::from_millis(5);
+
+/// Maximum number of stored samples (one hour). Later ones count only towards their run's maximum.
+const SAMPLES_MAX: usize = 720_000;
+
+/// A handle to the probing thread.
+pub(crate) struct TimerProbe {
+    shared: Arc<Shared>,
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    /// The worst delay since the last query, in microseconds.
+    worst_us: AtomicU64,
+    lateness_us: Mutex<Vec<u32>>,
+    stop: AtomicBool,
+}
+
+impl TimerProbe {
+    /// Starts the probe at normal priority.
+    pub(crate) fn start() -> Self {
+        Self::spawn(false)
+    }
+
+    /// Starts the probe at real-time priority if the host allows it, like a defender's threads.
+    pub(crate) fn start_realtime() -> Self {
+        Self::spawn(true)
+    }
+
+    fn spawn(urgent: bool) -> Self {
+        let shared = Arc::new(Shared::default());
+        let thread_shared = Arc::clone(&shared);
+        let thread = std::thread::spawn(move || {
+            if urgent {
+                let _best_effort = make_thread_urgent();
+            }
+            watch(&thread_shared);
+        });
+        Self {
+            shared,
+            thread: Some(thread),
+        }
+    }
+
+    /// Returns the worst delay since the previous call.
+    pub(crate) fn worst(&self) -> Duration {
+        Duration::from_micros(self.shared.worst_us.swap(0, Ordering::Relaxed))
+    }
+
+    /// Returns all recorded delays as a series.
+    pub(super) fn series(&self) -> Series {
+        let samples = self.shared.lateness_us.lock();
+        let samples = samples.unwrap_or_else(PoisonError::into_inner);
+        let mut series = Series::new("lateness of this host's timers", "us");
+        for lateness in samples.iter() {
+            series.push(f64::from(*lateness), false);
+        }
+        series
+    }
+}
+
+impl Drop for TimerProbe {
+    fn drop(&mut self) {
+        self.shared.stop.store(true, Ordering::Relaxed);
+        if let Some(thread) = self.thread.take() {
+            let _ended = thread.join();
+        }
+    }
+}
+
+fn watch(shared: &Shared) {
+    let mut due = clock::since_boot() + PERIOD;
+    while !shared.stop.load(Ordering::Relaxed) {
+        std::thread::sleep(due.saturating_sub(clock::since_boot()));
+        let at = clock::since_boot();
+        let late = at.saturating_sub(due).as_micros();
+        let late = u32::try_from(late).unwrap_or(u32::MAX);
+        shared.worst_us.fetch_max(late.into(), Ordering::Relaxed);
+        let mut samples = shared
+            .lateness_us
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if samples.len() < SAMPLES_MAX {
+            samples.push(late);
+        }
+        drop(samples);
+        due = (due + PERIOD).max(at);
+    }
+}

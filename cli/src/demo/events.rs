@@ -1,0 +1,190 @@
+//! The demo's own events, which are printed between those of its nodes.
+
+use super::verdict::Verdict;
+use crate::clock::Moment;
+use crate::contest::phases::{NAMES, Phases};
+use crate::output::{BAD, FAINT, GOOD, Report, STRONG};
+use serde::Serialize;
+use serde_json::Value;
+use std::io::{self, Write};
+
+/// A timestamped action or finding of the demo.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct DemoEvent {
+    #[serde(flatten)]
+    at: Moment,
+    #[serde(flatten)]
+    what: What,
+}
+
+/// A demo event.
+#[derive(Clone, Debug, Serialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub(super) enum What {
+    /// The demo has started.
+    Began {
+        /// The URL that initiators use for the disk.
+        url: String,
+        /// Number of nodes.
+        nodes: usize,
+        /// The profile's name.
+        profile: String,
+    },
+    /// A step has started.
+    Act {
+        /// A description of the step and the node that it affects.
+        text: String,
+    },
+    /// A signal was sent to a node's process.
+    Signal {
+        /// The node that received the signal.
+        node: u8,
+        /// The signal's name.
+        signal: String,
+    },
+    /// A node was restarted after its process had exited.
+    Restarted {
+        /// The restarted node.
+        node: u8,
+    },
+    /// The demo attempted a write.
+    Write {
+        /// The nexus used for the write.
+        over: String,
+        /// The SAM status.
+        status: String,
+        /// Whether the disk performed the write.
+        performed: bool,
+    },
+    /// The time spent in each phase of a takeover.
+    Takeover {
+        /// The owner that was lost.
+        from: u8,
+        /// The new owner.
+        by: u8,
+        /// The phases.
+        #[serde(flatten)]
+        phases: Phases,
+    },
+    /// The final results.
+    Verdict(Verdict),
+}
+
+impl DemoEvent {
+    /// Creates an event with the current time.
+    pub(super) fn now(what: What) -> Self {
+        let at = crate::clock::now();
+        Self { at, what }
+    }
+
+    /// Returns the event's monotonic time.
+    pub(super) const fn at_ns(&self) -> u64 {
+        self.at.monotonic_ns
+    }
+
+    /// Returns whether the event is the heading of a step.
+    pub(super) const fn begins_step(&self) -> bool {
+        matches!(self.what, What::Act { .. })
+    }
+
+    /// Returns the event as a line in a timeline that started at `began_ns`.
+    pub(super) const fn line(&self, began_ns: u64) -> Line<'_> {
+        Line {
+            event: self,
+            began_ns,
+        }
+    }
+}
+
+/// A line of the timeline.
+pub(super) struct Line<'a> {
+    event: &'a DemoEvent,
+    began_ns: u64,
+}
+
+impl Report for Line<'_> {
+    fn schema(&self) -> &'static str {
+        "demo"
+    }
+
+    fn json(&self) -> Value {
+        serde_json::to_value(self.event).unwrap_or_default()
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        match &self.event.what {
+            What::Began {
+                url,
+                nodes,
+                profile,
+            } => {
+                writeln!(
+                    page,
+                    "{STRONG}{nodes} nodes and one quorum disk{STRONG:#} {FAINT}({url}, profile {profile}; what \
+                     repeats is told once, --json has all){FAINT:#}"
+                )
+            }
+            What::Act { text } => writeln!(page, "\n{STRONG}{text}{STRONG:#}"),
+            What::Signal { node, signal } => {
+                self.offset(page)?;
+                let (label, words) = match signal.as_str() {
+                    "SIGKILL" => ("killed", "SIGKILL, without a word"),
+                    "SIGSTOP" => ("paused", "SIGSTOP: not one of its threads runs"),
+                    _ => ("continued", "SIGCONT: for its program no time has passed"),
+                };
+                writeln!(page, "{BAD}node {node}  {label:<11} {words}{BAD:#}")
+            }
+            What::Restarted { node } => {
+                self.offset(page)?;
+                writeln!(page, "node {node}  started     as a new process")
+            }
+            What::Write {
+                over,
+                status,
+                performed,
+            } => {
+                self.offset(page)?;
+                let style = if *performed { GOOD } else { BAD };
+                writeln!(
+                    page,
+                    "{FAINT}disk{FAINT:#}    write       over {over}: {style}{status}{style:#}"
+                )
+            }
+            What::Takeover { phases, .. } => {
+                self.offset(page)?;
+                takeover(page, phases)
+            }
+            What::Verdict(verdict) => verdict.text(page),
+        }
+    }
+}
+
+impl Line<'_> {
+    fn offset(&self, page: &mut dyn Write) -> io::Result<()> {
+        let offset = crate::arbitrate::timeline::offset(self.event.at_ns(), self.began_ns);
+        write!(page, "{FAINT}{offset:>9}{FAINT:#}  ")
+    }
+}
+
+/// Writes the phases and totals of a takeover on one line.
+fn takeover(page: &mut dyn Write, phases: &Phases) -> io::Result<()> {
+    let parts: Vec<String> = NAMES
+        .iter()
+        .zip(phases.lengths())
+        .map(|(name, ms)| format!("{name} {}", format_ms(ms)))
+        .collect();
+    let (held, owner) = (format_ms(phases.held_ms), format_ms(phases.owner_ms));
+    writeln!(
+        page,
+        "{STRONG}takeover{STRONG:#} in {STRONG}{held}{STRONG:#} held, {STRONG}{owner}{STRONG:#} owner: {}",
+        parts.join(", ")
+    )
+}
+
+fn format_ms(ms: f64) -> String {
+    if ms < 10.0 {
+        format!("{ms:.1} ms")
+    } else {
+        format!("{ms:.0} ms")
+    }
+}

@@ -1,0 +1,101 @@
+//! Mistakes in arguments are reported before the disk is touched, and no command is sent.
+
+use super::world::World;
+use std::process::Output;
+
+/// Asserts that qctl exits with `code`, prints `expected` and emits no event.
+fn assert_refused(world: &World, options: &[&str], command: &[&str], code: i32, expected: &str) {
+    let mut qctl = world.qctl(1, options);
+    if !command.is_empty() {
+        qctl.args(command);
+    }
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = qctl.output().unwrap();
+    let printed = String::from_utf8_lossy(&stdout).into_owned() + &String::from_utf8_lossy(&stderr);
+    assert_eq!(
+        status.code(),
+        Some(code),
+        "{options:?} {command:?}: {printed}"
+    );
+    assert!(
+        printed.contains(expected),
+        "{options:?} {command:?}: {printed}"
+    );
+    assert!(!printed.contains("\"event\""), "{printed}");
+}
+
+#[test]
+fn invalid_command_fails_before_taking_the_disk() {
+    let world = World::new();
+    let text = world.file("text");
+    std::fs::write(&text, "no program").unwrap();
+    let text = text.display().to_string();
+    assert_refused(
+        &world,
+        &[],
+        &["--", "no-such-program"],
+        127,
+        "there is no program",
+    );
+    assert_refused(
+        &world,
+        &[],
+        &["--", "/no/such/program"],
+        127,
+        "there is no program",
+    );
+    assert_refused(&world, &[], &["--", &text], 126, "cannot be executed");
+    assert_refused(&world, &[], &["--"], 1, "no command behind --");
+    // The disk was never even opened.
+    assert!(!world.file("disk").exists());
+}
+
+#[test]
+fn missing_or_foreign_log_fails_before_taking_the_disk() {
+    let world = World::new();
+    let missing = format!("--log={}", world.file("missing").display());
+    assert_refused(&world, &[&missing], &[], 105, "qctl log create");
+    assert!(!world.file("disk").exists());
+    assert_refused(&world, &["--log=disk"], &[], 105, "qctl log create");
+    let alpha = world.create_log_file("alpha");
+    assert_refused(
+        &world,
+        &[&format!("--log={alpha}")],
+        &[],
+        113,
+        "belongs to cluster",
+    );
+    world.create_log("beta");
+    assert_refused(&world, &["--log=disk"], &[], 113, "--cluster beta");
+    assert_eq!(world.registrations(), 0);
+}
+
+#[test]
+fn a_log_made_without_a_name_is_the_one_that_arbitrate_expects() {
+    super::in_time(|| {
+        let world = World::new();
+        world.create_default_log();
+        let mut qctl = world.start(1, &["--log=disk"], &["true"]);
+        assert_eq!(qctl.until("log-claimed")["epoch"], 1);
+        assert_eq!(qctl.end().0, Some(0));
+    });
+}
+
+#[test]
+fn bad_event_file_or_busy_port_fails_before_taking_the_disk() {
+    let world = World::new();
+    assert_refused(
+        &world,
+        &["--events=/no/such/folder/events"],
+        &[],
+        15,
+        "cannot be written",
+    );
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("--metrics={}", taken.local_addr().unwrap());
+    assert_refused(&world, &[&address], &[], 15, "metrics cannot be answered");
+    assert!(!world.file("disk").exists());
+}

@@ -1,0 +1,275 @@
+//! The pure batching policy: how long a batch stays open for the committers of the previous one.
+//!
+//! ```text
+//! flushed ─► the batch's committers wake ─► they append again ─► the last to arrive leads
+//!                                           the first waits for the rest, with a timeout
+//! ```
+//!
+//! Without this wait, threads that commit in a loop would split into two groups, those that arrived
+//! before a write and those that arrived during it, and each group would pay for its own flush.
+//! Waiting pays off if gathering takes less time than a write. Waiters sleep, and the committer
+//! that completes the batch leads at once.
+//!
+//! Only the second-to-last committer, which arrives just before the write starts, spins for its
+//! completion. It sleeps for half a write and then polls, so that neither it nor its CPU has to be
+//! woken, and it wakes half of the other waiters. Spinning costs CPU time, so it is used only for a
+//! batch that has just gathered, and not when the CPUs are contended.
+//!
+//! The first waiter's timeout is longer than a write. Otherwise it would fire during every write
+//! and take a CPU away from it. This makes a timed-out wait more expensive, so such waits back off
+//! exponentially.
+//!
+//! Invariant: while committers wait for a batch to fill and no write is in flight, one of them has
+//! a timeout after which it leads.
+
+use crate::ids::Lsn;
+use std::time::Duration;
+
+/// Upper limit of the wait, which is otherwise `WAIT_PERCENT` of the last write's duration.
+const WAIT_MAX: Duration = Duration::from_micros(500);
+const WAIT_PERCENT: u32 = 150;
+
+/// Number of batches written without waiting after a timeout. It doubles with each consecutive
+/// timeout.
+const BACKOFF_BATCHES: u32 = 8;
+const BACKOFF_BATCHES_MAX: u32 = 512;
+
+/// The longest write for which spinning is used. For longer writes, wake-up latency matters little.
+const SPIN_WRITE_MAX: Duration = Duration::from_micros(300);
+
+/// Number of batches without spinning after a spinning thread was preempted.
+const SPIN_BACKOFF_BATCHES: u32 = 512;
+
+/// Tracks the committers and decides when a batch is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct BatchPolicy {
+    /// The number of threads in `commit` with a record in the open batch.
+    waiting: u32,
+    /// The number of committers in the batch in flight.
+    in_flight: u32,
+    /// The number of committers expected to join the open batch.
+    expected: u32,
+    /// The record of the first waiter, which is the one with the timeout.
+    waker: Option<Lsn>,
+    /// The number of batches still to be written without waiting.
+    backoff_left: u32,
+    /// The length of the last backoff in batches, or 0 if a wait has succeeded since.
+    last_backoff: u32,
+    last_write: Duration,
+    /// The number of batches still to be written without spinning.
+    spin_backoff_left: u32,
+}
+
+/// A committer's next action when no write is in flight.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    /// Write the batch, because all expected committers have arrived or waiting is disabled.
+    Lead,
+    /// Sleep until a write completes. Another committer has the timeout.
+    Sleep,
+    /// Sleep, but lead once this timeout expires.
+    SleepAtMost(Duration),
+    /// Sleep for `after`, then spin until the write that should have started completes. Lead if
+    /// there was none.
+    Spin { after: Duration, at_most: Duration },
+}
+
+impl BatchPolicy {
+    /// Records that another thread has entered `commit`.
+    pub(super) fn arrive(&mut self) {
+        self.waiting += 1;
+    }
+
+    /// Returns whether any committer is waiting for the open batch.
+    pub(super) const fn has_waiters(&self) -> bool {
+        self.waiting > 0
+    }
+
+    /// Returns the next action for the committer of `lsn`.
+    pub(super) fn step(&mut self, lsn: Lsn) -> Step {
+        let timeout = self.wait_timeout();
+        if self.waiting >= self.expected || self.backoff_left > 0 || timeout.is_zero() {
+            return Step::Lead;
+        }
+        let is_waker = *self.waker.get_or_insert(lsn) == lsn;
+        let is_last_but_one = self.waiting + 1 == self.expected;
+        if is_last_but_one && self.spin_backoff_left == 0 && self.last_write <= SPIN_WRITE_MAX {
+            return Step::Spin {
+                after: self.last_write / 2,
+                at_most: timeout,
+            };
+        }
+        if is_waker {
+            Step::SleepAtMost(timeout)
+        } else {
+            Step::Sleep
+        }
+    }
+
+    /// Suspends spinning, because a spinning thread was preempted.
+    pub(super) const fn on_preempted(&mut self) {
+        self.spin_backoff_left = SPIN_BACKOFF_BATCHES;
+    }
+
+    fn wait_timeout(&self) -> Duration {
+        (self.last_write * WAIT_PERCENT / 100).min(WAIT_MAX)
+    }
+
+    /// Handles a timeout of the committer of `lsn`. Returns whether that committer should lead.
+    pub(super) fn on_timeout(&mut self, lsn: Lsn) -> bool {
+        let is_due = self.waker == Some(lsn);
+        if is_due {
+            let more = self.last_backoff * 2;
+            self.last_backoff = more.clamp(BACKOFF_BATCHES, BACKOFF_BATCHES_MAX);
+            self.backoff_left = self.last_backoff;
+        }
+        is_due
+    }
+
+    /// Records that the open batch has been sealed.
+    pub(super) fn seal(&mut self) {
+        if self.waker.is_some() && self.backoff_left == 0 {
+            self.last_backoff = 0;
+        }
+        self.in_flight = std::mem::take(&mut self.waiting);
+        self.waker = None;
+        self.backoff_left = self.backoff_left.saturating_sub(1);
+        self.spin_backoff_left = self.spin_backoff_left.saturating_sub(1);
+    }
+
+    /// Records that the batch in flight became durable after `took`. Its committers are expected to
+    /// join those that arrived during the write.
+    pub(super) fn flushed(&mut self, took: Duration) {
+        self.expected = self.in_flight + self.waiting;
+        self.last_write = took;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WRITE: Duration = Duration::from_micros(100);
+    const WAIT: Duration = Duration::from_micros(150);
+    const SPIN: Step = Step::Spin {
+        after: Duration::from_micros(50),
+        at_most: WAIT,
+    };
+
+    /// Returns the state after writing a batch of `committers`, during which `meanwhile` more
+    /// arrived.
+    fn after(committers: u32, meanwhile: u32) -> BatchPolicy {
+        let mut policy = BatchPolicy::default();
+        (0..committers).for_each(|_| policy.arrive());
+        policy.seal();
+        (0..meanwhile).for_each(|_| policy.arrive());
+        policy.flushed(WRITE);
+        policy
+    }
+
+    #[test]
+    fn one_committer_never_waits() {
+        let mut policy = BatchPolicy::default();
+        for lsn in 1..10 {
+            policy.arrive();
+            assert_eq!(policy.step(Lsn(lsn)), Step::Lead);
+            policy.seal();
+            policy.flushed(WRITE);
+        }
+    }
+
+    #[test]
+    fn first_committer_has_a_timeout_penultimate_spins_and_last_leads() {
+        let mut policy = after(4, 0);
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(10)), Step::SleepAtMost(WAIT));
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(11)), Step::Sleep);
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(12)), SPIN);
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(13)), Step::Lead);
+    }
+
+    #[test]
+    fn spinning_is_off_on_busy_cpus_and_for_long_writes() {
+        let mut policy = after(2, 0);
+        policy.on_preempted();
+        for batch in 0..SPIN_BACKOFF_BATCHES {
+            policy.arrive();
+            let lsn = Lsn(u64::from(batch));
+            assert_eq!(policy.step(lsn), Step::SleepAtMost(WAIT));
+            policy.arrive();
+            policy.seal();
+            policy.flushed(WRITE);
+        }
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(1000)), SPIN);
+        policy.last_write = SPIN_WRITE_MAX * 2;
+        assert_eq!(policy.step(Lsn(1000)), Step::SleepAtMost(WAIT_MAX));
+    }
+
+    #[test]
+    fn late_committers_wait_for_those_of_the_previous_batch() {
+        let mut policy = after(2, 2);
+        assert_eq!(policy.step(Lsn(10)), Step::SleepAtMost(WAIT));
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(12)), SPIN);
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(13)), Step::Lead);
+    }
+
+    #[test]
+    fn timeout_of_a_sealed_batch_is_ignored() {
+        let mut policy = after(2, 0);
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(10)), SPIN);
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(11)), Step::Lead);
+        policy.seal();
+        assert!(!policy.on_timeout(Lsn(10)));
+        policy.flushed(WRITE);
+        policy.arrive();
+        // No committer has a timeout now, so the next one must get it.
+        assert_eq!(policy.step(Lsn(12)), SPIN);
+    }
+
+    #[test]
+    fn timed_out_wait_is_not_repeated_immediately() {
+        let mut policy = after(2, 0);
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(10)), SPIN);
+        assert!(policy.on_timeout(Lsn(10)));
+        assert_eq!(policy.step(Lsn(10)), Step::Lead);
+        policy.seal();
+        policy.arrive();
+        policy.flushed(WRITE);
+        assert_eq!(policy.step(Lsn(11)), Step::Lead);
+    }
+
+    #[test]
+    fn fruitless_waits_back_off_exponentially() {
+        let mut policy = after(2, 0);
+        let mut timed_out = Vec::new();
+        for batch in 0..60 {
+            policy.arrive();
+            if policy.step(Lsn(batch)) != Step::Lead {
+                assert!(policy.on_timeout(Lsn(batch)));
+                timed_out.push(batch);
+            }
+            policy.seal();
+            policy.flushed(WRITE);
+            // Pretend that the batch had a second committer, which does not return.
+            policy.expected = 2;
+        }
+        assert_eq!(timed_out, [0, 8, 24, 56]);
+    }
+
+    #[test]
+    fn wait_is_capped_on_a_slow_disk() {
+        let mut policy = after(2, 0);
+        policy.flushed(Duration::from_secs(5));
+        policy.arrive();
+        assert_eq!(policy.step(Lsn(10)), Step::SleepAtMost(WAIT_MAX));
+    }
+}

@@ -1,0 +1,169 @@
+//! Handles a response from the disk: records its attentions, updates the path's state, and resumes
+//! the waiting phase.
+
+use super::leave::After;
+use super::{CommandId, Event, Instant, PathId, Persistent, Phase, Refused, failure_text};
+use scsi::reservation::{
+    Answer, Attention, AttentionKind, Capabilities, Exchange, PersistentState, Refusal, Reply,
+    Unsent, Verb,
+};
+
+/// The sense key of a target port or disk that is currently unavailable.
+const NOT_READY: u8 = 2;
+
+impl Persistent {
+    pub(super) fn on_response(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
+        let Some(sent) = self.dispatch.complete(id) else {
+            return;
+        };
+        // Clamp the send time that the driver reports to the possible range.
+        let sent_at = sent_at.max(sent.sent_at).min(self.dispatch.now);
+        for attention in exchange.attentions {
+            self.note_attention(sent.path, attention);
+        }
+        if let Answer::Attention(attention) = &exchange.answer {
+            self.note_attention(sent.path, *attention);
+        }
+        self.paths.learn(sent.path, &sent.verb, &exchange.answer);
+        self.report_failure(sent.path, &sent.verb, &exchange.answer);
+        if let Phase::Owning(_) = &self.phase {
+            self.on_round_response(id, sent.path, &sent.verb, sent_at, exchange.answer);
+            return;
+        }
+        if self.sequence.awaited != Some(id) {
+            return;
+        }
+        self.sequence.awaited = None;
+        if self.leave_requested && !matches!(self.phase, Phase::Leaving(_)) {
+            self.leave(After::Stop(self.requested_stop_state()));
+            return;
+        }
+        self.on_sequence_response(sent.path, &sent.verb, sent_at, exchange.answer);
+    }
+
+    fn on_sequence_response(
+        &mut self,
+        path: PathId,
+        verb: &Verb,
+        sent_at: Instant,
+        answer: Answer,
+    ) {
+        match answer {
+            Answer::Done(Reply::State(state)) => {
+                self.sequence.failures = 0;
+                self.seen = Some(state.clone());
+                self.on_state(path, sent_at, &state);
+            }
+            Answer::Done(Reply::Capabilities(capabilities)) => {
+                self.sequence.failures = 0;
+                self.capabilities = capabilities;
+                self.on_capabilities();
+            }
+            // Without REPORT CAPABILITIES, the disk's features are discovered by trying them.
+            Answer::Unsupported if *verb == Verb::ReadCapabilities => {
+                self.capabilities = Capabilities::default();
+                self.on_capabilities();
+            }
+            answer @ (Answer::Done(_)
+            | Answer::Conflict { .. }
+            | Answer::Attention(_)
+            | Answer::Refused(_)
+            | Answer::Unsupported
+            | Answer::OutcomeUnknown(_)
+            | Answer::NotSent(_)) => self.on_other_response(path, verb, sent_at, &answer),
+        }
+    }
+
+    fn on_state(&mut self, path: PathId, sent_at: Instant, state: &PersistentState) {
+        match &self.phase {
+            Phase::Probing => self.probe_state(state),
+            Phase::Registering(_) => self.registering_state(state),
+            Phase::Challenge(_) => self.challenge_state(state),
+            Phase::Win(_) => self.win_state(path, sent_at, state),
+            Phase::Leaving(_) => self.leave_state(path, state),
+            Phase::Idle | Phase::Owning(_) | Phase::Resting { .. } | Phase::Stopped(_) => {}
+        }
+    }
+
+    fn on_capabilities(&mut self) {
+        match &self.phase {
+            Phase::Probing => self.read_state(),
+            Phase::Challenge(_) => self.challenge_capabilities(),
+            Phase::Win(_) => self.win_capabilities(),
+            Phase::Idle
+            | Phase::Registering(_)
+            | Phase::Owning(_)
+            | Phase::Leaving(_)
+            | Phase::Resting { .. }
+            | Phase::Stopped(_) => {}
+        }
+    }
+
+    /// Handles responses to commands that change the disk, and failed reads.
+    fn on_other_response(&mut self, path: PathId, verb: &Verb, sent_at: Instant, answer: &Answer) {
+        match answer {
+            Answer::NotSent(Unsent::NoPath(_) | Unsent::NotPermitted(_)) => self.paths.fail(path),
+            Answer::NotSent(_) | Answer::OutcomeUnknown(_) => self.paths.avoid(path),
+            // The port is in standby or not yet available, so prefer another path.
+            Answer::Refused(Refusal::Sense(sense)) if sense.key == NOT_READY => {
+                self.paths.avoid(path);
+            }
+            Answer::Done(_)
+            | Answer::Conflict { .. }
+            | Answer::Attention(_)
+            | Answer::Refused(_)
+            | Answer::Unsupported => {}
+        }
+        if verb.is_read() {
+            if self.phase == Phase::Probing && matches!(answer, Answer::Conflict { .. }) {
+                // PERSISTENT RESERVE IN conflicts only under an SPC-2 reservation (SPC-2 5.5.1).
+                self.refuse(Refused::OtherProtocol);
+            } else if self.phase == Phase::Probing && *answer == Answer::Unsupported {
+                self.refuse(Refused::Unsupported("persistent reservations".into()));
+            } else {
+                self.retry_later(answer);
+            }
+            return;
+        }
+        match &self.phase {
+            Phase::Registering(_) => self.on_register_response(path, verb, sent_at, answer),
+            Phase::Challenge(_) => self.on_take_response(verb, answer),
+            Phase::Win(_) => self.on_win_response(path, verb, answer),
+            Phase::Leaving(_) => self.on_leave_response(path, verb, answer),
+            Phase::Idle
+            | Phase::Probing
+            | Phase::Owning(_)
+            | Phase::Resting { .. }
+            | Phase::Stopped(_) => {}
+        }
+    }
+
+    fn note_attention(&mut self, path: PathId, attention: Attention) {
+        match attention.kind() {
+            AttentionKind::PowerOn | AttentionKind::Reset => self.attentions.reset = true,
+            AttentionKind::ReservationsPreempted
+            | AttentionKind::ReservationsReleased
+            | AttentionKind::RegistrationsPreempted => self.attentions.preempted = true,
+            AttentionKind::NexusLoss | AttentionKind::CommandsCleared | AttentionKind::Other => {}
+        }
+        if attention.kind() == AttentionKind::PowerOn {
+            // The generation has started again at zero.
+            if let Phase::Owning(owning) = &mut self.phase {
+                owning.invalidate_aptpl();
+            } else if let Phase::Win(win) = &mut self.phase {
+                win.invalidate_aptpl();
+            }
+        }
+        self.dispatch.emit(Event::Attention { path, attention });
+    }
+
+    fn report_failure(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
+        if let Some(why) = failure_text(answer) {
+            self.dispatch.emit(Event::Trouble {
+                path,
+                verb: verb.name(),
+                why,
+            });
+        }
+    }
+}

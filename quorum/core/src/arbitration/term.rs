@@ -1,0 +1,289 @@
+//! The timers of a term of ownership: the age of the proof, the next round, and the settle time.
+//!
+//! ```text
+//!  proved_at            + d        + d       ...        + s
+//!  ----|----------------|----------|---------------------|------>
+//!      clean round      round      round                 stops itself
+//!
+//!      Held ---- settle g ---- Owner
+//! ```
+//!
+//! Invariants: the proof is the *send* time of the last completed clean round and never decreases;
+//! rounds start on a fixed schedule, so that one late round does not delay the next.
+
+use super::dispatch::{Dispatch, NORMAL_NOW, normal};
+use super::guards::Guard;
+use super::{Event, Output};
+use crate::Instant;
+use scsi::reservation::Key;
+use std::time::Duration;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Term {
+    proved_at: Instant,
+    next_round_at: Instant,
+    settling: Option<Settling>,
+    pub(super) succession: Succession,
+}
+
+/// What a term knows about previous owners. It bounds how long other nodes may rely on their
+/// proofs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub struct Succession {
+    /// The latest send time of any clean round that an earlier owner has completed or will
+    /// complete. A right that lasts for some period after such a round has expired once that period
+    /// has passed since this time.
+    ///
+    /// It is the time of the REGISTER response if a full challenge wait followed, the time at which
+    /// the parked mark was read, or else the time of the first clean round's response. In SCSI-2
+    /// mode, where the fastest node gets the disk after a reset, it advances with each clean round
+    /// until [`Event::Owner`].
+    pub earlier_owner_until: Instant,
+    /// Whether the previous owner parked, which means that it and all earlier owners have stopped
+    /// their work.
+    pub handed_over: bool,
+}
+
+impl Succession {
+    /// Returns the succession of a term whose only evidence that earlier terms have ended is its
+    /// own clean round, completed at `now`.
+    const fn proved_now(now: Instant) -> Self {
+        Self {
+            earlier_owner_until: now,
+            handed_over: false,
+        }
+    }
+
+    /// Resets the time, which affects no decision, so that machines that behave identically compare
+    /// equal.
+    pub(super) const fn normalize(&mut self) {
+        self.earlier_owner_until = NORMAL_NOW;
+    }
+}
+
+/// What is known about the previous owner.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum PreviousOwner {
+    /// No barrier could abort its writes, so the log may be read only after the settle time.
+    MayStillWrite,
+    /// The disk refuses its writes, but its unfenced work may run until the settle time is over.
+    MayStillRun,
+    /// It reported that it and all earlier owners have stopped, so no wait is needed.
+    HasEnded,
+}
+
+/// The state between the first clean round and `Owner`.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Settling {
+    until: Instant,
+    /// Whether the log may already be read. If not, the settle time replaces the barrier.
+    held: bool,
+    /// Whether the settle time has elapsed and the round that completes settling was requested.
+    over: bool,
+}
+
+impl Term {
+    /// Starts a term with this clean round.
+    pub(super) fn begin(
+        dispatch: &mut Dispatch,
+        key: Option<Key>,
+        sent_at: Instant,
+        replied_at: Instant,
+        before: PreviousOwner,
+    ) -> Self {
+        let times = dispatch.config.times;
+        let proved_at = proof(dispatch, sent_at, replied_at);
+        let settles =
+            before != PreviousOwner::HasEnded && dispatch.is_enabled(Guard::SettleBeforeOwner);
+        let settle = if settles {
+            times.settle
+        } else {
+            Duration::ZERO
+        };
+        let held = before != PreviousOwner::MayStillWrite
+            || !dispatch.is_enabled(Guard::SettleIsTheLastBarrier);
+        dispatch.push(Output::ProvedUntil(proved_at + times.self_stop));
+        if held {
+            dispatch.emit(Event::Held { key, proved_at });
+        }
+        Self {
+            proved_at,
+            next_round_at: proved_at + times.defend_interval,
+            settling: Some(Settling {
+                until: dispatch.now + settle,
+                held,
+                over: false,
+            }),
+            succession: Succession::proved_now(dispatch.now),
+        }
+    }
+
+    /// Advances the succession time while settling. Under SCSI-2 another node may have held the
+    /// disk since the last clean round.
+    pub(super) fn others_may_have_held(&mut self, dispatch: &Dispatch) {
+        if self.settling.is_some() {
+            self.succession = Succession::proved_now(dispatch.now);
+        }
+    }
+
+    /// Records a clean round.
+    pub(super) fn prove(&mut self, dispatch: &mut Dispatch, sent_at: Instant, replied_at: Instant) {
+        let proved_at = proof(dispatch, sent_at, replied_at);
+        if proved_at > self.proved_at {
+            self.proved_at = proved_at;
+            dispatch.push(Output::ProvedUntil(
+                proved_at + dispatch.config.times.self_stop,
+            ));
+        }
+        dispatch.emit(Event::Defended { proved_at });
+    }
+
+    pub(super) fn age(&self, dispatch: &Dispatch) -> Duration {
+        dispatch.now.saturating_since(self.proved_at)
+    }
+
+    /// Returns whether the self-stop age has been reached.
+    pub(super) fn is_expired(&self, dispatch: &Dispatch) -> bool {
+        dispatch.is_enabled(Guard::SelfStop) && dispatch.now >= self.stops_at(dispatch)
+    }
+
+    fn stops_at(&self, dispatch: &Dispatch) -> Instant {
+        self.proved_at + dispatch.config.times.self_stop
+    }
+
+    /// Emits `Owner` if the settle time is over.
+    pub(super) fn settle(&mut self, dispatch: &mut Dispatch, key: Option<Key>) {
+        let Some(settling) = &self.settling else {
+            return;
+        };
+        if dispatch.now < settling.until {
+            return;
+        }
+        if !settling.held {
+            dispatch.emit(Event::Held {
+                key,
+                proved_at: self.proved_at,
+            });
+        }
+        dispatch.emit(Event::Owner { key });
+        self.settling = None;
+    }
+
+    pub(super) const fn next_round_at(&self) -> Instant {
+        self.next_round_at
+    }
+
+    /// Returns `true` once when the settle time has elapsed, to trigger the round that completes
+    /// settling.
+    pub(super) fn settling_is_over(&mut self, dispatch: &Dispatch) -> bool {
+        let Some(settling) = &mut self.settling else {
+            return false;
+        };
+        let just_elapsed = !settling.over && dispatch.now >= settling.until;
+        settling.over |= just_elapsed;
+        just_elapsed
+    }
+
+    /// Returns whether a settle time that replaced the barrier has elapsed, with `Held` not yet
+    /// emitted.
+    pub(super) fn settle_barrier_elapsed(&mut self, dispatch: &Dispatch) -> bool {
+        let Some(settling) = &mut self.settling else {
+            return false;
+        };
+        let ends = !settling.held && dispatch.now >= settling.until;
+        settling.over |= ends;
+        ends
+    }
+
+    /// Restarts the settle time, unless `Held` was already emitted. Used when the disk was
+    /// unreserved and the settle time is again the only barrier.
+    pub(super) fn restart_settling(&mut self, dispatch: &Dispatch) {
+        if let Some(settling) = &mut self.settling
+            && !settling.held
+        {
+            settling.until = dispatch.now + dispatch.config.times.settle;
+            settling.over = false;
+        }
+    }
+
+    /// Emits `Owner` if this clean round was sent after the settle time.
+    pub(super) fn settle_by_round(
+        &mut self,
+        dispatch: &mut Dispatch,
+        sent_at: Instant,
+        key: Option<Key>,
+    ) {
+        if self
+            .settling
+            .as_ref()
+            .is_some_and(|settling| sent_at >= settling.until)
+        {
+            self.settle(dispatch, key);
+        }
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.settling.is_none()
+    }
+
+    /// Returns whether a round is due, and advances the schedule if so.
+    pub(super) fn round_is_due(&mut self, dispatch: &mut Dispatch) -> bool {
+        if dispatch.now < self.next_round_at {
+            return false;
+        }
+        let times = dispatch.config.times;
+        let by = dispatch.now.saturating_since(self.next_round_at);
+        if by > times.lateness {
+            dispatch.emit(Event::Late { by });
+        }
+        while self.next_round_at <= dispatch.now {
+            self.next_round_at = self.next_round_at + times.defend_interval;
+        }
+        true
+    }
+
+    /// Returns whether the owner was fed recently enough to defend.
+    pub(super) fn may_defend(dispatch: &Dispatch, fed_at: Instant) -> bool {
+        !dispatch.is_enabled(Guard::FedToDefend)
+            || dispatch.now.saturating_since(fed_at) <= dispatch.config.times.self_stop
+    }
+
+    pub(super) fn next_deadline(&self, dispatch: &Dispatch) -> Instant {
+        let settling = self.settling.as_ref().filter(|settling| !settling.over);
+        let settled_at = settling.map(|settling| settling.until);
+        self.next_round_at
+            .min(self.stops_at(dispatch))
+            .min(settled_at.unwrap_or(self.next_round_at))
+    }
+
+    /// Returns the self-stop time of a term that is not being defended.
+    pub(super) fn end(&self, dispatch: &Dispatch) -> Instant {
+        self.stops_at(dispatch)
+    }
+
+    pub(super) fn normalize(&mut self, now: Instant) {
+        self.proved_at = normal(self.proved_at, now);
+        self.next_round_at = normal(self.next_round_at, now);
+        if let Some(settling) = &mut self.settling {
+            settling.until = normal(settling.until, now);
+        }
+        self.succession.normalize();
+    }
+}
+
+/// Returns the time at which a clean round proves ownership. That is its send time, because other
+/// nodes may have acted before the reply arrived.
+fn proof(dispatch: &Dispatch, sent_at: Instant, replied_at: Instant) -> Instant {
+    if dispatch.is_enabled(Guard::ProofIsSendTime) {
+        sent_at
+    } else {
+        replied_at
+    }
+}
+
+/// Returns whether the reply to a command sent at `sent_at` is too old to prove anything.
+pub(super) fn is_stale(dispatch: &Dispatch, sent_at: Instant) -> bool {
+    dispatch.is_enabled(Guard::StaleReplyIsVoid)
+        && dispatch.now.saturating_since(sent_at) >= dispatch.config.times.self_stop
+}

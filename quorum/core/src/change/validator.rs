@@ -1,0 +1,298 @@
+//! Shared code for validating changes: views of the newest database, and refusal messages.
+
+use super::{Setting, Verb, code};
+use crate::database::{Database, Effect, Refusal};
+use crate::ids::Position;
+use crate::placement::{Clock, Seen, Standing, standing};
+use crate::views::{By, Edit, Field, Group, Node, Resource, Views, check_name, key};
+
+pub(super) type Validated<T = Vec<Effect>> = Result<T, Refusal>;
+
+pub(super) struct Validator<'a> {
+    pub(super) database: &'a Database,
+    pub(super) seen: &'a Seen,
+    pub(super) position: Position,
+}
+
+impl<'a> Validator<'a> {
+    pub(super) const fn new(database: &'a Database, seen: &'a Seen, position: Position) -> Self {
+        Self {
+            database,
+            seen,
+            position,
+        }
+    }
+
+    pub(super) fn views(&self) -> &'a Views {
+        self.database.views()
+    }
+
+    pub(super) fn effects(&self, verb: &Verb) -> Validated {
+        match verb {
+            Verb::CreateCluster {
+                name,
+                disk,
+                mode,
+                profile,
+                node,
+                fingerprint,
+                addresses,
+            } => self.create_cluster([name, disk, mode, profile], node, fingerprint, addresses),
+            Verb::StopCluster => Ok(self.stop_cluster(true)),
+            Verb::StartCluster => Ok(self.stop_cluster(false)),
+            Verb::WantDisk { disk } => self.want_disk(disk),
+            Verb::WantDisks {
+                disks,
+                spares,
+                present,
+            } => self.want_disks(disks, spares, present),
+            Verb::KeepDisk => Ok(self.keep_disk()),
+            Verb::MoveToDisk { wwid, since } => self.move_to_disk(wwid, *since),
+            Verb::HoldCluster { until_ms } => Ok(self.hold_cluster(Some(*until_ms))),
+            Verb::UnholdCluster => Ok(self.hold_cluster(None)),
+            Verb::RaiseLevel { level } => self.raise_level(*level),
+            Verb::AdmitNode {
+                node,
+                fingerprint,
+                addresses,
+                replaces,
+            } => self.admit(node, fingerprint, addresses, *replaces),
+            Verb::PauseNode { node, keep } => self.pause(node, *keep),
+            Verb::ResumeNode { node, failback } => self.resume(node, *failback),
+            Verb::LeaveNode { node } => self.leave(node),
+            Verb::EvictNode { node, yes } => self.evict(node, *yes),
+            Verb::ClearNode { node } => self.clear_node(node),
+            Verb::RenameNode {
+                node,
+                name,
+                addresses,
+            } => self.rename(node, name, addresses),
+            Verb::CreateGroup {
+                group,
+                settings,
+                resources,
+            } => self.create_group(group, settings, resources),
+            Verb::SetGroup { group, settings } => self.set_group(group, settings),
+            Verb::DeleteGroup { group, yes } => self.delete_group(group, *yes),
+            Verb::StartGroup { group } => self.start(group),
+            Verb::StartGroupFrom {
+                group,
+                node,
+                yes,
+                at_ms,
+            } => self.start_from(group, node, *yes, *at_ms),
+            Verb::RecordCopies {
+                group,
+                question,
+                at_ms,
+            } => self.record_copies(group, question, &[], None, *at_ms),
+            Verb::RecordMarks {
+                group,
+                question,
+                marks,
+                quorum,
+                at_ms,
+            } => self.record_copies(group, question, marks, quorum.as_ref(), *at_ms),
+            Verb::RestoreGroup {
+                group,
+                node,
+                yes,
+                at_ms,
+            } => self.restore(group, node, *yes, *at_ms),
+            Verb::RefillCopy {
+                group,
+                node,
+                yes,
+                at_ms,
+            } => self.refill(group, node, *yes, *at_ms),
+            Verb::StopGroup { group } => self.stop(group),
+            Verb::RestartGroup { group } => self.restart(group),
+            Verb::MoveGroup { group, to } => self.move_group(group, to.as_deref()),
+            Verb::HoldGroup { group } => self.hold(group),
+            Verb::UnholdGroup { group } => self.unhold(group),
+            Verb::ReleaseGroup { group, node, yes } => self.confirm_released(group, node, *yes),
+            Verb::AddResource { group, resource } => self.add_resource(group, resource),
+            Verb::SetResource {
+                group,
+                resource,
+                settings,
+            } => self.set_resource(group, resource, settings),
+            Verb::RemoveResource { group, resource } => self.remove_resource(group, resource),
+            Verb::StartResource { group, resource } => self.want_resource(group, resource, true),
+            Verb::StopResource { group, resource } => self.want_resource(group, resource, false),
+            Verb::ClearResource { group, resource } => self.clear_resource(group, resource),
+            Verb::Follow {
+                group,
+                resource,
+                paths,
+            } => self.follow(group, resource, paths, true),
+            Verb::Unfollow {
+                group,
+                resource,
+                paths,
+            } => self.follow(group, resource, paths, false),
+            Verb::KeepFiles {
+                group,
+                resource,
+                files,
+            } => self.keep_files(group, resource, files),
+            Verb::RedefineGuest {
+                group,
+                resource,
+                settings,
+            } => self.redefine_guest(group, resource, settings),
+            Verb::RecordGuest {
+                group,
+                resource,
+                assignment,
+                seen,
+                settings,
+                running,
+            } => self.record_guest(group, resource, (*assignment, seen), settings, running),
+            Verb::AddNetwork { network, prefix } => self.add_network(network, prefix),
+            Verb::SetNetwork { network, settings } => self.set_network(network, settings),
+            Verb::RemoveNetwork { network } => Ok(self.remove_network(network)),
+            Verb::SetConfig { entries } => self.set_config(entries),
+            Verb::DeleteConfig { key } => self.delete_config(key),
+            Verb::ImportConfig { entries } => self.import(entries),
+            Verb::Configure { revisions, .. } => self.configure(revisions),
+        }
+    }
+
+    pub(super) const fn edit(&self) -> Edit<'a> {
+        Edit::new(self.database)
+    }
+
+    /// Looks up a group by name.
+    pub(super) fn group(&self, name: &str) -> Validated<&Group> {
+        let group = self.views().groups.get(name);
+        group.ok_or_else(|| self.missing("group", "groups", name))
+    }
+
+    /// Looks up a group, and refuses if it is held or being deleted.
+    pub(super) fn changeable_group(&self, name: &str) -> Validated<&Group> {
+        let group = self.group(name)?;
+        if group.deleting {
+            return Err(refuse(code::REFUSED, format!("{name} is being deleted")));
+        }
+        if group.held {
+            let (what, next) = self.describe_hold(group);
+            let text = format!("{what} is held. To let the cluster act on it: {next}");
+            return Err(refuse(code::REFUSED, text));
+        }
+        Ok(group)
+    }
+
+    /// Returns what is held (the group or the whole cluster) and the command that ends the hold.
+    pub(super) fn describe_hold(&self, group: &Group) -> (String, String) {
+        let name = &group.name;
+        if self.views().cluster.held_until_ms.is_some() {
+            return (
+                format!("the whole cluster, and {name} with it,"),
+                "qctl cluster unhold".into(),
+            );
+        }
+        (name.clone(), format!("qctl group unhold {name}"))
+    }
+
+    pub(super) fn node(&self, name: &str) -> Validated<&Node> {
+        let node = self.views().nodes.get(name);
+        node.ok_or_else(|| self.missing("node", "nodes", name))
+    }
+
+    pub(super) fn resource(&self, group: &str, name: &str) -> Validated<(&Group, &Resource)> {
+        let group = self.changeable_group(group)?;
+        let resource = group.resources.get(name).ok_or_else(|| {
+            let (group, names) = (&group.name, names(group.resources.keys()));
+            let text = format!("{group} has no resource {name:?}; it has {names}");
+            refuse(code::NO_SUCH, text)
+        })?;
+        Ok((group, resource))
+    }
+
+    /// Returns the refusal for an object that does not exist or cannot be read.
+    pub(super) fn missing(&self, kind: &str, objects: &str, name: &str) -> Refusal {
+        let above = format!("{objects}/{name}");
+        let belongs_to_object = |key: &str| key == above || key.starts_with(&format!("{above}/"));
+        if let Some(broken) = self
+            .views()
+            .broken
+            .iter()
+            .find(|broken| belongs_to_object(&broken.key))
+        {
+            let text = format!("the {kind} {name} cannot be read: {broken}");
+            return refuse(code::REFUSED, text);
+        }
+        let known = names(self.database.names_below(objects));
+        refuse(
+            code::NO_SUCH,
+            format!("there is no {kind} {name:?}; existing: {known}"),
+        )
+    }
+
+    pub(super) fn standing(&self, group: &Group) -> Standing {
+        // Validation has no wall clock. Using the time of the last failure makes that failure, and
+        // those shortly before it, count as recent.
+        let clock = Clock {
+            wall_ms: group.failures.last().map_or(0, |failure| failure.at_ms),
+            minute: 0,
+        };
+        let standing = standing(self.database, self.seen, clock, &group.name);
+        standing.expect("the group was read from this database")
+    }
+}
+
+/// Parses and applies the user's settings. An empty value restores the default.
+pub(super) fn apply(
+    edit: &mut Edit<'_>,
+    above: &[&str],
+    fields: &[Field],
+    settings: &[Setting],
+) -> Validated<()> {
+    for Setting { name, value } in settings {
+        let typed = |field: &&Field| field.name == name && field.by == By::People;
+        let Some(field) = fields.iter().find(typed) else {
+            let possible = fields.iter().filter(|field| field.by == By::People);
+            let possible = Vec::from_iter(possible.map(|field| field.name)).join(", ");
+            let text = format!("there is no setting {name:?} here; valid settings: {possible}");
+            return Err(refuse(code::USAGE, text));
+        };
+        let key = key(&[above, &[field.name]].concat());
+        if value.is_empty() {
+            edit.delete(key);
+            continue;
+        }
+        match field.form.parse(value) {
+            Ok(value) => edit.set(key, value),
+            Err(why) => return Err(refuse(code::USAGE, format!("{name} {why}"))),
+        }
+    }
+    Ok(())
+}
+
+/// Validates the name of a new object.
+pub(super) fn check_new_name(kind: &str, name: &str) -> Validated<()> {
+    check_name(name).map_err(|why| refuse(code::USAGE, format!("the name of the {kind} {why}")))
+}
+
+pub(super) fn refuse(code: u8, text: impl Into<String>) -> Refusal {
+    let text = text.into();
+    Refusal { code, text }
+}
+
+/// Formats a list of names for a message, truncating long lists.
+pub(super) fn names<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
+    const SHOWN: usize = 12;
+    let mut names = names.into_iter();
+    let mut shown: Vec<String> = names
+        .by_ref()
+        .take(SHOWN)
+        .map(|n| n.as_ref().to_owned())
+        .collect();
+    match names.count() {
+        0 if shown.is_empty() => return "none".into(),
+        0 => {}
+        more => shown.push(format!("{more} more")),
+    }
+    shown.join(", ")
+}

@@ -1,0 +1,234 @@
+//! The replica controller, which decides what one node does with its copies of one group.
+
+use super::{
+    Action, Data, Duty, Inspection, Link, Look, Marks, Phase, Proposal, Question, Role, Step,
+    reconcile, starting,
+};
+use crate::ids::Position;
+use crate::views::{Copies, Quorum};
+use std::collections::BTreeSet;
+
+/// The replica controller for one group on one node. It has no state that must survive a restart.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Steward {
+    /// The pending request and the actions that its entry allows. Replies to other requests are
+    /// ignored.
+    pending: Option<(Question, Vec<Action>, Option<Start>)>,
+    /// The assignment and position of the last entry that this node requested. A request based on
+    /// an older database would be refused.
+    recorded: Option<(Position, Position)>,
+    /// The start recorded by the last entry, until the primary opens.
+    start: Option<Start>,
+}
+
+/// A start whose primary has not opened yet.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Start {
+    index: usize,
+    /// The record from before the start, which remains valid until a write is acknowledged.
+    previous: Option<Entry>,
+    /// Whether the start failed and writes wait for the copies in `previous` again.
+    is_rearmed: bool,
+}
+
+/// The content of a record.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Entry {
+    pub(super) current: BTreeSet<String>,
+    pub(super) marks: Marks,
+    pub(super) quorum: Option<Quorum>,
+}
+
+impl Entry {
+    pub(super) fn of(record: &Copies) -> Self {
+        Self {
+            current: record.current.iter().cloned().collect(),
+            marks: record.marks.clone(),
+            quorum: record.quorum.clone(),
+        }
+    }
+
+    /// Returns the entry's copies on nodes other than `me`.
+    pub(super) fn besides(&self, me: &str) -> BTreeSet<String> {
+        let others = self.current.iter().filter(|node| *node != me);
+        others.cloned().collect()
+    }
+}
+
+pub(super) enum Plan {
+    Now(Action),
+    /// Log the entry, then perform the actions.
+    After(Entry, Vec<Action>),
+    /// Like `After`, for the entry that records the start of the copy with this index.
+    Start(usize, Entry, Vec<Action>),
+}
+
+impl Steward {
+    /// Returns the next action, if any. The driver must have finished all earlier actions before
+    /// inspecting the copies.
+    pub fn decide(&mut self, duty: &Duty, copies: &[Inspection]) -> Option<Action> {
+        let mine = duty.assignment.as_ref().filter(|one| one.node == duty.me);
+        let at = mine.map(|mine| mine.at);
+        self.pending
+            .take_if(|(open, ..)| Some(open.assignment) != at);
+        let Some(mine) = mine else {
+            return stand_by(duty, copies);
+        };
+        let read = duty.record.as_ref().map(|record| record.at);
+        let is_behind = |(assignment, entry)| assignment == mine.at && read < Some(entry);
+        if self.pending.is_some() || self.recorded.is_some_and(is_behind) && !duty.is_doubted {
+            return None;
+        }
+        // An operator or an abandoned request has changed the record.
+        if self.recorded != at.zip(read) || duty.is_doubted {
+            self.start = None;
+        }
+        let recorded = self.start.as_ref().map(|start| start.index);
+        let plan = (self.restore_record(duty, copies))
+            .or_else(|| starting::promotion(duty, mine, copies))
+            .or_else(|| starting::opening(duty, mine, copies, recorded))
+            .or_else(|| reconcile::reconcile(duty, copies))
+            .or_else(|| reconcile::stopping(duty, copies))?;
+        let (entry, actions, start) = match plan {
+            Plan::Now(action) => {
+                if matches!(action, Action::Open(_) | Action::Promote(..)) {
+                    self.start = None;
+                }
+                return Some(action);
+            }
+            Plan::After(entry, actions) => (entry, actions, None),
+            Plan::Start(index, entry, actions) => {
+                (entry, actions, Some(self.new_start(index, duty, copies)))
+            }
+        };
+        let question = Question {
+            assignment: mine.at,
+            read,
+            current: entry.current.into_iter().collect(),
+        };
+        self.pending = Some((question.clone(), actions, start));
+        Some(Action::Record(Proposal {
+            question,
+            marks: entry.marks,
+            quorum: entry.quorum,
+        }))
+    }
+
+    /// Handles the owner's reply: the position of the durable entry, or `None` for a refusal.
+    /// Returns the actions that the entry allows, which the driver must finish or abandon before it
+    /// calls `decide` again.
+    pub fn recorded(&mut self, question: &Question, entry: Option<Position>) -> Vec<Action> {
+        let open = self.pending.take_if(|(open, ..)| open == question);
+        let Some(((_, actions, start), entry)) = open.zip(entry) else {
+            return Vec::new();
+        };
+        (self.recorded, self.start) = (Some((question.assignment, entry)), start);
+        actions
+    }
+
+    /// Stops waiting for a reply. The request may still reach the owner.
+    pub fn give_up(&mut self) {
+        self.pending = None;
+    }
+
+    /// [`Self::decide`] for copies that have no history and cannot start closed.
+    pub fn next(&mut self, duty: &Duty, looks: &[Look]) -> Option<Step> {
+        let plain = |look: &Look| {
+            let mut copy = Inspection::new("", look.clone());
+            copy.look.links.retain(|_, _| look.role == Role::Primary);
+            copy
+        };
+        let copies: Vec<Inspection> = looks.iter().map(plain).collect();
+        self.decide(duty, &copies)?.into_step()
+    }
+
+    /// Like [`Self::recorded`], for a request from [`Self::next`].
+    pub fn answered(&mut self, question: &Question, entry: Option<Position>) -> Vec<Step> {
+        let actions = self.recorded(question, entry).into_iter();
+        actions.filter_map(Action::into_step).collect()
+    }
+
+    fn new_start(&self, index: usize, duty: &Duty, copies: &[Inspection]) -> Start {
+        // With several resources, one that opens automatically could write between two inspections.
+        let is_closed = |copy: &Inspection| copy.starts_closed && !copy.is_open();
+        let is_quiet = copies.len() == 1 || copies.iter().all(is_closed);
+        let earlier = self.start.as_ref().filter(|_| copies[index].starts_closed);
+        let earlier = earlier.and_then(|start| start.previous.clone());
+        let previous = earlier.or_else(|| duty.record.as_ref().map(Entry::of));
+        Start {
+            index,
+            previous: previous.filter(|_| is_quiet),
+            is_rearmed: false,
+        }
+    }
+
+    /// Restores the earlier record if a recorded start failed before it opened.
+    fn restore_record(&mut self, duty: &Duty, copies: &[Inspection]) -> Option<Plan> {
+        let start = self.start.as_mut()?;
+        let copy = copies.get(start.index)?;
+        let has_failed = match copy.starts_closed {
+            true => copy.phase != Phase::Closed,
+            false => copy.phase == Phase::Unstarted,
+        };
+        if copy.is_open() || !has_failed && copy.look.wants_promotion {
+            self.start = None;
+            return None;
+        }
+        let present = duty.record.as_ref().map(Entry::of);
+        let previous = start.previous.clone().filter(|_| has_failed);
+        let previous = previous.filter(|previous| Some(previous) != present.as_ref())?;
+        // A manually started server must wait for every copy that the record names.
+        if copy.starts_closed && !std::mem::replace(&mut start.is_rearmed, true) {
+            let others = previous.besides(&duty.me);
+            return Some(Plan::Now(Action::WaitFor(start.index, others)));
+        }
+        let is_closed = |copy: &Inspection| copy.look.role == Role::Primary;
+        (!copies.iter().any(is_closed)).then_some(Plan::After(previous, Vec::new()))
+    }
+}
+
+/// Decides for a group that is unassigned or assigned to another node.
+fn stand_by(duty: &Duty, copies: &[Inspection]) -> Option<Action> {
+    // An outdated database may not show that the group runs here.
+    if !duty.is_fresh {
+        return None;
+    }
+    let at = duty.assignment.as_ref().map(|one| one.at);
+    let is_named = duty.record.as_ref().is_some_and(|one| one.names(&duty.me));
+    let is_named = is_named && !duty.is_doubted;
+    let has_wrong_role = |copy: &Inspection| match copy.look.role {
+        Role::Apart => false,
+        Role::Follows(followed) => followed.is_none() || followed != at,
+        Role::Primary => true,
+    };
+    if let Some(index) = copies.iter().position(has_wrong_role) {
+        let Look { role, links, .. } = &copies[index].look;
+        let link = duty.assignment.as_ref().and_then(|to| links.get(&to.node));
+        let stays = is_named && *role != Role::Primary && link >= Some(&Link::Awaited);
+        return Some(match stays {
+            true => Action::Continue(index),
+            false => Action::Part(index),
+        });
+    }
+    let (assignment, record) = duty.assignment.as_ref().zip(duty.record.as_ref())?;
+    if assignment.released || duty.is_doubted || !record.names(&assignment.node) {
+        return None;
+    }
+    if is_named {
+        let can_continue = |copy: &Inspection| {
+            let both = copy.lineage.as_ref().zip(copy.closed_primary.as_ref());
+            (copy.look.role, copy.look.data) == (Role::Apart, Data::Whole)
+                && both.is_some_and(|(own, primary)| own.is_beginning_of(primary))
+        };
+        return copies.iter().position(can_continue).map(Action::Continue);
+    }
+    // Following destroys divergent data, so the primary's own entry must mark this copy as stale.
+    // The primary must also be open, because until then it may restore the earlier record.
+    let is_invited = record.at > assignment.at;
+    let is_invited = is_invited && copies.iter().all(|copy| copy.closed_primary.is_none());
+    let is_apart = |Inspection { look, .. }: &Inspection| {
+        look.role == Role::Apart || look.data == Data::Failed
+    };
+    let apart = copies.iter().position(is_apart);
+    apart.filter(|_| is_invited).map(Action::Follow)
+}

@@ -1,0 +1,232 @@
+//! Reconciles the record, and the copies that an open primary's writes wait for, with the state of
+//! the standbys.
+
+use super::controller::{Entry, Plan};
+use super::{Action, Data, Duty, Inspection, Link, Marks, Phase, Role};
+use crate::views::{Copies, Quorum};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How long a clean stop waits for the positions of the other copies.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) fn reconcile(duty: &Duty, copies: &[Inspection]) -> Option<Plan> {
+    let record = duty.record.as_ref()?;
+    let primaries = || copies.iter().filter(|copy| copy.is_open());
+    primaries().next()?;
+    let is_kept = |node: &&String| {
+        if **node == duty.me {
+            copies.iter().all(|copy| copy.look.data == Data::Whole)
+        } else {
+            takes_writes(duty, copies, node)
+        }
+    };
+    let kept: BTreeSet<String> = record.current.iter().filter(is_kept).cloned().collect();
+    let is_held = primaries().any(|copy| has_blocked_writes(duty, copy));
+    let has_loss = is_held || kept.len() < record.current.len();
+    // Without a current copy nothing may be acknowledged. After a recovery of the log, the lost
+    // copy may be one that was promoted.
+    if has_loss && (kept.is_empty() || duty.is_doubted) {
+        return None;
+    }
+    if let (Some(quorum), [copy]) = (&record.quorum, copies) {
+        return under_quorum(duty, record, quorum, copy, kept);
+    }
+    let entry = entry_of(duty, copies, kept);
+    if has_loss {
+        let others = entry.besides(&duty.me);
+        return Some(Plan::After(entry, wait_only_for(copies, &others)));
+    }
+    if duty.is_doubted {
+        // Every copy that the record names still follows this one, so none was promoted.
+        return Some(Plan::After(entry, Vec::new()));
+    }
+    if !record.names(&duty.me) {
+        return None;
+    }
+    add_caught_up_copies(duty, record, copies)
+        .or_else(|| into_quorum(duty, copies, &entry))
+        .or_else(|| advance(duty, record, entry))
+}
+
+/// Advances the mark past the last acknowledged write of a primary that has stopped cleanly.
+pub(super) fn stopping(duty: &Duty, copies: &[Inspection]) -> Option<Plan> {
+    let index = copies.iter().position(|one| one.phase == Phase::Stopped)?;
+    let (copy, finish) = (&copies[index], Some(Plan::Now(Action::Finish(index))));
+    let record = duty.record.as_ref().filter(|_| !duty.is_doubted);
+    let Some(mut entry) = record.filter(|one| one.names(&duty.me)).map(Entry::of) else {
+        return finish;
+    };
+    let others = entry.besides(&duty.me);
+    let Some(mark) = entry.marks.get_mut(&copy.resource) else {
+        return finish;
+    };
+    let is_reply_pending =
+        |node: &String| duty.present.contains(node) && !copy.answers.contains_key(node);
+    if others.iter().any(is_reply_pending) && copy.waited < STOP_TIMEOUT {
+        return None;
+    }
+    let theirs = others.iter().map(|node| copy.answers.get(node)?.as_ref());
+    let all = theirs.chain([copy.lineage.as_ref()]);
+    let least = all
+        .map(|lineage| lineage?.reach(mark.start))
+        .min()
+        .flatten();
+    let Some(least) = least.filter(|least| *least > mark.position) else {
+        return finish;
+    };
+    mark.position = least;
+    Some(Plan::After(entry, vec![Action::Finish(index)]))
+}
+
+/// Returns whether every write of every open primary reaches the copy on `node`.
+pub(super) fn takes_writes(duty: &Duty, copies: &[Inspection], node: &str) -> bool {
+    let mut primaries = copies.iter().filter(|copy| copy.is_open());
+    duty.present.contains(node) && primaries.all(|copy| copy.link(node) >= Link::Awaited)
+}
+
+/// Returns whether this primary's writes are blocked on a copy that does not accept them.
+pub(super) fn has_blocked_writes(duty: &Duty, copy: &Inspection) -> bool {
+    copy.look.links.iter().any(|(node, link)| {
+        *link == Link::Lost || link.is_awaited() && !duty.present.contains(node)
+    })
+}
+
+/// Returns the actions that make every primary's writes wait only for `others`.
+pub(super) fn wait_only_for(copies: &[Inspection], others: &BTreeSet<String>) -> Vec<Action> {
+    let all = copies.iter().enumerate();
+    let primaries = all.filter(|(_, copy)| copy.look.role == Role::Primary);
+    let release = |(index, _)| Action::WaitFor(index, others.clone());
+    primaries.map(release).collect()
+}
+
+/// Returns the marks for an entry with these copies. A resource gets its first mark only at a
+/// start, because only then is every copy known to have its history.
+pub(super) fn marks(
+    duty: &Duty,
+    copies: &[Inspection],
+    current: &BTreeSet<String>,
+    starting: Option<usize>,
+) -> Marks {
+    let record = duty.record.as_ref();
+    let mut marks = record.map(|one| one.marks.clone()).unwrap_or_default();
+    let is_named = |node: &String| record.is_some_and(|record| record.names(node));
+    for (index, copy) in copies.iter().enumerate().filter(|_| duty.keeps_marks) {
+        let old = marks.get(&copy.resource);
+        let moves = starting == Some(index) || copy.is_open() && old.is_some();
+        let Some(lineage) = copy.lineage.as_ref().filter(|_| moves) else {
+            continue;
+        };
+        let others = current.iter().filter(|node| **node != duty.me);
+        let replayed = others.map(|node| copy.replayed.get(node).copied().unwrap_or(0));
+        let mut mark = lineage.mark(replayed.fold(lineage.position, u64::min));
+        if let Some(old) = old.filter(|old| old.start == mark.start)
+            && current.iter().all(is_named)
+        {
+            mark.position = mark.position.max(old.position);
+        }
+        marks.insert(copy.resource.clone(), mark);
+    }
+    marks
+}
+
+fn entry_of(duty: &Duty, copies: &[Inspection], current: BTreeSet<String>) -> Entry {
+    Entry {
+        marks: marks(duty, copies, &current, None),
+        current,
+        quorum: None,
+    }
+}
+
+/// Records advanced marks: immediately if they belong to a new start, and otherwise when due.
+fn advance(duty: &Duty, record: &Copies, entry: Entry) -> Option<Plan> {
+    let starts = |marks: &Marks| Vec::from_iter(marks.values().map(|mark| mark.start));
+    let is_due = duty.is_mark_due || starts(&entry.marks) != starts(&record.marks);
+    (is_due && entry.marks != record.marks).then_some(Plan::After(entry, Vec::new()))
+}
+
+/// Adds copies that have caught up: first writes wait for them, then the record names them.
+fn add_caught_up_copies(duty: &Duty, record: &Copies, copies: &[Inspection]) -> Option<Plan> {
+    let everywhere = |node: &str, least| {
+        let mut all = copies.iter();
+        all.all(|copy| copy.is_open() && copy.link(node) >= least)
+    };
+    for (index, copy) in copies.iter().enumerate() {
+        let is_ready = |node: &&String| copy.link(node) == Link::Ready;
+        let ready = duty.present.iter().filter(is_ready);
+        let mut wanted: BTreeSet<String> = ready
+            .filter(|node| everywhere(node, Link::Ready))
+            .cloned()
+            .collect();
+        if !wanted.is_empty() {
+            wanted.extend(awaited(copy));
+            return Some(Plan::Now(Action::WaitFor(index, wanted)));
+        }
+    }
+    let is_new = |node: &&String| !record.names(node) && everywhere(node, Link::Current);
+    let mut current: BTreeSet<String> = duty.present.iter().filter(is_new).cloned().collect();
+    if current.is_empty() {
+        return None;
+    }
+    current.extend(record.current.iter().cloned());
+    Some(Plan::After(entry_of(duty, copies, current), Vec::new()))
+}
+
+fn awaited(copy: &Inspection) -> BTreeSet<String> {
+    let links = copy.look.links.iter();
+    let awaited = links.filter(|(_, link)| link.is_awaited());
+    awaited.map(|(node, _)| node.clone()).collect()
+}
+
+/// Switches to a write quorum if writes wait for more standbys than required. The entry is logged
+/// before writes wait for fewer.
+fn into_quorum(duty: &Duty, copies: &[Inspection], entry: &Entry) -> Option<Plan> {
+    let (standbys, acks) = (entry.besides(&duty.me), duty.acks?);
+    let misses = u8::try_from(standbys.len().checked_sub(acks)?).ok()?;
+    let [copy] = copies else { return None };
+    // The standbys are compared under the marked start before one of them is promoted.
+    if misses == 0 || awaited(copy) != standbys || !entry.marks.contains_key(&copy.resource) {
+        return None;
+    }
+    let entry = Entry {
+        quorum: Some(Quorum::new(&duty.me, misses)),
+        ..entry.clone()
+    };
+    let action = Action::WaitForAny(0, standbys, acks);
+    Some(Plan::After(entry, vec![action]))
+}
+
+/// Plans under a write quorum. Every change passes through a record without a quorum: writes wait
+/// for all remaining standbys, those catch up, and only then does an entry state that they have
+/// every write.
+fn under_quorum(
+    duty: &Duty,
+    record: &Copies,
+    quorum: &Quorum,
+    copy: &Inspection,
+    kept: BTreeSet<String>,
+) -> Option<Plan> {
+    let copies = std::slice::from_ref(copy);
+    let mut entry = entry_of(duty, copies, Entry::of(record).current);
+    entry.quorum = Some(quorum.clone());
+    let (standbys, left) = (entry.besides(&duty.me), entry_of(duty, copies, kept));
+    let staying = left.besides(&duty.me);
+    if duty.is_doubted {
+        return Some(Plan::After(entry, Vec::new()));
+    }
+    if copy.acks.is_none() && awaited(copy) == staying {
+        let has_all = |node: &String| copy.link(node) == Link::Current;
+        let are_caught_up = staying.iter().all(has_all);
+        return are_caught_up.then_some(Plan::After(left, Vec::new()));
+    }
+    let acks = standbys.len().checked_sub(usize::from(quorum.misses));
+    let is_ready = |node: &String| copy.link(node) == Link::Ready;
+    let is_as_wanted = duty.acks == acks && copy.acks == acks && awaited(copy) == standbys;
+    if is_as_wanted && staying == standbys && !duty.present.iter().any(is_ready) {
+        return advance(duty, record, entry);
+    }
+    // The entry also invalidates any abandoned request that guarantees more.
+    let gone = u8::try_from(standbys.len() - staying.len()).unwrap_or(u8::MAX);
+    entry.quorum = Some(Quorum::new(&duty.me, quorum.misses.max(gone)));
+    Some(Plan::After(entry, wait_only_for(copies, &staying)))
+}

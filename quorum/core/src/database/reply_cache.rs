@@ -1,0 +1,177 @@
+//! The replies to recent requests. A repeated request gets its original reply and is not applied
+//! twice.
+
+use super::sum::{self, Sum};
+use super::{Asked, Refusal};
+use crate::ids::{Position, RequestId};
+use crc32fast::Hasher;
+use minicbor::{Decode, Encode};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The reply to a request, which is itself a log record.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub struct Answer {
+    /// The position of the record.
+    #[n(0)]
+    pub position: Position,
+    /// Why the request was refused, or `None` if it succeeded.
+    #[n(1)]
+    pub refusal: Option<Refusal>,
+    /// Whether the request changed anything.
+    #[n(2)]
+    pub changed: bool,
+}
+
+/// The result of looking up a request in the reply cache.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Known {
+    /// The request is new.
+    New,
+    /// The request already got this reply.
+    Answered(Answer),
+    /// The id was already used with different content or by another caller.
+    OtherQuestion,
+    /// The reply may have been evicted, so it is unknown whether the request was applied.
+    TooOld,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub(super) struct Entry {
+    #[n(0)]
+    asked: Asked,
+    #[n(1)]
+    answer: Answer,
+}
+
+impl Entry {
+    /// Returns an upper bound on the encoded size in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        let text = self.answer.refusal.as_ref().map_or(0, |r| r.text.len());
+        ENTRY_BYTES + text
+    }
+
+    pub(super) fn sum(&self) -> u64 {
+        let (mut name, mut content) = (Hasher::new(), Hasher::new());
+        let position = |hasher: &mut Hasher, position: Position| {
+            hasher.update(&position.epoch.0.to_be_bytes());
+            hasher.update(&position.place.to_be_bytes());
+        };
+        position(&mut name, self.asked.id.known);
+        name.update(&self.asked.id.random);
+        position(&mut content, self.answer.position);
+        content.update(&self.asked.content.to_be_bytes());
+        content.update(&[u8::from(self.answer.changed)]);
+        if let Some(refusal) = &self.answer.refusal {
+            content.update(&[refusal.code]);
+            content.update(refusal.text.as_bytes());
+        }
+        sum::entry(name, content)
+    }
+}
+
+/// Maximum encoded size of an entry in bytes, excluding its refusal text.
+const ENTRY_BYTES: usize = 96;
+
+/// The replies of the most recent transactions.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct ReplyCache {
+    by_place: VecDeque<Entry>,
+    places: BTreeMap<RequestId, u64>,
+    bytes: usize,
+    sum: Sum,
+    /// The highest log index whose reply has been evicted.
+    forgotten: u64,
+}
+
+impl ReplyCache {
+    /// Number of most recent transactions whose replies are kept.
+    pub(super) const WINDOW: u64 = 4096;
+    /// Maximum total size of the replies in bytes, so that they fit into a checkpoint with the
+    /// values.
+    pub(super) const BYTES_MAX: usize = 900 * 1024;
+
+    pub(super) const fn sum(&self) -> Sum {
+        self.sum
+    }
+
+    pub(super) const fn forgotten(&self) -> u64 {
+        self.forgotten
+    }
+
+    pub(super) fn entries(&self) -> &VecDeque<Entry> {
+        &self.by_place
+    }
+
+    pub(super) fn recount(&self) -> Sum {
+        let mut sum = Sum::default();
+        self.by_place.iter().for_each(|entry| sum.add(entry.sum()));
+        sum
+    }
+
+    /// Builds a cache from decoded entries. Returns `None` unless their indexes are strictly
+    /// increasing, above `forgotten` and at most `newest`.
+    pub(super) fn of(forgotten: u64, entries: Vec<Entry>, newest: u64) -> Option<Self> {
+        let mut answers = Self {
+            forgotten,
+            ..Self::default()
+        };
+        let mut last = forgotten;
+        for entry in entries {
+            let place = entry.answer.position.place;
+            if place <= last || place > newest {
+                return None;
+            }
+            last = place;
+            answers.push(entry);
+        }
+        Some(answers)
+    }
+
+    pub(super) fn remember(&mut self, asked: Asked, answer: Answer) {
+        self.push(Entry { asked, answer });
+    }
+
+    fn push(&mut self, entry: Entry) {
+        self.bytes += entry.bytes();
+        self.sum.add(entry.sum());
+        self.places
+            .insert(entry.asked.id, entry.answer.position.place);
+        self.by_place.push_back(entry);
+    }
+
+    /// Evicts the replies that are too old relative to `newest` or that exceed the size limit.
+    pub(super) fn evict_old(&mut self, newest: u64) {
+        self.forgotten = self.forgotten.max(newest.saturating_sub(Self::WINDOW));
+        while let Some(oldest) = self.by_place.front()
+            && (oldest.answer.position.place <= self.forgotten || self.bytes > Self::BYTES_MAX)
+        {
+            let place = oldest.answer.position.place;
+            self.forgotten = self.forgotten.max(place);
+            self.bytes -= oldest.bytes();
+            self.sum.subtract(oldest.sum());
+            let id = oldest.asked.id;
+            if self.places.get(&id) == Some(&place) {
+                self.places.remove(&id);
+            }
+            self.by_place.pop_front();
+        }
+    }
+
+    pub(super) fn lookup(&self, asked: &Asked) -> Known {
+        let Some(place) = self.places.get(&asked.id) else {
+            // If the request was first sent before the eviction point, its reply may have been
+            // evicted.
+            let too_old = asked.id.known.place < self.forgotten;
+            return if too_old { Known::TooOld } else { Known::New };
+        };
+        let at = self
+            .by_place
+            .partition_point(|entry| entry.answer.position.place < *place);
+        let entry = &self.by_place[at];
+        if entry.asked.content == asked.content {
+            Known::Answered(entry.answer.clone())
+        } else {
+            Known::OtherQuestion
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The owner's lease table, which records when each node's granted rights are certain to have
+//! expired.
+
+use crate::Instant;
+use crate::ids::{Life, NodeNumber, Position};
+use std::collections::BTreeMap;
+
+/// An owner's lease table for one term.
+///
+/// Expiry times are on the owner's clock and include a margin for the drift of both clocks. They
+/// exclude the time that a node needs to stop its groups: see
+/// [`ClusterTimes::stop`](crate::times::ClusterTimes::stop).
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Book {
+    /// When the grants of all earlier owners expire.
+    earlier: Instant,
+    entries: BTreeMap<NodeNumber, Entry>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+struct Entry {
+    runs: Instant,
+    acts: Instant,
+    incarnation: Option<Life>,
+    reported: Position,
+}
+
+impl Book {
+    pub(super) const fn new(earlier: Instant) -> Self {
+        Self {
+            earlier,
+            entries: BTreeMap::new(),
+        }
+    }
+
+    /// Extends the expiry of earlier owners' grants to at least `earlier`.
+    pub(super) fn raise(&mut self, earlier: Instant) {
+        self.earlier = self.earlier.max(earlier);
+        for entry in self.entries.values_mut() {
+            entry.runs = entry.runs.max(earlier);
+            entry.acts = entry.acts.max(earlier);
+        }
+    }
+
+    /// Records that no earlier owner has ever granted a lease.
+    pub(super) const fn clear_earlier_grants(&mut self) {
+        self.earlier = Instant::ZERO;
+    }
+
+    /// Returns when the right of `node` to run groups expires, unless it gets another grant.
+    #[must_use]
+    pub fn runs_end(&self, node: NodeNumber) -> Instant {
+        self.entries.get(&node).map_or(self.earlier, |one| one.runs)
+    }
+
+    /// Returns when the right of `node` to start groups and serve reads expires.
+    #[must_use]
+    pub fn acts_end(&self, node: NodeNumber) -> Instant {
+        self.entries.get(&node).map_or(self.earlier, |one| one.acts)
+    }
+
+    /// Returns the last transaction that `node` has reported as applied in this term.
+    #[must_use]
+    pub fn reported(&self, node: NodeNumber) -> Position {
+        self.entries
+            .get(&node)
+            .map_or(Position::START, |one| one.reported)
+    }
+
+    fn entry(&mut self, node: NodeNumber) -> &mut Entry {
+        self.entries.entry(node).or_insert(Entry {
+            runs: self.earlier,
+            acts: self.earlier,
+            incarnation: None,
+            reported: Position::START,
+        })
+    }
+
+    pub(super) fn report(&mut self, node: NodeNumber, applied: Position) {
+        let entry = self.entry(node);
+        entry.reported = entry.reported.max(applied);
+    }
+
+    pub(super) fn granted(
+        &mut self,
+        node: NodeNumber,
+        incarnation: Life,
+        runs: Instant,
+        acts: Option<Instant>,
+    ) {
+        let entry = self.entry(node);
+        entry.incarnation = Some(incarnation);
+        entry.runs = entry.runs.max(runs);
+        entry.acts = acts.map_or(entry.acts, |acts| entry.acts.max(acts));
+    }
+
+    /// Cancels the grants of a node that has stopped all its groups and accepts no more grants.
+    /// Earlier owners' grants must still expire.
+    pub(super) fn left(&mut self, node: NodeNumber, incarnation: Life, any_incarnation: bool) {
+        let earlier = self.earlier;
+        let entry = self.entry(node);
+        if entry.incarnation == Some(incarnation) || any_incarnation {
+            (entry.runs, entry.acts) = (earlier, earlier);
+        }
+    }
+
+    /// Treats an expelled node's lease as expired. Used only when the guard is disabled.
+    pub(super) fn forget(&mut self, node: NodeNumber) {
+        let entry = self.entry(node);
+        (entry.runs, entry.acts) = (Instant::ZERO, Instant::ZERO);
+    }
+}

@@ -1,0 +1,83 @@
+//! Lets a node without an owner catch up from the quorum disk or from its peers.
+//!
+//! A node accepts messages only from the nodes in its replica. If the current owner was admitted
+//! after that replica was written, neither knows the other's key, and they could never communicate.
+//! However, the log on the quorum disk lists all nodes and any node may read it, and a known peer
+//! may have a newer replica. Both contain only logged changes, so the node applies them as if the
+//! owner had sent them.
+
+use super::local_replica::LocalReplica;
+use super::message::Message;
+use super::{LogOrder, Node, Now, Output};
+use crate::Instant;
+use crate::database::Database;
+use crate::ids::{NodeNumber, Position};
+use crate::membership::Role;
+use crate::update::Parcel;
+use std::time::Duration;
+
+/// Maximum interval between polls. The interval grows while the node finds nothing.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The time of the next poll, and the current interval.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) struct PollSchedule {
+    pub(super) at: Instant,
+    pause: Duration,
+}
+
+impl Node {
+    pub(super) fn poll_for_updates(&mut self, now: Now) {
+        let is_follower = matches!(self.local_replica, LocalReplica::Follower(_)) && !self.left;
+        if !is_follower || self.membership.role(now.at) != Role::Seeking {
+            self.poll_schedule = None;
+            return;
+        }
+        // By the first poll, reachable peers have been found and a free disk has been taken. That
+        // is preferable, because a replica read from the log has no individual records for
+        // watchers. A node without a replica polls sooner, since it does not even know whether it
+        // may contend.
+        let is_blank = self.copy().position() == Position::START;
+        let pause = self.times.discovery * if is_blank { 1 } else { 5 };
+        let first = PollSchedule {
+            at: now.at + pause,
+            pause,
+        };
+        let schedule = self.poll_schedule.get_or_insert(first);
+        if now.at < schedule.at {
+            return;
+        }
+        schedule.pause = (schedule.pause * 2).min(PAUSE_MAX.max(pause));
+        schedule.at = now.at + schedule.pause;
+        self.push(Output::Log(LogOrder::Look));
+        let members = self.membership.others().filter(|other| other.member);
+        let members = members.map(|other| other.node);
+        let members: Vec<NodeNumber> = members.filter(|one| self.links.contains(one)).collect();
+        if !members.is_empty() {
+            let wants = Parcel::Want(self.copy().database().standing());
+            self.push(Output::Message(members, Message::Parcel(wants)));
+        }
+    }
+
+    /// Handles the database read from the quorum disk's log, regardless of which node owns the
+    /// disk.
+    pub fn log_seen(&mut self, now: Now, log: Database) {
+        let seeks = self.membership.role(now.at) == Role::Seeking;
+        let is_ours = log.cluster() == Some(self.cluster);
+        match &mut self.local_replica {
+            LocalReplica::Follower(copy) if seeks && is_ours => {
+                if let Some(aside) = copy.catch_up(log) {
+                    self.set_aside(now, aside);
+                }
+            }
+            // The owner requested this read because its replicas differ.
+            LocalReplica::Ordering(ordering) if is_ours => ordering.replayed(&log),
+            LocalReplica::Follower(_)
+            | LocalReplica::Reading(_)
+            | LocalReplica::Claimed { .. }
+            | LocalReplica::Opening(_)
+            | LocalReplica::Ordering(_) => {}
+        }
+        self.settle(now);
+    }
+}

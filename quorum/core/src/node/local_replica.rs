@@ -1,0 +1,159 @@
+//! The local replica, wrapped in the state machine for this node's current role.
+
+use crate::Instant;
+use crate::database::Key;
+use crate::ids::NodeNumber;
+use crate::update::{
+    Aside, Book, Claimed, Copy, Ended, Opened, Opening, Ordering, Output, Parcel, Received,
+};
+
+/// The local replica in its current role.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) enum LocalReplica {
+    /// Applying an owner's records.
+    Follower(Copy),
+    /// This node holds the disk and is reading its log.
+    Reading(Copy),
+    /// The log was read, but members may have records that it lacks.
+    Claimed {
+        claimed: Claimed,
+        /// When to start the epoch even if some members have not replied.
+        until: Instant,
+    },
+    /// The epoch's first record is being written.
+    Opening(Opening),
+    /// This node is ordering changes as the owner.
+    Ordering(Ordering),
+}
+
+impl LocalReplica {
+    pub(super) fn replica(&self) -> &Copy {
+        match self {
+            Self::Follower(replica) | Self::Reading(replica) => replica,
+            Self::Claimed { claimed, .. } => claimed.copy(),
+            Self::Opening(opening) => opening.copy(),
+            Self::Ordering(ordering) => ordering.copy(),
+        }
+    }
+
+    pub(super) fn ordering(&mut self) -> Option<&mut Ordering> {
+        if let Self::Ordering(ordering) = self {
+            Some(ordering)
+        } else {
+            None
+        }
+    }
+
+    /// Simulates memory corruption, for tests.
+    pub(super) fn inject_corruption(&mut self, key: &Key, noticed: bool) {
+        match self {
+            Self::Follower(replica) | Self::Reading(replica) => replica.go_wrong(key, noticed),
+            Self::Ordering(ordering) => ordering.go_wrong(key, noticed),
+            Self::Claimed { .. } | Self::Opening(_) => {}
+        }
+    }
+
+    /// Takes the replica and its role, leaving an empty follower as a placeholder.
+    pub(super) fn take(&mut self) -> Self {
+        std::mem::replace(self, Self::Follower(Copy::default()))
+    }
+
+    /// Reverts to a follower at the end of a term. A corrupt replica is returned and replaced by an
+    /// empty one.
+    pub(super) fn end_term(&mut self) -> Option<Aside> {
+        let (replica, aside) = match self.take() {
+            Self::Follower(replica) | Self::Reading(replica) => (replica, None),
+            Self::Claimed { claimed, .. } => (claimed.end(), None),
+            Self::Opening(opening) => (opening.end(), None),
+            Self::Ordering(ordering) => {
+                let Ended {
+                    copy: replica,
+                    aside,
+                    ..
+                } = ordering.end();
+                (replica, aside)
+            }
+        };
+        *self = Self::Follower(replica);
+        aside
+    }
+
+    pub(super) fn poll_output(&mut self) -> Option<Output> {
+        match self {
+            Self::Follower(_) | Self::Reading(_) => None,
+            Self::Claimed { claimed, .. } => claimed.poll_output(),
+            Self::Opening(opening) => opening.poll_output(),
+            Self::Ordering(ordering) => ordering.poll_output(),
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Follower(_) | Self::Reading(_) | Self::Opening(_) => None,
+            Self::Claimed { until, .. } => Some(*until),
+            Self::Ordering(ordering) => ordering.next_deadline(),
+        }
+    }
+
+    /// Handles a replication message. Only a follower returns a non-empty result.
+    pub(super) fn receive(
+        &mut self,
+        now: Instant,
+        from: NodeNumber,
+        message: Parcel,
+    ) -> Result<Received, String> {
+        match self {
+            Self::Follower(replica) => replica.receive(message).map_err(|why| why.to_string()),
+            // No other node owns the disk, so only members' reports matter, and those are sent
+            // again.
+            Self::Reading(_) => Ok(Received::default()),
+            Self::Claimed { claimed, .. } => {
+                claimed.receive(from, &message);
+                Ok(Received::default())
+            }
+            Self::Opening(opening) => {
+                opening.receive(from, &message);
+                Ok(Received::default())
+            }
+            Self::Ordering(ordering) => {
+                ordering.receive(now, from, &message);
+                Ok(Received::default())
+            }
+        }
+    }
+
+    /// Handles the loss of the connection to `node`.
+    pub(super) fn disconnected(&mut self, node: NodeNumber) {
+        match self {
+            Self::Follower(_) | Self::Reading(_) => {}
+            Self::Claimed { claimed, .. } => claimed.gone(node),
+            Self::Opening(opening) => opening.gone(node),
+            Self::Ordering(ordering) => ordering.gone(node),
+        }
+    }
+
+    /// Records that the log is durable up to `upto`. Returns `true` if that starts the epoch.
+    pub(super) fn durable(
+        &mut self,
+        now: Instant,
+        upto: crate::ids::Position,
+        book: &Book,
+    ) -> bool {
+        match self.take() {
+            Self::Opening(opening) => match opening.durable(now, upto, book) {
+                Opened::NotYet(opening) => *self = Self::Opening(opening),
+                Opened::Ordering(ordering) => {
+                    *self = Self::Ordering(ordering);
+                    return true;
+                }
+            },
+            Self::Ordering(mut ordering) => {
+                ordering.durable(now, upto, book);
+                *self = Self::Ordering(ordering);
+            }
+            // A closed log handle may still report its progress.
+            other @ (Self::Follower(_) | Self::Reading(_) | Self::Claimed { .. }) => *self = other,
+        }
+        false
+    }
+}

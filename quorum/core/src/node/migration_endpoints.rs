@@ -1,0 +1,128 @@
+//! The two endpoints of a migration, modelled as groups that a node runs and reports.
+
+use super::assignments::spec;
+use crate::SharedMap;
+use crate::guest::NETWORK;
+use crate::migration::{self, GUEST, Stage, Step, StepSeen, Verdict};
+use crate::resource::{Assigned, Checks, Report, Restart, Spec, State};
+use crate::views::{Group, Node, Resource, Views};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A step that dies is always started again, because the migration ends only with its verdict.
+const RESTART: Restart = Restart {
+    times: u32::MAX,
+    within: Duration::from_mins(1),
+    moves_group: false,
+};
+/// A step that reports no progress for this long is started again.
+const PROGRESS_TIMEOUT: Duration = Duration::from_mins(2);
+/// A step that has its verdict has nothing to check.
+const CHECKS: Checks = Checks {
+    quick: Duration::from_hours(1),
+    thorough: Duration::from_hours(1),
+};
+
+/// Returns the names of a group's migration endpoints, each with this node's assignment for it. A
+/// deleted group has no assignments.
+pub(super) fn of(views: &Views, name: &str, own: &Node) -> [(String, Option<Assigned>); 2] {
+    let group = views.groups.get(name);
+    let stage = group.and_then(|group| Some((group, group.migration.as_ref()?)));
+    let source = stage.filter(|(group, _)| group.node() == Some(&own.name));
+    let source =
+        source.and_then(|(group, open)| endpoint_assignment(views, group, open.stage.steps()));
+    let target = stage.filter(|(_, open)| open.to == own.name && open.stage != Stage::Resume);
+    let target = target.and_then(|(group, _)| endpoint_assignment(views, group, &[Step::Receive]));
+    [
+        (migration::source_side(name), source),
+        (migration::target_side(name), target),
+    ]
+}
+
+fn endpoint_assignment(views: &Views, group: &Group, steps: &[Step]) -> Option<Assigned> {
+    let (open, guest) = (group.migration.as_ref()?, group.live_guest()?);
+    let mut parameters = guest.given();
+    let mut put = |name: &str, value| parameters.insert(name.to_owned(), value);
+    // The target's parameters must not change at the switch, because that would restart its step
+    // and destroy the copy.
+    if steps != [Step::Receive] {
+        put(migration::ADDRESS, address(views, guest, &open.to));
+        put(migration::TARGET, open.to.clone());
+        put(
+            migration::ASSIGNMENT,
+            group.assignment.as_ref()?.at.to_string(),
+        );
+    }
+    let resources = steps.iter().map(|step| {
+        let spec = Spec {
+            kind: format!("{GUEST}:{}", step.name()),
+            parameters: parameters.clone(),
+            restart: RESTART,
+            start_within: PROGRESS_TIMEOUT,
+            stop_within: Duration::from_secs(5),
+            checks: CHECKS,
+            own_monitor: false,
+            cleared: None,
+            ..spec(guest)
+        };
+        (step.name().to_owned(), spec)
+    });
+    let resources: BTreeMap<String, Spec> = resources.collect();
+    (!resources.is_empty()).then_some(Assigned {
+        assignment: open.since,
+        released: false,
+        held: false,
+        resources,
+    })
+}
+
+/// Returns the address to which the guest is copied, or an empty string if the target has none in
+/// the chosen network.
+fn address(views: &Views, guest: &Resource, to: &str) -> String {
+    let mut all = views.nodes.get(to).into_iter().flat_map(Node::ips);
+    let Some(network) = guest.parameters.get(NETWORK) else {
+        return all
+            .next()
+            .map_or_else(|| to.to_owned(), |ip| ip.to_string());
+    };
+    let network = views.networks.get(network);
+    let found = all.find(|ip| network.is_some_and(|network| network.prefix.has(*ip)));
+    found.map(|ip| ip.to_string()).unwrap_or_default()
+}
+
+/// Adjusts the group's own assignment for a migration.
+pub(super) fn adjust(group: &Group, assigned: &mut Assigned) {
+    let stage = group.migration.as_ref().map(|open| open.stage);
+    if stage.is_some_and(|stage| stage == Stage::Quiet || stage.has_begun()) {
+        assigned.resources.retain(|_, spec| spec.kind == GUEST);
+    }
+    // A missing guest may have migrated, so nothing is started.
+    assigned.held |= stage.is_some_and(Stage::has_begun);
+    if let Some(since) = group.continues {
+        let guests = assigned.resources.values_mut();
+        for guest in guests.filter(|spec| spec.kind == GUEST) {
+            let name = migration::CONTINUES.to_owned();
+            guest.parameters.insert(name, since.to_string());
+        }
+    }
+}
+
+/// Extracts the verdicts from the report of a migration endpoint. `all` has the reports that
+/// arrived with it.
+pub(super) fn verdicts<'a>(
+    group: &str,
+    endpoint: &'a Report,
+    all: &SharedMap<String, Report>,
+) -> impl Iterator<Item = StepSeen> + use<'a> {
+    let is_alone = all.get(group).is_none_or(|own| own.resources.len() <= 1);
+    let done = endpoint.resources.iter();
+    let done = done.filter(|(_, state)| **state == State::Online);
+    done.filter_map(move |(name, _)| {
+        Some(StepSeen {
+            migration: endpoint.assignment,
+            step: Step::of(name)?,
+            verdict: Verdict::of(endpoint.said.get(name)?)?,
+            is_alone,
+        })
+    })
+}

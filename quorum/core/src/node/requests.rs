@@ -1,0 +1,317 @@
+//! Tracks pending change requests from local clients and, on the owner, from other nodes.
+
+use super::message::{Answer, Message, Request};
+use super::{Node, Now, Output};
+use crate::Instant;
+use crate::change::{Change, Verb};
+use crate::database::Refusal;
+use crate::ids::{NodeNumber, Position};
+use crate::update::{self, Caller, Reply};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A local client's request, kept until it gets a reply or the client goes away.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Pending {
+    request: Request,
+    /// Whether the request may already have been sent, after which its id must not change.
+    id_is_fixed: bool,
+    /// The owner that the request was last sent to, and when to resend it.
+    sent: Option<(NodeNumber, Instant)>,
+    /// Whether the request has its reply and is waiting for the change to be applied everywhere.
+    answered: bool,
+}
+
+/// The origin of a request to the owner.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct Requester {
+    /// The node on which the request was made.
+    pub(super) node: NodeNumber,
+    /// The request's identifier on that node.
+    pub(super) ticket: u64,
+}
+
+/// All pending requests.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Requests {
+    pending: BTreeMap<u64, Pending>,
+    next_caller: u64,
+    callers: BTreeMap<u64, Requester>,
+}
+
+/// Interval at which a request is resent until it gets a reply.
+const RESEND_INTERVAL: Duration = Duration::from_millis(250);
+
+impl Requests {
+    /// Maximum number of pending requests per node.
+    pub(super) const PENDING_MAX: usize = 4096;
+
+    pub(super) fn is_full(&self) -> bool {
+        self.pending.len() >= Self::PENDING_MAX
+    }
+
+    fn add(&mut self, ticket: u64, request: Request, id_is_fixed: bool) {
+        let pending = Pending {
+            request,
+            id_is_fixed,
+            sent: None,
+            answered: false,
+        };
+        self.pending.insert(ticket, pending);
+    }
+
+    pub(super) fn forget(&mut self, ticket: u64) {
+        self.pending.remove(&ticket);
+    }
+
+    /// Returns the requests to send to `owner` now. `known` is this node's position in the owner's
+    /// history. It is `None` while the replica may belong to another history, as after a recovery,
+    /// because an id from there would not show whether a request is new.
+    pub(super) fn due(
+        &mut self,
+        now: Instant,
+        owner: NodeNumber,
+        known: Option<Position>,
+    ) -> Vec<(u64, Request)> {
+        let mut due = Vec::new();
+        for (ticket, pending) in &mut self.pending {
+            if !pending.id_is_fixed {
+                let Some(known) = known else { continue };
+                pending.request.id.known = known;
+                pending.id_is_fixed = true;
+            }
+            let is_in_flight = pending
+                .sent
+                .is_some_and(|(to, again)| to == owner && now < again);
+            if !pending.answered && !is_in_flight {
+                pending.sent = Some((owner, now + RESEND_INTERVAL));
+                due.push((*ticket, pending.request.clone()));
+            }
+        }
+        due
+    }
+
+    /// Clears expired resend timers while there is no owner. Those requests wait for an owner
+    /// instead.
+    pub(super) fn wait_for_an_owner(&mut self, now: Instant) {
+        for pending in self.pending.values_mut() {
+            pending.sent = pending.sent.filter(|(_, again)| now < *again);
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        let open = self.pending.values().filter(|pending| !pending.answered);
+        open.filter_map(|pending| pending.sent.map(|(_, again)| again))
+            .min()
+    }
+
+    /// Records a reply. Returns `false` if no client is waiting for it or the request will be
+    /// resent.
+    pub(super) fn record_reply(&mut self, ticket: u64, answer: &Answer) -> bool {
+        let Some(pending) = self.pending.get_mut(&ticket) else {
+            return false;
+        };
+        if matches!(answer, Answer::Unknown { .. }) || pending.answered {
+            return false;
+        }
+        pending.answered = true;
+        let waits_on = pending.request.everywhere && matches!(answer, Answer::Done { .. });
+        if !waits_on {
+            self.pending.remove(&ticket);
+        }
+        true
+    }
+
+    /// Completes a request whose change is applied everywhere. Returns `false` if no client is
+    /// waiting for that.
+    pub(super) fn complete(&mut self, ticket: u64) -> bool {
+        self.pending.remove(&ticket).is_some()
+    }
+
+    /// Schedules all requests to be resent to the next owner. A request that is waiting for its
+    /// change to be applied everywhere gets its original reply again.
+    pub(super) fn owner_changed(&mut self) {
+        for pending in self.pending.values_mut() {
+            (pending.sent, pending.answered) = (None, false);
+        }
+    }
+
+    /// Allocates a caller id for a request to this owner.
+    pub(super) fn caller(&mut self, requester: Requester) -> Caller {
+        self.next_caller += 1;
+        self.callers.insert(self.next_caller, requester);
+        Caller(self.next_caller)
+    }
+
+    /// Returns the origin of a caller's request. If `last` is set, no more replies follow and the
+    /// caller is removed.
+    pub(super) fn requester(&mut self, caller: Caller, last: bool) -> Option<Requester> {
+        if last {
+            self.callers.remove(&caller.0)
+        } else {
+            self.callers.get(&caller.0).copied()
+        }
+    }
+
+    /// Drops all callers when this node stops being the owner.
+    pub(super) fn term_ended(&mut self) {
+        self.callers.clear();
+        self.owner_changed();
+    }
+}
+
+impl Node {
+    /// Submits a local change request, which may be a retry. The reply carries `ticket`.
+    pub fn ask(&mut self, now: Now, ticket: u64, request: Request) {
+        self.take_requests(vec![(ticket, request)], true);
+        self.settle(now);
+    }
+
+    /// Submits a batch of new requests, each with its ticket. Each id gets the replica's position
+    /// at the time it is first sent.
+    pub fn ask_all(&mut self, now: Now, asked: Vec<(u64, Request)>) {
+        self.take_requests(asked, false);
+        self.settle(now);
+    }
+
+    fn take_requests(&mut self, asked: Vec<(u64, Request)>, id_is_fixed: bool) {
+        for (ticket, request) in asked {
+            if self.requests.is_full() {
+                let answer = Answer::Refused {
+                    refusal: Refusal {
+                        code: crate::change::code::REFUSED,
+                        text:
+                            "too many requests wait on this node: try again when some are answered"
+                                .into(),
+                    },
+                };
+                self.push(Output::Answer { ticket, answer });
+            } else {
+                self.requests.add(ticket, request, id_is_fixed);
+            }
+        }
+    }
+
+    /// Drops the pending request with this ticket.
+    pub fn forget(&mut self, ticket: u64) {
+        self.requests.forget(ticket);
+    }
+
+    /// Handles a change request as the owner.
+    pub(super) fn submit(&mut self, now: Now, requester: Requester, request: &Request) {
+        let change = Change::from_bytes(&request.change);
+        let is_read = !request.everywhere && change.as_ref().is_ok_and(is_read_barrier);
+        if is_read && let Some(position) = self.latest_position(now) {
+            let answer = Answer::Done {
+                position,
+                changed: false,
+            };
+            return self.send_reply(Some(requester), |ticket| Message::Answer { ticket, answer });
+        }
+        let concerns_cluster = !change.as_ref().is_ok_and(Change::is_an_applications);
+        let groups = change
+            .as_ref()
+            .map(|change| match self.local_replica.ordering() {
+                Some(ordering) => change.goes_by(ordering.newest().views()),
+                None => BTreeSet::new(),
+            });
+        let groups = groups.unwrap_or_default();
+        let seen = concerns_cluster.then(|| self.seen_of(now.at, Some(&groups)));
+        let seen = seen.unwrap_or_default();
+        let verb = change.as_ref().ok().map(|change| &change.verb);
+        let objection = verb.and_then(|verb| self.level_refusal(verb));
+        let caller = self.requests.caller(requester);
+        let Some(ordering) = self.local_replica.ordering() else {
+            let why = String::from("this node is not the owner");
+            let requester = self.requests.requester(caller, true);
+            let answer = Answer::Unknown { why };
+            return self.send_reply(requester, |ticket| Message::Answer { ticket, answer });
+        };
+        let ask = update::Ask {
+            caller,
+            asked: request.asked(),
+            who: request.who.clone(),
+            reason: request.reason.clone(),
+            everywhere: request.everywhere,
+        };
+        ordering.submit(now.at, now.clock.wall_ms, ask, |newest, position| {
+            let change = change.map_err(|why| Refusal {
+                code: crate::change::code::USAGE,
+                text: why.to_string(),
+            })?;
+            objection.map_or_else(|| change.judge(newest, &seen, position), Err)
+        });
+        if concerns_cluster {
+            self.plan_at = now.at;
+        }
+    }
+
+    /// Returns the position of the last acknowledged change, provided that no other node can have
+    /// acknowledged a later one. After a hand-over, the next owner does not wait for this node's
+    /// proof to expire.
+    fn latest_position(&mut self, now: Now) -> Option<Position> {
+        self.term.filter(|term| !term.parks)?;
+        let ordering = self.local_replica.ordering()?;
+        let latest = ordering.latest(now.at)?;
+        // A proof on this disk says nothing about a disk to which the cluster is moving.
+        let stays = ordering.newest().views().cluster.disk == latest.views().cluster.disk;
+        stays.then(|| latest.position())
+    }
+
+    pub(super) fn send_reply(
+        &mut self,
+        requester: Option<Requester>,
+        message: impl FnOnce(u64) -> Message,
+    ) {
+        let Some(requester) = requester else {
+            return;
+        };
+        let message = message(requester.ticket);
+        if requester.node != self.me {
+            self.push(Output::Message(vec![requester.node], message));
+            return;
+        }
+        if let Message::Answer { ticket, answer } = message {
+            self.deliver_reply(ticket, answer);
+        } else if let Message::Everywhere { ticket, position } = message {
+            self.report_applied_everywhere(ticket, position);
+        }
+    }
+
+    pub(super) fn deliver_reply(&mut self, ticket: u64, answer: Answer) {
+        if self.requests.record_reply(ticket, &answer) {
+            self.push(Output::Answer { ticket, answer });
+        }
+    }
+
+    pub(super) fn report_applied_everywhere(&mut self, ticket: u64, position: Position) {
+        if self.requests.complete(ticket) {
+            self.push(Output::Everywhere { ticket, position });
+        }
+    }
+}
+
+/// Returns whether this is the empty change with which a node requests the latest position.
+fn is_read_barrier(change: &Change) -> bool {
+    let is_empty = matches!(&change.verb, Verb::SetConfig { entries } if entries.is_empty());
+    is_empty && change.only_at.is_none()
+}
+
+impl From<Reply> for Answer {
+    fn from(reply: Reply) -> Self {
+        match reply {
+            Reply::Done { position, changed } => Self::Done { position, changed },
+            Reply::Refused { refusal, .. } => Self::Refused { refusal },
+            Reply::Wrong(why) => Self::Refused {
+                refusal: Refusal {
+                    code: crate::change::code::USAGE,
+                    text: why.to_string(),
+                },
+            },
+            Reply::TooOld => Self::TooOld,
+            Reply::Unknown(why) => Self::Unknown {
+                why: why.to_string(),
+            },
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Detects memory corruption in the local replica, so that a bit flip does not become cluster
+//! state.
+//!
+//! A replica's checksum reflects what its records produced. It is periodically recomputed from
+//! memory, when the node is awake anyway. A replica that fails the check is set aside, but only if
+//! another node can supply a replacement, because it may be the last one.
+//!
+//! A large database is checked in steps, because the same thread also renews leases.
+
+use super::local_replica::LocalReplica;
+use super::{Node, Now, Output};
+use crate::Instant;
+use crate::database::{Database, Recount};
+use crate::membership::Role;
+use crate::update::Aside;
+use std::time::Duration;
+
+/// Interval between the end of one check and the start of the next.
+const INTERVAL: Duration = Duration::from_mins(1);
+
+/// Minimum time between two steps, so that a burst of heartbeats causes only one.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// The progress of the memory check.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Scrubber {
+    /// The time of the next step.
+    due: Instant,
+    /// The databases that have not been fully checked yet.
+    left: Vec<Recount>,
+}
+
+impl Scrubber {
+    /// Performs one step if it is due. Returns `true` if a database is corrupt.
+    fn finds_fault(&mut self, now: Instant, databases: &[&Database]) -> bool {
+        if now < self.due {
+            return false;
+        }
+        if self.left.is_empty() {
+            self.left = databases.iter().copied().map(Recount::of).collect();
+        }
+        // A small database finishes in its first step, and the next one follows immediately.
+        while let Some(recount) = self.left.last_mut() {
+            match recount.step() {
+                None => {
+                    self.due = now + PAUSE;
+                    return false;
+                }
+                Some(true) => drop(self.left.pop()),
+                Some(false) => break,
+            }
+        }
+        self.due = now + INTERVAL;
+        !std::mem::take(&mut self.left).is_empty()
+    }
+}
+
+impl Node {
+    /// Advances the memory check if a step is due.
+    pub(super) fn scrub_memory(&mut self, now: Now) {
+        let databases: &[&Database] = if let LocalReplica::Ordering(ordering) = &self.local_replica
+        {
+            &[ordering.copy().database(), ordering.newest()]
+        } else {
+            &[self.local_replica.replica().database()]
+        };
+        if !self.scrubber.finds_fault(now.at, databases) {
+            return;
+        }
+        // The replica may have been replaced since, so check it again in full before discarding it.
+        let follows = matches!(self.membership.role(now.at), Role::Member { owner } if self.links.contains(&owner));
+        match &mut self.local_replica {
+            LocalReplica::Follower(copy) if follows => {
+                if let Some(aside) = copy.check() {
+                    self.set_aside(now, aside);
+                    // Report the now empty replica to the owner.
+                    self.reported_to = None;
+                }
+            }
+            LocalReplica::Ordering(ordering) => ordering.check(),
+            LocalReplica::Follower(_)
+            | LocalReplica::Reading(_)
+            | LocalReplica::Claimed { .. }
+            | LocalReplica::Opening(_) => {}
+        }
+    }
+
+    /// Has the discarded replica saved under another name. The node starts over with only the data
+    /// that it receives from now on.
+    pub(super) fn set_aside(&mut self, now: Now, aside: Aside) {
+        self.reset_trust(now);
+        self.push(Output::SetAside(Box::new(aside)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{INTERVAL, PAUSE, Scrubber};
+    use crate::Instant;
+    use crate::database::{Database, Effect, Key};
+
+    fn key(number: usize) -> Key {
+        format!("apps/shop/item{number}").parse().expect("a key")
+    }
+
+    fn database(values: usize) -> Database {
+        let set = |number| Effect::Set(key(number), "in stock".into());
+        Database::new().with(&(0..values).map(set).collect::<Vec<_>>())
+    }
+
+    /// Runs a full check, and returns the number of steps and whether it found corruption.
+    fn scrub(databases: &[&Database]) -> (usize, bool) {
+        let (mut scrubber, mut now, mut steps) = (Scrubber::default(), Instant::ZERO, 1);
+        loop {
+            let has_fault = scrubber.finds_fault(now, databases);
+            if scrubber.due == now + INTERVAL {
+                return (steps, has_fault);
+            }
+            let before = scrubber.clone();
+            assert!(!scrubber.finds_fault(now, databases) && scrubber == before);
+            (now, steps) = (now + PAUSE, steps + 1);
+        }
+    }
+
+    #[test]
+    fn only_a_large_database_needs_several_steps() {
+        let (small, large) = (database(100), database(20_000));
+        assert_eq!(scrub(&[&small, &small]), (1, false));
+        let (steps, has_fault) = scrub(&[&large]);
+        assert!(steps >= 20 && !has_fault, "{steps} steps");
+    }
+
+    #[test]
+    fn corruption_is_detected_in_any_step() {
+        let good = database(5000);
+        for number in [0, 2500, 999] {
+            let mut wrong = good.clone();
+            wrong.go_wrong(&key(number), false);
+            assert!(scrub(&[&wrong, &good]).1 && scrub(&[&good, &wrong]).1);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Read-only snapshots of a node.
+//!
+//! The thread that drives a node decides lease expiry and disk ownership, so queries must not delay
+//! it. Taking a snapshot is cheap regardless of the number of groups, and its contents are
+//! formatted on another thread.
+
+use super::local_replica::LocalReplica;
+use super::requests::Requests;
+use super::scrub::Scrubber;
+use super::{Node, Runner};
+use crate::Instant;
+use crate::update::Copy;
+use std::collections::VecDeque;
+use std::ops::Deref;
+
+/// A read-only snapshot of a [`Node`].
+#[derive(Clone, Debug)]
+pub struct Picture(Node);
+
+impl Deref for Picture {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.0
+    }
+}
+
+impl Node {
+    /// Takes a snapshot of this node.
+    #[must_use]
+    pub fn picture(&self) -> Picture {
+        let empty_runner = Runner::new(Instant::ZERO, self.times.frozen_at_most);
+        Picture(Self {
+            local_replica: LocalReplica::Follower(Copy::new(
+                self.local_replica.replica().database().picture(),
+            )),
+            runner: empty_runner,
+            requests: Requests::default(),
+            scrubber: Scrubber::default(),
+            outputs: VecDeque::new(),
+            fingerprint: self.fingerprint.clone(),
+            networks: self.networks.clone(),
+            membership: self.membership.clone(),
+            views: self.views.clone(),
+            states: self.states.clone(),
+            links: self.links.clone(),
+            levels: self.levels.clone(),
+            unanswered: self.unanswered.clone(),
+            backlogs: self.backlogs.clone(),
+            unsettled: self.unsettled.clone(),
+            ..*self
+        })
+    }
+}

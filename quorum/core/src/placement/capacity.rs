@@ -1,0 +1,86 @@
+//! Memory and processor capacity. A node gets only the groups that fit, and a migrating guest also
+//! counts on its target.
+
+use super::board::Board;
+use super::{Obstacle, Seen};
+use crate::views::{Group, Node, Size, Views, memory_text};
+
+/// Returns the node's capacity for groups, as set by an operator or else as reported by the node.
+#[must_use]
+pub fn capacity(seen: &Seen, node: &Node) -> Size {
+    let reported = seen.nodes.get(&node.name).map(|seen| seen.size);
+    let reported = reported.unwrap_or_default();
+    let or = |set: u64, reported| if set == 0 { reported } else { set };
+    Size {
+        memory: or(node.size.memory, reported.memory),
+        processors: or(node.size.processors, reported.processors),
+    }
+}
+
+/// Returns the capacity that groups use on this node.
+#[must_use]
+pub fn taken(views: &Views, node: &str) -> Size {
+    views.index.load(node).size
+}
+
+/// Returns whether the group already uses capacity on `node`.
+pub(super) fn uses_capacity(group: &Group, node: &str) -> bool {
+    group.node() == Some(node) || group.copy_on() == Some(node)
+}
+
+impl Board<'_> {
+    /// Returns the capacity that other groups use on `node`, including this round's orders.
+    fn taken_by_others(&self, group: &Group, node: &str) -> Size {
+        let taken = self.load(node).size;
+        if uses_capacity(group, node) {
+            return taken.minus(group.size);
+        }
+        taken
+    }
+
+    /// Returns an obstacle if the group does not fit on `node`. A group is never moved off its
+    /// current node for lack of capacity.
+    pub(super) fn capacity_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
+        if group.size == Size::default() || group.node() == Some(&node.name) {
+            return None;
+        }
+        self.shortfall(group, group.size, node)
+            .map(Obstacle::NoRoom)
+    }
+
+    /// Describes what the node lacks if `need` does not fit in addition to the other groups.
+    pub(super) fn shortfall(&self, group: &Group, need: Size, node: &Node) -> Option<String> {
+        let all = capacity(self.seen, node);
+        let free = all.minus(self.taken_by_others(group, &node.name));
+        if all.memory > 0 && need.memory > free.memory {
+            let (free, need) = (memory_text(free.memory), memory_text(need.memory));
+            return Some(format!("{free} of memory free, and {need} needed"));
+        }
+        let (free, need) = (free.processors, need.processors);
+        (all.processors > 0 && need > free)
+            .then(|| format!("{free} processors free, and {need} needed"))
+    }
+
+    /// Returns the node's memory utilisation with this group added, in millionths, or zero if the
+    /// group declares no memory.
+    pub(super) fn memory_utilisation(&self, group: &Group, node: &Node) -> u64 {
+        if group.size.memory == 0 {
+            return 0;
+        }
+        let taken = self.taken_by_others(group, &node.name).plus(group.size);
+        taken.memory.saturating_mul(1_000_000) / capacity(self.seen, node).memory.max(1)
+    }
+
+    /// Returns the paused nodes from which a lost group was moved. They take the group back if no
+    /// other node has capacity.
+    pub(super) fn fallback_nodes(&self, group: &Group) -> impl Iterator<Item = &str> {
+        let is_lost = group.node().is_some_and(|node| !self.seen.is_member(node));
+        let needs_one = is_lost && group.size != Size::default();
+        let nodes = self.views.nodes.keys().filter(move |_| needs_one);
+        let nodes: Vec<&str> = nodes
+            .map(String::as_str)
+            .filter(|node| group.was_moved_from(node))
+            .collect();
+        nodes.into_iter()
+    }
+}

@@ -1,0 +1,215 @@
+//! Explains a group's state and placement, for `qctl why` and `qctl status`.
+
+use super::board::Board;
+use super::{Clock, Guards, Obstacle, Seen};
+use crate::database::Database;
+use crate::views::Group;
+use std::fmt;
+
+/// What a group waits for.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[non_exhaustive]
+pub enum Wait {
+    /// The named group must start first.
+    Group(String),
+    /// The cluster has just started, and the named node may still come up.
+    Node(String),
+    /// The group is on the quorum disk, which is moving to the named node.
+    QuorumDisk(String),
+    /// An operator has placed a hold.
+    Hold,
+    /// No node with a current copy of the group's data is online. Lists the nodes that have one.
+    Copy(Vec<String>),
+    /// The group's guest runs on the named node, but was not started by the cluster.
+    ForeignGuest(String),
+}
+
+/// The state of a group.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[non_exhaustive]
+pub enum State {
+    /// The group is running on the named node.
+    Online(String),
+    /// The group is starting on the named node.
+    Starting(String),
+    /// The group is stopping on the named node.
+    Stopping(String),
+    /// The group is stopped on request.
+    Stopped,
+    /// The group has failed for the given reason.
+    Failed(String),
+    /// The node (first field) lacks something that the group needs (second field). The group
+    /// restarts once that is available again.
+    Lacks(String, String),
+    /// The group is waiting to start.
+    Waiting(Wait),
+    /// The group's node is lost, and its last lease may not have expired yet.
+    LeaseRuns(String),
+    /// The group's node is lost, but a hold prevents failover.
+    Held(String),
+    /// The group is not running on its node, and a hold prevents it from starting.
+    LeftAlone(String),
+    /// The group is about to be assigned to the named node.
+    Due(String),
+    /// No node can run the group.
+    Nowhere,
+}
+
+/// A group's state, and which nodes can or cannot run it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Standing {
+    /// The group's state.
+    pub state: State,
+    /// Whether the group is held.
+    pub held: bool,
+    /// The nodes that could run the group, best first.
+    pub choices: Vec<String>,
+    /// The nodes that cannot run the group, each with the reason.
+    pub obstacles: Vec<(String, Obstacle)>,
+}
+
+/// Returns the group's state and placement options, or `None` if the group does not exist or has an
+/// invalid value.
+#[must_use]
+pub fn standing(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<Standing> {
+    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
+    let group = board.views.groups.get(group)?;
+    let obstacles = board.views.nodes.values().filter_map(|node| {
+        let why = board.obstacle(group, node)?;
+        Some((node.name.clone(), why))
+    });
+    let choices = board.choices(group);
+    Some(Standing {
+        state: board.state(group),
+        held: group.held,
+        choices: choices.into_iter().map(|node| node.name.clone()).collect(),
+        obstacles: obstacles.collect(),
+    })
+}
+
+/// Like `standing`, but returns only the state. Intended for callers that poll.
+#[must_use]
+pub fn state_of(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<State> {
+    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
+    let group = board.views.groups.get(group)?;
+    Some(board.state(group))
+}
+
+/// Returns whether an assigned group is stopping on its node, or is about to.
+#[must_use]
+pub fn leaves(database: &Database, seen: &Seen, clock: Clock, group: &Group) -> bool {
+    let mut next = database.position();
+    next.place += 1;
+    let board = Board::new(database, seen, next, clock, Guards::ALL_ON);
+    let stays = group.assignment.as_ref().is_some_and(|one| !one.released);
+    !(stays && (group.wanted || group.held))
+        || board.has_pending_migration(group)
+        || board.order_for(group).is_some()
+}
+
+impl Board<'_> {
+    fn state(&self, group: &Group) -> State {
+        let Some(present) = &group.assignment else {
+            return if !self.should_run(group) {
+                State::Stopped
+            } else if group.held {
+                State::Waiting(Wait::Hold)
+            } else {
+                self.unplaced_state(group)
+            };
+        };
+        let node = present.node.clone();
+        let seen = self.seen.groups.get(&group.name);
+        if self.seen.is_member(&node) {
+            let failed = seen.and_then(|seen| seen.failed.as_ref());
+            let failed = failed.filter(|failed| failed.assignment == present.at);
+            return if present.released {
+                State::Stopping(node)
+            } else if self.is_online(group, present) {
+                State::Online(node)
+            } else if let Some(why) = group.failed.clone().or(failed.map(|f| f.why.clone())) {
+                match seen.and_then(|seen| seen.unable.get(&node)) {
+                    Some(missing) => State::Lacks(node, missing.clone()),
+                    None => State::Failed(why),
+                }
+            } else if group.held {
+                State::LeftAlone(node)
+            } else {
+                let has_begun = seen.is_some_and(|seen| seen.pending == Some(present.at));
+                let wait = self.waits_for_group(group).filter(|_| !has_begun);
+                let wait = self.waits_for_foreign_guest(group).or(wait);
+                wait.map_or(State::Starting(node), State::Waiting)
+            };
+        }
+        if !self.seen.is_over(&node) {
+            State::LeaseRuns(node)
+        } else if group.held {
+            State::Held(node)
+        } else if let Some(why) = &group.failed {
+            State::Failed(why.clone())
+        } else {
+            self.unplaced_state(group)
+        }
+    }
+
+    fn unplaced_state(&self, group: &Group) -> State {
+        let next = || self.choices(group).first().map(|node| node.name.clone());
+        match self.waits_for_copy(group).or_else(|| self.waits(group)) {
+            Some(wait) => State::Waiting(wait),
+            None => next().map_or(State::Nowhere, State::Due),
+        }
+    }
+}
+
+/// Formats a phrase that follows "it waits for".
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Group(group) => write!(f, "{group}, which starts first"),
+            Self::Node(node) => write!(f, "{node}, which may still be starting"),
+            Self::QuorumDisk(node) => write!(f, "the quorum disk, which goes to {node}"),
+            Self::Hold => f.write_str("the end of its hold"),
+            Self::ForeignGuest(node) => {
+                write!(f, "the end of the guest that was started by hand on {node}")
+            }
+            Self::Copy(nodes) => match &nodes[..] {
+                [] => f.write_str(
+                    "an operator to choose a copy of its data: none is known to be current",
+                ),
+                [node] => write!(f, "{node}, which has the only current copy of its data"),
+                _ => write!(
+                    f,
+                    "{}, which have the current copies of its data",
+                    nodes.join(" or ")
+                ),
+            },
+        }
+    }
+}
+
+/// Formats a phrase that follows the group's name.
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Online(node) => write!(f, "is online on {node}"),
+            Self::Starting(node) => write!(f, "is starting on {node}"),
+            Self::Stopping(node) => write!(f, "is stopping on {node}"),
+            Self::Stopped => f.write_str("is stopped on request"),
+            Self::Failed(why) => write!(f, "has failed: {why}"),
+            Self::Lacks(node, missing) => {
+                write!(f, "waits for what is missing on {node}: {missing}")
+            }
+            Self::Waiting(wait) => write!(f, "waits for {wait}"),
+            Self::LeaseRuns(node) => {
+                write!(
+                    f,
+                    "was on {node}, which does not respond and may run it until its lease expires"
+                )
+            }
+            Self::Held(node) => write!(f, "was on {node}, which is lost, and is held"),
+            Self::LeftAlone(node) => write!(f, "does not run on {node}, and is held"),
+            Self::Due(node) => write!(f, "is about to start on {node}"),
+            Self::Nowhere => f.write_str("has nowhere to go"),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Applies a hypothetical failure of a node, a network or the quorum disk to the observed state
+//! before the planner runs.
+
+use super::split::Split;
+use super::{FailureSeen, NoQuorum, NodeSeen, Seen, Votes};
+use crate::database::Database;
+use crate::ids::Position;
+use crate::views::{Group, Network, Views};
+use std::collections::BTreeMap;
+
+/// Marks the node as unreachable, with all its leases expired.
+pub(super) fn node_fails(views: &Views, seen: &mut Seen, next: &mut Position, name: &str) {
+    let lost = NodeSeen {
+        end_is_over: true,
+        ..NodeSeen::default()
+    };
+    seen.nodes.insert(name.to_owned(), lost);
+    seen.cold = false;
+    if seen.owner == name {
+        // The surviving members contend in the order of their numbers.
+        let survivors = views
+            .nodes
+            .values()
+            .filter(|node| seen.is_member(&node.name));
+        let successor = survivors.min_by_key(|node| node.number.0);
+        seen.owner = successor.map(|node| node.name.clone()).unwrap_or_default();
+        next.epoch = next.epoch.next();
+    }
+}
+
+/// Simulates a network failure for one node or for all. Nodes that the owner can no longer reach
+/// are marked as lost.
+///
+/// # Errors
+/// If a node is missing and no side has a quorum.
+pub(super) fn network_fails(
+    (database, votes): (&Database, &Votes),
+    seen: &mut Seen,
+    next: &mut Position,
+    network: &str,
+    only: Option<&str>,
+) -> Result<(), NoQuorum> {
+    let views = database.views();
+    let Some(network) = views.networks.get(network) else {
+        return Ok(());
+    };
+    addresses_fail(views, seen, network, only);
+    let split = Split {
+        database,
+        seen,
+        network,
+        only,
+    };
+    let owners = split.owner_candidates();
+    let with_quorum = owners
+        .iter()
+        .find(|one| votes.missing_quorum_after(&split, one).is_none());
+    let Some(owner) = with_quorum.or(owners.first()) else {
+        return Ok(());
+    };
+    let no_quorum = votes.missing_quorum_after(&split, owner);
+    let lost = split.lost_by(owner).into_iter();
+    let (owner, lost): (_, Vec<_>) = (
+        owner.name.clone(),
+        lost.map(|one| one.name.clone()).collect(),
+    );
+    for node in lost {
+        node_fails(views, seen, next, &node);
+    }
+    seen.owner = owner;
+    // While all nodes reach each other, groups keep running without a quorum.
+    let is_node_missing = views.nodes.keys().any(|node| !seen.is_member(node));
+    no_quorum.filter(|_| is_node_missing).map_or(Ok(()), Err)
+}
+
+/// Marks the groups' addresses on this network as unreachable for clients.
+fn addresses_fail(views: &Views, seen: &mut Seen, network: &Network, only: Option<&str>) {
+    let is_affected = |node: &str| only.is_none_or(|only| only == node);
+    for group in views
+        .groups
+        .values()
+        .filter(|group| has_address_in(group, network))
+    {
+        let why = format!("{} has failed", network.name);
+        let report = seen.groups.entry(group.name.clone()).or_default();
+        let affected = views.nodes.keys().filter(|node| is_affected(node));
+        report
+            .unable
+            .extend(affected.map(|node| (node.clone(), why.clone())));
+        let present = group.assignment.as_ref();
+        if let Some(present) = present.filter(|present| is_affected(&present.node)) {
+            report.online = None;
+            report.failed = Some(FailureSeen {
+                assignment: present.at,
+                why,
+                resource: None,
+            });
+        }
+    }
+}
+
+/// Returns whether the group has an address on `network`.
+fn has_address_in(group: &Group, network: &Network) -> bool {
+    let addresses = group.resources.values().filter_map(|one| one.address());
+    addresses
+        .into_iter()
+        .any(|address| network.prefix.has(address))
+}
+
+/// Returns the groups that would stop running if the quorum disk did not respond, each with the
+/// reason. Other groups continue as long as all nodes reach each other.
+pub(super) fn disk_fails(views: &Views, seen: &Seen) -> BTreeMap<String, String> {
+    let mut nodes = views.nodes.values();
+    let missing = nodes.find(|node| !seen.is_member(&node.name));
+    let why = |group: &Group| {
+        if group.is_on_quorum_disk() {
+            return Some("waits for the quorum disk, which it is on".to_owned());
+        }
+        let name = &missing?.name;
+        Some(format!(
+            "is frozen until the disk responds again: {name} is offline, and may have taken it"
+        ))
+    };
+    let groups = views.groups.values();
+    groups
+        .filter_map(|group| Some((group.name.clone(), why(group)?)))
+        .collect()
+}

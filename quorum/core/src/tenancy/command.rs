@@ -1,0 +1,81 @@
+//! The command's lifecycle: it is started while the disk is owned, stopped before the disk is
+//! released, and terminated when the disk is lost.
+
+use super::{KEEPER_TIMEOUT, Output, Phase, Tenancy};
+
+/// Maximum number of start attempts when the proof expires before the keeper can start the command.
+const STARTS_MAX: u32 = 3;
+
+impl Tenancy {
+    pub(super) fn start_command(&mut self) {
+        self.command.starts += 1;
+        self.command.is_running = true;
+        self.push(Output::Start);
+    }
+
+    /// Makes the keeper send TERM, then KILL after the grace period. A suspended keeper would do
+    /// neither, so it gets a deadline too.
+    pub(super) fn stop_command(&mut self) {
+        self.push(Output::Stop);
+        self.command.kill_keeper_at = Some(self.now + self.plan.grace + KEEPER_TIMEOUT);
+        self.enter(Phase::Stopping);
+    }
+
+    pub(super) fn on_stop_request(&mut self) {
+        let is_repeated = std::mem::replace(&mut self.stop_requested, true);
+        match (self.command.is_running, self.phase) {
+            (true, Phase::Owning) => self.stop_command(),
+            // A second request kills the command immediately.
+            (true, Phase::Stopping | Phase::Losing) => {
+                self.push(Output::Kill);
+                let soon = self.now + KEEPER_TIMEOUT;
+                let due = self.command.kill_keeper_at;
+                self.command.kill_keeper_at = Some(due.map_or(soon, |due| due.min(soon)));
+            }
+            // On a second request while the disk does not respond, abandon the release.
+            (false, Phase::Releasing) if is_repeated => self.past.left = true,
+            (true, Phase::Contending | Phase::Releasing) | (false, _) => self.release(),
+        }
+    }
+
+    pub(super) fn on_start_failed(&mut self, errno: Option<i32>, unproved: bool) {
+        let Some(errno) = errno else {
+            self.command.is_running = false;
+            return;
+        };
+        if unproved && self.right.is_lost() {
+            self.lose();
+        }
+        let is_wanted = unproved && self.phase == Phase::Owning;
+        if is_wanted && self.command.starts < STARTS_MAX {
+            // The host was so busy that the keeper's proof expired. Retry with the newer proof.
+            return self.start_command();
+        }
+        // If a stop was requested before the start, the command simply never ran.
+        if !unproved || self.phase != Phase::Stopping {
+            self.past.not_started = Some(errno);
+        }
+        self.on_command_exit();
+    }
+
+    /// Cancels the keeper's deadline, because the keeper is evidently working. A process that
+    /// survives KILL hangs in the kernel, and killing the keeper would not help.
+    pub(super) fn on_killing(&mut self) {
+        if self.phase == Phase::Stopping {
+            self.command.kill_keeper_at = None;
+        }
+    }
+
+    pub(super) fn on_command_exit(&mut self) {
+        self.command.is_running = false;
+        self.command.kill_keeper_at = None;
+        match self.phase {
+            Phase::Losing => {
+                self.detach();
+                self.push(Output::DisarmWatchdog);
+            }
+            Phase::Contending | Phase::Owning | Phase::Stopping => self.release(),
+            Phase::Releasing => {}
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Discovers the disks of the set, and decides how far to trust logs that were read without a
+//! claim.
+//!
+//! A node that was offline may know only disks that have since been replaced. Their logs name their
+//! successors, so the node inspects every disk that any log names until it finds no new ones.
+//!
+//! A single disk may have records that were never committed. A replica accepts a log only if a
+//! majority has all of it, in the epoch that was last claimed on those disks.
+
+use super::super::context::{Context, Intent};
+use super::super::guards::Guard;
+use super::super::io::{ArbiterOrder, LogState, Output};
+use super::MultiDisk;
+use super::disk::{Disk, Log, Presence};
+use super::log_choice::{KnownSet, is_quorum};
+use crate::ids::Position;
+use crate::membership::DiskNews;
+use crate::views::DiskPlace;
+use std::time::Duration;
+
+/// Interval between searches for a missing disk.
+pub(super) const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Maximum number of disks that a node tracks, regardless of how many the logs name.
+const DISKS_MAX: usize = 32;
+
+impl MultiDisk {
+    /// Maintains a slot for each named disk, and for no others.
+    pub(super) fn poll_disks(&mut self, cx: &mut Context<'_>) {
+        self.sync_from_replica(cx);
+        if std::mem::take(&mut self.is_stale) {
+            self.update_slots(cx);
+        }
+        let (now, acts) = (cx.at(), cx.may_act());
+        let is_idle = self.intent == Intent::Nothing && self.term.is_none();
+        for disk in &mut self.disks {
+            disk.is_ours |= acts && self.known.set.place(&disk.place.wwid).is_some();
+            if matches!(disk.presence, Presence::Missing(retry_at) if now >= retry_at) {
+                disk.presence = Presence::Searching;
+                cx.push(Output::Find(disk.slot, disk.place.clone()));
+            }
+            if !is_idle && !disk.is_ours && now >= disk.next_inspection_at {
+                inspect(cx, disk);
+            }
+        }
+        if acts && (is_idle || cx.node.has_started_epoch()) {
+            self.forget_logs();
+        }
+    }
+
+    fn sync_from_replica(&mut self, cx: &Context<'_>) {
+        let (views, position) = (cx.node.views(), cx.node.copy().position());
+        let Some(set) = &views.cluster.disks else {
+            return;
+        };
+        // A replica that is backed by a lease is current, whereas the log that named the known set
+        // may have had uncommitted records.
+        if (views.cluster.disk_since, position) < self.known.rank() && !cx.may_act() {
+            return;
+        }
+        if *set != self.known.set {
+            self.is_stale = true;
+            self.known.set = set.clone();
+        }
+        (self.known.since, self.known.position) = (views.cluster.disk_since, position);
+        self.since = self.since.max(self.known.since);
+    }
+
+    fn update_slots(&mut self, cx: &mut Context<'_>) {
+        let of_term = self.term.iter().flat_map(|term| term.voters.voters());
+        let logs = self.disks.iter().filter_map(|disk| disk.seen.as_ref());
+        let sets = logs.filter_map(|log| log.database.views().cluster.disks.as_ref());
+        let of_logs = sets.flat_map(|set| set.voters());
+        let named = self
+            .known
+            .set
+            .all()
+            .into_iter()
+            .chain(of_term)
+            .chain(of_logs);
+        let named: Vec<DiskPlace> = named.cloned().collect();
+        // A disk that was removed and added again may have its log elsewhere.
+        let first = |wwid: &str| named.iter().find(|place| place.wwid == wwid);
+        let is_named = |disk: &Disk| {
+            first(&disk.place.wwid).is_some_and(|place| place.log_bytes == disk.place.log_bytes)
+        };
+        for disk in self.disks.extract_if(.., |disk| !is_named(disk)) {
+            cx.arbiter(disk.slot, ArbiterOrder::Leave);
+        }
+        for place in &named {
+            if self.disk(&place.wwid).is_none() && self.disks.len() < DISKS_MAX {
+                self.disks.push(Disk::new(cx.new_slot(), place.clone()));
+            }
+        }
+        self.disks
+            .sort_by(|one, other| one.place.wwid.cmp(&other.place.wwid));
+        let present = self.known.set.present.iter();
+        let present = present.filter_map(|place| self.disk(&place.wwid));
+        let found = present.filter(|disk| disk.is_found());
+        let voters: Vec<_> = found.map(|disk| (disk.slot, disk.place.clone())).collect();
+        let slots: Vec<_> = voters.iter().map(|(slot, _)| *slot).collect();
+        if slots != self.voters {
+            self.voters = slots;
+            cx.push(Output::Voters(voters));
+        }
+    }
+
+    /// Discards the cached contents of unclaimed logs, because an owner has written to them since.
+    pub(super) fn forget_logs(&mut self) {
+        let is_claimed = |disk: &Disk| matches!(disk.log, Log::Read | Log::Written(_));
+        for disk in self.disks.iter_mut().filter(|disk| !is_claimed(disk)) {
+            self.is_stale |= disk.seen.take().is_some();
+        }
+    }
+
+    /// Reads logs without claiming them. Used when no owner is reachable, or when this node is the
+    /// owner and its replica differs from those of its members.
+    pub(super) fn inspect_logs(&mut self, cx: &mut Context<'_>) {
+        if self.term.is_none() {
+            return self.disks.iter_mut().for_each(|disk| inspect(cx, disk));
+        }
+        if let Some(disk) = self.disks.iter_mut().find(|disk| disk.is_current()) {
+            inspect(cx, disk);
+        }
+    }
+
+    pub(super) fn on_log_inspected(
+        &mut self,
+        cx: &mut Context<'_>,
+        index: usize,
+        log: Option<LogState>,
+    ) {
+        let disk = &mut self.disks[index];
+        disk.inspecting = false;
+        disk.next_inspection_at = cx.at() + cx.times().defend_interval;
+        if let Some(log) = log {
+            disk.is_ours = true;
+            if self.term.is_some() {
+                if disk.is_current() && cx.node.has_started_epoch() {
+                    cx.node.log_seen(cx.now, *log.database);
+                }
+                return;
+            }
+            if disk.log != Log::Read {
+                self.record_log(cx, index, log);
+            }
+        }
+        if let Some(log) = self.latest_committed(cx) {
+            let log = (*log.database).clone();
+            cx.node.log_seen(cx.now, log);
+        }
+    }
+
+    /// Records a log's contents, whether or not the log was claimed.
+    pub(super) fn record_log(&mut self, cx: &mut Context<'_>, index: usize, log: LogState) {
+        let (views, position) = (log.database.views(), log.database.position());
+        self.highest = self.highest.max(position.epoch);
+        if cx.is_enabled(Guard::EpochIsAboveClaims) {
+            self.highest = self.highest.max(log.claimed);
+        }
+        if views.cluster.disk_since > self.since {
+            // The cluster was recovered without this node's knowledge.
+            self.since = views.cluster.disk_since;
+            self.end_term(cx, DiskNews::Lost, "the cluster was recovered elsewhere");
+            match KnownSet::of(views, position) {
+                Some(lead) => self.known = lead,
+                None => cx.node.log_seen(cx.now, (*log.database).clone()),
+            }
+        }
+        self.disks[index].seen = Some(log);
+        self.is_stale = true;
+    }
+
+    /// Returns the latest log that is ahead of this node's replica and that every later owner will
+    /// have.
+    fn latest_committed(&self, cx: &Context<'_>) -> Option<&LogState> {
+        let applied = cx.node.copy().position();
+        let is_committed = |disk: &&Disk| {
+            let Some(vote) = self.vote(cx, disk) else {
+                return false;
+            };
+            let has = |wwid: &str| {
+                let seen = self.disk(wwid).and_then(|other| other.seen.as_ref());
+                seen.is_some_and(|other| {
+                    let has = other.database.position();
+                    let epoch = vote.position.epoch;
+                    has.epoch == epoch && has >= vote.position && other.claimed <= epoch
+                })
+            };
+            vote.set.is_some_and(|set| is_quorum(cx, set, has))
+        };
+        // A node without a replica does not even know whether it may contend. It starts nothing
+        // based on the log that it accepts here.
+        let accepts_any =
+            applied == Position::START && self.disks.iter().all(|disk| !disk.inspecting);
+        let accepts_any = accepts_any || !cx.is_enabled(Guard::LooksNeedAMajority);
+        let latest = |disks: &mut dyn Iterator<Item = &'_ Disk>| {
+            let votes = disks.filter_map(|disk| Some((self.vote(cx, disk)?.position, disk.slot)));
+            votes.filter(|(position, _)| *position > applied).max()
+        };
+        let committed = latest(&mut self.disks.iter().filter(is_committed));
+        let (_, slot) =
+            committed.or_else(|| latest(&mut self.disks.iter().filter(|_| accepts_any)))?;
+        self.disks
+            .iter()
+            .find(|disk| disk.slot == slot)?
+            .seen
+            .as_ref()
+    }
+}
+
+fn inspect(cx: &mut Context<'_>, disk: &mut Disk) {
+    if disk.is_found() && !std::mem::replace(&mut disk.inspecting, true) {
+        cx.push(Output::Look(disk.slot));
+    }
+}

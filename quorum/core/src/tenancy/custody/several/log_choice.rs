@@ -1,0 +1,120 @@
+//! Chooses the authoritative log, and with it the set of disks.
+//!
+//! Logs are considered from the highest position down. A log is chosen if the disks that are not
+//! ahead of it form a majority of the set in its last record. The set that a node remembers is only
+//! a hint for finding the disks.
+
+use super::super::LastSet;
+use super::super::context::Context;
+use super::super::guards::Guard;
+use super::MultiDisk;
+use super::disk::Disk;
+use crate::ids::{DiskSince, Position};
+use crate::views::{DiskSet, Views};
+
+/// A set of disks, and the version of the database that names it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::tenancy::custody) struct KnownSet {
+    pub(in crate::tenancy::custody) set: DiskSet,
+    pub(super) since: DiskSince,
+    pub(super) position: Position,
+}
+
+impl KnownSet {
+    /// Returns the set in `views`, or `None` if the cluster has a single disk.
+    pub(in crate::tenancy::custody) fn of(views: &Views, position: Position) -> Option<Self> {
+        Some(Self {
+            set: views.cluster.disks.clone()?,
+            since: views.cluster.disk_since,
+            position,
+        })
+    }
+
+    /// Returns the sort key. A recovery outranks any position from before it.
+    pub(super) const fn rank(&self) -> (DiskSince, Position) {
+        (self.since, self.position)
+    }
+}
+
+impl From<LastSet> for KnownSet {
+    fn from(last: LastSet) -> Self {
+        Self {
+            set: DiskSet::of(last.disks),
+            since: last.since,
+            position: last.position,
+        }
+    }
+}
+
+/// The position and the set that one disk's log contains.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Vote<'a> {
+    pub(super) wwid: &'a str,
+    pub(super) position: Position,
+    /// The set in the log, or `None` if the log predates the cluster's set.
+    pub(super) set: Option<&'a DiskSet>,
+}
+
+/// Returns whether the disks for which `has` is true form a quorum of `set`.
+pub(super) fn is_quorum(cx: &Context<'_>, set: &DiskSet, has: impl Fn(&str) -> bool) -> bool {
+    quorum_value(cx, set, |wwid| has(wwid).then_some(())).is_some()
+}
+
+/// Returns the highest value that a quorum of `set` has reached.
+pub(super) fn quorum_value<T: Ord + Copy>(
+    cx: &Context<'_>,
+    set: &DiskSet,
+    of: impl Fn(&str) -> Option<T>,
+) -> Option<T> {
+    if set.next.is_empty() || cx.is_enabled(Guard::BothSetsCount) {
+        set.agreed(of)
+    } else {
+        DiskSet::of(set.next.clone()).agreed(of)
+    }
+}
+
+impl MultiDisk {
+    /// Returns the disk's vote according to its log as last read, or `None` if it has no vote.
+    pub(super) fn vote<'a>(&self, cx: &Context<'_>, disk: &'a Disk) -> Option<Vote<'a>> {
+        let log = &disk.seen.as_ref()?.database;
+        let (cluster, position) = (&log.views().cluster, log.position());
+        let votes = if position == Position::START {
+            !cx.is_enabled(Guard::EmptyLogsHaveNoVote)
+        } else {
+            cluster.disk_since >= self.since
+        };
+        votes.then_some(Vote {
+            wwid: &disk.place.wwid,
+            position,
+            set: cluster.disks.as_ref(),
+        })
+    }
+
+    /// Returns the vote with the authoritative log, or `None` if the votes form no quorum.
+    pub(super) fn choose<'a>(
+        &self,
+        cx: &Context<'_>,
+        mut votes: Vec<Vote<'a>>,
+    ) -> Option<Vote<'a>> {
+        let by_epoch = cx.is_enabled(Guard::HighestLogCounts);
+        let rank = |vote: &Vote<'_>| {
+            let Position { epoch, place } = vote.position;
+            (by_epoch.then_some(epoch), place)
+        };
+        votes.sort_by_key(|vote| std::cmp::Reverse(rank(vote)));
+        let counts = |candidate: &&Vote<'a>| {
+            let supports = |wwid: &str| {
+                let mut votes = votes.iter();
+                votes.any(|vote| vote.wwid == wwid && rank(vote) <= rank(candidate))
+            };
+            // Disks that are behind this node's replica may have been restored from a backup, and
+            // may name a long obsolete set.
+            let applied = cx.node.copy().position();
+            let replica_set = cx.node.views().cluster.disks.as_ref();
+            let ahead = replica_set.filter(|_| applied > candidate.position);
+            let mut sets = candidate.set.into_iter().chain(ahead).peekable();
+            sets.peek().is_some() && sets.all(|set| is_quorum(cx, set, supports))
+        };
+        votes.iter().find(counts).copied()
+    }
+}

@@ -1,0 +1,247 @@
+//! The ways in which a term ends: the disk is released, the disk is lost, or cleanup hangs.
+//!
+//! ```text
+//!   release ── wait for pending I/O ── unmount ── write the mark, if any ── park or release
+//!   lose ───── terminate the command ── detach
+//!   give up ── continue without a hung log; abandon anything else that hangs
+//! ```
+
+use super::{LogPlace, MountState, Output, PendingMark, Phase, Tenancy};
+use crate::Instant;
+use crate::arbitration::Stopped;
+use std::time::Duration;
+
+/// How long an operation may be overdue before it counts as hung.
+const HANG_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Tenancy {
+    /// Releases the disk or stops contending. The command must already be gone.
+    pub(super) fn release(&mut self) {
+        match self.phase {
+            Phase::Releasing | Phase::Losing => return,
+            Phase::Contending | Phase::Owning | Phase::Stopping => {}
+        }
+        self.count_owned_time();
+        self.enter(Phase::Releasing);
+        self.continue_release();
+    }
+
+    /// Performs the next step of a release. The order is pending disk operations, the file system,
+    /// the log, and the disk.
+    pub(super) fn continue_release(&mut self) {
+        if self.mount == MountState::Mounting || self.log.claims > 0 {
+            return self.start_hang_timeout();
+        }
+        self.clear_hang_timeout();
+        if self.mount == MountState::Mounted {
+            // Unmounting closes the log. If that fails, the next owner only has to read a little
+            // more.
+            self.log.claimed = false;
+            self.mount = MountState::Unmounting;
+            return self.push(Output::Unmount);
+        }
+        // A disk with a log is parked rather than released, so that the next node need not wait.
+        // Only an owner parks, because a mere holder cannot guarantee that all its predecessors
+        // have stopped.
+        let parks = self.is_owner && self.plan.reads_marks && self.log.claimed;
+        match self.plan.log {
+            Some(LogPlace::Elsewhere) if parks => self.log.mark_when_proved = Some(self.now),
+            Some(LogPlace::OnTheDisk) if parks => self.send_mark(),
+            Some(_) | None => self.push(Output::Release),
+        }
+    }
+
+    pub(super) fn on_unmounted(&mut self, error: Option<String>) {
+        let still_mounted = error.is_some();
+        self.mount = if still_mounted {
+            MountState::Mounted
+        } else {
+            MountState::Unmounted
+        };
+        if still_mounted && (self.arbiter_exited || self.right.is_lost()) {
+            return self.detach();
+        }
+        self.push(Output::TellUnmounted { error });
+        if still_mounted {
+            // If the disk were released, two nodes would write to it. It therefore stays reserved
+            // with this node's key.
+            self.past.left = true;
+        } else {
+            self.push(Output::Release);
+        }
+    }
+
+    /// Detaches the file system after the disk is lost. The kernel's cached data is useless, and
+    /// its writes are refused.
+    pub(super) fn detach(&mut self) {
+        self.drop_log();
+        if self.mount == MountState::Mounted {
+            self.mount = MountState::Detaching;
+            self.push(Output::Detach);
+        }
+    }
+
+    // ------------------------------------------------------------- the mark
+
+    /// Handles a clean round. A mark for a log that is not on the disk waits for a round that was
+    /// sent after all work had stopped.
+    pub(super) fn on_defended(&mut self, proved_at: Instant) {
+        let since = self.log.mark_when_proved;
+        if since.is_some_and(|since| proved_at >= since) {
+            self.send_mark();
+        }
+    }
+
+    /// Sends the mark, which lets the next node take the disk immediately. Only the node that holds
+    /// the disk may send it.
+    fn send_mark(&mut self) {
+        if !self.log.claimed || self.right.proved_until().is_none() {
+            return;
+        }
+        self.log.mark_when_proved = None;
+        self.log.mark = Some(PendingMark::default());
+        self.push(Output::Mark);
+        self.start_hang_timeout();
+    }
+
+    /// Handles the result of sending the mark, which was the point of no return. If the write
+    /// failed, the mark may or may not be there. The disk is then released as if it had no log, and
+    /// the final check before the release shows whether this node still held it.
+    pub(super) fn on_marked(&mut self, error: Option<String>, arrived: bool) {
+        let Some(mark) = self.log.mark.take() else {
+            return; // The wait for the mark has timed out.
+        };
+        self.clear_hang_timeout();
+        self.log.claimed = false;
+        self.log.marked = error.is_none() || arrived;
+        self.push(Output::TellMarked { error });
+        match mark.lost {
+            Some((at, lost)) => self.on_arbiter_stopped(at, lost),
+            None if self.log.marked => self.push(Output::Park),
+            None => self.push(Output::Release),
+        }
+    }
+
+    pub(super) fn on_not_marked(&mut self) {
+        let Some(mark) = self.log.mark.take() else {
+            return;
+        };
+        self.clear_hang_timeout();
+        match mark.lost {
+            Some((at, lost)) => self.on_arbiter_stopped(at, lost),
+            None => self.push(Output::Release),
+        }
+    }
+
+    // --------------------------------------------------------------- a loss
+
+    /// Handles the arbiter stopping, either on request or because the disk is lost.
+    pub(super) fn on_arbiter_stopped(&mut self, at: Instant, why: Stopped) {
+        if matches!(why, Stopped::Deposed { .. } | Stopped::SelfStop { .. }) {
+            // Whether this is a loss or a hand-over depends on whether the mark reaches the disk.
+            if let Some(mark) = &mut self.log.mark {
+                mark.lost = Some((at, why));
+                return self.lose();
+            }
+            // This is a hand-over: the next node read the mark quickly, or the disk has not
+            // responded since.
+            if self.log.marked {
+                let handed_over = true;
+                self.push(Output::TellStopped {
+                    at,
+                    why,
+                    handed_over,
+                });
+                self.past.stopped = Some(Stopped::Parked);
+                return self.push(Output::DisarmWatchdog);
+            }
+        }
+        let is_lost = match &why {
+            Stopped::Deposed { .. } | Stopped::SelfStop { .. } => true,
+            // A node that has held the disk and stops without releasing it has lost it.
+            Stopped::NotTaken { .. } | Stopped::Refused(_) | Stopped::Withdrawn => self.past.held,
+            // If no release was requested, the arbiter released the disk itself because of its
+            // watchdog.
+            Stopped::Parked | Stopped::Released { .. } => self.phase != Phase::Releasing,
+        };
+        self.past.stopped = Some(why.clone());
+        let handed_over = false;
+        self.push(Output::TellStopped {
+            at,
+            why,
+            handed_over,
+        });
+        if is_lost {
+            self.lose();
+        }
+    }
+
+    /// Handles a certain or possible loss of the disk.
+    pub(super) fn lose(&mut self) {
+        match self.phase {
+            Phase::Losing => return,
+            // The command is already gone.
+            Phase::Releasing => {
+                self.start_hang_timeout();
+                return self.push(Output::DisarmWatchdog);
+            }
+            Phase::Contending | Phase::Owning | Phase::Stopping => {}
+        }
+        self.count_owned_time();
+        self.enter(Phase::Losing);
+        if self.command.is_running {
+            self.push(Output::Fence);
+            let proved_until = self.right.proved_until().unwrap_or(self.now);
+            // The keeper kills the command after at most half of the stop time, and killing takes
+            // time too.
+            let timeout = self.plan.stop_time * 3 / 4;
+            self.command.kill_keeper_at = Some(proved_until.min(self.now) + timeout);
+        } else {
+            self.detach();
+            self.push(Output::DisarmWatchdog);
+        }
+        self.start_hang_timeout();
+    }
+
+    fn count_owned_time(&mut self) {
+        if let Some(since) = self.owned_since.take() {
+            self.past.owned = self.now.saturating_since(since);
+        }
+    }
+
+    // ------------------------------------------------------------ timeouts
+
+    /// Starts the timeout for a pending operation that cannot be cancelled.
+    fn start_hang_timeout(&mut self) {
+        let end = self.now + self.plan.stop_time + HANG_TIMEOUT;
+        self.give_up_at.get_or_insert(end);
+    }
+
+    /// Clears the timeout after the pending operation has finished. After a loss the timeout stays
+    /// in force.
+    const fn clear_hang_timeout(&mut self) {
+        if !self.right.is_lost() {
+            self.give_up_at = None;
+        }
+    }
+
+    /// Handles a timeout. If only the log hangs and this node still holds the disk, the release
+    /// continues without the log.
+    pub(super) fn give_up(&mut self) {
+        self.give_up_at = None;
+        let log_hangs = self.log.claims > 0 || self.log.mark.is_some();
+        let only_the_log = log_hangs && self.mount != MountState::Mounting;
+        if self.phase == Phase::Releasing && only_the_log && !self.right.is_lost() {
+            self.push(Output::TellLogHangs);
+            (self.log.claims, self.log.mark) = (0, None);
+            self.drop_log();
+            return self.push(Output::Release);
+        }
+        self.push(Output::TellAllHangs);
+        if let Some((at, lost)) = self.log.mark.take().and_then(|mark| mark.lost) {
+            self.on_arbiter_stopped(at, lost);
+        }
+        self.past.left |= self.past.stopped.is_none();
+        self.gave_up = true;
+    }
+}

@@ -1,0 +1,136 @@
+//! From `Held` to the start of the command: the file system is mounted, the log is claimed.
+//!
+//! ```text
+//!   Held ── mount ── claim the log ── Owner ── command      the log is a file in the file system
+//!   Held ────────── claim the log ── Owner ── command      the log is on the disk, or elsewhere
+//! ```
+
+use super::{MountState, Output, Phase, Tenancy};
+
+impl Tenancy {
+    /// Handles `Held`. From now on no other node can write, and none of their writes is still in
+    /// flight.
+    pub(super) fn on_held(&mut self) {
+        self.past.held = true;
+        match self.phase {
+            // Mount first, because the log may be in the file system.
+            Phase::Contending if self.plan.mounts => {
+                self.mount = MountState::Mounting;
+                self.push(Output::Mount);
+            }
+            Phase::Contending => self.claim_log(),
+            // A stop was requested earlier.
+            Phase::Owning | Phase::Stopping | Phase::Releasing | Phase::Losing => {}
+        }
+    }
+
+    /// Handles a new term of the same owner, which also starts a new epoch in the log.
+    pub(super) fn on_retaken(&mut self) {
+        match self.phase {
+            Phase::Contending if self.plan.log.is_none() && self.is_owner => self.start_if_ready(),
+            Phase::Contending | Phase::Owning | Phase::Stopping => self.claim_log(),
+            Phase::Releasing | Phase::Losing => {}
+        }
+    }
+
+    pub(super) fn on_mounted(&mut self) {
+        self.mount = MountState::Mounted;
+        match self.phase {
+            // The disk was lost, or a stop was requested, during the mount.
+            Phase::Losing => self.detach(),
+            Phase::Releasing => self.continue_release(),
+            Phase::Contending | Phase::Owning | Phase::Stopping => self.claim_log(),
+        }
+        if self.is_owner {
+            self.start_if_ready();
+        }
+    }
+
+    pub(super) fn on_mount_failed(&mut self) {
+        self.mount = MountState::Unmounted;
+        match self.phase {
+            Phase::Releasing => self.continue_release(),
+            Phase::Contending | Phase::Owning | Phase::Stopping | Phase::Losing => self.release(),
+        }
+    }
+
+    /// Claims the log, which this node may read and own from `Held` on.
+    fn claim_log(&mut self) {
+        self.drop_log();
+        if self.plan.log.is_some() && self.right.proved_until().is_some() {
+            self.log.claims += 1;
+            self.push(Output::ClaimLog);
+        }
+    }
+
+    pub(super) fn drop_log(&mut self) {
+        if std::mem::take(&mut self.log.claimed) {
+            self.push(Output::DropLog);
+        }
+    }
+
+    pub(super) fn on_log_claimed(&mut self) {
+        self.log.claims = self.log.claims.saturating_sub(1);
+        if self.phase == Phase::Losing {
+            return;
+        }
+        self.log.claimed = true;
+        self.push(Output::KeepLog);
+        match self.phase {
+            // A stop was requested during the claim.
+            Phase::Releasing => self.continue_release(),
+            Phase::Contending | Phase::Owning | Phase::Stopping | Phase::Losing => {
+                if self.is_owner {
+                    self.start_if_ready();
+                }
+            }
+        }
+    }
+
+    /// Handles a failed claim. An owner that is configured with a log does not run without one.
+    pub(super) fn on_log_failed(&mut self, fenced: bool) {
+        self.log.claims = self.log.claims.saturating_sub(1);
+        if fenced || !self.right.is_proved() {
+            // The arbiter reports what happened to the disk. If the disk is retaken, the log is
+            // claimed again.
+            if self.phase == Phase::Releasing && !self.right.is_lost() {
+                self.continue_release();
+            }
+            return;
+        }
+        self.push(Output::BlameLog);
+        if self.command.is_running {
+            self.stop_command();
+        } else if self.phase == Phase::Releasing {
+            // A stop was requested earlier, and there is no longer a log to park.
+            self.log.mark_when_proved = None;
+            self.continue_release();
+        } else {
+            self.release();
+        }
+    }
+
+    /// Starts the work that the disk cannot fence, if all its prerequisites are met.
+    pub(super) fn start_if_ready(&mut self) {
+        let log_is_missing = self.plan.log.is_some() && !self.log.claimed;
+        let mount_is_missing = self.plan.mounts && self.mount != MountState::Mounted;
+        if self.phase != Phase::Contending || log_is_missing || mount_is_missing {
+            return;
+        }
+        // The event may have been delayed, and the proof may have expired since.
+        if self.right.is_lost() {
+            return self.lose();
+        }
+        if !self.right.is_proved() {
+            return; // The disk is being retaken; an input will follow.
+        }
+        self.phase = Phase::Owning;
+        self.owned_since = Some(self.now);
+        if self.plan.command {
+            self.start_command();
+        } else if self.plan.errand {
+            self.push(Output::StartErrand);
+        }
+        self.push(Output::Enter(Phase::Owning));
+    }
+}

@@ -1,0 +1,300 @@
+//! A node's replica of the database, with its most recent records.
+//!
+//! A replica applies only records that follow its own position, so it does not matter how often,
+//! how late or from which node a replication message arrives. After each message it reports its
+//! position, and the owner continues from there.
+
+use super::guards::{Guard, Guards};
+use super::message::{
+    Batch, Bytes, Contradicts, Parcel, Records, Report, SetAside, Snapshot, Unlike,
+};
+use super::record::Record;
+use super::tail::Tail;
+use crate::database::{Damaged, Database, Misfit, Standing};
+use crate::ids::Position;
+use std::sync::Arc;
+
+/// A replica of the database with its most recent records.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Copy {
+    pub(super) database: Database,
+    pub(super) tail: Tail,
+    pub(super) guards: Guards,
+}
+
+/// The effect of a replication message on a replica.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Received {
+    /// Whether the database has changed.
+    pub moved: bool,
+    /// The reply to the sender.
+    pub reply: Option<Parcel>,
+    /// The previous replica, if it was set aside because it does not match the log.
+    pub aside: Option<Aside>,
+    /// The log's position, if this replica and the log contradict each other.
+    pub contradicts: Option<Position>,
+}
+
+/// A replica that was set aside. Its node keeps the file under a new name, and reports the records
+/// that exist only there to the operator.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Aside {
+    /// Why the replica was set aside.
+    pub why: Unlike,
+    /// The replica.
+    pub copy: Copy,
+}
+
+impl Aside {
+    /// Returns the replica's retained records that `database` does not contain, oldest first.
+    pub fn only_here<'a>(&'a self, database: &'a Database) -> impl Iterator<Item = &'a Record> {
+        let records = self.copy.tail.entries().map(|entry| (entry, &entry.record));
+        records.filter_map(|(entry, record)| (!database.includes(entry.standing)).then_some(record))
+    }
+}
+
+/// Whether a replica has reached a position.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Reached {
+    /// The replica has that transaction.
+    Yes,
+    /// The transaction may still arrive.
+    NotYet,
+    /// The transaction is not part of this history, because the log has lost it.
+    Never,
+}
+
+impl Copy {
+    /// Creates a replica of `database`.
+    #[must_use]
+    pub fn new(database: Database) -> Self {
+        Self {
+            tail: Tail::starting_after(database.standing()),
+            database,
+            guards: Guards::ALL_ON,
+        }
+    }
+
+    /// Replaces the guards, for tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_guards(mut self, guards: Guards) -> Self {
+        self.guards = guards;
+        self
+    }
+
+    /// Injects memory corruption, for tests.
+    #[doc(hidden)]
+    pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
+        self.database.go_wrong(key, noticed);
+    }
+
+    /// Returns the database.
+    #[must_use]
+    pub const fn database(&self) -> &Database {
+        &self.database
+    }
+
+    /// Returns the position of the last applied transaction.
+    #[must_use]
+    pub const fn position(&self) -> Position {
+        self.database.position()
+    }
+
+    /// Returns whether the replica has reached `position`.
+    #[must_use]
+    pub fn reached(&self, position: Position) -> Reached {
+        let here = self.position();
+        if self.database.knows(position) {
+            Reached::Yes
+        } else if position.epoch > here.epoch
+            || (position.epoch == here.epoch && position.place > here.place)
+        {
+            Reached::NotYet
+        } else {
+            Reached::Never
+        }
+    }
+
+    /// Returns the records after `position`, oldest first, or `None` if the replica no longer has
+    /// them all.
+    #[must_use]
+    pub fn records_after(&self, position: Position) -> Option<impl Iterator<Item = &Record>> {
+        let entries = self.tail.after(position)?;
+        Some(entries.map(|entry| &entry.record))
+    }
+
+    /// Applies the next record, as during log replay.
+    ///
+    /// # Errors
+    /// [`Misfit`] if the record cannot be applied. The replica is then unchanged.
+    pub fn follow(&mut self, record: Record) -> Result<(), Misfit> {
+        self.database.follow(record.transaction())?;
+        let (digest, standing) = (self.database.digest(), self.database.standing());
+        self.tail.push(record, digest, standing);
+        Ok(())
+    }
+
+    /// Returns the report that a node sends to the presumed owner on each new connection.
+    #[must_use]
+    pub fn report(&self) -> Parcel {
+        Parcel::Report(self.report_on(0, true, false))
+    }
+
+    fn report_on(&self, about: u64, missing: bool, differs: bool) -> Report {
+        Report {
+            about,
+            standing: self.database.standing(),
+            missing,
+            differs,
+        }
+    }
+
+    /// Handles a replication message from any node.
+    ///
+    /// # Errors
+    /// If a snapshot cannot be decoded. Requesting it again would only bring the same bytes.
+    pub fn receive(&mut self, message: Parcel) -> Result<Received, Damaged> {
+        match message {
+            Parcel::Records(records) => Ok(self.apply_records(records)),
+            Parcel::Snapshot(snapshot) => self.apply_snapshot(&snapshot),
+            Parcel::SetAside(aside) => Ok(self.set_aside(aside)),
+            Parcel::Contradicts(Contradicts { standing, log }) => Ok(Received {
+                contradicts: (standing == self.database.standing()).then_some(log),
+                ..Received::default()
+            }),
+            Parcel::Want(after) => Ok(Received {
+                reply: Some(self.updates_since(after)),
+                ..Received::default()
+            }),
+            // Reports are meant for the owner, which this node is not.
+            Parcel::Report(_) => Ok(Received::default()),
+        }
+    }
+
+    fn apply_records(&mut self, message: Records) -> Received {
+        let before = self.position();
+        let last = message.records.0.last().map(Record::position);
+        let mut missing =
+            message.after.position == before && message.after != self.database.standing();
+        for record in message.records.0 {
+            if missing {
+                break;
+            }
+            // Any other record is a duplicate or belongs to another history, which the report will
+            // reveal.
+            if record.position().place > self.position().place {
+                missing = self.follow(record).is_err();
+            }
+        }
+        let is_at_last = last == Some(self.position());
+        let differs = is_at_last && message.digest != self.database.digest();
+        Received {
+            moved: self.position() != before,
+            reply: Some(Parcel::Report(self.report_on(
+                message.number,
+                missing,
+                differs,
+            ))),
+            ..Received::default()
+        }
+    }
+
+    /// Adopts the log's state if it is newer. If the log does not contain this replica, the disk
+    /// lost some of the replica's records before a new epoch began, and the replica is set aside.
+    pub fn catch_up(&mut self, log: Database) -> Option<Aside> {
+        let here = self.database.standing();
+        if log.position() <= here.position {
+            return None;
+        }
+        let known = log.includes(here);
+        if !known && log.position().epoch == here.position.epoch {
+            return None;
+        }
+        let aside = (!known).then(|| self.reset(Unlike::LogHasLost));
+        *self = Self::new(log).with_guards(self.guards);
+        aside
+    }
+
+    fn apply_snapshot(&mut self, snapshot: &Snapshot) -> Result<Received, Damaged> {
+        let database = Database::from_bytes(&snapshot.database.0)?;
+        let is_new = database.position() != self.position();
+        // This also rejects a snapshot that is older than the replica.
+        let same_history = database.includes(self.database.standing())
+            || !self.guards.stands(Guard::SnapshotsIncludeTheCopy);
+        let same_cluster =
+            self.database.cluster().is_none() || self.database.cluster() == database.cluster();
+        let moved = is_new && same_history && same_cluster;
+        if moved {
+            *self = Self::new(database).with_guards(self.guards);
+        }
+        let report = self.report_on(snapshot.number, !same_history, false);
+        Ok(Received {
+            moved,
+            reply: Some(Parcel::Report(report)),
+            ..Received::default()
+        })
+    }
+
+    fn set_aside(&mut self, aside: SetAside) -> Received {
+        if self.database.standing() != aside.standing || self.position() == Position::START {
+            return Received::default(); // The message was meant for an earlier replica.
+        }
+        let aside = self.reset(aside.why);
+        Received {
+            moved: true,
+            reply: Some(self.report()),
+            aside: Some(aside),
+            ..Received::default()
+        }
+    }
+
+    /// Checks the replica for memory corruption. A corrupt replica is set aside and replaced by an
+    /// empty one, after which the node [reports](Self::report) its position.
+    pub fn check(&mut self) -> Option<Aside> {
+        (!self.database.is_sound()).then(|| self.reset(Unlike::Differs))
+    }
+
+    /// Replaces the replica with an empty one, and returns the old one.
+    pub(crate) fn reset(&mut self, why: Unlike) -> Aside {
+        let empty = Self::default().with_guards(self.guards);
+        let copy = std::mem::replace(self, empty);
+        Aside { why, copy }
+    }
+
+    /// Returns the update for another replica of this history: the records after its position, or a
+    /// snapshot if those are no longer retained.
+    fn updates_since(&self, after: Standing) -> Parcel {
+        let records = self.batch_after(after);
+        let is_later = self.position() > after.position && self.database.includes(after);
+        if is_later && records.records.0.is_empty() && self.database.is_sound() {
+            return Parcel::Snapshot(Snapshot {
+                number: 0,
+                database: Bytes(Arc::new(self.database.to_bytes())),
+            });
+        }
+        Parcel::Records(records)
+    }
+
+    /// Returns as many records following `after` as fit into one message. The batch is empty if
+    /// this replica does not have them all.
+    pub(super) fn batch_after(&self, after: Standing) -> Records {
+        let known = self.database.includes(after);
+        let found = known.then(|| self.tail.after(after.position)).flatten();
+        let (mut records, mut digest, mut left) = (Vec::new(), 0, Batch::BYTES_MAX);
+        for entry in found.into_iter().flatten() {
+            let Some(rest) = left.checked_sub(entry.record.bytes().len()) else {
+                break;
+            };
+            left = rest;
+            digest = entry.digest;
+            records.push(entry.record.clone());
+        }
+        Records {
+            number: 0,
+            after,
+            records: Batch(records),
+            digest,
+        }
+    }
+}

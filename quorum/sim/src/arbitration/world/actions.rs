@@ -1,0 +1,466 @@
+//! External actions on the nodes and the disk: faults, foreign initiators and operator requests.
+
+use super::{Opened, Step, Tells, World};
+use crate::arbitration::checkers::Property;
+use crate::arbitration::disk::Nexus;
+use crate::arbitration::faults::FaultKind;
+use crate::arbitration::node::{Ambush, Belief};
+use crate::arbitration::world::tenancies::Tenant;
+use quorum_core::Instant;
+use quorum_core::arbitration::{Arbitration, Input, Mode, ParkedMark, PathId};
+use scsi::reservation::{Key, RegisterOptions, Verb};
+use std::time::Duration;
+
+/// The nexus from which an operator clears the disk.
+const OPERATOR: Nexus = Nexus(800);
+/// The first nexus number of the foreign initiators.
+const FIRST_FOREIGN_NEXUS: u32 = 900;
+
+impl World {
+    // ------------------------------------------------------- process lifecycle
+
+    /// Starts a new process on a node. Its sessions are reinstated first, so that nothing from an
+    /// earlier process is still in flight on its nexuses.
+    pub fn start(&mut self, number: u8) {
+        let index = self.index_of(number);
+        let first = self.nodes[index].incarnation == 0;
+        self.die(index);
+        let nexuses = self.nodes[index].nexuses.clone();
+        for nexus in nexuses.into_iter().filter(|_| !first) {
+            self.drop_writes_of(nexus);
+            let was_open = self.disk.is_open();
+            self.disk.log_in_again(nexus);
+            self.disk_changes(was_open);
+        }
+        let node = &mut self.nodes[index];
+        let serials = node.serials();
+        let life = node.incarnation;
+        node.machine = Some(Arbitration::new(node.config.clone()));
+        node.tenant = Tenant::new(&node.config);
+        let feed = Step::Feed { node: number, life };
+        self.schedule(self.rhythm.feed, feed);
+        self.deliver_input(index, Input::Start { serials });
+    }
+
+    /// Like `start`, but keeps the sessions until all of the old process's writes have completed.
+    pub fn start_drained(&mut self, number: u8) {
+        let index = self.index_of(number);
+        self.die(index);
+        let nexuses = self.nodes[index].nexuses.clone();
+        if nexuses.iter().any(|nexus| self.has_writes_of(*nexus)) {
+            self.schedule(
+                Duration::from_millis(50),
+                Step::StartDrained { node: number },
+            );
+        } else {
+            self.start(number);
+        }
+    }
+
+    /// Starts a new process on a node, using new nexuses.
+    pub fn start_on_new_nexus(&mut self, number: u8) {
+        let index = self.index_of(number);
+        self.die(index);
+        for path in 0..self.nodes[index].nexuses.len() {
+            let nexus = self.new_nexus();
+            self.nodes[index].nexuses[path] = nexus;
+        }
+        self.start(number);
+    }
+
+    /// Injects an event that one of the node's commands has triggered.
+    pub(super) fn trigger_ambush(&mut self, number: u8, what: Ambush) {
+        let spared = self.spared == Some(number);
+        match what {
+            _ if spared || self.healed => {}
+            Ambush::Pause(span) => {
+                self.befell(FaultKind::PauseRunning, number);
+                self.pause_for(number, span);
+            }
+            Ambush::Release => self.ask_to_release(number),
+            Ambush::Park => self.ask_to_park(number),
+            Ambush::Reset => {
+                self.befell(FaultKind::StrangerReset, 0);
+                self.reset();
+            }
+            Ambush::PowerLoss => {
+                self.befell(FaultKind::PowerLoss, 0);
+                self.lose_power();
+            }
+            Ambush::Die => {
+                self.befell(FaultKind::Death, number);
+                self.kill(number);
+            }
+        }
+    }
+
+    /// Replaces a node's queue of triggered events. Each fires in turn, on the next command whose
+    /// name contains its string.
+    pub(crate) fn ambush(&mut self, number: u8, triggers: &[(&'static str, Ambush)]) {
+        let index = self.index_of(number);
+        self.nodes[index].ambushes = triggers.iter().copied().collect();
+    }
+
+    /// Schedules an event, which is skipped if the fault phase has ended by then.
+    pub(crate) fn schedule_ambush(&mut self, after: Duration, number: u8, what: Ambush) {
+        self.schedule(after, Step::Ambush { node: number, what });
+    }
+
+    /// Kills a node's process immediately. Its commands stay in flight.
+    pub fn kill(&mut self, number: u8) {
+        let index = self.index_of(number);
+        self.die(index);
+    }
+
+    fn die(&mut self, index: usize) {
+        let now = self.now;
+        let node = &mut self.nodes[index];
+        node.die(now);
+        node.clock_resumed_at = None;
+        let number = node.number;
+        if let Some(log) = &mut self.log {
+            log.dies(number);
+        }
+        self.checkers.one_owner.dies(number);
+        self.checkers.live_owner.trouble(now, number);
+    }
+
+    // --------------------------------------------------------------- the path
+
+    /// Takes a path down or brings it up.
+    pub fn path(&mut self, number: u8, path: u16, up: bool) {
+        let now = self.now;
+        let index = self.index_of(number);
+        let Some(was) = self.nodes[index].path_up.get_mut(usize::from(path)) else {
+            return;
+        };
+        let comes = up && !*was;
+        *was = up;
+        if comes {
+            // By reporting a path as usable again, the driver also guarantees that nothing is in
+            // flight on it.
+            let nexus = self.nodes[index].nexuses[usize::from(path)];
+            self.drop_writes_of(nexus);
+        }
+        self.checkers.live_owner.trouble(now, number);
+        let path = PathId(path);
+        let node = &self.nodes[index];
+        let shows = node.clock.shows(now);
+        let must_reserve = comes
+            && node.config.mode == Mode::Spc2
+            && node.runs()
+            && node.belief != Belief::Nothing
+            && !node.tenant.leaves()
+            && node.outstanding.is_empty()
+            && shows < node.proved_until
+            && shows.saturating_since(node.fed_at) < node.config.times.self_stop;
+        self.deliver_input(index, Input::PathChanged { path, usable: up });
+        let node = &self.nodes[index];
+        let reserves = node
+            .outstanding
+            .iter()
+            .any(|out| out.verb == Verb::Spc2Reserve);
+        if must_reserve && !reserves {
+            let what = format!("n{number} has logged in again, and does not reserve first");
+            self.record_unless_hostile(Property::Terms, Err(what));
+        }
+    }
+
+    /// Takes a path down for `span`.
+    pub fn path_down_for(&mut self, number: u8, path: u16, span: Duration) {
+        self.path(number, path, false);
+        self.schedule(span, Step::PathUp { node: number, path });
+    }
+
+    /// Drops and restores a path's session on the same nexus, without notifying the node.
+    pub fn log_in_again(&mut self, number: u8, path: u16) {
+        let index = self.index_of(number);
+        let nexus = self.nodes[index].nexuses[usize::from(path)];
+        let was_open = self.disk.is_open();
+        self.checkers.live_owner.trouble(self.now, number);
+        self.disk.log_in_again(nexus);
+        self.disk_changes(was_open);
+    }
+
+    // --------------------------------------------------------------- the disk
+
+    /// Power-cycles the disk.
+    pub fn lose_power(&mut self) {
+        let was_open = self.disk.is_open();
+        self.checkers.live_owner.disk_trouble(self.now);
+        self.disk.lose_power();
+        if self.mode() == Mode::Persistent && self.disk.state().registrations.is_empty() {
+            // A node that registers again admits its own pending writes. Without APTPL, nothing
+            // prevents that.
+            self.excuse_writes();
+            self.opened_by_operator = true;
+        }
+        self.disk_changes(was_open);
+    }
+
+    /// Makes the disk unresponsive for `span`.
+    pub fn outage(&mut self, span: Duration) {
+        self.checkers.live_owner.disk_trouble(self.now);
+        self.outage_until = self.now + span;
+        self.checkers.live_owner.disk_trouble(self.outage_until);
+    }
+
+    /// Resets the logical unit from a foreign initiator.
+    pub fn reset(&mut self) {
+        let was_open = self.disk.is_open();
+        if self.mode() == Mode::Spc2 {
+            self.note_reset();
+        }
+        self.disk.reset();
+        self.disk_changes(was_open);
+    }
+
+    pub(super) fn note_reset(&mut self) {
+        let covered = self
+            .nodes
+            .first()
+            .map_or(0, |node| node.config.times.removable_keys);
+        let covered = usize::try_from(covered).unwrap_or(usize::MAX);
+        self.checkers.live_owner.reset(self.now, covered);
+    }
+
+    /// Simulates an operator who registers from another host and sends CLEAR.
+    pub fn clear(&mut self, key: Key) {
+        let was_open = self.disk.is_open();
+        self.checkers.live_owner.disk_trouble(self.now);
+        self.opened_by_operator = true;
+        let aptpl = self.disk.keeps_through_power_loss();
+        self.stranger_registers(OPERATOR, key, aptpl);
+        self.disk.perform(OPERATOR, &Verb::Clear { key });
+        self.disk_changes(was_open);
+    }
+
+    /// Registers `key` from a foreign initiator's nexus.
+    pub fn register_stranger(&mut self, which: u32, key: Key) {
+        let aptpl = self.disk.keeps_through_power_loss();
+        self.stranger_registers(Nexus(FIRST_FOREIGN_NEXUS + which), key, aptpl);
+    }
+
+    /// Like `register_stranger`, but without APTPL. The last REGISTER sets APTPL for the whole
+    /// unit.
+    pub fn register_careless_stranger(&mut self, which: u32, key: Key) {
+        let kept = self.disk.keeps_through_power_loss();
+        self.stranger_registers(Nexus(FIRST_FOREIGN_NEXUS + which), key, false);
+        if kept && !self.disk.keeps_through_power_loss() {
+            self.aptpl_off_since = Some(self.now);
+        }
+    }
+
+    fn stranger_registers(&mut self, nexus: Nexus, key: Key, aptpl: bool) {
+        self.disk.log_in(nexus);
+        self.disk.eat_attentions(nexus);
+        let register = Verb::Register {
+            existing: self.disk.key_of(nexus),
+            new: Some(key),
+            options: RegisterOptions {
+                aptpl,
+                ..RegisterOptions::default()
+            },
+        };
+        self.disk.perform(nexus, &register);
+    }
+
+    /// Releases the reservation from the holding nexus without the node's knowledge, as a tool on
+    /// its host could.
+    pub fn release_behind(&mut self, number: u8) {
+        let index = self.index_of(number);
+        let was_open = self.disk.is_open();
+        self.checkers.live_owner.disk_trouble(self.now);
+        let nexuses = self.nodes[index].nexuses.clone();
+        let held = self.disk.state().reservation;
+        let holder = nexuses.into_iter().find(|nexus| self.disk.holds(*nexus));
+        if let Some(nexus) = holder
+            && let (Some(key), Some(held)) = (self.disk.key_of(nexus), held)
+        {
+            let kind = held.kind;
+            self.disk.perform(nexus, &Verb::Release { key, kind });
+        }
+        self.disk_changes(was_open);
+    }
+
+    /// Reserves the disk for a registered foreign initiator.
+    pub fn reserve_stranger(&mut self, which: u32, verb: &Verb) {
+        let was_open = self.disk.is_open();
+        self.checkers.live_owner.disk_trouble(self.now);
+        self.disk.perform(Nexus(FIRST_FOREIGN_NEXUS + which), verb);
+        self.disk_changes(was_open);
+    }
+
+    /// Removes the foreign initiators' registrations, as an operator would.
+    pub fn evict_strangers(&mut self, upto: u32) {
+        for which in 0..=upto {
+            let nexus = Nexus(FIRST_FOREIGN_NEXUS + which);
+            if let Some(key) = self.disk.key_of(nexus) {
+                self.disk.eat_attentions(nexus);
+                let unregister = Verb::Register {
+                    existing: Some(key),
+                    new: None,
+                    options: RegisterOptions {
+                        aptpl: self.disk.keeps_through_power_loss(),
+                        ..RegisterOptions::default()
+                    },
+                };
+                self.disk.perform(nexus, &unregister);
+            }
+        }
+    }
+
+    // -------------------------------------------------------- the open window
+
+    fn disk_changes(&mut self, was_open: bool) {
+        if was_open != self.disk.is_open() {
+            self.disk_may_open();
+        }
+    }
+
+    /// Handles a change in whether the disk has a holder.
+    pub(super) fn disk_may_open(&mut self) {
+        if self.disk.is_open() {
+            self.opened_since_held = true;
+            let owner = self.nodes.iter().position(|node| {
+                node.belief != Belief::Nothing && node.clock.shows(self.now) < node.proved_until
+            });
+            let owner = owner.filter(|index| self.has_been_healthy(*index));
+            self.open_since = Some(Opened {
+                at: self.now,
+                owner: owner.map(|index| self.nodes[index].number),
+            });
+        } else {
+            self.disk_may_close();
+        }
+    }
+
+    /// If the disk has a holder again, checks how long it was open under a healthy owner.
+    pub(super) fn disk_may_close(&mut self) {
+        if self.disk.is_open() {
+            return;
+        }
+        let Some(Opened {
+            at,
+            owner: Some(number),
+        }) = self.open_since.take()
+        else {
+            return;
+        };
+        let index = self.index_of(number);
+        let node = &self.nodes[index];
+        if node.belief == Belief::Nothing || !self.has_been_healthy(index) {
+            return;
+        }
+        let open = self.now.saturating_since(at);
+        self.counts.open_longest = self.counts.open_longest.max(open);
+        let bound = node.config.times.self_stop;
+        if open > bound {
+            let found = Err(format!(
+                "the disk was open for {open:?} under n{number}, a live owner"
+            ));
+            self.checkers.hold(Property::DeposedWrites, found);
+        }
+    }
+
+    /// Returns whether a node has been healthy for the duration of a challenge.
+    pub(super) fn has_been_healthy(&self, index: usize) -> bool {
+        let number = self.nodes[index].number;
+        self.is_healthy_now(index) && self.checkers.live_owner.is_well(self.now, number)
+    }
+
+    /// Returns whether a node is healthy at this moment.
+    pub(super) fn is_healthy_now(&self, index: usize) -> bool {
+        let node = &self.nodes[index];
+        let times = &node.config.times;
+        node.runs()
+            && !node.hungry
+            && node.clock.runs()
+            && node.late <= times.lateness
+            && node.round_trip <= times.round_trip
+            && node.path_up.iter().all(|up| *up)
+            && self.reaches_the_disk(index)
+    }
+
+    /// Returns whether a node has silently lost its session on a target that binds registrations to
+    /// sessions.
+    #[must_use]
+    pub fn is_cut_off(&self, number: u8) -> bool {
+        !self.reaches_the_disk(self.index_of(number))
+    }
+
+    /// Returns whether the disk still recognizes the node. On a target that binds registrations to
+    /// sessions, the key of a lost session stays listed but belongs to no nexus.
+    fn reaches_the_disk(&self, index: usize) -> bool {
+        let node = &self.nodes[index];
+        let lost = |nexus: &Nexus| self.disk.is_listed_without(*nexus, node.key);
+        node.config.mode == Mode::Spc2 || !node.nexuses.iter().any(lost)
+    }
+
+    // ------------------------------------------------------------- operator requests
+
+    /// Parks the owner immediately, as if its writes were drained, its workload stopped and the
+    /// mark written.
+    pub fn park(&mut self, number: u8) {
+        let index = self.index_of(number);
+        self.checkers.one_owner.dies(number);
+        let key = self.nodes[index].key;
+        self.mark = key.map(|holder| ParkedMark { epoch: 1, holder });
+        self.nodes[index].belief = Belief::Nothing;
+        self.deliver_input(index, Input::Park);
+    }
+
+    /// Makes a node release whatever it holds immediately, as if its writes were drained.
+    pub fn release(&mut self, number: u8) {
+        let index = self.index_of(number);
+        self.nodes[index].belief = Belief::Nothing;
+        self.deliver_input(index, Input::Release);
+    }
+
+    /// Stops feeding a node's arbiter for `span`.
+    pub fn starve_for(&mut self, number: u8, span: Duration) {
+        let index = self.index_of(number);
+        self.nodes[index].hungry = true;
+        self.checkers.live_owner.trouble(self.now, number);
+        self.schedule(span, Step::Fed { node: number });
+    }
+
+    /// Lets other users of a node's nexuses consume its unit attentions for `span`.
+    pub fn eat_for(&mut self, number: u8, span: Duration) {
+        let index = self.index_of(number);
+        self.nodes[index].eats_attentions = true;
+        self.schedule(span, Step::NotEating { node: number });
+    }
+
+    // --------------------------------------------------------------- reporting
+
+    /// Records a fault on a node, or on the disk if `node` is 0.
+    pub fn befell(&mut self, kind: FaultKind, node: u8) {
+        self.fault(kind, || {
+            if node == 0 {
+                "the disk".into()
+            } else {
+                format!("n{node}")
+            }
+        });
+    }
+
+    /// Returns the last lines of the timeline, for a report.
+    #[must_use]
+    pub fn told(&self) -> String {
+        self.timeline.join("\n")
+    }
+
+    /// Truncates the timeline to its last `keep` lines.
+    pub fn forget_old_lines(&mut self, keep: usize) {
+        if self.trace_level != Tells::Nothing && self.timeline.len() > keep {
+            self.timeline.drain(..self.timeline.len() - keep);
+        }
+    }
+
+    /// Returns the world time.
+    #[must_use]
+    pub const fn now(&self) -> Instant {
+        self.now
+    }
+}

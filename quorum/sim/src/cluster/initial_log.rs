@@ -1,0 +1,113 @@
+//! Builds the initial log of an established cluster, with admitted nodes and some wanted groups.
+
+use quorum_core::change::{Change, NewResource, Setting, Verb};
+use quorum_core::database::{Database, Effect, Key, Transaction, What};
+use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
+use quorum_core::level::Level;
+use quorum_core::placement::Seen;
+
+pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
+/// The groups of every simulated cluster.
+pub(super) const GROUPS: [&str; 4] = ["mail", "news", "web", "wiki"];
+
+/// Returns a node's name. Node 1 is `a`.
+pub(super) fn node_name(number: u8) -> String {
+    char::from(b'a' + (number - 1) % 26).to_string()
+}
+
+/// Returns the request that admits a machine as a node.
+pub(super) fn admission(number: u8) -> Verb {
+    Verb::AdmitNode {
+        node: node_name(number),
+        fingerprint: fingerprint(number),
+        addresses: vec![format!("10.0.0.{number}:3343")],
+        replaces: false,
+    }
+}
+
+/// Builds the database of a cluster with `nodes` nodes and the given groups.
+pub(super) fn database(nodes: u8, groups: &[&str], level: Level) -> Database {
+    let mut database = Database::new();
+    let create = Verb::CreateCluster {
+        name: "sim".into(),
+        disk: "wwid-1".into(),
+        mode: "pr".into(),
+        profile: "default".into(),
+        node: node_name(1),
+        fingerprint: fingerprint(1),
+        addresses: vec!["10.0.0.1:3343".into()],
+    };
+    let mut effects = effects_of(&database, create);
+    if level > Level::ONE {
+        effects.extend(effects_of(
+            &database.with(&effects),
+            Verb::RaiseLevel { level },
+        ));
+    }
+    follow(&mut database, effects);
+    for node in 2..=nodes {
+        change(&mut database, admission(node));
+        let key = Key::of(&["nodes", &node_name(node), "admitted"]);
+        let known = key.map(Effect::Delete).into_iter().collect();
+        follow(&mut database, known);
+    }
+    for group in groups {
+        let resource = NewResource {
+            name: "program".into(),
+            kind: "command".into(),
+            settings: vec![Setting::new("command", "/bin/serve")],
+        };
+        let create = Verb::CreateGroup {
+            group: (*group).into(),
+            settings: Vec::new(),
+            resources: vec![resource],
+        };
+        change(&mut database, create);
+    }
+    database
+}
+
+/// Returns the fingerprint of a host's key.
+pub(super) fn fingerprint(node: u8) -> String {
+    format!("{node:02x}").repeat(32)
+}
+
+fn change(database: &mut Database, verb: Verb) {
+    let effects = effects_of(database, verb);
+    follow(database, effects);
+}
+
+fn effects_of(database: &Database, verb: Verb) -> Vec<Effect> {
+    let next = Position {
+        epoch: Epoch(1),
+        place: database.position().place + 1,
+    };
+    Change::from(verb)
+        .judge(database, &Seen::default(), next)
+        .expect("a cluster can be made")
+}
+
+fn follow(database: &mut Database, effects: Vec<Effect>) {
+    let previous = database.position();
+    let transaction = Transaction {
+        cluster: CLUSTER,
+        position: Position {
+            epoch: Epoch(1),
+            place: previous.place + 1,
+        },
+        previous,
+        at_ms: 0,
+        owner: NodeNumber(1),
+        who: "sim".into(),
+        reason: String::new(),
+        request: None,
+        what: if previous == Position::START {
+            What::Epoch { mark: 1, effects }
+        } else {
+            What::Change(effects)
+        },
+    };
+    database
+        .follow(&transaction)
+        .expect("each follows the one before");
+}

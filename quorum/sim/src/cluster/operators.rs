@@ -1,0 +1,150 @@
+//! Simulated operators, who request changes on any node and retry if they get no reply.
+
+use super::World;
+use super::host::Seat;
+use super::initial_log::node_name;
+use super::step::Step;
+use quorum_core::change::{Change, Verb};
+use quorum_core::database::Value;
+use quorum_core::ids::RequestId;
+use quorum_core::node::{Answer, Request};
+use quorum_core::update::Copy;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long an operator waits for a reply before retrying.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The operators' requests and their replies.
+#[derive(Default)]
+pub(super) struct Operators {
+    /// The requests without a final reply, by ticket.
+    pub(super) open: BTreeMap<u64, Request>,
+    tickets: u64,
+    /// Invited machines, by the ticket of their admission.
+    pub(super) invited: BTreeMap<u64, u8>,
+    /// The last final reply, with its ticket.
+    pub(super) answer: Option<(u64, Answer)>,
+    /// All requests, by ticket. `answers` holds their final replies.
+    pub(super) asked: BTreeMap<u64, Request>,
+    pub(super) answers: BTreeMap<u64, Answer>,
+    /// Whether to keep replies even though no checker reads them.
+    pub(super) keeps_answers: bool,
+}
+
+impl World {
+    /// Requests a write to a unique key on host `number`.
+    pub(super) fn request_write(&mut self, number: u8) {
+        let ticket = self.operators.tickets + 1;
+        let verb = Verb::SetConfig {
+            entries: vec![(format!("apps/r{ticket}"), Value::Number(1))],
+        };
+        if self.request_change(number, verb).is_some() {
+            self.checkers.writes.insert(ticket);
+        }
+    }
+
+    /// Requests a change on host `number`, and returns its ticket.
+    pub(super) fn request_change(&mut self, number: u8, verb: Verb) -> Option<u64> {
+        if let Verb::WantDisk { disk } = &verb
+            && !self.prepare_disk(number, disk)
+        {
+            return None;
+        }
+        if let Verb::WantDisks { disks, spares, .. } = &verb {
+            self.prepare_set(disks.iter().chain(spares));
+            if let [only] = &disks[..]
+                && let Some(disk) = self.disk_named(&only.wwid)
+            {
+                self.disks[disk].wanted_alone_until = self.now + RETRY_INTERVAL + self.times.lease;
+            }
+        }
+        let node = self.hosts[&number].node.as_ref()?;
+        let known = node.copy().position();
+        let mut random = [0; 16];
+        random[..8].copy_from_slice(&(self.operators.tickets + 1).to_be_bytes());
+        let request = Request {
+            id: RequestId { known, random },
+            who: "sim".into(),
+            reason: String::new(),
+            change: Change::from(verb).to_bytes(),
+            everywhere: true,
+        };
+        self.submit_request(number, request)
+    }
+
+    /// Submits a new or repeated request on host `number`, and returns its ticket.
+    pub(super) fn submit_request(&mut self, number: u8, request: Request) -> Option<u64> {
+        self.hosts[&number].node.as_ref()?;
+        self.operators.tickets += 1;
+        let ticket = self.operators.tickets;
+        self.operators.open.insert(ticket, request.clone());
+        if self.truth.unread.is_some() {
+            self.operators.asked.insert(ticket, request.clone());
+        }
+        self.count("asked");
+        self.schedule(RETRY_INTERVAL, Step::RetryRequest(ticket));
+        self.with(number, |node, now| node.ask(now, ticket, request));
+        Some(ticket)
+    }
+
+    pub(super) fn answered(&mut self, ticket: u64, answer: &Answer) {
+        self.count(match answer {
+            Answer::Done { .. } => "done",
+            Answer::Refused { .. } => "refused",
+            _ => "too old to tell",
+        });
+        self.operators.open.remove(&ticket);
+        self.operators.answer = Some((ticket, answer.clone()));
+        if self.truth.unread.is_some() || self.operators.keeps_answers {
+            self.operators.answers.insert(ticket, answer.clone());
+        }
+        self.checkers.answered(ticket, answer);
+        let invited = self.operators.invited.remove(&ticket);
+        let Some(number) = invited.filter(|_| matches!(answer, Answer::Done { .. })) else {
+            return;
+        };
+        let node = node_name(number);
+        let given = self.truth.database.get(&format!("nodes/{node}/number"));
+        if given == Some(&Value::Number(number.into())) {
+            if self.changes_disks {
+                // The joiner starts on the current disk, whatever its service read elsewhere.
+                self.kill(number);
+                self.host(number).files = [Copy::default()].into();
+                let disk = self.quorum_disk();
+                self.host(number).seat = Seat { disk, wwid: None };
+            }
+            self.schedule(Duration::from_millis(50), Step::Join(number));
+        } else {
+            // The joiner got the number of a node that was evicted meanwhile, but simulated hosts
+            // cannot change their number.
+            let mut others = self.hosts.iter().filter(|(other, _)| **other != number);
+            let on = others.find(|(other, host)| host.is_awake() && self.belongs(**other));
+            if let Some((on, _)) = on {
+                self.request_change(*on, Verb::EvictNode { node, yes: true });
+            }
+        }
+    }
+
+    /// Retries an unanswered request with the same ID on a random node.
+    pub(super) fn retry_request(&mut self, ticket: u64) {
+        let Some(request) = self.operators.open.get(&ticket).cloned() else {
+            return;
+        };
+        self.schedule(RETRY_INTERVAL, Step::RetryRequest(ticket));
+        let awake = self.hosts.keys().copied();
+        let awake = awake.filter(|host| self.hosts[host].is_awake() && self.belongs(*host));
+        let awake: Vec<u8> = awake.collect();
+        let index = usize::try_from(self.rng.below(awake.len() as u64)).unwrap_or(0);
+        let Some(number) = awake.get(index) else {
+            return;
+        };
+        self.count("asked again");
+        for host in self.hosts.values_mut() {
+            if let Some(node) = &mut host.node {
+                node.forget(ticket);
+            }
+        }
+        self.with(*number, |node, now| node.ask(now, ticket, request));
+    }
+}

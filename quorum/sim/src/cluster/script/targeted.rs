@@ -1,0 +1,191 @@
+//! Script commands that target specific rules, with inputs and faults that are too rare in random
+//! worlds.
+
+use super::{Script, number};
+use crate::cluster::World;
+use crate::typed::{self, Words};
+use quorum_core::change::{Change, Verb};
+use quorum_core::database::{Key, Value};
+use quorum_core::ids::Position;
+use quorum_core::node::{Answer, Node};
+use quorum_core::update::Watched;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+/// The state that a script keeps between commands.
+#[derive(Default)]
+pub(super) struct ScriptState {
+    /// The tickets of the requests that were sent without waiting.
+    asked: Vec<u64>,
+    /// The position at which the watch resumes.
+    watched: Position,
+}
+
+impl Script {
+    /// Executes a targeted command. Returns `None` if `name` is not one.
+    pub(super) fn run_targeted(
+        &mut self,
+        name: &str,
+        on: Option<u8>,
+        words: &Words,
+    ) -> Result<Option<String>, String> {
+        let place = |at| words.at(at).and_then(number);
+        let span = |at| words.at(at).and_then(typed::span);
+        let count = |at| -> Result<u64, String> {
+            let word = words.at(at)?;
+            word.parse().map_err(|_| format!("{word} is no number"))
+        };
+        let Self { world, memory, .. } = self;
+        let world = world.as_mut().ok_or("begin with cluster")?;
+        let on = || on.map_or_else(|| super::default_node(world), Ok);
+        match name {
+            "slow" => world.network.slow(place(0)?, place(1)?, span(2)?),
+            "drops" => world.network.drop_datagrams(place(0)?, place(1)?),
+            "blocks" => world.block(place(0)?),
+            "loss" => world.network.chances.loss = count(0)?,
+            "promises-alone" => {
+                world.promises_only.insert((place(0)?, place(1)?));
+            }
+            "terms" => {
+                for _ in 0..count(1)? {
+                    world.stop_service(place(0)?);
+                    world.start_again(place(0)?);
+                    world.with(place(0)?, Node::start_alone);
+                    world.run(Duration::from_secs(5));
+                }
+            }
+            "writes" => world.write_delay = Some(span(0)?),
+            "reads" => world.read_delay = span(0)?,
+            "monitors" => world.host(place(0)?).monitors.order_delay = Some(span(1)?),
+            "ask" => {
+                let on = on()?;
+                let ticket = world.request_change(on, typed::verb(words)?);
+                memory
+                    .asked
+                    .push(ticket.ok_or("nobody is there to be asked")?);
+            }
+            "fill" => {
+                let (on, text) = (on()?, "x".repeat(usize::try_from(count(1)?).unwrap_or(0)));
+                let keys = count(2).unwrap_or(8);
+                let prefix = words.at(3).unwrap_or("fill");
+                for index in 0..count(0)? {
+                    let entries = vec![(
+                        format!("apps/{prefix}/{}", index % keys),
+                        Value::Text(format!("{index} {text}")),
+                    )];
+                    let ticket = world.request_change(on, Verb::SetConfig { entries });
+                    memory
+                        .asked
+                        .push(ticket.ok_or("nobody is there to be asked")?);
+                }
+            }
+            "busy" => {
+                let (on, end) = (on()?, world.now + span(0)?);
+                while world.now < end && !world.is_broken() {
+                    world.request_write(on);
+                    world.run(span(1)?);
+                }
+            }
+            "again" => {
+                let on = on()?;
+                let asked = if words.has("--first") {
+                    memory.asked.first()
+                } else {
+                    memory.asked.last()
+                };
+                let asked = asked.ok_or("nothing was asked")?;
+                let mut request = world.operators.asked.get(asked).cloned();
+                let request = request.as_mut().ok_or("nothing was asked")?;
+                if words.at(0).is_ok() {
+                    request.change = Change::from(typed::verb(words)?).to_bytes();
+                }
+                let ticket = world.submit_request(on, request.clone());
+                memory
+                    .asked
+                    .push(ticket.ok_or("nobody is there to be asked")?);
+            }
+            "heard" => return Ok(Some(format_replies(world, &memory.asked))),
+            "rots" => {
+                let of = place(0)?;
+                let key = words.at(1)?.parse::<Key>().map_err(|why| why.to_string())?;
+                let noticed = words.has("--noticed");
+                let node = world
+                    .host(of)
+                    .node
+                    .as_mut()
+                    .ok_or("its service does not run")?;
+                node.go_wrong(&key, noticed);
+                (
+                    world.host(of).is_visibly_corrupt,
+                    world.host(of).has_bit_flip,
+                ) = (noticed, true);
+            }
+            "watch" => {
+                let node = world.hosts[&place(0)?].node.as_ref();
+                let copy = node.ok_or("its service does not run")?.copy();
+                if words.at(1).is_err() {
+                    memory.watched = copy.position();
+                    return Ok(Some(String::new()));
+                }
+                let shown = copy.watch(memory.watched, words.at(1)?, usize::MAX);
+                return Ok(Some(match shown {
+                    Watched::StartAnew => "start anew".into(),
+                    Watched::Shown { records, upto } => {
+                        let here = if upto == memory.watched {
+                            "waits"
+                        } else {
+                            "goes on"
+                        };
+                        memory.watched = upto;
+                        format!("{} transactions, and {here}", records.len())
+                    }
+                }));
+            }
+            "wants" => {
+                let wants = world.hosts.iter().filter(|(_, host)| {
+                    host.slots
+                        .all
+                        .values()
+                        .any(|disk| disk.contention.is_wanted())
+                });
+                let wants = wants.map(|(number, _)| super::node_name(*number));
+                return Ok(Some(wants.collect::<Vec<_>>().join(" ")));
+            }
+            "copies" => {
+                let copies = world.hosts.iter().filter_map(|(number, host)| {
+                    let at = host.node.as_ref()?.copy().position();
+                    Some(format!("{}: {at}\n", super::node_name(*number)))
+                });
+                return Ok(Some(copies.collect()));
+            }
+            "count" => {
+                let mut text = String::new();
+                for what in &words.plain {
+                    let count = world.counts.get(what.as_str()).copied().unwrap_or(0);
+                    let _ = writeln!(text, "{what}: {count}");
+                }
+                return Ok(Some(text));
+            }
+            _ => return Ok(None),
+        }
+        Ok(Some(String::new()))
+    }
+}
+
+/// Formats the replies to the requests that were sent without waiting.
+fn format_replies(world: &World, asked: &[u64]) -> String {
+    let mut text = String::new();
+    for ticket in asked {
+        let reply = match world.operators.answers.get(ticket) {
+            None => "no answer yet".into(),
+            Some(Answer::Done { changed: true, .. }) => "done".into(),
+            Some(Answer::Done { .. }) => "unchanged".into(),
+            Some(Answer::Refused { refusal }) => typed::refused(refusal),
+            Some(other) => format!("{other:?}"),
+        };
+        if !text.ends_with(&format!("{reply}\n")) {
+            let _ = writeln!(text, "{reply}");
+        }
+    }
+    text
+}

@@ -1,0 +1,125 @@
+//! The thread that reads the quorum log for the state machine, so that no other thread waits for
+//! those disk reads.
+//!
+//! It serves two queries, always from the medium: which key parked the disk, and whether the epoch
+//! in the superblock is still ours. An unreadable log counts as having no mark and a foreign epoch.
+//!
+//! Without a mark the node has to wait for the disk, so the thread uses that time to prefetch the
+//! data needed to open the log.
+
+use super::alarm::Alarm;
+use qlog::Root;
+use quorum_core::arbitration::{CommandId, Input, ParkedMark};
+use scsi::reservation::Key;
+use std::io;
+use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Capacity of the query queue. The machine sends one query at a time, but one from the previous
+/// term may still be pending.
+const QUERIES_MAX: usize = 8;
+
+/// Read access to the quorum log.
+pub trait QuorumLog: Send {
+    /// Reads the newest superblock directly from the medium.
+    ///
+    /// # Errors
+    /// Returns a description of why the superblock is unreadable.
+    fn root(&mut self) -> Result<Root, String>;
+
+    /// Prefetches the data needed to open the log, if supported. Called when this node may soon
+    /// hold the disk.
+    fn look_ahead(&mut self) {}
+}
+
+impl<S: qlog::Storage> QuorumLog for S {
+    fn root(&mut self) -> Result<Root, String> {
+        qlog::peek(self).map_err(|error| error.to_string())
+    }
+
+    fn look_ahead(&mut self) {
+        // Opening the log retries a failed read and reports any error.
+        let _unread = qlog::look_ahead(self);
+    }
+}
+
+/// The incarnation of the service's claim on the log, which the arbiter compares with the
+/// superblock.
+pub(super) type Claimed = Arc<Mutex<Option<u64>>>;
+
+/// A query from the driver.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LogQuery {
+    Mark(CommandId),
+    Epoch(CommandId),
+}
+
+/// The driver's handle to the log reader.
+pub(super) struct LogReader {
+    queries: SyncSender<LogQuery>,
+}
+
+impl LogReader {
+    /// Starts the thread, which exits when the handle is dropped.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be spawned.
+    pub(super) fn start(
+        log: Box<dyn QuorumLog>,
+        claimed: Claimed,
+        answers: Sender<Input>,
+        alarm: Arc<Alarm>,
+    ) -> io::Result<Self> {
+        let (queries, queries_in) = sync_channel(QUERIES_MAX);
+        std::thread::Builder::new()
+            .name(String::from("librarian"))
+            .spawn(move || work(log, &claimed, &queries_in, &answers, &alarm))?;
+        Ok(Self { queries })
+    }
+
+    /// Queues a query without blocking. If the thread is stuck in a read, no reply comes, and the
+    /// machine waits as it would without a mark.
+    pub(super) fn try_query(&self, query: LogQuery) -> bool {
+        self.queries.try_send(query).is_ok()
+    }
+}
+
+fn work(
+    mut log: Box<dyn QuorumLog>,
+    claimed: &Claimed,
+    queries_in: &Receiver<LogQuery>,
+    answers: &Sender<Input>,
+    alarm: &Alarm,
+) {
+    while let Ok(query) = queries_in.recv() {
+        let root = log.root().ok();
+        let answer = match query {
+            LogQuery::Mark(id) => Input::Mark {
+                id,
+                mark: root.and_then(|root| mark(&root)),
+            },
+            LogQuery::Epoch(id) => {
+                let ours = *claimed.lock().unwrap_or_else(PoisonError::into_inner);
+                let still_ours = root.is_some_and(|root| Some(root.incarnation) == ours);
+                Input::Epoch { id, still_ours }
+            }
+        };
+        let has_to_wait = matches!(answer, Input::Mark { mark: None, .. });
+        if answers.send(answer).is_err() {
+            return;
+        }
+        alarm.ring();
+        if has_to_wait {
+            log.look_ahead();
+        }
+    }
+}
+
+fn mark(root: &Root) -> Option<ParkedMark> {
+    let parked = root.parked?;
+    let holder = Key::new(parked.owner.key)?;
+    Some(ParkedMark {
+        epoch: parked.epoch.0,
+        holder,
+    })
+}

@@ -1,0 +1,95 @@
+//! The thread that allocates serials. It syncs a file, which can take seconds, so no other thread
+//! waits for it.
+//!
+//! Every state read from the disk updates this node's highest registered serial, which reveals a
+//! high-water mark that was restored from a backup.
+
+use super::alarm::Alarm;
+use super::notice::{Happening, Notices};
+use super::serials::{Block, Serials};
+use quorum_core::arbitration::{ClusterTag, KeyParts, NodeNumber};
+use scsi::reservation::{Answer, Exchange, PersistentState, Reply};
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
+
+/// Capacity of the request queue. The machine requests one block at a time.
+const REQUESTS_MAX: usize = 2;
+
+/// The driver's handle to the serial worker.
+pub(super) struct SerialWorker {
+    requests: SyncSender<Option<u32>>,
+    cluster: ClusterTag,
+    node: NodeNumber,
+    /// The highest serial of this node seen registered on the disk.
+    highest: Option<u32>,
+}
+
+impl SerialWorker {
+    /// Starts the thread, which exits when the handle is dropped.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be spawned.
+    pub(super) fn start(
+        serials: Serials,
+        (cluster, node): (ClusterTag, NodeNumber),
+        blocks: Sender<io::Result<Block>>,
+        notices: Notices,
+        alarm: Arc<Alarm>,
+    ) -> io::Result<Self> {
+        let (requests, requests_in) = sync_channel(REQUESTS_MAX);
+        std::thread::Builder::new()
+            .name(String::from("serials"))
+            .spawn(move || work(serials, &requests_in, &blocks, &notices, &alarm))?;
+        Ok(Self {
+            requests,
+            cluster,
+            node,
+            highest: None,
+        })
+    }
+
+    /// Requests a block of serials above the highest one seen.
+    pub(super) fn request_block(&self) {
+        let asked = self.requests.try_send(self.highest);
+        assert!(asked.is_ok(), "one block is asked for at a time");
+    }
+
+    /// Records this node's serials in a response from the disk.
+    pub(super) fn observe(&mut self, exchange: &Exchange) {
+        if let Answer::Done(Reply::State(state)) = &exchange.answer {
+            self.observe_state(state);
+        }
+    }
+
+    fn observe_state(&mut self, state: &PersistentState) {
+        let serials = state
+            .registrations
+            .iter()
+            .filter_map(|registration| KeyParts::decode(registration.key))
+            .filter(|parts| parts.cluster == self.cluster && parts.node == self.node)
+            .map(|parts| parts.serial);
+        self.highest = self.highest.into_iter().chain(serials).max();
+    }
+}
+
+fn work(
+    mut serials: Serials,
+    requests: &Receiver<Option<u32>>,
+    blocks: &Sender<io::Result<Block>>,
+    notices: &Notices,
+    alarm: &Alarm,
+) {
+    while let Ok(registered) = requests.recv() {
+        let block = serials.take(registered).map(|(block, warnings)| {
+            warnings
+                .into_iter()
+                .for_each(|notice| notices.emit(Happening::Serials(notice)));
+            block
+        });
+        if blocks.send(block).is_err() {
+            return;
+        }
+        alarm.ring();
+    }
+}

@@ -1,0 +1,109 @@
+//! Tracks the children that this process spawned, as opposed to orphans that it adopted.
+//!
+//! A program that uses keepers is a *child subreaper*: when a keeper is killed, the program adopts
+//! the keeper's descendants and must kill them. The kernel does not report which children were
+//! adopted, so this module records the spawned ones. These include the keepers: while a keeper
+//! lives, its command's processes remain its descendants.
+
+use super::pre_exec::restore_file_limit;
+use super::processes::{children, descendants};
+use nix::errno::Errno;
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{Id, WaitPidFlag, waitid, waitpid};
+use nix::unistd::Pid;
+use std::collections::BTreeSet;
+use std::io;
+use std::process::{Child, Command, ExitStatus};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The PIDs of spawned children. Locked while spawning, reaping or identifying orphans.
+static STARTED: Mutex<BTreeSet<Pid>> = Mutex::new(BTreeSet::new());
+
+fn started() -> MutexGuard<'static, BTreeSet<Pid>> {
+    STARTED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A child that this process spawned, as opposed to a dead keeper's orphan. Dropping this value
+/// does not kill the child.
+#[derive(Debug)]
+pub struct Own {
+    child: Child,
+    pid: Pid,
+    is_reaped: bool,
+}
+
+impl Own {
+    /// Spawns the child.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Command::spawn`].
+    pub fn start(command: &mut Command) -> io::Result<Self> {
+        restore_file_limit(command);
+        let mut started = started();
+        let child = command.spawn()?;
+        let pid = Pid::from_raw(child.id().cast_signed());
+        started.insert(pid);
+        drop(started);
+        Ok(Self {
+            child,
+            pid,
+            is_reaped: false,
+        })
+    }
+
+    /// Returns the child's PID.
+    #[must_use]
+    pub fn pid(&self) -> Pid {
+        self.pid
+    }
+
+    /// Returns the child's PID, or `None` once it has been reaped and the PID may be reused.
+    pub(super) fn unreaped_pid(&self) -> Option<Pid> {
+        (!self.is_reaped).then_some(self.pid)
+    }
+
+    /// Sends SIGKILL to the child, unless it has been reaped.
+    pub fn kill(&mut self) {
+        // The child may have exited already.
+        let _gone = self.child.kill();
+    }
+
+    /// Waits for the child to exit.
+    ///
+    /// # Errors
+    /// Fails if other code has already reaped the child.
+    pub fn wait(&mut self) -> io::Result<ExitStatus> {
+        wait_for_exit(self.pid);
+        // An orphan can reuse the PID once it is reaped, so remove it under the same lock.
+        let mut started = started();
+        let status = self.child.wait();
+        started.remove(&self.pid);
+        self.is_reaped = true;
+        status
+    }
+}
+
+/// Waits until the child has exited, without reaping it.
+pub(super) fn wait_for_exit(child: Pid) {
+    let ended = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
+    while waitid(Id::Pid(child), ended) == Err(Errno::EINTR) {}
+}
+
+/// Sends SIGKILL once to every process adopted from a dead keeper. Returns `true` if there was
+/// none.
+pub(super) fn kill_orphans() -> bool {
+    let started = started();
+    let mut none_left = true;
+    for orphan in children(Pid::this()) {
+        if started.contains(&orphan) {
+            continue;
+        }
+        // When the orphan exits, this process adopts its children.
+        none_left = false;
+        for pid in descendants(orphan).into_iter().chain([orphan]) {
+            let _gone = kill(pid, Signal::SIGKILL);
+        }
+        let _hangs = waitpid(orphan, Some(WaitPidFlag::WNOHANG));
+    }
+    none_left
+}

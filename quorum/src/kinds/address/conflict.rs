@@ -1,0 +1,309 @@
+//! A pure state machine that schedules announcements of an address and handles address conflicts
+//! (RFC 5227, 2.1.1 and 2.4).
+//!
+//! ```text
+//!   taken ──2 s──► settled
+//!     │              └─ a neighbour claims the address: defend it, and report the conflict
+//!     └─ a neighbour claims the address: probe again ─► it replies again: give the address up
+//! ```
+//!
+//! Clients are waiting for the address, so neighbours get little time to reply before it is taken,
+//! and late replies are handled afterwards. A machine that was frozen or stalled may send a stale
+//! claim before it notices that it has lost the address, so it is probed again. Likewise, an
+//! overdue announcement is dropped, because this host may be the one that stalled.
+
+use super::frames::Mac;
+use quorum_core::Instant;
+use std::time::Duration;
+
+/// When the announcement is repeated, in seconds after the first one.
+const REANNOUNCE_AFTER_S: [u64; 4] = [1, 2, 5, 30];
+
+/// Interval between announcements while a machine that the cluster has lost still claims the
+/// address.
+const CONTESTED_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An announcement that is this late is dropped: a stalled host may have lost the address, and must
+/// not attract traffic when it resumes.
+const LATENESS_MAX: Duration = Duration::from_millis(500);
+
+/// Time within which a previous holder of the address has replied (`ANNOUNCE_WAIT`).
+const SETTLED_AFTER: Duration = Duration::from_secs(2);
+
+/// Delay before probing again, long enough for stale claims to stop.
+const REPROBE_DELAY: Duration = Duration::from_millis(100);
+/// Time within which a holder of the address replies to a probe.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Delay before defending the address. A host that has lost the address stops sending within this
+/// time.
+const DEFEND_AFTER: Duration = Duration::from_millis(200);
+/// Minimum interval between two defences (`DEFEND_INTERVAL`).
+const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a conflict is still reported after the neighbour's last claim.
+const REPORT_DURATION: Duration = Duration::from_mins(5);
+
+/// The packet to send now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Outgoing {
+    /// "This address is here."
+    Announcement,
+    /// "Who has this address?"
+    Probe,
+}
+
+/// The announcement and conflict state of an address that this host has taken.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct ConflictDetector {
+    begun: Instant,
+    /// The number of repeated announcements so far.
+    announced: usize,
+    next: Option<Instant>,
+    /// A machine that the cluster has lost, but that still claims the address.
+    lost: Option<Mac>,
+    suspect: Option<Suspect>,
+    /// When to probe again because a reply had to be ignored.
+    probes_at: Option<Instant>,
+    defends_at: Option<Instant>,
+    defended_at: Option<Instant>,
+    /// The last other machine that claimed the address, and when.
+    rival: Option<(Mac, Instant)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Suspect {
+    mac: Mac,
+    asked: bool,
+    /// When to probe the suspect again or, once probed, when the probe times out.
+    due: Instant,
+}
+
+impl ConflictDetector {
+    /// Creates the state for an address that was just taken and announced. `lost` is a machine that
+    /// the cluster has lost and that still claims the address.
+    pub(super) fn new(begun: Instant, lost: Option<Mac>) -> Self {
+        let mut detector = Self {
+            begun,
+            announced: 0,
+            next: None,
+            lost,
+            suspect: None,
+            probes_at: None,
+            defends_at: None,
+            defended_at: None,
+            rival: None,
+        };
+        detector.next = detector.next_announcement(begun);
+        detector
+    }
+
+    fn next_announcement(&self, at: Instant) -> Option<Instant> {
+        if self.lost.is_some() {
+            return Some(at + CONTESTED_INTERVAL);
+        }
+        let after = REANNOUNCE_AFTER_S.get(self.announced)?;
+        Some(self.begun + Duration::from_secs(*after))
+    }
+
+    /// Handles a neighbour's claim. Returns whether the neighbour had the address before this host
+    /// took it.
+    pub(super) fn handle_claim(&mut self, at: Instant, mac: Mac) -> bool {
+        if self.lost.is_some() {
+            return false;
+        }
+        if let Some(suspect) = self.suspect {
+            return suspect.asked && suspect.mac == mac;
+        }
+        if at < self.begun + SETTLED_AFTER {
+            self.suspect = Some(Suspect {
+                mac,
+                asked: false,
+                due: at + REPROBE_DELAY,
+            });
+            return false;
+        }
+        self.rival = Some((mac, at));
+        let is_time = self
+            .defended_at
+            .is_none_or(|last| at >= last + DEFEND_INTERVAL);
+        if is_time {
+            self.defends_at.get_or_insert(at + DEFEND_AFTER);
+        }
+        false
+    }
+
+    /// Schedules a probe after a claim had to be ignored, because the neighbour repeats its claim
+    /// only when asked.
+    pub(super) fn handle_ignored_claim(&mut self, at: Instant) {
+        self.probes_at.get_or_insert(at + REPROBE_DELAY);
+    }
+
+    /// Records that the claimant is a machine that the cluster has lost.
+    pub(super) fn mark_lost(&mut self, at: Instant, mac: Mac) {
+        (self.suspect, self.next, self.lost) = (None, Some(at), Some(mac));
+    }
+
+    /// Returns the machine that the cluster has lost, if it still claims the address.
+    pub(super) const fn lost(&self) -> Option<Mac> {
+        self.lost
+    }
+
+    /// Returns the neighbour that recently claimed the address too.
+    pub(super) fn rival(&self, at: Instant) -> Option<Mac> {
+        let rival = self.rival.filter(|(_, last)| at < *last + REPORT_DURATION);
+        rival.map(|(mac, _)| mac)
+    }
+
+    /// Returns when the next action is due.
+    pub(super) fn due(&self) -> Option<Instant> {
+        let suspect = self.suspect.map(|suspect| suspect.due);
+        let dues = [self.next, suspect, self.probes_at, self.defends_at];
+        dues.into_iter().flatten().min()
+    }
+
+    /// Returns the next packet that is due. Call repeatedly until it returns `None`.
+    pub(super) fn act(&mut self, at: Instant) -> Option<Outgoing> {
+        loop {
+            let due = self.due().filter(|due| at >= *due)?;
+            let is_late = at.saturating_since(due) >= LATENESS_MAX;
+            let packet = self.act_on(at, due);
+            // A probe attracts no clients, so it is safe however late it is.
+            if let Some(packet) = packet.filter(|packet| !is_late || *packet == Outgoing::Probe) {
+                return Some(packet);
+            }
+        }
+    }
+
+    fn act_on(&mut self, at: Instant, due: Instant) -> Option<Outgoing> {
+        if self.next == Some(due) {
+            self.announced += 1;
+            self.next = self.next_announcement(at);
+            return Some(Outgoing::Announcement);
+        }
+        if self.defends_at == Some(due) {
+            (self.defends_at, self.defended_at) = (None, Some(at));
+            return Some(Outgoing::Announcement);
+        }
+        if self.probes_at == Some(due) {
+            self.probes_at = None;
+            return Some(Outgoing::Probe);
+        }
+        let suspect = self.suspect.take()?;
+        if suspect.asked {
+            // The suspect did not reply, so it no longer has the address.
+            return None;
+        }
+        self.suspect = Some(Suspect {
+            asked: true,
+            due: at + REPLY_TIMEOUT,
+            ..suspect
+        });
+        Some(Outgoing::Probe)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ConflictDetector, Outgoing};
+    use quorum_core::Instant;
+    use std::time::Duration;
+
+    const ONE: [u8; 6] = [2, 0, 0, 0, 0, 1];
+    const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 2];
+
+    fn at(ms: u64) -> Instant {
+        Instant::since_zero(Duration::from_millis(ms))
+    }
+
+    fn sent(detector: &mut ConflictDetector, now: u64) -> Vec<Outgoing> {
+        std::iter::from_fn(|| detector.act(at(now))).collect()
+    }
+
+    #[test]
+    fn announcements_are_repeated_on_schedule() {
+        let mut detector = ConflictDetector::new(at(0), None);
+        for due in [1000, 2000, 5000, 30_000] {
+            assert_eq!(detector.due(), Some(at(due)));
+            assert_eq!(sent(&mut detector, due - 1), []);
+            assert_eq!(sent(&mut detector, due), [Outgoing::Announcement]);
+        }
+        assert_eq!(detector.due(), None);
+        let mut slept = ConflictDetector::new(at(0), None);
+        assert_eq!(sent(&mut slept, 9000), [], "another one may have it by now");
+        assert_eq!(slept.due(), Some(at(30_000)));
+    }
+
+    #[test]
+    fn previous_holder_wins_but_a_stale_claim_does_not() {
+        let mut detector = ConflictDetector::new(at(0), None);
+        assert!(!detector.handle_claim(at(50), ONE));
+        assert!(
+            !detector.handle_claim(at(75), ONE),
+            "two questions were asked before"
+        );
+        assert_eq!(sent(&mut detector, 150), [Outgoing::Probe]);
+        let mut frozen = detector.clone();
+        assert!(!detector.handle_claim(at(200), OTHER));
+        assert!(detector.handle_claim(at(250), ONE));
+        assert_eq!(
+            sent(&mut frozen, 1150),
+            [Outgoing::Announcement],
+            "the first announcement"
+        );
+        assert!(!frozen.handle_claim(at(1200), ONE), "a new suspicion");
+    }
+
+    #[test]
+    fn probes_follow_ignored_claims_and_are_sent_even_when_late() {
+        let mut detector = ConflictDetector::new(at(0), None);
+        detector.handle_ignored_claim(at(10));
+        assert_eq!(sent(&mut detector, 110), [Outgoing::Probe]);
+        assert!(!detector.handle_claim(at(150), ONE));
+        assert_eq!(
+            sent(&mut detector, 900),
+            [Outgoing::Probe],
+            "650 ms too late"
+        );
+        assert!(detector.handle_claim(at(950), ONE));
+    }
+
+    #[test]
+    fn later_claim_is_reported_and_defence_is_rate_limited() {
+        let mut detector = ConflictDetector::new(at(0), None);
+        for due in [1000, 2000, 5000] {
+            sent(&mut detector, due);
+        }
+        assert!(!detector.handle_claim(at(6000), ONE));
+        assert!(!detector.handle_claim(at(6100), ONE));
+        assert_eq!(sent(&mut detector, 6199), []);
+        assert_eq!(sent(&mut detector, 6200), [Outgoing::Announcement]);
+        assert!(!detector.handle_claim(at(7000), ONE));
+        assert_eq!(sent(&mut detector, 16_000), []);
+        assert_eq!(detector.rival(at(16_000)), Some(ONE));
+        assert!(!detector.handle_claim(at(17_000), ONE));
+        // This host stalled in the meantime.
+        assert_eq!(sent(&mut detector, 18_000), []);
+        assert_eq!(detector.rival(at(600_000)), None);
+    }
+
+    #[test]
+    fn announcements_continue_while_a_lost_node_claims_the_address() {
+        let mut detector = ConflictDetector::new(at(0), None);
+        assert!(!detector.handle_claim(at(50), ONE));
+        assert_eq!(sent(&mut detector, 150), [Outgoing::Probe]);
+        assert!(detector.handle_claim(at(250), ONE));
+        detector.mark_lost(at(260), ONE);
+        assert_eq!(sent(&mut detector, 260), [Outgoing::Announcement]);
+        assert!(!detector.handle_claim(at(300), ONE));
+        assert_eq!(sent(&mut detector, 1260), [Outgoing::Announcement]);
+        assert_eq!(detector.due(), Some(at(2260)));
+
+        // The lost machine replied before the address was taken.
+        let mut detector = ConflictDetector::new(at(0), Some(ONE));
+        assert!(!detector.handle_claim(at(50), ONE));
+        assert_eq!(detector.lost(), Some(ONE));
+        assert_eq!(sent(&mut detector, 1000), [Outgoing::Announcement]);
+        assert_eq!(sent(&mut detector, 2000), [Outgoing::Announcement]);
+    }
+}

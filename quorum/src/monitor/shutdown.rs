@@ -1,0 +1,81 @@
+//! Shuts down monitors whose service will not come back.
+
+use super::{Client, ClientError, siblings};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// Interval at which the remaining groups are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Time within which killed processes exit.
+const KILLED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Stops every group, frozen or not, of the monitor at `socket` and of its [siblings], and then the
+/// monitors. Groups that outlast the grace period are killed. A socket without a listener is not an
+/// error.
+///
+/// # Errors
+/// Returns [`ClientError::Silent`] if something is still left.
+pub fn end_everything(socket: &Path, grace: Duration) -> Result<(), ClientError> {
+    let sockets = siblings(socket);
+    std::thread::scope(|scope| {
+        let end = |socket: &PathBuf| {
+            let socket = socket.clone();
+            scope.spawn(move || shut_down_monitor(&socket, grace))
+        };
+        let ends: Vec<_> = sockets.iter().map(end).collect();
+        // Wait for every monitor, even if one fails.
+        let ended = ends
+            .into_iter()
+            .map(|end| end.join().unwrap_or(Err(ClientError::Silent)));
+        ended.fold(Ok(()), Result::and)
+    })
+}
+
+fn shut_down_monitor(socket: &Path, grace: Duration) -> Result<(), ClientError> {
+    let client = match Client::connect(socket, |_| ()) {
+        Ok(client) => client,
+        Err(ClientError::Unreachable(error)) if has_no_listener(&error) => return Ok(()),
+        Err(why) => return Err(why),
+    };
+    let until = Instant::now() + grace + KILLED_WITHIN;
+    let is_late = || {
+        std::thread::sleep(POLL_INTERVAL);
+        Instant::now() >= until
+    };
+    match client.end_all(grace) {
+        Ok(()) => {
+            while !matches!(client.list(), Err(ClientError::Unreachable(_))) {
+                if is_late() {
+                    return Err(ClientError::Silent);
+                }
+            }
+            return Ok(());
+        }
+        // An older monitor needs a separate stop for each group.
+        Err(ClientError::Refused(_)) => {}
+        Err(why) => return Err(why),
+    }
+    let alive = || -> Result<Vec<String>, ClientError> {
+        let groups = client.list()?.into_iter();
+        let alive = groups.filter(|group| group.state.is_there());
+        Ok(alive.map(|group| group.group).collect())
+    };
+    for group in alive()? {
+        client.stop(&group, grace)?;
+    }
+    while !alive()?.is_empty() {
+        if is_late() {
+            return Err(ClientError::Silent);
+        }
+    }
+    client.end()
+}
+
+fn has_no_listener(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
+    )
+}

@@ -1,0 +1,68 @@
+//! Triggers link checks from traffic: on a received packet once a check is due, or else on a sent
+//! one.
+//!
+//! No task therefore wakes up only to check. A timer that is constantly postponed would still wake
+//! ten times a second.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// Decides when traffic triggers the next link check.
+#[derive(Debug)]
+pub(super) struct CheckTrigger {
+    next: Mutex<Next>,
+    wanted: Notify,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Next {
+    /// From this time on, a received packet triggers a check.
+    due: Instant,
+    /// From this time on, a sent packet does too. Normally a reply arrives sooner.
+    late: Instant,
+}
+
+impl CheckTrigger {
+    pub(super) fn new() -> Self {
+        let now = Instant::now();
+        Self {
+            next: Mutex::new(Next {
+                due: now,
+                late: now,
+            }),
+            wanted: Notify::new(),
+        }
+    }
+
+    fn next(&self) -> MutexGuard<'_, Next> {
+        self.next.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Called when a packet has arrived.
+    pub(super) fn on_received(&self) {
+        if Instant::now() >= self.next().due {
+            self.wanted.notify_one();
+        }
+    }
+
+    /// Called when a packet has been sent.
+    pub(super) fn on_sent(&self) {
+        if Instant::now() >= self.next().late {
+            self.wanted.notify_one();
+        }
+    }
+
+    /// Records a check, and schedules the next one from the heartbeat interval.
+    pub(super) fn on_checked(&self, now: Instant, heartbeat: Duration) {
+        *self.next() = Next {
+            due: now + heartbeat * 3 / 4,
+            late: now + heartbeat * 5 / 4,
+        };
+    }
+
+    /// Waits until a check is triggered.
+    pub(super) async fn triggered(&self) {
+        self.wanted.notified().await;
+    }
+}

@@ -1,0 +1,101 @@
+//! Tests a disk that stays unresponsive beyond its owner's self-stop age while the process keeps
+//! running. A cluster node does not exit when its term ends.
+
+use super::{Owner, World};
+use quorum::arbiter::{Arbiter, Happening, LockError, StartError};
+use quorum_core::arbitration::{BarrierKind, Event, KeyParts, Stopped};
+use scsi::reservation::{Capabilities, Exchange, Verb};
+use scsi::reservations::Reservations;
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
+
+/// A link to a disk. While it is stalled, every command blocks regardless of its timeout, and is
+/// executed afterwards.
+#[derive(Clone, Default)]
+struct Link(Arc<(Mutex<bool>, Condvar)>);
+
+impl Link {
+    fn set_stalled(&self, stalled: bool) {
+        let (state, changed) = &*self.0;
+        *state.lock().unwrap() = stalled;
+        changed.notify_all();
+    }
+
+    fn path(&self, world: &World) -> Box<dyn Reservations> {
+        Box::new(OverLink {
+            disk: world.disk("n1"),
+            link: self.clone(),
+        })
+    }
+}
+
+struct OverLink {
+    disk: Box<dyn Reservations>,
+    link: Link,
+}
+
+impl Reservations for OverLink {
+    fn capabilities(&self) -> Capabilities {
+        self.disk.capabilities()
+    }
+
+    fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange {
+        let (state, changed) = &*self.link.0;
+        let stalled = state.lock().unwrap();
+        drop(changed.wait_while(stalled, |stalled| *stalled).unwrap());
+        self.disk.perform(verb, bound)
+    }
+}
+
+#[test]
+fn process_retakes_its_disk_as_reborn_holder_after_an_outage() {
+    let world = World::new();
+    let link = Link::default();
+    let start = || Arbiter::start(vec![link.path(&world)], world.settings(1));
+
+    let mut first = Owner::of(start().unwrap());
+    let old = first.until_owner();
+    let before = first.ownership();
+    link.set_stalled(true);
+    let stopped = first.until_stopped();
+    assert!(matches!(stopped, Stopped::SelfStop { .. }), "{stopped:?}");
+    drop(first.starve());
+    assert!(before.check().is_err());
+
+    // The last command is still outstanding, and may yet reach the disk.
+    let refused = start().unwrap_err();
+    let StartError::Lock(LockError::Taken { pid, .. }) = refused else {
+        panic!("{refused}");
+    };
+    assert_eq!(pid, Some(std::process::id()));
+    link.set_stalled(false);
+    let again = loop {
+        match start() {
+            Ok(again) => break again,
+            Err(StartError::Lock(LockError::Taken { .. })) => std::thread::yield_now(),
+            Err(other) => panic!("{other}"),
+        }
+    };
+
+    let mut again = Owner::of(again);
+    let found = again.until("Reborn", |what| match what {
+        Happening::Arbitration(Event::Reborn { old, was_holder }) => Some((*old, *was_holder)),
+        _ => None,
+    });
+    assert_eq!(found, (old, true));
+    let barrier = again.until("a barrier", |what| match what {
+        Happening::Arbitration(Event::Barrier(kind)) => Some(*kind),
+        _ => None,
+    });
+    assert_eq!(barrier, BarrierKind::LunReset);
+    let new = again.until_owner();
+    let serial = |key| KeyParts::decode(key).unwrap().serial;
+    assert!(serial(new) > serial(old), "every key is a new one");
+    assert!(world.state().is_held_by(new));
+
+    // Rights that the previous term granted to other nodes are counted from after its last proof.
+    let ownership = again.ownership();
+    assert!(ownership.earlier_owner_until() > before.last_proof());
+    assert!(ownership.last_proof() > before.last_proof());
+    assert!(!ownership.was_handed_over());
+}
