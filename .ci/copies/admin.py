@@ -722,6 +722,19 @@ class Modes(Admin):
         self.until_sql(primary, retaining, "0")
         return "no slot retained log for a lost standby, or on a former primary"
 
+    def too_few_slots(self, status: Status) -> str:
+        primary, (standby, _other) = self.lab.roles(status)
+        with self.setting("max_replication_slots = 1", *self.lab.nodes):
+            self.group("restart")
+            self.until_said(primary, "raise max_replication_slots")
+            self.well()
+            self.group("refill", "--on", standby, "--yes")
+            self.lab.until("a new copy", lambda: self.copy_on(standby).get("state") != "current")
+            self.well()
+        self.group("restart")
+        self.until_sql(primary, "SELECT count(*) FROM pg_replication_slots WHERE active", "2")
+        return "with too few slots the primary restarted, warned, and refilled a standby"
+
     def rounds(self) -> list[Round]:
-        slots = [self.second_sender, self.slot_of_lost_standby]
+        slots = [self.second_sender, self.slot_of_lost_standby, self.too_few_slots]
         return [*slots, self.any_one, self.asynchronous, self.readers]

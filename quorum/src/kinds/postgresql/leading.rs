@@ -7,7 +7,7 @@ use super::history;
 use super::links::Waiting;
 use super::primary::Plan;
 use super::server::{Purpose, Running};
-use super::slots::SYNCHRONIZED;
+use super::slots::{STANDBY_SLOTS, SYNCHRONIZED, is_standby_slot};
 use crate::kinds::standby::{CopyObservation, Promotion, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
@@ -87,6 +87,10 @@ impl DatabaseCopy {
         setup.set("closed", Some(""))?;
         setup.set("source", None)?;
         setup.set("slots", None)?;
+        // Old slots would prevent a start with a lower `max_replication_slots`.
+        if server.running().is_none() && !server.directory.join(SYNCHRONIZED).exists() {
+            self.drop_slots(is_standby_slot)?;
+        }
         if standby.is_none() {
             setup.set("broken", None)?;
         }
@@ -158,9 +162,10 @@ impl DatabaseCopy {
         }
         // The worker has set the password of this start, so no standby connects by itself.
         if is_closed && self.setup(site).set("closed", Some("to clients"))? {
-            self.reconcile_slots(site, running)?;
+            let reconciled = self.reconcile_slots(site, running);
             self.setup(site).admit("")?;
             let _has_ended = kill(running.pid, Signal::SIGHUP);
+            reconciled?;
         }
         let control = &self.cached_control(Some(running))?.control;
         let (identity, sizes) = (control.identity, control.sizes);
@@ -201,8 +206,8 @@ impl DatabaseCopy {
             sight.facts.set("timeline", timeline.to_string());
         }
         sight.facts.set("port", running.port.clone());
-        for name in ["slots", SYNCHRONIZED] {
-            sight.facts.set(name, note(name).unwrap_or_default());
+        for (fact, name) in [(STANDBY_SLOTS, "slots"), (SYNCHRONIZED, SYNCHRONIZED)] {
+            sight.facts.set(fact, note(name).unwrap_or_default());
         }
         if !is_closed {
             self.audit(site, running, &mut sight);

@@ -23,6 +23,8 @@ pub(super) const FAILOVER: &str = "failover_slots";
 /// Name of the note and fact that a primary sets while its standbys must synchronize failover
 /// slots.
 pub(super) const SYNCHRONIZED: &str = "synchronized";
+/// The fact that lists the slots that a primary has for its standbys.
+pub(super) const STANDBY_SLOTS: &str = "standby_slots";
 
 /// The standbys that need a slot in order to be counted only once.
 fn counted_standbys(site: &Site) -> BTreeSet<u8> {
@@ -86,12 +88,14 @@ impl DatabaseCopy {
             let rows = rows.filter(|(_, rest)| rest.starts_with(state));
             rows.flat_map(|(slot, _)| nodes_in(slot)).collect()
         });
-        let awaited = self.setup(site).waiting().awaited();
         let mut wanted = counted_standbys(site);
+        // Only these slots retain log while idle. A standby of an older version never uses its slot.
+        let mut reserving = BTreeSet::new();
         if has_failover_slots {
-            wanted.extend(&awaited | &active);
+            reserving = self.setup(site).waiting().awaited();
+            wanted.extend(&reserving | &active);
         }
-        let dropped = &(&idle - &(&wanted & &awaited)) | &(&unused - &wanted);
+        let dropped = &(&idle - &reserving) | &(&unused - &wanted);
         for slot in dropped.iter().copied().map(name) {
             let sql = format!(
                 "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
@@ -102,13 +106,13 @@ impl DatabaseCopy {
         let kept = &active | &(&(&idle | &unused) - &dropped);
         let mut names = Vec::new();
         for node in wanted {
-            let (slot, reserves_log) = (name(node), awaited.contains(&node));
-            // The query returns no row if all slots are taken.
+            let (slot, reserves_log) = (name(node), reserving.contains(&node));
+            // The query returns no row if there is no room. One slot stays free for a refill.
             let sql = format!(
                 "SELECT CASE WHEN bool_or(slot_name = '{slot}') THEN 'exists' \
                  ELSE pg_create_physical_replication_slot('{slot}', {reserves_log})::text END \
                  FROM pg_replication_slots HAVING bool_or(slot_name = '{slot}') \
-                 OR count(*) < current_setting('max_replication_slots')::int;"
+                 OR count(*) + 1 < current_setting('max_replication_slots')::int;"
             );
             if kept.contains(&node) || !self.query(running, &sql)?.is_empty() {
                 names.push(slot);
@@ -134,7 +138,7 @@ impl DatabaseCopy {
     /// The settings of a standby that has a slot on its primary.
     pub(super) fn slot_settings(&self, site: &Site) -> String {
         let fact = |name| site.primary()?.fact(&self.resource, name);
-        if !nodes_in(fact("slots").unwrap_or_default()).contains(&site.me.number) {
+        if !nodes_in(fact(STANDBY_SLOTS).unwrap_or_default()).contains(&site.me.number) {
             return String::new();
         }
         let mut settings = format!("primary_slot_name = {}\n", name(site.me.number));
@@ -148,7 +152,7 @@ impl DatabaseCopy {
     pub(super) fn use_slot(&self, site: &Site) -> Result<bool, Trouble> {
         let is_known = site
             .primary()
-            .is_some_and(|one| one.fact(&self.resource, "slots").is_some());
+            .is_some_and(|one| one.fact(&self.resource, STANDBY_SLOTS).is_some());
         let source = files::read(&self.server.directory.join("source")).filter(|_| is_known);
         let Some(connection) = source.as_ref().and_then(|text| text.lines().next()) else {
             return Ok(false);
