@@ -36,7 +36,8 @@ pub(super) struct Requester {
 pub(super) struct Requests {
     pending: BTreeMap<u64, Pending>,
     next_caller: u64,
-    callers: BTreeMap<u64, Requester>,
+    /// Each caller, and whether it also waits until its change is applied on every node.
+    callers: BTreeMap<u64, (Requester, bool)>,
 }
 
 /// Interval at which a request is resent until it gets a reply.
@@ -137,20 +138,21 @@ impl Requests {
     }
 
     /// Allocates a caller id for a request to this owner.
-    pub(super) fn caller(&mut self, requester: Requester) -> Caller {
+    pub(super) fn caller(&mut self, requester: Requester, everywhere: bool) -> Caller {
         self.next_caller += 1;
-        self.callers.insert(self.next_caller, requester);
+        self.callers
+            .insert(self.next_caller, (requester, everywhere));
         Caller(self.next_caller)
     }
 
-    /// Returns the origin of a caller's request. If `last` is set, no more replies follow and the
-    /// caller is removed.
+    /// Returns the origin of a caller's request. The caller is removed unless it waits for a second
+    /// reply and `last` is not set.
     pub(super) fn requester(&mut self, caller: Caller, last: bool) -> Option<Requester> {
-        if last {
-            self.callers.remove(&caller.0)
-        } else {
-            self.callers.get(&caller.0).copied()
+        let (requester, everywhere) = *self.callers.get(&caller.0)?;
+        if last || !everywhere {
+            self.callers.remove(&caller.0);
         }
+        Some(requester)
     }
 
     /// Drops all callers when this node stops being the owner.
@@ -220,7 +222,7 @@ impl Node {
         let seen = seen.unwrap_or_default();
         let verb = change.as_ref().ok().map(|change| &change.verb);
         let objection = verb.and_then(|verb| self.level_refusal(verb));
-        let caller = self.requests.caller(requester);
+        let caller = self.requests.caller(requester, request.everywhere);
         let Some(ordering) = self.local_replica.ordering() else {
             let why = String::from("this node is not the owner");
             let requester = self.requests.requester(caller, true);
@@ -312,6 +314,26 @@ impl From<Reply> for Answer {
             Reply::Unknown(why) => Self::Unknown {
                 why: why.to_string(),
             },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{NodeNumber, Requester, Requests};
+
+    #[test]
+    fn a_caller_is_kept_only_while_it_waits_for_another_reply() {
+        let requester = Requester {
+            node: NodeNumber(1),
+            ticket: 7,
+        };
+        for everywhere in [false, true] {
+            let mut requests = Requests::default();
+            let caller = requests.caller(requester, everywhere);
+            assert_eq!(requests.requester(caller, false), Some(requester));
+            assert_eq!(requests.requester(caller, true).is_some(), everywhere);
+            assert!(requests.callers.is_empty());
         }
     }
 }
