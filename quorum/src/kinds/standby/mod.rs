@@ -299,7 +299,7 @@ pub(crate) fn is_replicated(kind: &str, parameters: &BTreeMap<String, String>) -
 }
 
 /// Removes `standbys=yes` from a third-party type's parameters, and returns whether it was set.
-pub(super) fn take_standbys_flag(parameters: &mut BTreeMap<String, String>) -> bool {
+pub(crate) fn take_standbys_flag(parameters: &mut BTreeMap<String, String>) -> bool {
     // A type may have had a parameter of this name before, with other values.
     let is_chosen = parameters
         .get(Resource::STANDBYS)

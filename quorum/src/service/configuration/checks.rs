@@ -152,6 +152,7 @@ impl Checks<'_> {
             return Ok(());
         };
         // Skip the parameters that qctl interprets itself.
+        kinds::standby::take_standbys_flag(&mut parameters);
         parameters.retain(|name, _| name != "promotable" && !name.contains('-'));
         let names = agent.parameters.iter().map(|one| one.name.as_str());
         let is_unknown = |name: &&String| !names.clone().any(|known| known == name.as_str());
