@@ -305,7 +305,7 @@ impl Report for Recovered {
         )?;
         writeln!(
             page,
-            "{WARN}lost{WARN:#}       every change behind {last}, if another machine had one"
+            "{WARN}lost{WARN:#}       every change after {last}, if another machine had one"
         )?;
         writeln!(page, "next       on each other machine: qctl cluster start")
     }

@@ -17,7 +17,7 @@
 //! * [`Ownership::check`] fails permanently once the proof expires, based on the clock alone.
 //! * The driver defends the disk only while [`Arbiter::feed`] is called within the self-stop age.
 //! * A host runs one arbiter per nexus. A second one fails with the PID of the first.
-//! * Every queue is bounded, and stopping never waits for a disk or a file.
+//! * Every queue is bounded, and nothing that a self-stop depends on waits for a disk or a file.
 //! * The design is crash-only: to the disk, dropping an [`Arbiter`] looks like a crash. Use
 //!   [`Arbiter::release`] to stop cleanly.
 //!

@@ -7,7 +7,7 @@
 //!   recent.
 //! * A command that has not returned after its timeout and a grace period completes with "outcome
 //!   unknown". Until it does return, all further commands complete with "not sent, busy".
-//! * Every thread that may block in a command has real-time priority, and holds the nexus locks
+//! * Every thread that may block in a command requests real-time priority, and holds the locks
 //!   until the command returns. This includes the device's own threads, which this thread abandons
 //!   on timeout.
 

@@ -53,7 +53,7 @@ impl fmt::Display for HandedOn {
 const CONTAINER: &str =
     "run the container in the foreground, as a command: podman run --cgroups=disabled IMAGE";
 const VIRTUAL_MACHINE: &str =
-    "run the virtual machine in the foreground, as a command: qemu-system-x86_64 …";
+    "let the cluster run the virtual machine: qctl group create NAME --vm FILE";
 const FILE_SERVER: &str = "take a server that is a process: --service nfs-ganesha";
 const DISK_SERVER: &str = "take a server that is a process, as a command: qctl target serve";
 const OWN_UNIT: &str = "make that service the resource: --service NAME";
