@@ -206,7 +206,7 @@ const TRACES: &[(&str, &str)] = &[
     ),
     (
         "an older copy of the quorum disk undoes changes that every node knows",
-        "cluster/restoring_an_old_quorum_disk_loses_no_change",
+        "cluster/a_quorum_disk_that_was_put_back_undoes_no_change",
     ),
 ];
 
