@@ -19,7 +19,7 @@
 #[path = "../tests/exhaustive/model.rs"]
 mod model;
 
-use model::Small;
+use model::{SAFETY, Small};
 use quorum_core::arbitration::{Guards, Mode};
 use quorum_sim::exhaustive::Scope;
 use stateright::{Checker as _, Model as _};
@@ -76,7 +76,7 @@ fn search(scope: Scope, largest: usize) -> bool {
         .join();
     let states = checker.unique_state_count();
     let discoveries = checker.discoveries();
-    let holds = discoveries.keys().all(|name| !name.starts_with('S'));
+    let holds = !discoveries.contains_key(SAFETY);
     // The search stops at the first violated property.
     let exhausted = checker.state_count() < largest && holds;
     println!(
@@ -92,7 +92,7 @@ fn search(scope: Scope, largest: usize) -> bool {
     );
     let mut sound = true;
     for (name, path) in discoveries {
-        if name.starts_with('S') {
+        if name == SAFETY {
             sound = false;
             println!("{name} does not hold: {:?}", path.last_state().violated());
             for (number, (world, action)) in path.into_vec().iter().enumerate() {

@@ -2,13 +2,16 @@
 
 mod model;
 
-use model::Small;
-use quorum_core::arbitration::{Guards, Mode};
+use model::{SAFETY, Small};
+use quorum_core::arbitration::{Guard, Guards, Mode};
 use quorum_sim::exhaustive::Scope;
 use stateright::{Checker as _, Model as _};
 
 /// Number of states to generate in an ordinary test run.
 const STATES: usize = 60_000;
+
+/// Enough states to exhaust the persistent world of two nodes without faults.
+const STATES_OF_SMALLEST: usize = 200_000;
 
 fn violations(mode: Mode, nodes: usize, faults: u8, guards: Guards) -> Vec<String> {
     let scope = Scope {
@@ -19,19 +22,25 @@ fn violations(mode: Mode, nodes: usize, faults: u8, guards: Guards) -> Vec<Strin
         ticks_max: 40,
         guards,
     };
+    let is_smallest = (mode, nodes, faults) == (Mode::Persistent, 2, 0);
+    let states = if is_smallest {
+        STATES_OF_SMALLEST
+    } else {
+        STATES
+    };
     let checker = Small(scope)
         .checker()
-        .target_state_count(STATES)
+        .target_state_count(states)
         .spawn_bfs()
         .join();
     assert!(
-        checker.unique_state_count() > STATES / 10,
+        checker.discovery(SAFETY).is_some() || checker.unique_state_count() > STATES / 10,
         "the world ends at once"
     );
     let found = checker.discoveries();
     found
         .into_iter()
-        .filter(|(name, _)| name.starts_with('S'))
+        .filter(|(name, _)| *name == SAFETY)
         .map(|(_, path)| {
             format!(
                 "{:?}: {:?}",
@@ -58,4 +67,10 @@ fn three_contenders_are_safe_to_a_limited_depth() {
         let found = violations(mode, 3, 1, Guards::ALL_ON);
         assert!(found.is_empty(), "{mode:?}: {found:?}");
     }
+}
+
+#[test]
+fn a_take_without_the_challenge_wait_is_a_violation() {
+    let guards = Guards::all_but(Guard::FullWait);
+    assert_eq!(violations(Mode::Persistent, 2, 0, guards).len(), 1);
 }

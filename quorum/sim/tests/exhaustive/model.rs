@@ -5,6 +5,9 @@ use stateright::{Model, Property};
 
 pub(crate) struct Small(pub(crate) Scope);
 
+/// The name of the property whose discovery is a counterexample.
+pub(crate) const SAFETY: &str = "one owner, whom nobody deposes while it lives";
+
 impl Model for Small {
     type State = World;
     type Action = Action;
@@ -23,10 +26,7 @@ impl Model for Small {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(
-                "one owner, whom nobody deposes while it lives",
-                |_, world: &World| world.violated().is_none(),
-            ),
+            Property::always(SAFETY, |_, world: &World| world.violated().is_none()),
             Property::sometimes("somebody owns the disk", |_, world: &World| {
                 world.has_owner()
             }),
