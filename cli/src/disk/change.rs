@@ -154,7 +154,7 @@ pub(crate) fn execute_with(
     let failure = send(&mut sender).err();
     let Sender {
         commands,
-        attentions: mut attentions,
+        mut attentions,
         ..
     } = sender;
     let mut after = read_back(session, change);

@@ -41,7 +41,7 @@ impl Args {
         let (place, storage) = location::open(&self.path, context)?;
         let bar = Bar::new(context, "reading", place.bytes);
         let walked = location::scan(&self.path, &storage, &mut |done| {
-            bar.set_progress(done, place.bytes)
+            bar.set_progress(done, place.bytes);
         });
         drop(bar);
         let walked = walked.map_err(|error| failure::from_open(&self.path, &error))?;
