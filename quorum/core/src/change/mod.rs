@@ -131,7 +131,7 @@ impl Change {
         matches!(&self.verb, Verb::DeleteConfig { key } if own(key))
     }
 
-    /// Returns the groups whose observed state [`Self::validator`] needs.
+    /// Returns the groups whose observed state [`Self::judge`] needs.
     #[must_use]
     pub fn goes_by(&self, views: &Views) -> BTreeSet<String> {
         if let Verb::MoveGroup { group, .. }

@@ -246,7 +246,7 @@ pub fn lives_on_the_way() -> u64 {
     Scenario::DiskMove.run_count()
 }
 
-/// Performs run `number`. Numbers from [`run_count`] upwards have a migrating guest. `tells`
+/// Performs run `number`. Numbers from [`lives`] upwards have a migrating guest. `tells`
 /// enables the timeline.
 #[must_use]
 pub fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
