@@ -7,17 +7,17 @@ use insta::assert_snapshot;
 #[test]
 fn help_lists_commands_and_examples() {
     let world = World::new();
-    assert_snapshot!(world.run("disk -h"), @r#"
+    assert_snapshot!(world.run("disk -h"), @r"
     Inspect a shared disk, reserve it, reset it
 
     Usage: qctl disk [OPTIONS] <COMMAND>
 
     Commands:
-      list       The disks of this host, and what this process may do with them
-      show       Explain a disk: what it is, who is registered, who holds what
-      check      Can it be trusted as a quorum disk? Reads only, unless told otherwise
-      watch      Stream what changes
-      held       Which disks this machine holds, and who waits for them
+      list       List this host's disks, and what this process may do with them
+      show       Show a disk's identity, registrations and reservation
+      check      Check whether a disk is suitable as a quorum disk (read-only by default)
+      watch      Print changes to a disk's reservations as they happen
+      held       List the disks that this machine holds, and the nodes that wait for them
       hand-over  Hand a disk that this machine holds to another node
       pr         Persistent reservations (SCSI-3, NVMe)
       scsi2      SCSI-2 reservations
@@ -50,9 +50,9 @@ fn help_lists_commands_and_examples() {
       qctl disk pr register 'emu:/tmp/quorum?nexus=a' --key 0xa
       qctl disk watch /dev/sdb                  what changes
     [0]
-    "#);
-    assert_snapshot!(world.run("disk pr preempt -h"), @r#"
-    Remove another's registrations, and take over its reservation (dangerous)
+    ");
+    assert_snapshot!(world.run("disk pr preempt -h"), @r"
+    Remove another host's registrations, and take over its reservation (dangerous)
 
     Usage: qctl disk pr preempt [OPTIONS] <DISK>...
 
@@ -62,24 +62,24 @@ fn help_lists_commands_and_examples() {
 
     Options:
           --timeout <DURATION>  How long one command may take [default: 10s]
-          --via <WAY>           How commands travel, where the disk leaves a choice [possible values:
-                                sg-io, ioc-pr, nvme]
-          --victim <KEY>        Whose registrations go: a key, or `holder`
-          --own-key             Allow this host's own key as the victim; without --victim, it is the
-                                victim
-          --no-abort            PREEMPT, not PREEMPT AND ABORT
-          --type <TYPE>         The type to hold when the victim is the holder; without it, the type in
-                                force [possible values: we, ea, we-ro, ea-ro, we-ar, ea-ar]
-          --key <KEY>           This host's key; without it, what the disk tells
+          --via <WAY>           The interface used to send commands, if the disk supports several
+                                [possible values: sg-io, ioc-pr, nvme]
+          --victim <KEY>        The registrations to remove: a key, or `holder`
+          --own-key             Allow this host's own key as the victim, and make it the default for
+                                --victim
+          --no-abort            Send PREEMPT instead of PREEMPT AND ABORT
+          --type <TYPE>         The type to hold if the victim is the holder (default: the current type)
+                                [possible values: we, ea, we-ro, ea-ro, we-ar, ea-ar]
+          --key <KEY>           This host's key (default: the one that the disk reports)
       -h, --help                Print help (see more with '--help')
       -V, --version             Print version
 
     Consent:
-          --yes            Do it; without this the plan is printed and nothing is changed
-          --if <TOKEN>     Only if the disk is still as the plan with this token saw it
-          --wwid <PREFIX>  Only if the disk's WWID begins so; needed with --yes on /dev/sdX and /dev/sgN
-                           names
-          --dry-run        Print the plan and end with 0; sends reads only
+          --yes            Carry out the plan; without this, it is printed and nothing is changed
+          --if <TOKEN>     Only if the disk has not changed since the plan that printed this token
+          --wwid <PREFIX>  Only if the disk's WWID starts with PREFIX; needed with --yes on /dev/sdX and
+                           /dev/sgN names
+          --dry-run        Print the plan and exit with 0; sends only reads
 
     Global options:
           --json              Print JSON: one document, or one line for each event
@@ -111,7 +111,7 @@ fn help_lists_commands_and_examples() {
       qctl disk pr preempt DISK --victim holder
       qctl disk pr preempt DISK --own-key --type ea-ro
     [0]
-    "#);
+    ");
 }
 
 #[test]
