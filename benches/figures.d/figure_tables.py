@@ -58,7 +58,9 @@ def hand_over(output: str) -> str:
         "defender: processor time": "defending a disk: share of one core",
         "defender: resident": "defending a disk: memory",
     }
-    return bench_series(output, labels)
+    took, source = find(r"sanlock.*?: (\S+ ms) for a hand-over \((.*?)\)", output).groups()
+    peer = f"sanlock on a local file takes {took} until the lease is held ({source})."
+    return f"{bench_series(output, labels)}\n\n{peer}"
 
 
 def takeover(output: str) -> str:
@@ -112,6 +114,14 @@ def pacemaker_row(output: str, name: str) -> list[str]:
     return [ours, theirs, ratio]
 
 
+def bare_restart_row(output: str) -> list[str]:
+    """The lower limit of a move, with the ratio of a cluster that would add nothing to it."""
+    bare = find(r"without a cluster: (\d.*)", output)[1]
+    theirs = pacemaker_row(output, PLANNED_MOVE)[1]
+    best = float(theirs.split()[0]) / float(bare.split()[0])
+    return ["… its limit: a restart without any cluster", bare, bare, f"at best {best:.1f}"]
+
+
 def pacemaker(output: str) -> str:
     labels = {
         POWER_LOSS: "a node loses power, until its service runs elsewhere",
@@ -123,9 +133,8 @@ def pacemaker(output: str) -> str:
     }
     peer = find(r"^Pacemaker [\d.]+, Corosync [\d.]+", output)[0]
     rows = [[label, *pacemaker_row(output, name)] for name, label in labels.items()]
-    floor = find(r"without a cluster: (\d.*)", output)[1]
-    limit = f"Without any cluster, a restart by a shell interrupts this service for {floor}."
-    return f"{table(['median (range)', 'qctl', peer, 'ratio'], rows)}\n\n{limit}"
+    rows.insert(list(labels).index(PLANNED_MOVE) + 1, bare_restart_row(output))
+    return table(["median (range)", "qctl", peer, "ratio"], rows)
 
 
 def headline(pacemaker_output: str, changes_output: str) -> str:
