@@ -38,7 +38,7 @@ pub(crate) use set::{
 
 use crate::disks::driver as disk;
 use crate::runtime::Context;
-use crate::runtime::{Event, clock};
+use crate::runtime::{Event, EventSender, clock};
 use crate::status::event_text;
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::host::now;
@@ -54,7 +54,6 @@ use seat_writer::SeatWriter;
 use slots::OpenSlot;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::mpsc::Sender;
 use std::time::Duration;
 use without_disk::DiskOutage;
 
@@ -80,7 +79,7 @@ impl Disks {
     ///
     /// # Errors
     /// When a thread cannot be spawned.
-    pub(crate) fn new(own: disk::Seat, seat: &Seat, inbox: Sender<Event>) -> io::Result<Self> {
+    pub(crate) fn new(own: disk::Seat, seat: &Seat, inbox: EventSender) -> io::Result<Self> {
         let last_set = last_set::read(&own.state_dir, seat);
         let start = Start {
             set: last_set.clone(),

@@ -1,13 +1,12 @@
 //! The threads of one quorum disk: a contender for its reservation, and a writer for its log.
 
 use crate::disks::driver::{self as disk, Contender, Writer};
-use crate::runtime::Event;
+use crate::runtime::{Event, EventSender};
 use quorum_arbiter::arbiter::Ownership;
 use quorum_core::Instant;
 use quorum_core::database::Database;
 use quorum_core::disks::manager::{LogClaim, Slot, SlotEvent};
 use std::io;
-use std::sync::mpsc::Sender;
 
 /// A quorum disk that has been found, with its threads.
 pub(super) struct OpenSlot {
@@ -29,7 +28,7 @@ impl OpenSlot {
         slot: Slot,
         seat: disk::Seat,
         wwid: Option<&str>,
-        inbox: Sender<Event>,
+        inbox: EventSender,
     ) -> io::Result<Self> {
         let report = move |news, ownership| {
             let _ended = inbox.send(Event::Disk(slot, Box::new(news), ownership));

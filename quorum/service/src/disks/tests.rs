@@ -146,7 +146,7 @@ fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
         if log_events.is_empty() {
             disk(&service).contender.feed(false);
         }
-        let events = service.inbox.try_iter();
+        let events = std::iter::from_fn(|| service.inbox.recv_timeout(Duration::ZERO).ok());
         let (new, rest): (Vec<_>, Vec<_>) = events.partition(
             |event| matches!(event, Event::Disk(_, news, _) if matches!(**news, SlotEvent::Log(..))),
         );

@@ -14,7 +14,7 @@ use crate::disks::Disks;
 use crate::disks::driver as disk;
 use crate::http::Ask;
 use crate::runtime::Context;
-use crate::runtime::{Event, clock};
+use crate::runtime::{Event, EventSender, clock};
 use crate::status::event_text;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
@@ -26,7 +26,6 @@ use quorum_core::membership::Role;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -78,7 +77,7 @@ fn substitute_disk_path(state: &Path) -> PathBuf {
 }
 
 /// Probes the disk until it responds.
-fn probe_until_responsive(seat: &disk::Seat, wanted: &Weak<()>, inbox: &Sender<Event>) {
+fn probe_until_responsive(seat: &disk::Seat, wanted: &Weak<()>, inbox: &EventSender) {
     let (every, timeout) = (seat.times.defend_interval, seat.times.self_stop / 3);
     while wanted.strong_count() > 0 {
         let asked = now();

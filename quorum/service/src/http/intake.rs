@@ -209,14 +209,14 @@ impl Throttle {
 }
 
 impl Intake {
-    /// Starts the forwarding tasks on the current runtime. `on_request` gets every request, and
+    /// Starts the forwarding tasks on the current runtime. `on_requests` gets every request, and
     /// must not block.
-    pub(super) fn open(on_request: impl Fn(Ask) + Send + Sync + 'static) -> Arc<Self> {
+    pub(super) fn open(on_requests: impl Fn(Vec<Ask>) + Send + Sync + 'static) -> Arc<Self> {
         // Both queues are bounded by the number of connections, each of which has one request at a
         // time.
         let (request_sender, request_receiver) = mpsc::unbounded_channel();
         let (replies, answered) = mpsc::unbounded_channel();
-        tokio::spawn(forward_requests(request_receiver, on_request));
+        tokio::spawn(forward_requests(request_receiver, on_requests));
         tokio::spawn(deliver_replies(answered));
         Arc::new(Self {
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
@@ -325,10 +325,11 @@ impl ReplyTimer {
 /// so that they wake the node only once.
 async fn forward_requests(
     mut request_receiver: mpsc::UnboundedReceiver<Ask>,
-    on_request: impl Fn(Ask),
+    on_requests: impl Fn(Vec<Ask>),
 ) {
-    while let Some(ask) = request_receiver.recv().await {
-        on_request(ask);
+    let mut asks = Vec::new();
+    while request_receiver.recv_many(&mut asks, usize::MAX).await > 0 {
+        on_requests(std::mem::take(&mut asks));
     }
 }
 

@@ -92,6 +92,14 @@ impl AdminServer {
         settings: AdminSettings,
         on_request: impl Fn(Ask) + Send + Sync + 'static,
     ) -> Result<Self, AdminStartError> {
+        Self::start_batching(settings, move |asks| asks.into_iter().for_each(&on_request))
+    }
+
+    /// Like [`Self::start`], but passes requests that arrive together in one call.
+    pub(crate) fn start_batching(
+        settings: AdminSettings,
+        on_requests: impl Fn(Vec<Ask>) + Send + Sync + 'static,
+    ) -> Result<Self, AdminStartError> {
         let path = settings.socket.clone();
         let failed = |source| AdminStartError::Socket {
             path: path.clone(),
@@ -107,7 +115,7 @@ impl AdminServer {
             let Ok(listener) = UnixListener::from_std(listener) else {
                 return;
             };
-            let intake = Intake::open(on_request);
+            let intake = Intake::open(on_requests);
             tokio::select! {
                 () = accept_loop(&listener, &intake, settings.node.into()) => {}
                 _dropped = stopped => {}

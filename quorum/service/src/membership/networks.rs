@@ -11,7 +11,7 @@ use crate::disks::gaps::ReachabilityGaps;
 use crate::membership::links::Links;
 use crate::requests::pending::PendingRequests;
 use crate::runtime::Context;
-use crate::runtime::{Event, clock};
+use crate::runtime::{Event, EventSender, clock};
 use crate::status::event_text;
 use quorum_api::documents::{Interface as InterfaceDocument, Network as NetworkDocument};
 use quorum_core::SharedMap;
@@ -24,7 +24,6 @@ use quorum_resources::kinds::address::{Changes, HostAddress, on_host};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 /// Longest interval between scans of the interfaces. A change that the kernel reports triggers a
@@ -35,7 +34,7 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 const FALLBACK_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches this host's interfaces until the service exits. `notify` is called after each change.
-pub(crate) fn watch(inbox: Sender<Event>, notify: impl Fn() + Send + 'static) -> io::Result<()> {
+pub(crate) fn watch(inbox: EventSender, notify: impl Fn() + Send + 'static) -> io::Result<()> {
     // Scan once before the node starts, because the node assumes that it has a link until the first
     // scan arrives. A scan can block in the kernel for so long that the node would take the disk in
     // the meantime.

@@ -2,7 +2,7 @@
 
 use super::journal::Journal;
 use super::unsent::UnsentMessages;
-use super::{Event, clock};
+use super::{EventSender, clock};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -16,7 +16,6 @@ use quorum_net::identity::Identity;
 use quorum_net::seat::Seat;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::mpsc::Sender;
 
 /// The node's state machine, its identity, and the handles for reporting events and sending
 /// messages. Every other piece of state belongs to a single part of the service.
@@ -24,7 +23,7 @@ pub(crate) struct Context {
     pub(crate) node: Node,
     pub(crate) journal: Journal,
     /// Worker threads send their results to the node's thread through clones of this sender.
-    pub(crate) inbox_tx: Sender<Event>,
+    pub(crate) inbox_tx: EventSender,
     pub(crate) records: Records,
     pub(crate) unsent: UnsentMessages,
     pub(crate) exit: Exit,

@@ -15,6 +15,7 @@ mod clock;
 mod context;
 mod dispatch;
 mod events;
+mod inbox;
 pub mod journal;
 pub(crate) mod readers;
 mod routine;
@@ -56,6 +57,7 @@ use alerts::Alerts;
 pub(crate) use clock::clock;
 pub(crate) use context::Context;
 pub(crate) use events::Event;
+pub(crate) use inbox::EventSender;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
@@ -65,13 +67,12 @@ use quorum_core::node::Output;
 use quorum_net::comms::Outgoing;
 use quorum_net::invite::Invitations;
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 use store::StoreWriter;
 
 /// A handle that stops the service from another thread, such as a signal handler's.
 #[derive(Clone, Debug)]
-pub struct Stopper(Sender<Event>);
+pub struct Stopper(EventSender);
 
 impl Stopper {
     /// Stops the service. Running groups continue under their lease.
@@ -82,7 +83,7 @@ impl Stopper {
 
 /// A node's service, ready to run.
 pub struct Service {
-    pub(crate) inbox: Receiver<Event>,
+    pub(crate) inbox: inbox::Inbox,
     pub(crate) cx: Context,
     alerts: Alerts,
     pending: PendingRequests,
@@ -166,10 +167,8 @@ impl Service {
             // Poll the disks first, because any lease granted now counts from the latest proof of
             // disk ownership.
             self.disks.poll(&mut self.cx);
-            match received {
-                Ok(received) => self.handle_event_batch(received),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return false,
+            if let Ok(received) = received {
+                self.handle_event_batch(received);
             }
             self.secrets
                 .poll(&mut self.cx, &mut self.pending, &mut self.guests);

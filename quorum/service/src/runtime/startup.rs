@@ -19,7 +19,7 @@ use crate::groups::held::HeldGroupFiles;
 use crate::groups::monitors::{Monitors, ResourceContext};
 use crate::groups::rights::Rights;
 use crate::history::Recorder;
-use crate::http::{AdminServer, AdminSettings, AdminStartError, HttpsServer};
+use crate::http::{AdminServer, AdminSettings, AdminStartError, Ask, HttpsServer};
 use crate::membership::destroy::DestroyDriver;
 use crate::membership::duplicates::DuplicateDetector;
 use crate::membership::links::Links;
@@ -50,7 +50,6 @@ use quorum_net::seat::Seat;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Why a node's service could not start.
@@ -103,7 +102,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     }
     let (database, arbitration) = (replica.database(), times.arbitration);
     let hosting = Hosting::start(places, &seat, arbitration, &identity, database, &journal)?;
-    let (inbox_tx, inbox) = channel();
+    let (inbox_tx, inbox) = super::inbox::channel();
     let own_disk = disk::Seat {
         disk: seat.disk.clone(),
         log_bytes: seat.log_bytes.map(|(from, to)| from..to),
@@ -206,9 +205,12 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         to.log_event(event_text::store_event(&notice));
     })?;
     let (to, events) = (inbox_tx.clone(), journal.clone());
+    let on_requests = move |asks: Vec<Ask>| {
+        let _ended = to.send_all(asks.into_iter().map(|ask| Event::Request(Box::new(ask))));
+    };
     let https = HttpsServer::start(
         places.config.clone(),
-        move |ask| drop(to.send(Event::Request(Box::new(ask)))),
+        on_requests.clone(),
         move |listening| {
             events.log_event(access::listening_event(listening));
         },
@@ -218,10 +220,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         mode: 0o666,
         node: name,
     };
-    let to = inbox_tx.clone();
-    let admin = AdminServer::start(settings, move |ask| {
-        let _ended = to.send(Event::Request(Box::new(ask)));
-    })?;
+    let admin = AdminServer::start_batching(settings, on_requests)?;
     let adoption = if *places == Places::of_host() {
         let to = journal.clone();
         Some(Adoption::start(move |text| {

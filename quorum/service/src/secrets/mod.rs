@@ -24,7 +24,7 @@ use crate::groups::guests::Guests;
 use crate::groups::monitors::MonitorEvent;
 use crate::queries::question::Question;
 use crate::requests::pending::PendingRequests;
-use crate::runtime::{Context, Event};
+use crate::runtime::{Context, Event, EventSender};
 use crate::status::event_text;
 use delivery::Deliveries;
 use proposal::Proposal;
@@ -38,7 +38,6 @@ use quorum_core::secret::{Action, SecretId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::mpsc::Sender;
 use std::time::Duration;
 use store::Store;
 
@@ -95,11 +94,7 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    pub(crate) fn start(
-        places: &Places,
-        cluster: String,
-        inbox: Sender<Event>,
-    ) -> io::Result<Self> {
+    pub(crate) fn start(places: &Places, cluster: String, inbox: EventSender) -> io::Result<Self> {
         Ok(Self {
             store: Store::start(places, cluster, inbox)?,
             writing: BTreeSet::new(),

@@ -5,7 +5,7 @@
 //! never used. Files whose names are not versions belong to the operator and are left alone.
 
 use super::SecretValue;
-use crate::runtime::Event;
+use crate::runtime::{Event, EventSender};
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::secret::{SecretId, VALUE_BYTES_MAX};
 use quorum_net::files;
@@ -40,11 +40,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) fn start(
-        places: &Places,
-        cluster: String,
-        inbox: Sender<Event>,
-    ) -> io::Result<Self> {
+    pub(super) fn start(places: &Places, cluster: String, inbox: EventSender) -> io::Result<Self> {
         let directory = directory(places);
         let (jobs, queue) = channel::<(SecretId, Job)>();
         let thread = thread::Builder::new()

@@ -14,7 +14,7 @@ mod watcher;
 
 use super::Resources;
 use crate::runtime::journal::time_text;
-use crate::runtime::{Context, Event, clock};
+use crate::runtime::{Context, EventSender, clock};
 use crate::status::event_text;
 use program::ProgramRunner;
 use quorum_arbiter::host::node_files::Places;
@@ -25,7 +25,6 @@ use quorum_resources::kinds::Place;
 use readiness::ReadinessFiles;
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc::Sender;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 pub(crate) use watcher::OUTPUT_SUFFIXES;
@@ -43,7 +42,7 @@ impl HealthChecks {
         program: PathBuf,
         places: &Places,
         node: &mut Node,
-        inbox: Sender<Event>,
+        inbox: EventSender,
     ) -> io::Result<Self> {
         let readiness = ReadinessFiles::open(places.run.join("readiness"))?;
         for (unit, stored) in readiness.load()? {

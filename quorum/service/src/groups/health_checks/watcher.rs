@@ -2,7 +2,7 @@
 
 use super::network::Network;
 use super::program::ProgramRunner;
-use crate::runtime::Event;
+use crate::runtime::{Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
 use quorum_core::health_check::{Attempt, Tally, Target, Watch};
@@ -12,7 +12,6 @@ use quorum_resources::monitor::output;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::Sender;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 /// The suffixes of a resource's name for the files with the output of a failed check. The second
@@ -30,13 +29,13 @@ pub(super) type Request = (Unit, Option<(Watch, Place)>);
 struct Watcher {
     network: Network,
     programs: ProgramRunner,
-    inbox: Sender<Event>,
+    inbox: EventSender,
 }
 
 /// Starts the thread, which runs until the returned sender is dropped.
 pub(super) fn start(
     programs: ProgramRunner,
-    inbox: Sender<Event>,
+    inbox: EventSender,
 ) -> io::Result<UnboundedSender<Request>> {
     let (sender, mut requests) = unbounded_channel::<Request>();
     let network = Network::new()?;

@@ -1,12 +1,11 @@
 //! Runs the drain of one group's unfenced storage on its own thread.
 
-use crate::runtime::{Context, Event};
+use crate::runtime::{Context, Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::placement::Seen;
 use quorum_net::hosted::lock;
 use quorum_resources::unfenced::{DrainControl, Locations, Record, drain_storage};
-use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
@@ -45,7 +44,7 @@ pub(super) struct Drain {
     progress: Mutex<Progress>,
     overdue_at: Instant,
     ungated_groups: Vec<(String, Locations)>,
-    inbox: Sender<Event>,
+    inbox: EventSender,
 }
 
 impl Drain {

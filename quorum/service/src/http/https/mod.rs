@@ -67,13 +67,13 @@ impl HttpsServer {
     /// certificate or an error change.
     pub(crate) fn start(
         directory: PathBuf,
-        on_request: impl Fn(Ask) + Send + Sync + 'static,
+        on_requests: impl Fn(Vec<Ask>) + Send + Sync + 'static,
         report: impl Fn(&Listening) + Send + 'static,
     ) -> io::Result<Self> {
         let (policy, policies) = watch::channel(Arc::default());
         let (states, state) = watch::channel(None);
         let thread = runtime::thread("qctl-https", move || async move {
-            let gate = Gate::new(policies.clone(), Intake::open(on_request));
+            let gate = Gate::new(policies.clone(), Intake::open(on_requests));
             Listeners::new(directory, gate)
                 .run(policies, states, report)
                 .await;
