@@ -4,7 +4,7 @@ use crate::device::Companion;
 use std::any::Any;
 use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
-use std::thread;
+use std::thread::{self, Thread};
 use std::time::Duration;
 use thiserror::Error;
 
@@ -54,7 +54,7 @@ pub(super) enum CallOutcome<R> {
 pub(super) fn spawn<E>(
     name: &str,
     run: impl FnOnce() + Send + 'static,
-) -> Result<(), StartError<E>> {
+) -> Result<Thread, StartError<E>> {
     // Linux limits thread names to fifteen bytes, and the end of a path is the more informative
     // part.
     let tail = name.rsplit('/').next().unwrap_or(name);
@@ -64,14 +64,35 @@ pub(super) fn spawn<E>(
         .name(format!("disk {tail}"))
         .stack_size(STACK_BYTES)
         .spawn(run)
-        .map(drop)
+        .map(|handle| handle.thread().clone())
         .map_err(|error| StartError::NoThread(error.to_string()))
+}
+
+/// Wakes the worker thread after an order has been queued, or the queue has been closed.
+///
+/// A channel wakes its receiver while it holds a lock. A real-time worker would preempt the sender
+/// at that point, and then block on the same lock.
+#[derive(Debug)]
+struct Waker(Thread);
+
+impl Waker {
+    fn wake(&self) {
+        self.0.unpark();
+    }
+}
+
+impl Drop for Waker {
+    fn drop(&mut self) {
+        self.wake();
+    }
 }
 
 /// The caller's handle to a thread that owns a `T`.
 #[derive(Debug)]
 pub(super) struct Worker<T, R> {
     orders: SyncSender<ToWorker<T, R>>,
+    /// Declared after `orders`, so that the queue is closed before the last wake-up.
+    waker: Waker,
     outstanding: Option<Receiver<R>>,
     late: Option<R>,
 }
@@ -80,7 +101,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
     /// Starts a thread that owns the value.
     pub(super) fn start(name: &str, mut value: T) -> Result<Self, StartError<Infallible>> {
         let (orders, inbox) = sync_channel(QUEUED_MAX);
-        spawn(name, move || {
+        let thread = spawn(name, move || {
             let companions = serve(&mut value, &inbox);
             // Drop the companions last. A companion may hold a lock, which must not be released
             // until the device is closed.
@@ -89,6 +110,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         })?;
         Ok(Self {
             orders,
+            waker: Waker(thread),
             outstanding: None,
             late: None,
         })
@@ -112,6 +134,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         {
             return CallOutcome::Gone;
         }
+        self.waker.wake();
         match replies.recv_timeout(bound) {
             Ok(reply) => CallOutcome::Replied(reply),
             Err(RecvTimeoutError::Timeout) => {
@@ -127,6 +150,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         // A failed send is harmless. Either the thread is stuck and its queue is full, or it has
         // exited. In both cases it needs no more companions.
         let _full_or_gone = self.orders.try_send(ToWorker::Accompany(with));
+        self.waker.wake();
     }
 
     /// Returns whether a reply is still outstanding. If the reply has arrived in the meantime, it
@@ -154,10 +178,12 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
 /// created.
 fn serve<T, R>(value: &mut T, inbox: &Receiver<ToWorker<T, R>>) -> Vec<Box<dyn Any>> {
     let mut companions = Vec::new();
-    while let Ok(order) = inbox.recv() {
-        match order {
-            ToWorker::Accompany(make) => companions.push(make()),
-            ToWorker::Job(job, reply) => {
+    loop {
+        match inbox.try_recv() {
+            Err(TryRecvError::Empty) => thread::park(),
+            Err(TryRecvError::Disconnected) => break,
+            Ok(ToWorker::Accompany(make)) => companions.push(make()),
+            Ok(ToWorker::Job(job, reply)) => {
                 let done = job(value);
                 if reply.send(done).is_err() {
                     // The worker was dropped, so no more jobs will come.
