@@ -183,6 +183,31 @@ fn writer_has_stored_everything_when_it_finishes() {
 }
 
 #[test]
+fn writer_takes_a_snapshot_in_the_middle_of_a_batch() {
+    let dir = TestDir::new();
+    let (store, mut database, _) = open(&dir);
+    let mut writer =
+        StoreWriter::start(store, database.clone(), |notice| panic!("{notice:?}")).unwrap();
+    writer.replace(&database);
+    // The 42nd record exceeds 4 MiB, when the database already includes the 50th.
+    for _ in 0..6 {
+        let mut batch = Vec::new();
+        for digit in 0..10 {
+            let record = next_record(&database, CLUSTER, &digit.to_string().repeat(100_000));
+            database.follow(record.transaction()).unwrap();
+            batch.push(record);
+        }
+        for record in &batch {
+            writer.follow(record, &database);
+        }
+    }
+    writer.finish(&database);
+    assert_eq!(open(&dir).1, database);
+    let file = std::fs::metadata(dir.path().join("database")).unwrap();
+    assert_eq!(file.len() / 100_000, 11, "a snapshot and the last batch");
+}
+
+#[test]
 fn diverged_replica_is_set_aside() {
     let dir = TestDir::new();
     let (mut store, mut database, _) = open(&dir);

@@ -382,6 +382,7 @@ impl Service {
         let replica = self.cx.node.copy();
         let position = replica.position();
         if position == self.stored.position {
+            self.stored.writer.catch_up(replica.database());
             if !self.links.has_peers() {
                 self.resources.update_adoption(&self.cx);
                 self.links.update_peers(&self.cx);

@@ -124,10 +124,15 @@ impl Store {
         if !fits {
             return self.replace(database);
         }
+        self.append(&records)
+    }
+
+    /// Appends encoded records. After a failure, only [`Self::replace`] can continue.
+    fn append(&mut self, records: &[u8]) -> io::Result<()> {
         let Some(open) = &mut self.open else {
-            return Ok(());
+            return Err(io::Error::other("an earlier write has failed"));
         };
-        let written = open.file.write_all(&records);
+        let written = open.file.write_all(records);
         if written.is_err() {
             // A partial record would hide all records after it.
             let whole = open.file.set_len(open.bytes);

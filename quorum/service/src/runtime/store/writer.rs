@@ -1,10 +1,14 @@
 //! The thread that stores the replica, so that nothing else waits for this node's disk.
+//!
+//! The thread appends records without applying them, and gets each snapshot from the node. It
+//! keeps a database of its own only while it has no file to append to.
 
-use super::{Store, StoreNotice};
+use super::{SNAPSHOT_AFTER_BYTES, Store, StoreNotice, file};
 use quorum_core::database::Database;
+use quorum_core::ids::Position;
 use quorum_core::update::Record;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -33,8 +37,11 @@ pub struct StoreWriter {
     orders: Option<Sender<Task>>,
     /// The number of queued tasks.
     waiting: Arc<AtomicUsize>,
-    /// Whether the queue has overflowed. If so, the next write must store the whole database.
-    is_behind: bool,
+    /// Whether the queue has overflowed or an append has failed. If so, the next write must store
+    /// the whole database.
+    is_behind: Arc<AtomicBool>,
+    /// The size of the records that were queued since the last snapshot.
+    records_bytes: usize,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -50,10 +57,13 @@ impl StoreWriter {
     ) -> io::Result<Self> {
         let (orders, queue) = channel();
         let waiting = Arc::new(AtomicUsize::new(0));
+        let is_behind = Arc::new(AtomicBool::new(false));
         let worker = Worker {
             waiting: waiting.clone(),
+            is_behind: is_behind.clone(),
             store,
-            database,
+            position: database.position(),
+            unstored: Some(database),
             retry_at: None,
             on_notice: Box::new(on_notice),
         };
@@ -63,23 +73,37 @@ impl StoreWriter {
         Ok(Self {
             orders: Some(orders),
             waiting,
-            is_behind: false,
+            is_behind,
+            records_bytes: 0,
             thread: Some(thread),
         })
     }
 
     /// Queues a record that has been applied to `database`, the node's replica. Does not block.
     pub fn follow(&mut self, record: &Record, database: &Database) {
-        if !self.is_behind {
+        self.records_bytes += record.bytes().len();
+        if self.is_behind.load(Ordering::Relaxed) {
+            self.catch_up(database);
+        } else if self.records_bytes > SNAPSHOT_AFTER_BYTES.max(database.bytes()) {
+            self.replace(database);
+        } else {
             self.enqueue_task(Task::Follow(record.clone()));
-        } else if self.waiting.load(Ordering::Relaxed) <= QUEUE_MAX / 2 {
+        }
+    }
+
+    /// Queues the whole database if records were lost and the queue has room. Does not block.
+    pub(crate) fn catch_up(&mut self, database: &Database) {
+        if self.is_behind.load(Ordering::Relaxed)
+            && self.waiting.load(Ordering::Relaxed) <= QUEUE_MAX / 2
+        {
             self.replace(database);
         }
     }
 
     /// Queues a complete database that replaces the stored one. Does not block.
     pub fn replace(&mut self, database: &Database) {
-        self.is_behind = false;
+        self.is_behind.store(false, Ordering::Relaxed);
+        self.records_bytes = 0;
         self.enqueue_task(Task::Replace(Box::new(database.clone())));
     }
 
@@ -90,7 +114,7 @@ impl StoreWriter {
 
     /// Stops the thread, blocking until this database is stored or the write has failed.
     pub fn finish(self, database: &Database) {
-        if self.is_behind
+        if self.is_behind.load(Ordering::Relaxed)
             && let Some(orders) = &self.orders
         {
             self.waiting.fetch_add(1, Ordering::Relaxed);
@@ -106,7 +130,7 @@ impl StoreWriter {
             drop(orders.send(order));
         } else {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
-            self.is_behind = true;
+            self.is_behind.store(true, Ordering::Relaxed);
         }
     }
 }
@@ -123,8 +147,12 @@ impl Drop for StoreWriter {
 
 struct Worker {
     waiting: Arc<AtomicUsize>,
+    is_behind: Arc<AtomicBool>,
     store: Store,
-    database: Database,
+    /// The position that the next record must follow.
+    position: Position,
+    /// The database at `position`, until a snapshot has been written.
+    unstored: Option<Database>,
     /// When to retry, after a write has failed and been reported.
     retry_at: Option<Instant>,
     on_notice: Box<dyn Fn(StoreNotice) + Send>,
@@ -134,7 +162,8 @@ impl Worker {
     fn run(mut self, queue: &Receiver<Task>) {
         let mut next = None;
         loop {
-            let order = match (next.take(), self.retry_at) {
+            let retry_at = self.retry_at.filter(|_| self.unstored.is_some());
+            let order = match (next.take(), retry_at) {
                 (Some(order), _) => Ok(order),
                 (None, Some(then)) => {
                     queue.recv_timeout(then.saturating_duration_since(Instant::now()))
@@ -159,7 +188,7 @@ impl Worker {
                 }
                 Ok(Task::Replace(database)) => {
                     self.mark_dequeued(1);
-                    self.database = *database;
+                    self.restart_from(*database);
                     self.replace_database();
                 }
                 Ok(Task::SetAside(why)) => {
@@ -177,31 +206,52 @@ impl Worker {
         self.waiting.fetch_sub(orders, Ordering::Relaxed);
     }
 
+    fn restart_from(&mut self, database: Database) {
+        self.position = database.position();
+        self.unstored = Some(database);
+    }
+
+    /// Advances to `record`. Returns `false` if it is not the next record, as when the last
+    /// snapshot already includes it.
+    fn advance(&mut self, record: &Record) -> bool {
+        let is_next = match &mut self.unstored {
+            Some(database) => database.follow(record.transaction()).is_ok(),
+            None => record.transaction().previous == self.position,
+        };
+        if is_next {
+            self.position = record.position();
+        }
+        is_next
+    }
+
     fn append_records(&mut self, mut records: Vec<Record>) {
-        // Drop records that fail to apply: they were queued before the replica was replaced by a
-        // complete database.
-        records.retain(|record| self.database.follow(record.transaction()).is_ok());
+        records.retain(|record| self.advance(record));
         if records.is_empty() {
             return;
         }
-        match self.retry_at {
+        if self.unstored.is_none() {
+            let result = self.store.append(&file::encode_records(&records));
+            self.is_behind.fetch_or(result.is_err(), Ordering::Relaxed);
+            self.report_result(result);
+        } else if self.retry_at.is_none_or(|then| Instant::now() >= then) {
             // Retry a full disk periodically, not with each change.
-            Some(then) if Instant::now() < then => {}
-            Some(_) => self.replace_database(),
-            None => {
-                let result = self.store.store_records(&records, &self.database);
-                self.report_result(result);
-            }
+            self.replace_database();
         }
     }
 
     fn replace_database(&mut self) {
-        let result = self.store.replace(&self.database);
+        let Some(database) = &self.unstored else {
+            return;
+        };
+        let result = self.store.replace(database);
+        if result.is_ok() {
+            self.unstored = None;
+        }
         self.report_result(result);
     }
 
     fn set_aside(&mut self, why: &str) {
-        self.database = Database::new();
+        self.restart_from(Database::new());
         match self.store.set_aside(why) {
             Ok(Some(notice)) => (self.on_notice)(notice),
             Ok(None) => {}
