@@ -239,6 +239,11 @@ impl Disks {
             || self.other_disk_in_replica(view).is_some() && self.moving.proofs_count()
     }
 
+    /// Returns whether the log is being read before the node learns that it holds the disk.
+    pub(super) const fn is_in_initial_read(&self) -> bool {
+        matches!(self.initial_read, Some(InitialRead::Reading))
+    }
+
     /// Returns the disk named in the replica, unless this node already uses it. If a log directed
     /// this node to the current disk, that log overrides an older replica.
     fn other_disk_in_replica<'a>(&self, view: &NodeView<'a>) -> Option<&'a DiskPlace> {

@@ -153,6 +153,9 @@ impl Membership {
     }
 
     fn continue_turn(&mut self, now: Instant, mut turn: Turn) {
+        if self.succession.extends_turn() {
+            return;
+        }
         let time = self.listen_clock.time();
         let elapsed = time.since(turn.since);
         // A late caller must not displace a contender that may be about to win.

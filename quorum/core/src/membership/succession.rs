@@ -46,6 +46,8 @@ pub(super) struct Succession {
     pub(super) contending: bool,
     /// When this node's latest turn to contend ends. The turn cannot be revoked before then.
     turn_ends: ListenTime,
+    /// Whether this node has won the disks and must read their logs before it becomes the owner.
+    is_reading_log: bool,
     /// Whether this node has registered its key but may not take the disk yet.
     register_only: bool,
     /// Whether this node handed over the disk and has seen no owner since.
@@ -76,6 +78,7 @@ impl Succession {
             suspected: false,
             contending: false,
             turn_ends: ListenTime::BEGINNING,
+            is_reading_log: false,
             register_only: false,
             parked: false,
             gives_way: None,
@@ -104,6 +107,12 @@ impl Succession {
         matches!(self.why, Suspicion::Silent)
     }
 
+    /// Returns whether this contender keeps its turn beyond the usual end. A large log can take
+    /// longer than a turn to read, and the next contender would be no faster.
+    pub(super) const fn extends_turn(&self) -> bool {
+        self.contending && self.is_reading_log
+    }
+
     pub(super) const fn lags(&self) -> bool {
         self.lags
     }
@@ -125,6 +134,11 @@ impl Membership {
     pub(crate) const fn set_lagging(&mut self, lags: bool, is_unconnected: bool) {
         self.succession.lags = lags;
         self.succession.is_unconnected = is_unconnected;
+    }
+
+    /// Records whether this node holds the disks and is waiting only for their logs.
+    pub(crate) const fn set_reading_log(&mut self, is_reading: bool) {
+        self.succession.is_reading_log = is_reading;
     }
 
     /// Sets whether this node is isolated because it has had no network link since boot.
@@ -422,7 +436,8 @@ impl Membership {
         // The order in which nodes compete depends on which nodes are reachable. A late heartbeat
         // or a restarted node must not end a contender's turn early, or the contender would release
         // the disks that it has just won.
-        if self.succession.contending && self.listen_clock.time() < self.succession.turn_ends {
+        let has_time_left = self.listen_clock.time() < self.succession.turn_ends;
+        if self.succession.contending && has_time_left || self.succession.extends_turn() {
             return true;
         }
         // Nodes on the other side of a partition do not contend for this side, even if their

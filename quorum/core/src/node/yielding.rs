@@ -90,6 +90,11 @@ impl Node {
         }
     }
 
+    /// Records whether this node holds the disks and is waiting only for their logs.
+    pub(crate) const fn set_reading_log(&mut self, is_reading: bool) {
+        self.membership.set_reading_log(is_reading);
+    }
+
     /// Returns whether this node is known to have no working network.
     pub(super) fn is_cut_off(&self) -> bool {
         self.reach.is_some_and(|reach| !reach.works)

@@ -133,7 +133,12 @@ impl DiskManager {
                 Disks::Single(single) => single.advance(cx),
                 Disks::Several(several) => several.advance(cx),
             }
-            if !node.has_outputs() {
+            if !cx.node.has_outputs() {
+                let is_reading = match &self.disks {
+                    Disks::Single(single) => single.is_reading_log(),
+                    Disks::Several(several) => several.is_reading_majority_logs(cx),
+                };
+                node.set_reading_log(is_reading);
                 return;
             }
         }

@@ -93,6 +93,10 @@ impl SingleDisk {
         self.proof
     }
 
+    pub(super) const fn is_reading_log(&self) -> bool {
+        self.hold.is_some() && self.mover.is_in_initial_read()
+    }
+
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.drive_selection(cx, Input::Tick);
     }

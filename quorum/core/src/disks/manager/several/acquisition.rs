@@ -160,7 +160,7 @@ impl MultiDisk {
     /// The driver aborts a read that makes no progress. A log that has already failed is not
     /// counted. Otherwise a node that is unable to read the log could keep the disks and block a
     /// healthy node.
-    fn is_reading_majority_logs(&self, cx: &Context<'_>) -> bool {
+    pub(in crate::disks::manager) fn is_reading_majority_logs(&self, cx: &Context<'_>) -> bool {
         let reads = |disk: &Disk| disk.log == Log::Reading && !disk.has_failed;
         let counts = |disk: &Disk| reads(disk) || disk.log == Log::Read;
         self.disks.iter().any(reads) && self.expected_quorum(cx, counts).is_some()
