@@ -74,6 +74,11 @@ impl Membership {
         disk.own < disk.latest && self.is_enabled(Guard::LatestDiskCounts)
     }
 
+    /// Returns whether this node knows of a recovery that a log with this disk change lacks.
+    pub(crate) const fn knows_recovery_after(&self, since: DiskSince) -> bool {
+        since.recovered_ms < self.quorum_disk.latest.recovered_ms
+    }
+
     /// Returns whether this node may contend for the disk named in its replica.
     pub(super) fn may_use_known_disk(&self) -> bool {
         let latest = self.quorum_disk.latest;

@@ -77,8 +77,14 @@ impl Node {
     pub fn log_seen(&mut self, now: Now, log: Database) {
         let seeks = self.membership.role(now.at) == Role::Seeking;
         let is_ours = log.cluster() == Some(self.cluster);
+        // The disk from before a recovery may still be readable. Adopting its log would make this
+        // node reject the owner's snapshot.
+        let is_superseded = || {
+            self.membership
+                .knows_recovery_after(log.views().cluster.disk_since)
+        };
         match &mut self.local_replica {
-            LocalReplica::Follower(copy) if seeks && is_ours => {
+            LocalReplica::Follower(copy) if seeks && is_ours && !is_superseded() => {
                 if let Some(aside) = copy.catch_up(log) {
                     self.set_replica_aside(now, aside);
                 }
