@@ -31,6 +31,8 @@ pub(super) struct Calls {
     turn: Option<Turn>,
     /// Whether a disk has responded since this node began to contend.
     has_read_disk: bool,
+    /// Whether this node reached too few quorum disks when it was last a member.
+    lacks_disks: bool,
     /// When this node next starts to call, starts to contend, or makes room.
     pub(super) due: Option<ListenTime>,
 }
@@ -75,7 +77,8 @@ impl Membership {
     /// Returns the number of turns by which this node is placed in the line. A node that would make
     /// a poor owner starts at the end.
     pub(super) fn tries(&self) -> u32 {
-        let goes_last = self.succession.lags() || self.is_marked_absent(self.me);
+        let goes_last =
+            self.succession.lags() || self.calls.lacks_disks || self.is_marked_absent(self.me);
         self.calls.tries.max(u32::from(goes_last))
     }
 
@@ -90,6 +93,7 @@ impl Membership {
         self.calls.has_read_disk &= self.contends();
         if self.term.is_some() {
             self.calls.reset(time);
+            self.calls.lacks_disks = false;
         } else if !self.is_star() || !self.may_contend() || self.waits_after_parking() {
             self.calls.turn = None;
         } else if let Some(turn) = self.calls.turn {
@@ -195,6 +199,11 @@ impl Membership {
     /// Records that a quorum disk has responded to this contender.
     pub(crate) const fn on_disk_read(&mut self) {
         self.calls.has_read_disk = true;
+    }
+
+    /// Records whether this member reaches too few quorum disks to become the owner.
+    pub(crate) const fn set_lacks_disks(&mut self, lacks_disks: bool) {
+        self.calls.lacks_disks = lacks_disks;
     }
 
     fn is_heir(&self) -> bool {

@@ -44,6 +44,7 @@ impl Node {
             self.update_backlog(now.at, me, own, peer.applied, is_linked);
             let lags = self.lagging(now.at).any(|node| node == self.me);
             self.membership.set_lagging(lags, self.links.is_empty());
+            self.membership.set_lacks_disks(!self.reaches_disks());
         } else {
             // A member reports a missing connection to another member as a gap.
             let answers = is_linked && !self.unanswered.contains(&from);
@@ -61,6 +62,13 @@ impl Node {
         if !matches!(role, Role::Member { .. }) {
             self.backlogs.remove(&self.me);
         }
+    }
+
+    /// Returns whether this member's own probes reach enough quorum disks for a takeover.
+    fn reaches_disks(&self) -> bool {
+        let key = |wwid: &str| placement::Gap::Disk(wwid.to_owned()).key();
+        let cluster = &self.views().cluster;
+        cluster.forms_quorum(|wwid| !self.networks.contains_key(&key(wwid)))
     }
 
     /// Probes the members that may take over the lost node's groups, to check that they still

@@ -90,10 +90,7 @@ pub(crate) fn can_own(views: &Views, seen: &Seen, name: &str) -> bool {
     let Some(node) = seen.nodes.get(name).filter(|node| node.member) else {
         return false;
     };
-    let reaches_disks = match (&views.cluster.disks, &views.cluster.disk) {
-        (Some(set), _) => set.forms_quorum(|wwid| node.reaches_disk(wwid)),
-        (None, disk) => disk.as_ref().is_none_or(|wwid| node.reaches_disk(wwid)),
-    };
+    let reaches_disks = views.cluster.forms_quorum(|wwid| node.reaches_disk(wwid));
     let mut gaps = node.gaps();
     let misses_member = gaps.any(|(gap, _)| matches!(gap, Gap::Node(one) if seen.is_member(&one)));
     views.uses_disk(name) && reaches_disks && !misses_member && !node.is_lagging()

@@ -190,6 +190,14 @@ impl DiskSince {
 }
 
 impl Cluster {
+    /// Returns whether the disks that `has_disk` accepts are enough to own the cluster.
+    pub(crate) fn forms_quorum(&self, has_disk: impl Fn(&str) -> bool) -> bool {
+        match &self.disks {
+            Some(set) => set.forms_quorum(&has_disk),
+            None => self.disk.as_deref().is_none_or(has_disk),
+        }
+    }
+
     /// The key of the cluster-wide hold.
     pub(crate) const HOLD_KEY: &str = "cluster/held_until_ms";
     /// Maximum duration of a cluster-wide hold.
