@@ -352,6 +352,11 @@ pub(crate) fn admission_failure(why: &JoinError) -> Failure {
             message,
             "repeat this command with the same token once the old node's lease has expired",
         ),
+        JoinError::Refused(text) if text.contains("the database would exceed") => Failure::new(
+            Exit::Unsafe,
+            message,
+            "do that on a node of the cluster, then join again",
+        ),
         JoinError::WrongNode(_)
         | JoinError::Refused(_)
         | JoinError::TooLong

@@ -77,6 +77,24 @@ fn a_full_database_names_the_command_that_raises_its_limit() {
 }
 
 #[test]
+fn a_nearly_full_database_is_reported_until_its_log_is_larger() {
+    let warning = |log_mib, bytes| {
+        let database = cluster(3, &disk("/dev/a", log_mib));
+        database
+            .with(&[set("apps/x", "x".repeat(bytes))])
+            .low_space_warning()
+    };
+    let nearly_full = 6 * MIB - 10_000;
+    assert_eq!(warning(64, 5 * MIB), None);
+    assert!(
+        warning(64, nearly_full)
+            .unwrap()
+            .ends_with("qctl cluster disk DISK")
+    );
+    assert_eq!(warning(256, nearly_full), None);
+}
+
+#[test]
 fn the_smaller_log_counts_during_a_move() {
     for (from, to) in [(64, 256), (256, 64)] {
         let database = cluster(3, &disk("/dev/a", from));

@@ -21,6 +21,9 @@ const STANDARD_LIMIT: usize = 6 << 20;
 /// The database's limit in bytes with large logs.
 const LARGE_LIMIT: usize = 48 << 20;
 
+/// The free space in bytes below which the database is reported as nearly full.
+const LOW_SPACE_BYTES: usize = 64 << 10;
+
 /// Returns the limit for a log in this byte range. The size of a log that fills its disk is not
 /// recorded.
 fn limit_of_range(range: Option<(u64, u64)>) -> usize {
@@ -103,6 +106,16 @@ impl Database {
                 limit / 1024
             ),
         })
+    }
+
+    /// Returns a warning if the database is so full that even a move or a join may soon be refused.
+    #[must_use]
+    pub fn low_space_warning(&self) -> Option<String> {
+        let refusal = self.check_room_for(self.bytes() + LOW_SPACE_BYTES).err()?;
+        Some(format!(
+            "changes, moves and joins may be refused because {}",
+            refusal.text
+        ))
     }
 
     /// Refuses a change that adds a quorum disk whose log cannot hold the database.

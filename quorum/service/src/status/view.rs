@@ -104,6 +104,7 @@ pub(crate) fn status(
     others.extend(crate::watchdog::requests::problems(node.views()));
     others.extend(super::fencing::problems(node.views()));
     others.extend(super::state_directory::problems(&seen));
+    others.extend(node.copy().database().low_space_warning());
     others.extend(super::certificate::problems(&seen));
     others.extend(crate::groups::unfenced::problems(&seen));
     problems.extend(others.into_iter().map(|text| Kind::Other.with(text)));
