@@ -17,7 +17,7 @@ pub(crate) fn normalize(name: &str, value: &str) -> String {
         None
     } else if field == "failback" {
         normalize_hour_range(value)
-    } else if is_seconds() {
+    } else if name == "promise_s" || is_seconds() {
         normalize_seconds(value)
     } else {
         None
@@ -72,6 +72,7 @@ mod tests {
             ("stop_s", "20s", "20"),
             ("stop_s", "5m", "300"),
             ("stop_s", "20", "20"),
+            ("promise_s", "2m", "120"),
             ("groups/web/resources/main/stop_s", "1h", "3600"),
             ("failback", "22-5", "22:00-05:00"),
             ("failback", "22:30-5:00", "22:30-05:00"),
