@@ -41,7 +41,11 @@ impl Comparison<'_> {
             (
                 "disk",
                 self.disk_issues(),
-                "all nodes can read the quorum disk",
+                if self.views.nodes.values().all(|node| node.has_disk) {
+                    "all nodes can read the quorum disk"
+                } else {
+                    "all nodes except those with disk=no can read the quorum disk"
+                },
             ),
             (
                 "times",
