@@ -263,6 +263,14 @@ impl Node {
         placement::state_of(database, &seen, now.clock, group)
     }
 
+    /// Like `seen`, but with only the reports that affect a group or its instances.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn seen_for(&self, now: Instant, group: &str) -> Seen {
+        let groups = placement::needed_for(self.copy().database().views(), group);
+        self.planner_input_for(now, Some(&groups))
+    }
+
     /// Returns a group's state and the nodes that could take it.
     #[must_use]
     pub fn standing_of(&self, now: Now, group: &str) -> Option<Standing> {

@@ -5,7 +5,7 @@ use super::view::{has_lost_all_services, online_group_fault};
 use quorum_api::documents::{Group as GroupDocument, ParentGroup};
 use quorum_api::extensible::Fields;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::State;
+use quorum_core::placement::{State, state_of};
 use quorum_core::views::{Group, Instances, Views, configured_name};
 use std::collections::BTreeMap;
 
@@ -25,8 +25,9 @@ pub(crate) fn documents(node: &Node, now: Now) -> BTreeMap<String, ParentGroup> 
 /// Returns the instances of `parent`, each with its state.
 pub(crate) fn states<'a>(node: &'a Node, now: Now, parent: &Group) -> Vec<(&'a Group, State)> {
     let instances = node.views().instances_of(&parent.name);
+    let (database, seen) = (node.copy().database(), node.seen_for(now.at, &parent.name));
     instances
-        .filter_map(|one| Some((one, node.state_of(now, &one.name)?)))
+        .filter_map(|one| Some((one, state_of(database, &seen, now.clock, &one.name)?)))
         .collect()
 }
 
