@@ -4,10 +4,10 @@
 //! displace its own database.
 
 use super::index::insert_or_remove;
-use super::{Group, Size, Views};
+use super::{Group, Size, Subset, Views};
 use crate::SharedMap;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A group's place in a planning round. The greatest goes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -94,7 +94,8 @@ pub(crate) struct Priorities {
 }
 
 impl Priorities {
-    /// Returns the index for `after`. It is rebuilt only if an inherited priority may have changed.
+    /// Returns the index for `after`. Updates only the groups that have changed, or that inherit
+    /// another priority.
     pub(super) fn updated(before: &Views, after: &Views) -> Self {
         fn inheritance(group: Option<&Group>) -> Vec<(&String, i16)> {
             group
@@ -102,24 +103,37 @@ impl Priorities {
                 .flat_map(|group| group.requirements().map(|name| (name, group.priority)))
                 .collect()
         }
+        let mut changed = BTreeSet::from_iter(after.groups.changed_since(&before.groups));
+        let known = &before.priorities.inherited;
+        let mut inherited = known.clone();
+        if changed.iter().any(|name| {
+            inheritance(before.groups.get(*name)) != inheritance(after.groups.get(*name))
+        }) {
+            inherited = Self::inherited_in(after);
+            let heirs = known.keys().chain(inherited.keys());
+            for name in heirs.filter(|name| known.get(*name) != inherited.get(*name)) {
+                let members = after
+                    .groups
+                    .get(name)
+                    .into_iter()
+                    .chain(after.instances_of(name));
+                changed.extend(members.map(|group| &group.name));
+            }
+        }
         let mut index = before.priorities.clone();
-        for name in after.groups.changed_since(&before.groups) {
-            let (old, new) = (before.groups.get(name), after.groups.get(name));
-            if inheritance(old) != inheritance(new) {
-                return Self::build(after);
-            }
-            if let Some(old) = old {
-                index.update(old, false);
-            }
-            if let Some(new) = new {
-                index.update(new, true);
-            }
+        for old in changed.iter().filter_map(|name| before.groups.get(*name)) {
+            index.update(old, false);
+        }
+        index.inherited = inherited;
+        for new in changed.iter().filter_map(|name| after.groups.get(*name)) {
+            index.update(new, true);
         }
         index
     }
 
-    fn build(views: &Views) -> Self {
-        let groups = views.groups.values();
+    /// Returns what each needed group inherits.
+    fn inherited_in(views: &Views) -> SharedMap<String, Precedence> {
+        let groups = views.groups_in(Subset::Dependent);
         let configured: BTreeMap<&str, &Group> = groups
             .map(|group| (group.configured_name(), group))
             .collect();
@@ -148,10 +162,7 @@ impl Priorities {
                 }
             }
         }
-        for group in views.groups.values() {
-            index.update(group, true);
-        }
-        index
+        index.inherited
     }
 
     /// Adds a group to the index, or removes it.

@@ -5,6 +5,7 @@ use super::index::insert_or_remove;
 use super::{Group, Views};
 use crate::SharedMap;
 use crate::fencing::FencingMethod;
+use crate::ids::Position;
 use smol_str::SmolStr;
 
 /// A property by which groups can be looked up.
@@ -25,6 +26,14 @@ pub enum Subset {
     WithDeclaredStorage,
     /// The groups for which an operator has set this fencing method.
     Fenced(FencingMethod),
+    /// The groups that should run, and are not bound to a node.
+    Movable,
+    /// The groups that need other groups.
+    Dependent,
+    /// The groups that have recorded failures.
+    WithFailures,
+    /// The groups that have left their node for the turn of a roll that began with this entry.
+    LeftFor(Position),
 }
 
 impl Subset {
@@ -38,6 +47,10 @@ impl Subset {
             uses_secrets.then_some(Self::WithSecrets),
             (!group.declared_storage.is_empty()).then_some(Self::WithDeclaredStorage),
             group.fencing_method.map(Self::Fenced),
+            (group.wanted && group.bound_node().is_none()).then_some(Self::Movable),
+            group.requirements().next().map(|_| Self::Dependent),
+            (!group.failures.is_empty()).then_some(Self::WithFailures),
+            group.left_for.map(Self::LeftFor),
         ];
         all.into_iter().flatten()
     }
@@ -83,6 +96,11 @@ impl Views {
         node: &str,
     ) -> impl Iterator<Item = &'a Group> + Clone + use<'a> {
         self.select(Selector::Node(node.into()))
+    }
+
+    /// Returns the nodes to which any group is assigned.
+    pub fn nodes_with_groups(&self) -> impl Iterator<Item = &String> {
+        self.index.nodes_with_groups()
     }
 
     /// Returns the groups in `subset`, by name.
