@@ -76,13 +76,19 @@ impl<'a> Reader<'a> {
         self
     }
 
+    /// Returns whether the field `name` is set.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.values.iter().any(|(found, _)| *found == name)
+    }
+
     /// Returns the validated value of the field `name`, or `None` if it is unset.
     fn value(&self, name: &str) -> Result<Option<&'a Value>, Broken> {
-        let field = self.fields.iter().find(|field| field.name == name);
-        let field = field.expect("a view reads only keys that have a field");
+        let field = || self.fields.iter().find(|field| field.name == name);
+        debug_assert!(field().is_some(), "{name} has no field");
         let Some((_, value)) = self.values.iter().find(|(found, _)| *found == name) else {
             return Ok(None);
         };
+        let field = field().expect("a view reads only keys that have a field");
         let checked = field.form.check(value);
         checked
             .map(|()| Some(*value))

@@ -119,9 +119,7 @@ impl Resource {
             is_alive_interval: seconds("is_alive_s", 60)?,
             start_max,
             check: read_check(&read, start_max)?,
-            check_option: CHECK_OPTIONS
-                .into_iter()
-                .find(|name| database.get(&format!("{above}/{name}")).is_some()),
+            check_option: CHECK_OPTIONS.into_iter().find(|name| read.has(name)),
             stop_max: seconds("stop_s", 180)?,
             reload_signal: read.text("reload_signal")?,
             secrets: read.list(crate::secret::SETTING)?,
