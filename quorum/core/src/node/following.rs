@@ -3,6 +3,7 @@
 
 use super::message::Message;
 use super::requests::Requester;
+use super::unstable::UnstableGroups;
 use super::{CachedViews, Event, Node, Now, Output, assignments};
 use crate::ids::NodeNumber;
 use crate::level::Level;
@@ -114,6 +115,9 @@ impl Node {
             let named = named.starting_from(starts_from);
             self.runner.set_assignments(now.at, named);
         }
+        if views.open_roll().is_none() {
+            self.unstable = UnstableGroups::default();
+        }
         let must_leave = views.nodes.values().any(|node| {
             node.number == self.me && node.leaving && node.life == Some(self.incarnation)
         });
@@ -221,10 +225,7 @@ impl Node {
         }
         let views = &self.views.views;
         let own = views.nodes.values().find(|node| node.number == self.me);
-        own.is_some_and(|own| {
-            let mut groups = views.groups.values();
-            !groups.any(|group| group.node() == Some(own.name.as_str()))
-        })
+        own.is_some_and(|own| views.groups_on(&own.name).next().is_none())
     }
 
     pub(super) fn leave_now(&mut self, now: Now) {

@@ -45,6 +45,7 @@ mod state_delta;
 mod state_exchange;
 mod storage;
 mod trust;
+mod unstable;
 mod yielding;
 
 #[doc(hidden)]
@@ -179,6 +180,8 @@ pub struct Node {
     node_limit: usize,
     /// The number of groups that the last planning round examined.
     planned_groups: usize,
+    /// The groups for which the open roll may have to wait.
+    unstable: unstable::UnstableGroups,
     /// Whether each planning round is compared with a round over all groups.
     verifies_plans: bool,
     scrubber: scrub::Scrubber,
@@ -280,6 +283,7 @@ impl Node {
             plan_at: now.at,
             planned_at: Instant::ZERO,
             planned_groups: 0,
+            unstable: unstable::UnstableGroups::default(),
             verifies_plans: false,
             published_at: Instant::ZERO,
             planner: crate::placement::Guards::ALL_ON,

@@ -1,6 +1,7 @@
 //! The owner's automatic changes: placing groups and completing the admission of nodes.
 
 use super::local_replica::LocalReplica;
+use super::unstable::UnstableGroups;
 use super::{Node, Now, assignments, state};
 use crate::Instant;
 use crate::database::Database;
@@ -60,11 +61,14 @@ impl Node {
         let LocalReplica::Ordering(ordering) = &self.local_replica else {
             return;
         };
+        let mut unstable = std::mem::take(&mut self.unstable);
         let Round {
             seen,
             orders,
             examined,
-        } = self.plan_round(now, ordering.newest());
+        } = self.plan_round(now, ordering.newest(), &mut unstable);
+        unstable.prune(&seen);
+        self.unstable = unstable;
         self.planned_groups = examined;
         let Some(ordering) = self.local_replica.ordering() else {
             return;
@@ -96,9 +100,9 @@ impl Node {
     }
 
     /// Plans for the groups that may need an order.
-    fn plan_round(&self, now: Now, newest: &Database) -> Round {
+    fn plan_round(&self, now: Now, newest: &Database, unstable: &mut UnstableGroups) -> Round {
         let views = newest.views();
-        if views.open_roll().is_some() || self.planner != Guards::ALL_ON {
+        if self.planner != Guards::ALL_ON {
             return self.plan_full_round(now, newest);
         }
         let troubled = self.states.troubled.keys().filter_map(|(node, name)| {
@@ -108,7 +112,19 @@ impl Node {
         // Reports are interpreted by the durable views, so they may be obstacles for a newer entry.
         let pending = views.groups.changed_since(&self.views().groups).into_iter();
         let pending = pending.filter_map(|name| views.groups.get(name));
-        let groups = placement::agenda(views, &self.seen_nodes(now.at), troubled.chain(pending));
+        let nodes = self.seen_nodes(now.at);
+        let mut due = Vec::from_iter(troubled.chain(pending));
+        let roll = placement::roll_agenda(newest, &nodes);
+        if let Some(roll) = &roll {
+            due.extend(&roll.groups);
+            due.extend(unstable.update(views, &nodes, &self.states.all));
+        }
+        let groups = placement::agenda(views, &nodes, due.into_iter());
+        // In the forecast of a drain, such a group may displace groups on any node.
+        let may_displace = |group: &&Group| views.priorities.outranks_any(group);
+        if roll.is_some_and(|roll| roll.has_forecast) && groups.iter().any(may_displace) {
+            return self.plan_full_round(now, newest);
+        }
         let seen = self.planner_input_about(now.at, views, &groups);
         let orders =
             placement::plan_agenda(newest, &seen, next_position(newest), now.clock, &groups);
@@ -258,8 +274,7 @@ impl Node {
     #[must_use]
     pub fn state_of(&self, now: Now, group: &str) -> Option<State> {
         let database = self.copy().database();
-        let groups = placement::needed_for(database.views(), group);
-        let seen = self.planner_input_for(now.at, Some(&groups));
+        let seen = self.seen_for(now.at, group);
         placement::state_of(database, &seen, now.clock, group)
     }
 
@@ -275,8 +290,7 @@ impl Node {
     #[must_use]
     pub fn standing_of(&self, now: Now, group: &str) -> Option<Standing> {
         let database = self.copy().database();
-        let groups = placement::needed_for(database.views(), group);
-        let seen = self.planner_input_for(now.at, Some(&groups));
+        let seen = self.seen_for(now.at, group);
         placement::standing(database, &seen, now.clock, group)
     }
 

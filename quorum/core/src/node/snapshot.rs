@@ -8,6 +8,7 @@ use super::local_replica::LocalReplica;
 use super::requests::Requests;
 use super::scrub::Scrubber;
 use super::state_exchange::StateExchange;
+use super::unstable::UnstableGroups;
 use super::{Node, Runner};
 use crate::Instant;
 use crate::update::DatabaseReplica;
@@ -38,6 +39,7 @@ impl Node {
             runner: empty_runner,
             requests: Requests::default(),
             scrubber: Scrubber::default(),
+            unstable: UnstableGroups::default(),
             exchange: StateExchange::default(),
             outputs: VecDeque::new(),
             fingerprint: self.fingerprint.clone(),

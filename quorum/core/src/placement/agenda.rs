@@ -8,11 +8,34 @@
 //! simulator compares the two in every round. A new rule that acts on a running group needs its
 //! condition in [`Group::is_at_rest`] or [`is_disturbed`].
 
+use super::group::STABLE_AFTER;
 use super::{Seen, needed_for};
 use crate::fencing::FencingMethod;
 use crate::migration::{source_side, target_side};
 use crate::views::{Failback, Group, Subset, Views};
 use std::collections::BTreeSet;
+
+/// The groups that the planner examines.
+#[derive(Clone, Copy)]
+pub(super) enum Scope<'a> {
+    All,
+    /// The groups of an [`agenda`], which may stem from an earlier version of the database.
+    Agenda(&'a [&'a Group]),
+}
+
+impl<'a> Scope<'a> {
+    /// Returns the groups as they are in `views`, by name.
+    pub(super) fn groups(self, views: &'a Views) -> impl Iterator<Item = &'a Group> {
+        let (all, listed) = match self {
+            Self::All => (Some(views.groups.values()), &[][..]),
+            Self::Agenda(groups) => (None, groups),
+        };
+        let listed = listed
+            .iter()
+            .filter_map(|group| views.groups.get(&group.name));
+        all.into_iter().flatten().chain(listed)
+    }
+}
 
 impl Group {
     /// Returns whether neither time nor another group can make an order due for this group.
@@ -75,7 +98,8 @@ pub(super) fn is_disturbed(views: &Views, seen: &Seen, name: &str) -> bool {
 /// Returns the groups for which an order may be due, by name. `seen` needs no groups, and
 /// `troubled` must include every group whose node reports a failure or an obstacle for it.
 ///
-/// The result does not hold while a roll is open, because a roll assesses the whole cluster.
+/// While a roll is open, `troubled` must also include the result of [`super::roll_agenda`], and
+/// every assigned group that is not [stable](is_stable).
 pub(crate) fn agenda<'a>(
     views: &'a Views,
     seen: &Seen,
@@ -93,6 +117,14 @@ pub(crate) fn agenda<'a>(
     groups.sort_by_key(|group| &group.name);
     groups.dedup_by(|one, other| one.name == other.name);
     groups
+}
+
+/// Returns whether the group has been online for long enough that a roll need not wait for it.
+pub(crate) fn is_stable(seen: &Seen, group: &Group) -> bool {
+    let both = group.assignment.as_ref().zip(seen.groups.get(&group.name));
+    both.is_some_and(|(present, report)| {
+        report.online == Some(present.at) && report.online_for >= STABLE_AFTER
+    })
 }
 
 /// Returns the names of the reports that the planner reads to decide about `groups`.

@@ -1,6 +1,7 @@
 //! The state of one planning round: the views, the observed state, and the round's placements so
 //! far.
 
+use super::agenda::Scope;
 use super::displacement::Victims;
 use super::reservations::Reservations;
 use super::shortlist::NodeSummary;
@@ -24,6 +25,7 @@ pub(super) struct Board<'a> {
     pub(super) seen: &'a Seen,
     pub(super) clock: Clock,
     pub(super) guards: Guards,
+    pub(super) scope: Scope<'a>,
     /// The position of the next order.
     pub(super) next: Position,
     /// The groups placed or unassigned in this round.
@@ -55,6 +57,7 @@ impl<'a> Board<'a> {
             clock,
             guards,
             next,
+            scope: Scope::All,
             moved: BTreeMap::new(),
             count_deltas: BTreeMap::new(),
             loads: BTreeMap::new(),
@@ -65,17 +68,17 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Runs one planning round and returns its decisions.
-    pub(super) fn run_round(self) -> Vec<Order> {
-        let groups = self.views.groups.values();
-        self.run_round_over(groups)
+    pub(super) fn with_scope(self, scope: Scope<'a>) -> Self {
+        Self { scope, ..self }
     }
 
-    /// Like `run_round`, but examines only `groups`, which must be sorted by name.
-    pub(super) fn run_round_over(
-        mut self,
-        groups: impl IntoIterator<Item = &'a Group>,
-    ) -> Vec<Order> {
+    /// Returns the groups in the board's scope, by name.
+    pub(super) fn groups(&self) -> impl Iterator<Item = &'a Group> + use<'a> {
+        self.scope.groups(self.views)
+    }
+
+    /// Runs one planning round and returns its decisions.
+    pub(super) fn run_round(mut self) -> Vec<Order> {
         let views = self.views;
         let mut orders = Vec::new();
         for node in views.nodes.values() {
@@ -85,7 +88,7 @@ impl<'a> Board<'a> {
         for order in [self.end_expired_hold(), self.clear_finished_hand_over()] {
             self.push_order(&mut orders, order);
         }
-        for group in views.priorities.sorted(groups) {
+        for group in views.priorities.sorted(self.groups()) {
             let order = self
                 .plan_displacement(group)
                 .or_else(|| self.order_for(group))
@@ -126,11 +129,8 @@ impl<'a> Board<'a> {
     pub(super) fn record_order(&mut self, group: &'a Group, order: &Order) {
         self.record_reservation(group, order);
         let opens = order.text_written_to("migration_to");
-        if let Some(to) = order.assigned_node().or(opens)
-            && !super::capacity::uses_capacity(group, to)
-        {
-            let load = self.loads.entry(to.to_owned()).or_default();
-            load.size = load.size.plus(group.size);
+        if let Some(to) = order.assigned_node().or(opens) {
+            self.add_load(group, to);
         }
         if let Some(to) = opens {
             for node in group.node().into_iter().chain([to]) {
@@ -144,15 +144,7 @@ impl<'a> Board<'a> {
         };
         let changes = |effect| key(effect).below(order.about.as_str()) == Some("node");
         if order.effects.iter().any(changes) {
-            let (from, to) = (self.node_of(&group.name), order.assigned_node());
-            let (from, to) = (from.map(str::to_owned), to.map(str::to_owned));
-            for (node, more) in [(from, -1), (to.clone(), 1)] {
-                *self
-                    .count_deltas
-                    .entry(node.unwrap_or_default())
-                    .or_default() += more;
-            }
-            self.moved.insert(&group.name, to);
+            self.set_node(group, order.assigned_node());
         }
         for node in [group.node(), order.assigned_node(), opens]
             .into_iter()
@@ -160,6 +152,36 @@ impl<'a> Board<'a> {
         {
             self.refresh_summary(node);
         }
+    }
+
+    /// Like `record_order`, for an order that only assigns the group to `to`.
+    pub(super) fn record_assignment(&mut self, group: &'a Group, to: &str) {
+        self.add_load(group, to);
+        self.set_node(group, Some(to));
+        for node in group.node().into_iter().chain([to]) {
+            self.refresh_summary(node);
+        }
+    }
+
+    fn add_load(&mut self, group: &Group, to: &str) {
+        if !super::capacity::uses_capacity(group, to) {
+            let load = self.loads.entry(to.to_owned()).or_default();
+            load.size = load.size.plus(group.size);
+        }
+    }
+
+    fn set_node(&mut self, group: &'a Group, to: Option<&str>) {
+        let (from, to) = (
+            self.node_of(&group.name).map(str::to_owned),
+            to.map(str::to_owned),
+        );
+        for (node, more) in [(from, -1), (to.clone(), 1)] {
+            *self
+                .count_deltas
+                .entry(node.unwrap_or_default())
+                .or_default() += more;
+        }
+        self.moved.insert(&group.name, to);
     }
 
     /// Returns the group's node, taking the decisions from this planning round into account.

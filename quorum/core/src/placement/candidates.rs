@@ -5,7 +5,7 @@ use super::{Clock, Guard, Guards, ObservedNode, Seen};
 use crate::database::Database;
 use crate::fencing::FencingMethod;
 use crate::roll::Stage;
-use crate::views::{Group, Node, Resource, Views};
+use crate::views::{Group, Node, Resource, Subset, Views};
 use std::fmt;
 use std::time::Duration;
 
@@ -138,20 +138,14 @@ pub(crate) fn side_can_run_groups(
     may_get: impl Fn(&Group) -> bool,
 ) -> bool {
     // Bound instances run on every side, so they favour none.
-    let movable = views
-        .groups
-        .values()
-        .filter(|one| one.bound_node().is_none());
-    let mut wanted = movable.filter(|one| one.wanted).peekable();
+    let mut wanted = views.groups_in(Subset::Movable).peekable();
     let all_paused = side.iter().all(|node| node.paused || node.leaving);
     if wanted.peek().is_none() {
         return !all_paused;
     }
-    let has = |group: &Group| {
-        let present = group.assignment.as_ref().filter(|one| !one.released);
-        present.is_some_and(|one| side.iter().any(|node| node.name == one.node))
-    };
-    wanted.any(|group| has(group) || !all_paused && may_get(group))
+    let mut assigned = side.iter().flat_map(|node| views.groups_on(&node.name));
+    assigned.any(|one| one.wanted && one.bound_node().is_none() && !one.is_released())
+        || !all_paused && wanted.any(may_get)
 }
 
 impl<'a> Board<'a> {

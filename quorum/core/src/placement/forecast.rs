@@ -1,5 +1,6 @@
 //! What-if forecasts, made by running the real planner on the current state until nothing changes.
 
+use super::agenda::Scope;
 use super::board::Board;
 use super::fencing::power_off_obstacle;
 use super::what_if::{
@@ -85,12 +86,14 @@ pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -
     Votes::default().forecast(database, seen, clock, what)
 }
 
+/// Predicts the result of `what`. `scope` must include every group that may get an order.
 pub(super) fn outcome(
     votes: &Votes,
     database: &Database,
     seen: &Seen,
     clock: Clock,
     what: &WhatIf,
+    scope: Scope<'_>,
 ) -> Result<Forecast, NoQuorum> {
     if *what == WhatIf::DiskFails {
         return Ok(forecast_disk_failure(
@@ -98,7 +101,7 @@ pub(super) fn outcome(
             &groups_stopped_by_disk_loss(database.views(), seen),
         ));
     }
-    let mut before = running_groups(database, seen);
+    let mut before = running_groups(database, seen, scope);
     let mut awaited = pending_failovers(database, seen, clock);
     let original = database.views();
     let mut database = database.reader_snapshot();
@@ -127,35 +130,18 @@ pub(super) fn outcome(
             }
             // The change itself may order groups to stop, and the planner waits until they have
             // stopped.
-            simulate_members(&database, &mut seen);
+            simulate_members(scope.groups(views), &mut seen);
         }
         WhatIf::DiskFails => {}
     }
     let mut orders = Vec::new();
-    // Guests migrate a few at a time.
-    let guests = database
-        .views()
-        .groups
-        .values()
-        .filter_map(Group::live_guest)
-        .count();
-    let outdated = database
-        .views()
-        .groups
-        .values()
-        .filter(|one| one.update.is_outdated)
-        .count();
-    // Groups that wait for each other, or displace each other, take their turns.
-    let groups = database.views().groups.values();
-    let chained = groups.filter(|one| one.priority != 0 || one.predecessors().next().is_some());
-    let rounds = ROUNDS_MAX
-        + outdated * ROUNDS_PER_UPDATE
-        + guests * ROUNDS_PER_GUEST
-        + chained.count() * ROUNDS_PER_LINK;
-    for _ in 0..rounds {
+    let extra: usize = scope.groups(database.views()).map(extra_rounds).sum();
+    for _ in 0..ROUNDS_MAX + extra {
         next.place += 1;
         // A roll stays at its present stages, because its later moves are no effect of the event.
-        let round = Board::new(&database, &seen, next, clock, Guards::ALL_ON).run_round();
+        let round = Board::new(&database, &seen, next, clock, Guards::ALL_ON)
+            .with_scope(scope)
+            .run_round();
         if round.is_empty() {
             let is_change = matches!(what, WhatIf::Change(_));
             let successor = is_change.then(|| next_disk_owner(&database, &seen, next));
@@ -173,9 +159,9 @@ pub(super) fn outcome(
         next.place += round.len() as u64;
         database = database.with(&effects);
         orders.extend(round);
-        simulate_members(&database, &mut seen);
+        simulate_members(scope.groups(database.views()), &mut seen);
     }
-    let after = running_groups(&database, &seen);
+    let after = running_groups(&database, &seen, scope);
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     let restarts_with_another = |name: &str| {
         let both = original
@@ -226,6 +212,14 @@ pub(super) fn outcome(
     Ok(Forecast { orders, fates })
 }
 
+/// Returns the number of rounds for which other groups may have to wait for this one.
+fn extra_rounds(group: &Group) -> usize {
+    let is_chained = group.priority != 0 || group.predecessors().next().is_some();
+    usize::from(group.live_guest().is_some()) * ROUNDS_PER_GUEST
+        + usize::from(group.update.is_outdated) * ROUNDS_PER_UPDATE
+        + usize::from(is_chained) * ROUNDS_PER_LINK
+}
+
 /// Gives renamed nodes their new names in `seen` and `running`, so that they do not appear lost.
 fn follow_renames(
     before: &Views,
@@ -272,12 +266,18 @@ fn wait_for_operator(views: &Views, seen: &Seen, state: &State) -> Option<String
 /// with that node.
 fn pending_failovers(database: &Database, seen: &Seen, clock: Clock) -> BTreeMap<String, String> {
     let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
-    let pending = board.views.groups.values().filter_map(|group| {
-        let lost = group.node().filter(|node| !seen.is_member(node))?;
-        board
-            .could_start_elsewhere(group)
-            .then(|| (group.name.clone(), lost.to_owned()))
-    });
+    let lost = board
+        .views
+        .nodes_with_groups()
+        .filter(|node| !seen.is_member(node));
+    let pending = lost
+        .flat_map(|node| board.views.groups_on(node))
+        .filter_map(|group| {
+            let lost = group.node()?;
+            board
+                .could_start_elsewhere(group)
+                .then(|| (group.name.clone(), lost.to_owned()))
+        });
     pending.collect()
 }
 
@@ -287,7 +287,7 @@ pub(super) fn groups_at_stake(
     seen: &Seen,
     clock: Clock,
 ) -> BTreeMap<String, String> {
-    let mut groups = running_groups(database, seen);
+    let mut groups = running_groups(database, seen, Scope::All);
     groups.extend(pending_failovers(database, seen, clock));
     groups
 }
@@ -371,8 +371,8 @@ pub fn failovers(database: &Database, seen: &Seen, clock: Clock) -> BTreeMap<Str
 }
 
 /// Returns the running groups, each with its node.
-fn running_groups(database: &Database, seen: &Seen) -> BTreeMap<String, String> {
-    let running = database.views().groups.values();
+fn running_groups(database: &Database, seen: &Seen, scope: Scope<'_>) -> BTreeMap<String, String> {
+    let running = scope.groups(database.views());
     let running =
         running.filter_map(|group| Some((group.name.clone(), runs_on(group, seen)?.into())));
     running.collect()
@@ -401,8 +401,8 @@ fn simulated_verdicts(open: &Migration, arrives: bool) -> Vec<ObservedStep> {
 }
 
 /// Simulates every member carrying out its assignments and reporting the result.
-fn simulate_members(database: &Database, seen: &mut Seen) {
-    for group in database.views().groups.values() {
+fn simulate_members<'a>(groups: impl Iterator<Item = &'a Group>, seen: &mut Seen) {
+    for group in groups {
         let Some(present) = &group.assignment else {
             continue;
         };

@@ -63,6 +63,16 @@ impl<'a> Board<'a> {
     /// Returns the node that takes over the group when its current node is lost. The group may
     /// start there immediately, or only after other groups have started or stopped.
     pub(super) fn target_after_node_loss(&mut self, group: &'a Group) -> Option<String> {
+        if let Some(to) = self.plain_failover_target(group) {
+            debug_assert_eq!(
+                self.order_for(group)
+                    .as_ref()
+                    .and_then(Order::assigned_node),
+                Some(to.name.as_str())
+            );
+            self.record_assignment(group, &to.name);
+            return Some(to.name.clone());
+        }
         if let Some(order) = self
             .order_for(group)
             .or_else(|| self.plan_reservation(group))
@@ -79,6 +89,18 @@ impl<'a> Board<'a> {
         let best = || Some(self.best_candidate(group)?.name.clone());
         let target = group.awaits.clone().or_else(|| later.then(best)?);
         target.filter(|_| self.may_fail_over(group))
+    }
+
+    /// Returns the node that [`Self::fail_over`] chooses, unless a special rule applies. A status
+    /// asks for every group, and building the orders would take longer than choosing the nodes.
+    fn plain_failover_target(&self, group: &Group) -> Option<&'a Node> {
+        let is_plain = group.is_at_rest()
+            && group.instances.is_none()
+            && self.may_fail_over(group)
+            && self.should_run(group)
+            && self.start_blocker(group).is_none()
+            && !self.reached_move_limit(group);
+        is_plain.then(|| self.best_candidate(group))?
     }
 
     fn may_fail_over(&self, group: &Group) -> bool {

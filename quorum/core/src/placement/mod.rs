@@ -56,7 +56,7 @@ pub use ObservedFailure as FailureSeen;
 pub use ObservedGroup as GroupSeen;
 #[doc(hidden)]
 pub use ObservedNode as NodeSeen;
-pub(crate) use agenda::{agenda, reports_needed};
+pub(crate) use agenda::{agenda, is_stable, reports_needed};
 pub use candidates::{Obstacle, quarantined_nodes};
 pub(crate) use candidates::{may_run, side_can_run_groups};
 pub use capacity::{capacity, used_capacity};
@@ -81,9 +81,9 @@ pub use observed::{Clock, ObservedFailure, ObservedGroup, ObservedNode, Seen, ne
 #[doc(hidden)]
 pub use quarantined_nodes as avoided;
 pub(crate) use reservations::reserve_for_moves;
-pub(crate) use roll::faults_to_accept;
 #[doc(hidden)]
 pub use roll::{RollForecast, RollMove, TurnProgress, forecast_roll, roll_progress};
+pub(crate) use roll::{faults_to_accept, roll_agenda};
 #[doc(hidden)]
 pub use used_capacity as taken;
 pub use votes::{NoQuorum, Votes};
@@ -91,6 +91,7 @@ pub(crate) use waits::blocked_by_start_order;
 
 use crate::database::{Database, Effect, Key};
 use crate::ids::Position;
+use agenda::Scope;
 use board::Board;
 
 /// A change that the cluster makes automatically, written as one log entry.
@@ -148,7 +149,20 @@ pub fn plan_with(
     next: Position,
     clock: Clock,
 ) -> Vec<Order> {
-    let board = Board::new(database, seen, next, clock, guards);
+    plan_on(Board::new(database, seen, next, clock, guards))
+}
+
+/// Returns the roll's next entry, if one is due, and the orders of one round.
+fn plan_on(board: Board<'_>) -> Vec<Order> {
+    let Board {
+        database,
+        seen,
+        next,
+        clock,
+        guards,
+        scope,
+        ..
+    } = board;
     let Some(first) = board.order_for_roll() else {
         return board.run_round();
     };
@@ -159,7 +173,11 @@ pub fn plan_with(
         ..next
     };
     let mut orders = vec![first];
-    orders.extend(Board::new(&database, seen, next, clock, guards).run_round());
+    orders.extend(
+        Board::new(&database, seen, next, clock, guards)
+            .with_scope(scope)
+            .run_round(),
+    );
     orders
 }
 
@@ -171,7 +189,8 @@ pub(crate) fn plan_agenda(
     clock: Clock,
     groups: &[&crate::views::Group],
 ) -> Vec<Order> {
-    Board::new(database, seen, next, clock, Guards::ALL_ON).run_round_over(groups.iter().copied())
+    let board = Board::new(database, seen, next, clock, Guards::ALL_ON);
+    plan_on(board.with_scope(Scope::Agenda(groups)))
 }
 
 /// Returns the node to which the quorum disk should be handed now. A hand-over is due when a group

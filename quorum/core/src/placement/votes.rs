@@ -4,6 +4,7 @@
 //! so every lease ends and no group fails over. Every forecast for an operator goes through
 //! [`Votes`], which asks the planner only if the quorum survives.
 
+use super::agenda::Scope;
 use super::forecast::{groups_at_stake, outcome};
 use super::split::Split;
 use super::{Clock, Forecast, GroupForecast, ObservedNode, Seen, WhatIf};
@@ -204,7 +205,7 @@ impl Votes {
         clock: Clock,
         what: &WhatIf,
     ) -> Forecast {
-        let no_quorum = match outcome(self, database, seen, clock, what) {
+        let no_quorum = match outcome(self, database, seen, clock, what, Scope::All) {
             Ok(forecast) => return forecast,
             Err(no_quorum) => no_quorum,
         };

@@ -26,10 +26,7 @@ pub struct TurnProgress {
 pub fn roll_progress(database: &Database, seen: &Seen, clock: Clock) -> Vec<TurnProgress> {
     let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
     let coordinator = Coordinator::new(&board);
-    let current = coordinator
-        .as_ref()
-        .map(Coordinator::current_turns)
-        .unwrap_or_default();
+    let current = board.current_turns();
     let turns = board.turns_in_order().into_iter().map(|(node, turn)| {
         let is_current = current.iter().any(|(one, _)| one.name == node.name);
         TurnProgress {

@@ -3,8 +3,9 @@
 use super::Coordinator;
 use super::stages::request_hand_over;
 use crate::placement::board::Board;
+use crate::placement::forecast::outcome;
 use crate::placement::group::STABLE_AFTER;
-use crate::placement::{Obstacle, WhatIf, can_own, forecast, may_run};
+use crate::placement::{Obstacle, Votes, WhatIf, can_own, may_run};
 use crate::roll::{Fault, Outcome, Stage, Turn, begin_stage};
 use crate::views::{DiskPlace, Edit, Group, Node};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,12 +53,7 @@ impl<'a> Board<'a> {
             }
         }
         faults.extend(is_changing.then_some((Fault::DisksChanging, None)));
-        for group in self
-            .views
-            .groups
-            .values()
-            .filter(|group| self.should_run(group))
-        {
+        for group in self.groups().filter(|group| self.should_run(group)) {
             if let Some(fault) = self.group_fault(group) {
                 faults.push((fault, self.node_stopped_with(group)));
             }
@@ -248,7 +244,7 @@ impl<'a> Board<'a> {
 
     /// Returns the groups that have to leave `node`. A group that has failed for good stays.
     fn groups_to_drain(&self, node: &'a Node) -> impl Iterator<Item = &'a Group> {
-        self.views.groups.values().filter(|group| {
+        self.groups().filter(|group| {
             let is_there = [group.node(), group.migration_copy_node()].contains(&Some(&node.name));
             is_there && group.failed.is_none() && !group.keeps_running
         })
@@ -265,7 +261,16 @@ impl<'a> Board<'a> {
             request_hand_over(&mut edit, successor, position);
         }
         let drain = WhatIf::Change(edit.into_effects());
-        let fates = forecast(self.database, self.seen, self.clock, &drain).fates;
+        let forecast = outcome(
+            &Votes::default(),
+            self.database,
+            self.seen,
+            self.clock,
+            &drain,
+            self.scope,
+        );
+        // A change never costs the quorum.
+        let fates = forecast.map(|one| one.fates).unwrap_or_default();
         let mut moved = BTreeMap::from_iter(fates.into_iter().map(|fate| (fate.group, fate.to)));
         let running = self
             .groups_to_drain(node)
@@ -324,7 +329,7 @@ impl<'a> Board<'a> {
         let stays = |name: &&String| {
             **name != node.name && !self.views.nodes.get(*name).is_none_or(is_absent)
         };
-        let blocked = self.views.groups.values().filter(|group| {
+        let blocked = self.groups().filter(|group| {
             let copies = group
                 .copies
                 .as_ref()
@@ -418,9 +423,7 @@ impl<'a> Coordinator<'a> {
     fn failback_blockers(&self, node: &Node, turn: &Turn) -> Vec<Fault> {
         let board = self.board;
         let groups = board
-            .views
-            .groups
-            .values()
+            .groups()
             .filter(|group| board.should_run(group) && !group.held);
         let faults = groups.filter_map(|group| {
             let is_due = group.left_for.is_some() && group.left_for == turn.began;

@@ -16,14 +16,49 @@ pub(crate) use explain::faults_to_accept;
 pub use explain::{RollForecast, RollMove, TurnProgress, forecast_roll, roll_progress};
 
 use super::board::Board;
+use super::{Clock, Guards, Seen};
+use crate::database::Database;
 use crate::roll::{Fault, Roll, Stage, Turn};
-use crate::views::Node;
+use crate::views::{Group, Node, Subset};
 
 /// The component's name in the log.
 const AUTHOR: &str = "roll";
 
 /// Maximum number of faults that a one-line reason lists.
 const FAULTS_SHOWN_MAX: usize = 3;
+
+/// The groups at rest that the open roll may move.
+pub(crate) struct RollAgenda<'a> {
+    pub(crate) groups: Vec<&'a Group>,
+    /// Whether a node waits for its turn, so that the planner may forecast its drain.
+    pub(crate) has_forecast: bool,
+}
+
+/// Returns what the open roll adds to the planner's agenda. `seen` needs no groups.
+pub(crate) fn roll_agenda<'a>(database: &'a Database, seen: &Seen) -> Option<RollAgenda<'a>> {
+    let views = database.views();
+    let is_running = views.open_roll()?.halted.is_none();
+    let board = Board::new(
+        database,
+        seen,
+        database.position(),
+        Clock::default(),
+        Guards::ALL_ON,
+    );
+    let mut waiting = board.current_turns();
+    waiting.retain(|(_, turn)| is_running && turn.stage == Stage::Pending);
+    let leaving = waiting
+        .iter()
+        .flat_map(|(node, _)| views.groups_on(&node.name));
+    let returning = views
+        .turns()
+        .filter_map(|(_, turn)| turn.began.filter(|_| turn.stage.is_active()))
+        .flat_map(|began| views.groups_in(Subset::LeftFor(began)));
+    Some(RollAgenda {
+        groups: leaving.chain(returning).collect(),
+        has_forecast: !waiting.is_empty(),
+    })
+}
 
 /// The state from which one decision about the roll is made.
 struct Coordinator<'a> {
@@ -44,21 +79,24 @@ impl<'a> Coordinator<'a> {
             faults,
         })
     }
+}
 
+impl<'a> Board<'a> {
     /// Returns the nodes whose turns are in progress, and the next one if it may join them.
     fn current_turns(&self) -> Vec<(&'a Node, &'a Turn)> {
-        let mut turns = self.board.turns_in_order();
+        let Some(roll) = self.views.open_roll() else {
+            return Vec::new();
+        };
+        let mut turns = self.turns_in_order();
         turns.retain(|(_, turn)| turn.stage < Stage::Done);
         let active = turns
             .iter()
             .filter(|(_, turn)| turn.stage.is_active())
             .count();
-        turns.truncate(active + usize::from(active < self.roll.spec.at_once as usize));
+        turns.truncate(active + usize::from(active < roll.spec.at_once as usize));
         turns
     }
-}
 
-impl<'a> Board<'a> {
     /// Returns the roll's nodes in the order of their turns. The owner comes last, so that the
     /// quorum disk is handed over only once.
     fn turns_in_order(&self) -> Vec<(&'a Node, &'a Turn)> {

@@ -8,7 +8,7 @@ use crate::placement::board::Board;
 use crate::roll::{
     End, Fault, Outcome, ROOT, Reboot, Stage, Turn, begin_stage, roll_key, turn_key,
 };
-use crate::views::{Edit, Node, key, one_line};
+use crate::views::{Edit, Node, Subset, key, one_line};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl Board<'_> {
     /// Returns the roll's next entry, if one is due.
     pub(in crate::placement) fn order_for_roll(&self) -> Option<Order> {
         let coordinator = Coordinator::new(self)?;
-        let turns = coordinator.current_turns();
+        let turns = self.current_turns();
         let is_alone = turns.len() == 1;
         coordinator
             .halt_on_failure()
@@ -251,7 +251,7 @@ impl<'a> Coordinator<'a> {
             turn.since_ms
                 .filter(|_| matches!(turn.stage, Stage::Return | Stage::Failback | Stage::Done))
         };
-        views.groups.values().find_map(|group| {
+        views.groups_in(Subset::WithFailures).find_map(|group| {
             let failure = group.failures.iter().find(|one| {
                 returned_ms(&one.node).is_some_and(|returned| one.at_ms > since.max(returned))
             })?;
