@@ -8,7 +8,7 @@ use super::{Kind, Millis, Phase, Precision, millis};
 use crate::ids::{Incarnation, NodeNumber};
 use crate::views::Group;
 use minicbor::{Decode, Encode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const CLUSTER_WAS_DOWN: &str = "the cluster was down";
 
@@ -54,10 +54,10 @@ impl Tracker {
     /// Returns this node's knowledge. The scene must have been observed.
     #[must_use]
     pub fn snapshot(&self, scene: &Scene<'_>) -> Snapshot {
-        let outages = self.tracks.iter().filter_map(|(name, track)| match track {
-            Track::Up(_) => None,
-            Track::Down(outage) => Some((name.clone(), outage.clone())),
-        });
+        let outages = self
+            .tracks
+            .outages()
+            .map(|(name, outage)| (name.clone(), outage.clone()));
         Snapshot {
             at: scene.now(),
             wall_ms: scene.wall_ms,
@@ -103,7 +103,13 @@ impl Tracker {
     pub fn merge(&mut self, scene: &Scene<'_>, from: NodeNumber, mut snapshot: Snapshot) {
         self.observe(scene);
         self.announced.extend(snapshot.state.map(|one| (from, one)));
-        for group in scene.database.views().groups.values() {
+        let down_here = self.tracks.outages().map(|(name, _)| name);
+        let down = BTreeSet::from_iter(down_here.chain(snapshot.outages.keys()).cloned());
+        let mut has_changed = false;
+        for group in down
+            .iter()
+            .filter_map(|name| scene.database.views().groups.get(name))
+        {
             let theirs = snapshot.take(&group.name, scene.now());
             let (better, is_confirmed) = match (self.tracks.get(&group.name), theirs) {
                 (Some(Track::Up(was)), Some(theirs)) => {
@@ -132,10 +138,13 @@ impl Tracker {
             if let Some(mut outage) = better {
                 outage.is_confirmed = is_confirmed;
                 self.tracks.insert(group.name.clone(), Track::Down(outage));
-                (self.should_save, self.conditions) = (true, None);
+                has_changed = true;
             }
         }
-        self.observe(scene);
+        if has_changed {
+            self.should_save = true;
+            self.evaluate(scene, down);
+        }
     }
 
     /// Returns how long a node may believe that a group on a dead node is still up.

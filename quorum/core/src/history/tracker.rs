@@ -19,26 +19,71 @@ pub(super) enum Track {
     Down(Outage),
 }
 
-/// The facts that concern all groups at once.
+/// The track of each group that should run, with an index of those that are down.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tracks {
+    all: BTreeMap<String, Track>,
+    down: BTreeSet<String>,
+}
+
+impl Tracks {
+    pub(super) fn get(&self, group: &str) -> Option<&Track> {
+        self.all.get(group)
+    }
+
+    pub(super) fn insert(&mut self, group: String, track: Track) {
+        match track {
+            Track::Up(_) => self.down.remove(&group),
+            Track::Down(_) => self.down.insert(group.clone()),
+        };
+        self.all.insert(group, track);
+    }
+
+    fn remove(&mut self, group: &str) -> Option<Track> {
+        self.down.remove(group);
+        self.all.remove(group)
+    }
+
+    pub(super) fn outages(&self) -> impl Iterator<Item = (&String, &Outage)> {
+        self.down
+            .iter()
+            .filter_map(|group| match self.all.get(group)? {
+                Track::Up(_) => None,
+                Track::Down(outage) => Some((group, outage)),
+            })
+    }
+}
+
+/// The facts that concern many groups at once.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Conditions {
+struct Conditions {
     peers: BTreeMap<NodeNumber, Peer>,
-    reporters: Vec<Incarnation>,
+    reporters: BTreeMap<NodeNumber, Incarnation>,
     has_lease: bool,
     is_current: bool,
     is_stopped: bool,
     has_level: bool,
 }
 
+impl Conditions {
+    /// Returns whether the groups that were up on `node` under the conditions `before` may be down.
+    fn affect(&self, before: &Self, node: NodeNumber) -> bool {
+        let peer = self.peers.get(&node);
+        peer != before.peers.get(&node)
+            || self.reporters.get(&node) != before.reporters.get(&node)
+            || peer.is_none_or(|peer| !peer.is_member)
+    }
+}
+
 /// One node's knowledge of which groups are down.
 #[derive(Clone, Debug)]
 pub struct Tracker {
     pub(super) onset: Onset,
-    pub(super) tracks: BTreeMap<String, Track>,
+    pub(super) tracks: Tracks,
     /// The state of each node when it sent its last snapshot. Older states end no outage.
     pub(super) announced: BTreeMap<NodeNumber, (Incarnation, u64)>,
     /// The conditions at the last observation, kept so that only changed groups are evaluated.
-    pub(super) conditions: Option<Conditions>,
+    conditions: Option<Conditions>,
     position: Position,
     groups: SharedMap<String, Group>,
     reports: BTreeMap<NodeNumber, SharedMap<String, Report>>,
@@ -61,7 +106,7 @@ impl Tracker {
                 lease_end: millis(lease_end.elapsed_since_zero()),
                 lapse: None,
             },
-            tracks: BTreeMap::new(),
+            tracks: Tracks::default(),
             announced: BTreeMap::new(),
             conditions: None,
             position: Position::START,
@@ -105,7 +150,8 @@ impl Tracker {
         let group = scene.database.views().groups.get(&unit.group);
         let assignment = group.and_then(|group| group.assignment.as_ref());
         let assignment = assignment.filter(|one| one.at == unit.assignment && !one.released);
-        let (Some(assignment), Some(track)) = (assignment, self.tracks.get_mut(&unit.group)) else {
+        let (Some(assignment), Some(track)) = (assignment, self.tracks.all.get_mut(&unit.group))
+        else {
             return;
         };
         let cause = format!("{} failed on {}: {why}", unit.resource, assignment.node);
@@ -129,15 +175,15 @@ impl Tracker {
             if !is_immediate {
                 outage.precision = Precision::AtLeast;
             }
-            *track = Track::Down(outage);
+            self.tracks.insert(unit.group.clone(), Track::Down(outage));
         }
         (self.should_save, self.should_share) = (true, true);
     }
 
     /// Adds the machines that this node cannot reach to the causes of its freezes.
     pub fn on_unreachable(&mut self, machines: &[String]) {
-        for track in self.tracks.values_mut() {
-            if let Track::Down(outage) = track
+        for group in &self.tracks.down {
+            if let Some(Track::Down(outage)) = self.tracks.all.get_mut(group)
                 && outage.is_frozen_here()
                 && outage.unreachable.len() < machines.len()
             {
@@ -150,8 +196,13 @@ impl Tracker {
     /// Evaluates the groups that may have changed since the last scene.
     pub fn observe(&mut self, scene: &Scene<'_>) {
         self.onset.follow_lease(scene);
+        let changed = self.changed_groups(scene);
+        self.evaluate(scene, changed);
+    }
+
+    pub(super) fn evaluate(&mut self, scene: &Scene<'_>, names: BTreeSet<String>) {
         let groups = &scene.database.views().groups;
-        for name in self.changed_groups(scene) {
+        for name in names {
             let before = self.tracks.remove(&name);
             let Some(group) = groups.get(&name) else {
                 continue;
@@ -168,7 +219,9 @@ impl Tracker {
                 self.freezes.push((name.clone(), !was_frozen));
             }
             self.should_save |= after.as_ref().map(summary) != was;
-            self.tracks.extend(after.map(|track| (name, track)));
+            if let Some(track) = after {
+                self.tracks.insert(name, track);
+            }
         }
         self.position = scene.database.position();
     }
@@ -208,6 +261,14 @@ impl Tracker {
             .then(|| outage.clone().into_entry(scene.now(), scene.wall_ms, ""))
     }
 
+    /// Returns [`Self::ongoing`] for all groups that have an outage.
+    #[must_use]
+    pub fn all_ongoing(&self, scene: &Scene<'_>) -> BTreeMap<String, Entry> {
+        let down = self.tracks.down.iter();
+        down.filter_map(|group| Some((group.clone(), self.ongoing(scene, group)?)))
+            .collect()
+    }
+
     fn changed_groups(&mut self, scene: &Scene<'_>) -> BTreeSet<String> {
         let views = scene.database.views();
         let changed = views.groups.changed_since(&self.groups);
@@ -220,20 +281,43 @@ impl Tracker {
         }
         let conditions = Conditions {
             peers: scene.peers.clone(),
-            reporters: scene.states.values().map(|state| state.life).collect(),
+            reporters: scene
+                .states
+                .iter()
+                .map(|(node, state)| (*node, state.life))
+                .collect(),
             has_lease: scene.has_lease(),
             is_current: scene.is_current(),
             is_stopped: views.cluster.stopped,
             has_level: views.cluster.has_level(Level::THREE),
         };
-        if self.conditions.as_ref() != Some(&conditions) {
-            changed.extend(views.groups.keys().cloned());
-            if let Some(before) = self.conditions.replace(conditions) {
-                let peers = scene.peers.iter();
-                let returned = peers.filter(|(node, peer)| before.peers.get(node) != Some(peer));
-                self.returned.extend(returned.map(|(node, _)| *node));
+        // At the first observation, all groups count as changed.
+        if let Some(before) = self
+            .conditions
+            .take()
+            .filter(|before| *before != conditions)
+        {
+            if (before.is_stopped, before.has_level)
+                != (conditions.is_stopped, conditions.has_level)
+            {
+                changed.extend(views.groups.keys().cloned());
             }
+            let nodes = views
+                .nodes
+                .values()
+                .filter(|node| conditions.affect(&before, node.number));
+            let affected = nodes.flat_map(|node| views.groups_on(&node.name));
+            changed.extend(
+                affected
+                    .map(|group| &group.name)
+                    .chain(&self.tracks.down)
+                    .cloned(),
+            );
+            let peers = scene.peers.iter();
+            let returned = peers.filter(|(node, peer)| before.peers.get(node) != Some(peer));
+            self.returned.extend(returned.map(|(node, _)| *node));
         }
+        self.conditions = Some(conditions);
         changed
     }
 

@@ -23,14 +23,21 @@ impl Recorder {
             return ask.reply.fail(not_found_error("group", group));
         }
         let scene = scene(cx.me, &cx.node);
-        let groups: Vec<_> = (views.groups.keys())
-            .filter(|name| only.is_none_or(|only| only == *name || only == configured_name(name)))
-            .map(|name| (name.clone(), self.tracker.ongoing(&scene, name)))
-            .collect();
+        let mut ongoing = self.tracker.all_ongoing(&scene);
+        let only = only.cloned();
         let (database, now_ms) = (scene.database.reader_snapshot(), scene.wall_ms);
         ask.reply.look(move || {
-            let groups = groups.into_iter().map(|(name, ongoing)| {
-                group_history(Ledger::of(&database, &name), name, ongoing, now_ms)
+            let names = database.views().groups.keys().filter(|name| {
+                only.as_ref()
+                    .is_none_or(|only| only == *name || only == configured_name(name))
+            });
+            let groups = names.map(|name| {
+                group_history(
+                    Ledger::of(&database, name),
+                    name.clone(),
+                    ongoing.remove(name),
+                    now_ms,
+                )
             });
             History::from(Fields::<History> {
                 groups: groups.collect(),
