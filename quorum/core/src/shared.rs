@@ -155,6 +155,8 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
                 self.len += 1;
                 if leaf.len() > LEAF_MAX {
                     let upper = leaf.split_off(LEAF_MAX / 2);
+                    // Keys that arrive in order never fill the lower half again.
+                    leaf.shrink_to_fit();
                     leaves.insert(at + 1, Leaf::of(upper));
                 }
                 None
@@ -194,6 +196,22 @@ impl<K: Ord, V> SharedMap<K, V> {
     /// `before`. Shared leaves are skipped.
     #[must_use]
     pub fn changed_since<'a>(&'a self, before: &'a Self) -> Vec<&'a K> {
+        self.diff(before, Arc::ptr_eq)
+    }
+
+    /// Like [`Self::changed_since`], but compares the values, so the maps may be unrelated.
+    pub(crate) fn differing_keys<'a>(&'a self, other: &'a Self) -> Vec<&'a K>
+    where
+        V: Eq,
+    {
+        self.diff(other, Arc::eq)
+    }
+
+    fn diff<'a>(
+        &'a self,
+        before: &'a Self,
+        are_equal: impl Fn(&Arc<V>, &Arc<V>) -> bool,
+    ) -> Vec<&'a K> {
         let mut changed = Vec::new();
         if Arc::ptr_eq(&self.leaves, &before.leaves) {
             return changed;
@@ -219,7 +237,7 @@ impl<K: Ord, V> SharedMap<K, V> {
             let old_entry = then.entry().filter(|_| order.is_ge());
             let is_same = new_entry
                 .zip(old_entry)
-                .is_some_and(|(a, b)| Arc::ptr_eq(&a.1, &b.1));
+                .is_some_and(|(a, b)| are_equal(&a.1, &b.1));
             changed.extend(
                 new_entry
                     .or(old_entry)

@@ -296,6 +296,25 @@ impl Database {
         }
     }
 
+    /// Takes the views of all objects that are equal in `other`, instead of reading them again.
+    /// Compares all values.
+    pub(crate) fn reuse_views_of(&mut self, other: &Self) {
+        let (ours, theirs) = (self.tree.values(), other.tree.values());
+        let differing = ours.differing_keys(theirs).into_iter();
+        let effects = Vec::from_iter(differing.cloned().map(Effect::Delete));
+        self.view_cache = other.view_cache.clone();
+        self.view_cache.invalidate(&effects);
+    }
+
+    /// Drops the cached views. A replica whose views are never read would otherwise keep the old
+    /// version of each object that changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_views(mut self) -> Self {
+        self.view_cache = ViewCache::default();
+        self
+    }
+
     /// Returns a cheap snapshot for readers, without the cached replies.
     #[must_use]
     pub fn reader_snapshot(&self) -> Self {

@@ -245,6 +245,20 @@ impl Node {
         self.propagate_outputs(now);
     }
 
+    /// Like [`Self::on_checkpoint_request`], but returns the replica for the caller to verify and
+    /// store. Returns `None` if no checkpoint was begun.
+    pub(crate) fn begin_checkpoint(&mut self) -> Option<Database> {
+        self.local_replica.ordering()?.begin_checkpoint()
+    }
+
+    /// Reads the log again, because the replica for a checkpoint did not match its digest.
+    pub(crate) fn on_corrupt_replica(&mut self, now: Now) {
+        if let Some(ordering) = self.local_replica.ordering() {
+            ordering.on_corruption();
+        }
+        self.propagate_outputs(now);
+    }
+
     /// Records that the checkpoint at `upto` was stored.
     pub fn checkpointed(&mut self, now: Now, upto: Position) {
         match &mut self.local_replica {

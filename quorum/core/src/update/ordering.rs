@@ -400,9 +400,17 @@ impl Ordering {
         });
     }
 
+    /// Begins a checkpoint that the caller verifies and encodes, and returns its contents. Returns
+    /// `None` if one is in progress, or if a test has disabled the verification.
+    pub(crate) fn begin_checkpoint(&mut self) -> Option<Database> {
+        let begins = !self.checkpointing && self.guards.stands(Guard::CheckpointsAreSound);
+        self.checkpointing |= begins;
+        begins.then(|| self.replica.database.clone())
+    }
+
     /// Stops this state machine because the owner's replica does not match the log. The log is
     /// authoritative.
-    pub(super) fn on_corruption(&mut self) {
+    pub(crate) fn on_corruption(&mut self) {
         if !std::mem::replace(&mut self.is_corrupt, true) {
             self.outputs.push_back(Output::End(End::CopyIsWrong));
         }

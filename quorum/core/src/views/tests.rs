@@ -98,3 +98,49 @@ fn weekday_follows_the_local_clock() {
     let minutes = [22 * 60, 0, 8 * 60, 13 * 60 + 45, 21 * 60];
     assert_eq!(minutes.map(weekday), [3, 4, 4, 4, 4]);
 }
+
+#[test]
+fn another_replica_reads_only_the_objects_that_differ() {
+    let wanted = |key| (key, Value::from(true));
+    let replica = database(
+        &[
+            "groups/same/wanted",
+            "groups/gone/wanted",
+            "groups/web/wanted",
+        ]
+        .map(wanted),
+    );
+    let mut log = database(&[
+        wanted("groups/same/wanted"),
+        wanted("groups/new/wanted"),
+        ("groups/web/wanted", false.into()),
+    ]);
+    let known = replica.views();
+    log.reuse_views_of(&replica);
+    assert_eq!(*log.views(), Views::read(&log));
+    assert_eq!(
+        log.views().groups.changed_since(&known.groups),
+        ["gone", "new", "web"]
+    );
+}
+
+#[test]
+fn inherited_priorities_follow_each_change() {
+    let needs = |name: &str| Value::from(vec![name.to_owned()]);
+    let mut database = database(
+        &["groups/app/memory", "groups/db/memory", "groups/nfs/memory"]
+            .map(|key| (key, 1024.into())),
+    );
+    for (key, value, expected) in [
+        ("groups/app/priority", 5.into(), 0),
+        ("groups/db/needs", needs("nfs"), 0),
+        ("groups/app/needs", needs("db"), 5),
+        ("groups/app/priority", 7.into(), 7),
+        ("groups/db/needs", Vec::<String>::new().into(), 0),
+    ] {
+        database = database.with(&[Effect::Set(key.parse().expect("a key"), value)]);
+        let views = database.views();
+        assert_eq!(views.priorities.of(&views.groups["nfs"]), expected, "{key}");
+        assert_eq!(*views, Views::read(&database), "{key}");
+    }
+}

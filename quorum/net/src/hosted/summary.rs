@@ -101,11 +101,15 @@ pub fn open_log<S: Storage + Clone>(
         }
         Some(Err(_)) | None => None,
     };
-    if let Some(opened) = summary.and_then(|summary| summary.open(storage.clone(), replica)) {
-        return Ok(opened);
-    }
-    let mut replayed = Replayed::default();
-    Ok((qlog::open(storage, &mut replayed)?, replayed))
+    let (log, mut replayed) =
+        if let Some(opened) = summary.and_then(|summary| summary.open(storage.clone(), replica)) {
+            opened
+        } else {
+            let mut replayed = Replayed::default();
+            (qlog::open(storage, &mut replayed)?, replayed)
+        };
+    replayed.reuse_views_of(replica);
+    Ok((log, replayed))
 }
 
 /// Fetches the summary. Returns `None` if the host does not provide one.

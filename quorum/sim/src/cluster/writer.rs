@@ -259,6 +259,10 @@ impl World {
                     self.truth.adopt_checkpoint(database);
                 }
             }
+            (LogJob::CheckpointReplica(replica), Some(LogUpdate::Checkpointed(_))) => {
+                self.count("checkpoint");
+                self.truth.adopt_checkpoint(Database::clone(replica));
+            }
             (LogJob::Replace(..), Some(LogUpdate::Checkpointed(_))) => self.count("log replaced"),
             _ => {}
         }

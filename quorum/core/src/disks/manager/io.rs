@@ -119,6 +119,9 @@ pub enum LogJob {
     Append(Vec<Record>),
     /// Store the database in place of the records up to this position.
     Checkpoint(Position, Bytes),
+    /// Verify and encode this replica, and store it like [`Self::Checkpoint`]. Both steps read the
+    /// whole database, which would delay the node's thread.
+    CheckpointReplica(Box<Database>),
     /// Atomically replace the whole log with the database at this position.
     Replace(Position, Bytes),
     /// Durably record that this epoch is claimed.
@@ -158,6 +161,8 @@ pub enum LogUpdate {
     Full(Position),
     /// A checkpoint up to this position is stored.
     Checkpointed(Position),
+    /// No checkpoint was stored, because the replica does not match its digest.
+    CorruptReplica,
     /// The log is more than half full.
     WantsCheckpoint,
     /// The claim of this epoch is durable.

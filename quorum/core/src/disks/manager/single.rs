@@ -327,7 +327,13 @@ impl SingleDisk {
             }
             LogUpdate::Full(first) => cx.node.log_full(cx.now, first),
             LogUpdate::Checkpointed(upto) => cx.node.checkpointed(cx.now, upto),
-            LogUpdate::WantsCheckpoint => cx.node.on_checkpoint_request(cx.now),
+            LogUpdate::WantsCheckpoint => match cx.node.begin_checkpoint() {
+                Some(replica) => {
+                    cx.queue_log_job(self.slot, LogJob::CheckpointReplica(Box::new(replica)))
+                }
+                None => cx.node.on_checkpoint_request(cx.now),
+            },
+            LogUpdate::CorruptReplica => cx.node.on_corrupt_replica(cx.now),
             LogUpdate::MarkSent => cx.node.mark_sent(cx.now),
             LogUpdate::EpochClaimed(_) | LogUpdate::Recent(_) => {}
         }

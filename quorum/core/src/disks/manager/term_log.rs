@@ -42,6 +42,12 @@ impl Replayed {
         }
     }
 
+    /// Takes the views of unchanged objects from the node's replica. Otherwise the node's thread
+    /// would read every group again for each log.
+    pub fn reuse_views_of(&mut self, replica: &Database) {
+        self.database.reuse_views_of(replica);
+    }
+
     /// Returns the database, or `None` if the log has an invalid or out-of-order record.
     #[must_use]
     pub fn into_database(self) -> Option<Database> {
@@ -208,10 +214,11 @@ impl<S: Storage> TermLog<S> {
     pub fn perform(&mut self, job: LogJob, is_settled: bool) -> Vec<LogUpdate> {
         let result = match job {
             LogJob::Append(records) => return self.append(&records),
-            LogJob::Checkpoint(upto, database) => match self.written.place_of(upto) {
-                Some(lsn) => self.store_checkpoint(lsn, upto, &database.0),
-                None => Err(format!("the log has no record at {upto}")),
-            },
+            LogJob::Checkpoint(upto, database) => self.checkpoint(upto, &database.0),
+            LogJob::CheckpointReplica(replica) if replica.is_sound() => {
+                self.checkpoint(replica.position(), &replica.to_bytes())
+            }
+            LogJob::CheckpointReplica(_) => Ok(LogUpdate::CorruptReplica),
             LogJob::Replace(upto, database) => {
                 self.written = TermLogIndex::new((upto, self.last), None);
                 self.store_checkpoint(self.last, upto, &database.0)
@@ -243,6 +250,14 @@ impl<S: Storage> TermLog<S> {
             }
         };
         vec![result.unwrap_or_else(|why| self.end(why))]
+    }
+
+    fn checkpoint(&mut self, upto: Position, database: &[u8]) -> Result<LogUpdate, String> {
+        let lsn = self
+            .written
+            .place_of(upto)
+            .ok_or_else(|| format!("the log has no record at {upto}"))?;
+        self.store_checkpoint(lsn, upto, database)
     }
 
     fn store_checkpoint(

@@ -53,11 +53,11 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Returns whether the node's replica is intact and exactly at the committed position.
-    fn replica_is_usable(&self, cx: &mut Context<'_>) -> bool {
-        let is_committed =
-            cx.node.has_started_epoch() && cx.node.copy().position() == self.committed;
-        self.base.is_none() && is_committed && cx.node.has_intact_replica(cx.now)
+    /// Returns whether the node's replica is the base, and exactly at the committed position.
+    fn replica_is_committed(&self, cx: &Context<'_>) -> bool {
+        self.base.is_none()
+            && cx.node.has_started_epoch()
+            && cx.node.copy().position() == self.committed
     }
 }
 
@@ -169,6 +169,7 @@ impl MultiDisk {
                 disk.report_problem(cx, None);
             }
             (Log::Written(_), LogUpdate::WantsCheckpoint) => self.checkpoint(cx, index),
+            (Log::Written(_), LogUpdate::CorruptReplica) => cx.node.on_corrupt_replica(cx.now),
             (Log::Written(progress), LogUpdate::Full(first)) => {
                 let base = self.writing.as_ref().map(|writing| writing.committed);
                 let full = base.map(|base| (first, base));
@@ -213,12 +214,11 @@ impl MultiDisk {
         if let Log::Written(progress) = &mut disk.log
             && progress.has_base
             && !progress.checkpointing
-            && writing.replica_is_usable(cx)
+            && writing.replica_is_committed(cx)
         {
             progress.checkpointing = true;
-            let replica = cx.node.copy().database();
-            let job = LogJob::Checkpoint(replica.position(), Bytes(Arc::new(replica.to_bytes())));
-            cx.queue_log_job(disk.slot, job);
+            let replica = Box::new(cx.node.copy().database().clone());
+            cx.queue_log_job(disk.slot, LogJob::CheckpointReplica(replica));
         }
     }
 
@@ -297,7 +297,9 @@ impl MultiDisk {
     /// Brings a disk to the base state, and sends it the records that follow.
     fn send_base(&mut self, cx: &mut Context<'_>, index: usize) {
         let Some(writing) = &self.writing else { return };
-        if writing.base.is_none() && !writing.replica_is_usable(cx) {
+        if writing.base.is_none()
+            && !(writing.replica_is_committed(cx) && cx.node.has_intact_replica(cx.now))
+        {
             return;
         }
         let disk = &mut self.disks[index];
