@@ -79,7 +79,11 @@ fn stream(raw: impl RawStream + Send + 'static, colour: Colour) -> Stream {
         Colour::Always => ColorChoice::Always,
         Colour::Never => ColorChoice::Never,
     };
-    AutoStream::new(Box::new(raw) as Box<dyn Write + Send>, choice)
+    // Without a buffer, a long report would take one system call for each line.
+    AutoStream::new(
+        Box::new(io::BufWriter::new(raw)) as Box<dyn Write + Send>,
+        choice,
+    )
 }
 
 /// The program's output streams and format.
@@ -176,7 +180,7 @@ impl Output {
     /// Prints a message for the user, which programs can ignore.
     pub(crate) fn message(&mut self, text: &str) {
         // Failing to print a message is not fatal.
-        drop(writeln!(self.err, "qctl: {text}"));
+        drop(writeln!(self.err, "qctl: {text}").and_then(|()| self.err.flush()));
     }
 
     /// Replaces the progress line if stderr is a terminal. An empty `text` clears the line.
@@ -213,7 +217,7 @@ impl Output {
         if let Some(report) = report {
             drop(self.write(|out| report.text(out)));
         }
-        drop(write_failure_text(&mut self.err, failure));
+        drop(write_failure_text(&mut self.err, failure).and_then(|()| self.err.flush()));
     }
 
     fn write(

@@ -312,7 +312,7 @@ pub mod service {
         };
         pub use quorum_api::documents::{DiskMetrics, GroupMetrics, NodeMetrics};
         pub use quorum_api::documents::{
-            GroupFencing, Health, HealthState, ParentGroup, StatusWithHealth,
+            GroupFencing, Health, HealthState, ParentGroup, PlanWithFencing, StatusWithHealth,
         };
         pub use quorum_arbiter::host::node_files::Places;
         pub use quorum_net::seat::{Known, Seat};

@@ -11,16 +11,13 @@ use std::io::{self, Write};
 /// The fencing of each group, by group name. It is empty if the service is too old to report it.
 pub(super) type Fencing = BTreeMap<String, GroupFencing>;
 
-pub(super) fn fetch(host: &Host) -> Result<Fencing, Failure> {
-    Ok(super::health::fetch(host)?.fencing)
-}
-
 /// Returns the fencing method that is set for `group`, or `None` for `auto`.
 pub(crate) fn configured_method(
     host: &Host,
     group: &str,
 ) -> Result<Option<FencingMethod>, Failure> {
-    Ok(fetch(host)?
+    Ok(super::health::fetch(host)?
+        .fencing
         .get(group)
         .and_then(|one| FencingMethod::named(&one.setting)))
 }

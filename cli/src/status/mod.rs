@@ -211,9 +211,7 @@ impl Report for StatusReport {
         }
         Nodes(status.nodes.clone()).text(page)?;
         writeln!(page)?;
-        Groups::new(status.groups.clone())
-            .with_parents(self.6.clone())
-            .text(page)?;
+        write_groups(page, &status.groups, &self.6, false, &CheckSettings::new())?;
         crate::group::guest::write_failover_capacity(status, page)?;
         self.2.text(page)?;
         fencing::write_section(page, &self.4)?;
@@ -431,67 +429,77 @@ impl Report for Groups {
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let rows = instances::rows(&self.all, &self.parents, self.detailed);
-        let width = rows.iter().map(|row| row.name().len()).max();
-        let width = width.unwrap_or(0);
-        if rows.is_empty() {
-            return writeln!(
-                page,
-                "GROUPS    none; to create one: qctl group create web -- CMD"
-            );
-        }
-        for (line, row) in rows.into_iter().enumerate() {
-            let heading = if line == 0 { "GROUPS" } else { "" };
-            let group = match row {
-                Row::Group(group) => group,
-                Row::Parent(name, parent) => {
-                    instances::write_parent(page, heading, &format!("{name:<width$}"), parent)?;
-                    continue;
-                }
-            };
-            let wrong = group.wanted
-                && (group.state != "online"
-                    || failed_resource_name(group).is_some()
-                    || has_failing_check(group)
-                    || group
-                        .resources
-                        .values()
-                        .any(|one| one.job_failure().is_some()));
-            let mark = if wrong { "!" } else { " " };
-            let style = if wrong { ERROR_STYLE } else { HEALTHY_STYLE };
-            write!(
-                page,
-                "{heading:<8}{mark} {:<width$}  {style}{}{style:#}",
-                group.name, group.why
-            )?;
-            if group.held && !group.why.ends_with("is held") {
-                write!(page, "  held")?;
-            }
-            match (&group.node, &group.next) {
-                (Some(node), Some(next)) => writeln!(page, "   if {node} fails: {next}")?,
-                (Some(node), None) if group.state == "online" && !instances::is_instance(group) => {
-                    writeln!(
-                        page,
-                        "   if {node} fails: {ERROR_STYLE}NO TARGET{ERROR_STYLE:#}"
-                    )?;
-                }
-                _ => writeln!(page)?,
-            }
-            let shows_all = wrong || self.detailed;
-            let shown = group.resources.iter();
-            let shown = shown.filter(|(_, one)| shows_all || has_warning(one));
-            for (name, resource) in shown {
-                // Do not repeat a reason that the group's line already shows.
-                let why = resource.why.iter().find(|why| !group.why.contains(*why));
-                let why = why.map(|why| format!("   {why}")).unwrap_or_default();
-                writeln!(page, "            {name:<10} {}{why}", resource.state)?;
-                for (setting, value) in self.checks.get(name).into_iter().flatten() {
-                    writeln!(page, "              {setting}={value}")?;
-                }
-            }
-        }
-        Ok(())
+        write_groups(page, &self.all, &self.parents, self.detailed, &self.checks)
     }
+}
+
+fn write_groups(
+    page: &mut dyn Write,
+    groups: &[Group],
+    parents: &Parents,
+    detailed: bool,
+    checks: &CheckSettings,
+) -> io::Result<()> {
+    let rows = instances::rows(groups, parents, detailed);
+    let width = rows.iter().map(|row| row.name().len()).max();
+    let width = width.unwrap_or(0);
+    if rows.is_empty() {
+        return writeln!(
+            page,
+            "GROUPS    none; to create one: qctl group create web -- CMD"
+        );
+    }
+    for (line, row) in rows.into_iter().enumerate() {
+        let heading = if line == 0 { "GROUPS" } else { "" };
+        let group = match row {
+            Row::Group(group) => group,
+            Row::Parent(name, parent) => {
+                instances::write_parent(page, heading, &format!("{name:<width$}"), parent)?;
+                continue;
+            }
+        };
+        let wrong = group.wanted
+            && (group.state != "online"
+                || failed_resource_name(group).is_some()
+                || has_failing_check(group)
+                || group
+                    .resources
+                    .values()
+                    .any(|one| one.job_failure().is_some()));
+        let mark = if wrong { "!" } else { " " };
+        let style = if wrong { ERROR_STYLE } else { HEALTHY_STYLE };
+        write!(
+            page,
+            "{heading:<8}{mark} {:<width$}  {style}{}{style:#}",
+            group.name, group.why
+        )?;
+        if group.held && !group.why.ends_with("is held") {
+            write!(page, "  held")?;
+        }
+        match (&group.node, &group.next) {
+            (Some(node), Some(next)) => writeln!(page, "   if {node} fails: {next}")?,
+            (Some(node), None) if group.state == "online" && !instances::is_instance(group) => {
+                writeln!(
+                    page,
+                    "   if {node} fails: {ERROR_STYLE}NO TARGET{ERROR_STYLE:#}"
+                )?;
+            }
+            _ => writeln!(page)?,
+        }
+        let shows_all = wrong || detailed;
+        let shown = group.resources.iter();
+        let shown = shown.filter(|(_, one)| shows_all || has_warning(one));
+        for (name, resource) in shown {
+            // Do not repeat a reason that the group's line already shows.
+            let why = resource.why.iter().find(|why| !group.why.contains(*why));
+            let why = why.map(|why| format!("   {why}")).unwrap_or_default();
+            writeln!(page, "            {name:<10} {}{why}", resource.state)?;
+            for (setting, value) in checks.get(name).into_iter().flatten() {
+                writeln!(page, "              {setting}={value}")?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Formats a duration for display.

@@ -1,14 +1,14 @@
 //! `qctl plan`: predicts the effect of a failure, using the cluster's real planner.
 
-use super::fencing::{self, Fencing};
+use super::fencing::Fencing;
 use crate::Context;
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::exit::{Exit, Failure};
 use crate::output::{ERROR_STYLE, Report};
-use quorum::service::node::Plan;
-use quorum::service::requests::{PlanDiskFails, PlanNetworkFails, PlanNodeFails};
+use quorum::service::node::{Plan, PlanWithFencing};
+use quorum::service::requests::{Method, PlanDiskFails, PlanNetworkFails, PlanNodeFails, Request};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::Duration;
@@ -60,23 +60,30 @@ enum What {
 impl Args {
     /// Prints the prediction.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let (plan, host) = match self.what {
-            What::Node { node, host } => (host.ask(&PlanNodeFails { node }, QUERY_TIMEOUT)?, host),
-            What::Network { network, on, host } => (
-                host.ask(&PlanNetworkFails { network, on }, QUERY_TIMEOUT)?,
-                host,
+        let PlanWithFencing { plan, fencing, .. } = match self.what {
+            What::Node { node, host } => {
+                host.ask(&WithFencing(PlanNodeFails { node }), QUERY_TIMEOUT)
+            }
+            What::Network { network, on, host } => host.ask(
+                &WithFencing(PlanNetworkFails { network, on }),
+                QUERY_TIMEOUT,
             ),
-            What::Disk { host } => (host.ask(&PlanDiskFails {}, QUERY_TIMEOUT)?, host),
-        };
-        let mut all = fencing::fetch(&host)?;
-        let fencing = plan
-            .groups
-            .iter()
-            .filter_map(|fate| all.remove_entry(&fate.group))
-            .collect();
+            What::Disk { host } => host.ask(&WithFencing(PlanDiskFails {}), QUERY_TIMEOUT),
+        }?;
         context.output.report(&Forecast { plan, fencing })?;
         Ok(Exit::Done)
     }
+}
+
+/// The request `R`, with a response type that includes the fencing.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+struct WithFencing<R>(R);
+
+impl<R: Request<Answer = Plan>> Request for WithFencing<R> {
+    const METHOD: Method = R::METHOD;
+    const PATH: &'static str = R::PATH;
+    type Answer = PlanWithFencing;
 }
 
 /// The predicted effect of a failure.

@@ -4,6 +4,7 @@ use super::{GroupFencing, ParentGroup, Status};
 use crate::extensible::extensible;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
 /// `healthy` without problems, `degraded` if the groups run but something needs attention, and
@@ -41,7 +42,7 @@ impl Health {
 
 extensible!(
     /// The cluster, as one node sees it.
-    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
     #[schemars(rename = "Status")]
     #[non_exhaustive]
     pub struct StatusWithHealth {
@@ -60,5 +61,54 @@ extensible!(
         /// The groups that have instances, by name.
         #[serde(default)]
         pub parents: BTreeMap<String, ParentGroup>,
+    }
+);
+
+/// A derived implementation would buffer all groups, because they are in a flattened field.
+impl<'de> Deserialize<'de> for StatusWithHealth {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        struct Parts {
+            groups: Vec<super::Group>,
+            #[serde(default)]
+            fencing: BTreeMap<String, GroupFencing>,
+            roll: Option<crate::requests::RollStatus>,
+            #[serde(default)]
+            parents: BTreeMap<String, ParentGroup>,
+            #[serde(flatten)]
+            rest: Map<String, Value>,
+        }
+        let Parts {
+            groups,
+            fencing,
+            roll,
+            parents,
+            mut rest,
+        } = Parts::deserialize(deserializer)?;
+        rest.insert("groups".to_owned(), Value::Array(Vec::new()));
+        let rest = Value::Object(rest);
+        let status = Status::deserialize(&rest).map_err(serde::de::Error::custom)?;
+        Ok(Self {
+            status: Status { groups, ..status },
+            health: Health::deserialize(&rest).ok(),
+            fencing,
+            roll,
+            parents,
+        })
+    }
+}
+
+extensible!(
+    /// The predicted effect of a failure.
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+    #[schemars(rename = "Plan")]
+    #[non_exhaustive]
+    pub struct PlanWithFencing {
+        /// The affected groups.
+        #[serde(flatten)]
+        pub plan: super::Plan,
+        /// What the failover of each affected group waits for, by group name.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        pub fencing: BTreeMap<String, GroupFencing>,
     }
 );

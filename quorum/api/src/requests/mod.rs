@@ -90,10 +90,10 @@ pub use watchdog::{
 };
 pub use witnesses::{GetHostedDisks, HostedDisk, HostedDisks, InviteWitness};
 
-use crate::documents::StatusWithHealth;
 use crate::documents::{
     Changed, Check, Event, Metrics, Network, Plan, Pulse, Seen, Status, Versions,
 };
+use crate::documents::{PlanWithFencing, StatusWithHealth};
 use routes::SchemaOf;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -195,9 +195,9 @@ requests! {
     Get    "/waiting"                               Look         GetWaiting       => Waits;
     Get    "/disk"                                  Administer   SeeDisk          => BTreeMap<String, String>;
     Get    "/hosted-disks"                          Look         GetHostedDisks   => HostedDisks;
-    Get    "/plan/node-fails/{node}"                Look         PlanNodeFails    => Plan;
-    Get    "/plan/network-fails/{network}"          Look         PlanNetworkFails => Plan;
-    Get    "/plan/disk-fails"                       Look         PlanDiskFails    => Plan;
+    Get    "/plan/node-fails/{node}"                Look         PlanNodeFails    => Plan as PlanWithFencing;
+    Get    "/plan/network-fails/{network}"          Look         PlanNetworkFails => Plan as PlanWithFencing;
+    Get    "/plan/disk-fails"                       Look         PlanDiskFails    => Plan as PlanWithFencing;
     Get    "/history"                               Look         GetHistory       => History;
     Stream "/events"                                Look         GetEvents        => Event;
 

@@ -14,7 +14,7 @@ use crate::runtime::clock;
 use crate::status::health::{Assessment, Kind};
 use crate::status::view;
 use quorum_api::admin::Problem;
-use quorum_api::documents::{Status, StatusWithHealth};
+use quorum_api::documents::{PlanWithFencing, Status, StatusWithHealth};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{
     GetEvents, GetWaiting, PlanNetworkFails, PlanNodeFails, Waits, WatchConfig,
@@ -66,7 +66,12 @@ pub(crate) fn show_status(
         StatusWithHealth::from(Fields::<StatusWithHealth> {
             status,
             health,
-            fencing: crate::status::fencing::documents(&node, &times, now),
+            fencing: crate::status::fencing::documents(
+                &node,
+                &times,
+                now,
+                node.views().groups.values(),
+            ),
             roll: node
                 .views()
                 .open_roll()
@@ -190,7 +195,13 @@ fn reply_with_failure_plan(
             let (node, times, now) = (cx.node.take_snapshot(), cx.times, clock());
             let votes = hosting.votes(cx);
             ask.reply.answer_in_background(move || {
-                view::predict_failover(&node, &times, now, &votes, text, &what)
+                let plan = view::predict_failover(&node, &times, now, &votes, text, &what);
+                let affected = plan
+                    .groups
+                    .iter()
+                    .filter_map(|fate| node.views().groups.get(&fate.group));
+                let fencing = crate::status::fencing::documents(&node, &times, now, affected);
+                PlanWithFencing::from(Fields::<PlanWithFencing> { plan, fencing })
             });
         }
         Err(problem) => ask.reply.fail(problem),

@@ -4,7 +4,7 @@ use quorum_api::documents::GroupFencing;
 use quorum_api::extensible::Fields;
 use quorum_core::fencing::{FencingMethod, FencingWait, capabilities};
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::{State, Wait, power_off_obstacle};
+use quorum_core::placement::{Seen, State, Wait, power_off_obstacle};
 use quorum_core::power::HEARTBEAT_WAIT;
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Group, Views};
@@ -18,19 +18,20 @@ pub(super) fn failover_time(times: &ClusterTimes, wait: Option<FencingWait>) -> 
     times.with_drift_margin(times.lease + wait.unwrap_or_default()) + times.stop(true)
 }
 
-/// Returns the fencing of every group, by group name.
-pub(crate) fn documents(
+/// Returns the fencing of each of `groups`, by group name.
+pub(crate) fn documents<'a>(
     node: &Node,
     times: &ClusterTimes,
     now: Now,
+    groups: impl Iterator<Item = &'a Group>,
 ) -> BTreeMap<String, GroupFencing> {
     let (views, seen) = (node.views(), node.seen_nodes(now.at));
     let members = views.nodes.keys().filter(|name| seen.is_member(name));
     let obstacles: BTreeMap<&str, String> = members
         .filter_map(|name| Some((name.as_str(), power_off_obstacle(views, &seen, name)?)))
         .collect();
-    let documents = views.groups.values().map(|group| {
-        let mut document = document(node, times, now, group);
+    let documents = groups.map(|group| {
+        let mut document = document(node, &seen, times, now, group);
         if group.fencing_wait == Some(FencingWait::Power)
             && let Some(why) = group.node().and_then(|on| obstacles.get(on))
         {
@@ -43,7 +44,13 @@ pub(crate) fn documents(
     documents.collect()
 }
 
-fn document(node: &Node, times: &ClusterTimes, now: Now, group: &Group) -> GroupFencing {
+fn document(
+    node: &Node,
+    seen: &Seen,
+    times: &ClusterTimes,
+    now: Now,
+    group: &Group,
+) -> GroupFencing {
     let setting = group.fencing_method.map_or("auto", FencingMethod::name);
     let method = group.node().map(|_| group.assigned_fencing_method());
     let after = failover_time(times, group.fencing_wait);
@@ -55,6 +62,7 @@ fn document(node: &Node, times: &ClusterTimes, now: Now, group: &Group) -> Group
         None => format!("{setting}, from the next start"),
     };
     let awaits_power_off = method == Some(FencingMethod::Power)
+        && group.node().is_some_and(|on| !seen.is_member(on))
         && matches!(
             node.state_of(now, &group.name),
             Some(State::Waiting(Wait::Fencing { .. }))

@@ -479,9 +479,9 @@ fn resources(node: &Node, group: &quorum_core::views::Group) -> BTreeMap<String,
         };
         let message = report.and_then(|report| report.said.get(&resource.name));
         let warning = || {
-            let handed_on = detect_from_settings(&resource.kind, &resource.parameters);
-            handed_on
-                .filter(|_| state == "online" && !group.fences_external_work(resource))
+            let may_warn = state == "online" && !group.fences_external_work(resource);
+            may_warn
+                .then(|| detect_from_settings(&resource.kind, &resource.parameters))?
                 .map(|it| it.to_string())
         };
         Resource {
