@@ -114,9 +114,10 @@ impl Node {
                 && node.absence.is_none()
                 && placement::can_own(views, &seen, &node.name)
         };
-        let keeps_disk =
-            |group: &views::Group| group.node() == Some(&seen.owner) && group.is_on_quorum_disk();
-        if views.nodes.values().any(is_successor) && !views.groups.values().any(keeps_disk) {
+        let keeps_disk = views
+            .groups_on(&seen.owner)
+            .any(views::Group::is_on_quorum_disk);
+        if views.nodes.values().any(is_successor) && !keeps_disk {
             self.has_offered_disk = true;
             self.start_hand_over();
         }

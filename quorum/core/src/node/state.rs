@@ -236,13 +236,20 @@ pub(super) fn build_planner_input<'a>(
         let faults = faults.filter_map(|(name, one)| Some((name.clone(), one.fault.clone()?)));
         node.faults.extend(faults);
         (node.size, node.predates_guests) = (state.size.unwrap_or_default(), state.size.is_none());
-        let all = || state.groups.iter();
+        // Iterate over the smaller collection, and search the other.
+        let few = only.filter(|only| only.len() < state.groups.len());
+        let all = || {
+            state
+                .groups
+                .iter()
+                .filter(|(group, _)| only.is_none_or(|only| only.contains(*group)))
+        };
         let some = |only: &'a BTreeSet<String>| {
             let some = only.iter();
             some.filter_map(|group| Some((group, state.groups.get(group)?)))
         };
-        let all = only.is_none().then(all).into_iter().flatten();
-        let some = only.map(some).into_iter().flatten();
+        let all = few.is_none().then(all).into_iter().flatten();
+        let some = few.map(some).into_iter().flatten();
         for (group, report) in all.chain(some) {
             if let Some(group) = crate::migration::group_of_side(group) {
                 let steps = &mut seen.groups.entry(group.to_owned()).or_default().steps;

@@ -8,8 +8,8 @@ use std::fs::{File, create_dir_all, read_dir, remove_file};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-/// A directory with one file for each group on maintenance hold, named after the group. Like the
-/// worker processes, the files outlive the service.
+/// A directory with one file for each of this node's groups on maintenance hold, named after the
+/// group. Like the worker processes, the files outlive the service.
 #[derive(Debug)]
 pub(crate) struct HeldGroupFiles {
     dir: PathBuf,
@@ -30,13 +30,19 @@ impl HeldGroupFiles {
         })
     }
 
-    /// Creates and removes files for the groups that have changed.
-    pub(crate) fn update(&mut self, groups: &SharedMap<String, Group>) -> io::Result<()> {
+    /// Creates and removes files for the groups that have changed. `node` is this node.
+    pub(crate) fn update(
+        &mut self,
+        node: &str,
+        groups: &SharedMap<String, Group>,
+    ) -> io::Result<()> {
         // The files of an earlier incarnation may belong to groups that no longer exist.
         let inherited = self.known.is_empty().then(|| self.held.clone());
         let changed = groups.changed_since(&self.known);
         for name in inherited.iter().flatten().chain(changed) {
-            let is_held = groups.get(name).is_some_and(|group| group.held);
+            let is_held = groups
+                .get(name)
+                .is_some_and(|group| group.held && group.node() == Some(node));
             if is_held && !self.held.contains(name) {
                 File::create(self.dir.join(name))?;
                 self.held.insert(name.clone());

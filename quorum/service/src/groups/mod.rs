@@ -55,7 +55,10 @@ impl Resources {
             self.fitness.update_groups(&cx.seat.name, name, views);
         }
         self.follow_files(cx);
-        if let Err(why) = self.held.update(&cx.node.views().groups) {
+        if let Err(why) = self
+            .held
+            .update(&cx.name_of(cx.me), &cx.node.views().groups)
+        {
             let why = format!("cannot suspend the health checks of a held group: {why}");
             cx.journal
                 .log_event(event_text::trouble_event("monitor", why));

@@ -41,7 +41,8 @@ pub(crate) fn start(
 ) {
     let database = cx.node.copy().database();
     let change = Change::from(verb.clone());
-    if let Err(refusal) = change.validate(database, &cx.node.seen(now()), database.position()) {
+    if let Err(refusal) = change.validate(database, &cx.node.seen_nodes(now()), database.position())
+    {
         return ask.reply.fail(Problem::new(refusal.code, refusal.text, ""));
     }
     let query = Query {
@@ -118,7 +119,7 @@ pub(crate) fn finish(
             format!("{prober} cannot use this power device: {why}"),
             "correct that, then repeat the command",
         ),
-        Some((_, Ok(false))) if cx.node.seen(now()).is_member(node) => Problem::new(
+        Some((_, Ok(false))) if cx.node.seen_nodes(now()).is_member(node) => Problem::new(
             code::REFUSED,
             format!("the power device reports \"off\", but {node} is running"),
             format!("check that the address and the plug are those of {node}"),

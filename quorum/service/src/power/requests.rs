@@ -88,7 +88,7 @@ pub(crate) fn fence(cx: &Context, ask: &Ask) -> ParsedChange {
 /// Returns what `node fence` still waits for.
 pub(crate) fn unfinished(cx: &Context, node: &str) -> Option<String> {
     cx.node.views().nodes.get(node)?.power.demand.as_ref()?;
-    Some(match obstacle(node, &cx.node.seen(now())) {
+    Some(match obstacle(node, &cx.node.seen_nodes(now())) {
         Some(why) => format!("{node} to be switched off ({why})"),
         None => format!("{node} to be switched off"),
     })

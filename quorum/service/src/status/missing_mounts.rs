@@ -9,7 +9,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::fencing::UnfencedStorage;
 use quorum_core::placement::{Gap, Seen};
-use quorum_core::views::{Group, Subset};
+use quorum_core::views::{Group, Subset, Views};
 use quorum_resources::unfenced::local_paths;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -37,23 +37,33 @@ impl MountCheck {
         }
         if self.running.is_none() && now() >= self.next {
             self.next = now() + CHECK_INTERVAL;
-            let me = cx.name_of(cx.me);
-            let paths: BTreeSet<String> = cx
-                .node
-                .views()
+            let views = cx.node.views();
+            if views
                 .groups_in(Subset::WithDeclaredStorage)
-                .filter(|group| group.wanted && (group.only.is_empty() || group.only.contains(&me)))
-                .flat_map(paths_mounted_by_host)
-                .collect();
-            self.missing.retain(|path| paths.contains(path));
-            if !paths.is_empty() {
+                .next()
+                .is_some()
+            {
+                let (views, me) = (views.clone(), cx.name_of(cx.me));
                 let thread = Builder::new().name("mount-check".into());
-                self.running = thread.spawn(|| local_paths(paths)).ok();
+                self.running = thread
+                    .spawn(move || local_paths(required_paths(&views, &me)))
+                    .ok();
+            } else {
+                self.missing.clear();
             }
         }
         let reported = self.missing.iter().take(REPORTED_MAX);
         reported.map(|path| (Gap::Mount(path.clone()), "is not mounted".to_owned()))
     }
+}
+
+/// Returns the paths that `node` must have mounted for the groups that it may have to run.
+fn required_paths(views: &Views, node: &String) -> BTreeSet<String> {
+    views
+        .groups_in(Subset::WithDeclaredStorage)
+        .filter(|group| group.wanted && (group.only.is_empty() || group.only.contains(node)))
+        .flat_map(paths_mounted_by_host)
+        .collect()
 }
 
 /// Returns the group's declared paths, except those that its own resources mount.

@@ -124,10 +124,9 @@ pub(crate) fn problems(views: &Views) -> impl Iterator<Item = String> {
 
 pub(crate) fn list(views: &Views) -> Watchdogs {
     let watchdogs = all(views).map(|(node, watchdog)| {
-        let groups = views.groups.values().filter(|group| {
-            group.node() == Some(node)
-                && matches!(group.fencing_wait, Some(FencingWait::Watchdog(_)))
-        });
+        let groups = views
+            .groups_on(node)
+            .filter(|group| matches!(group.fencing_wait, Some(FencingWait::Watchdog(_))));
         let (facts, wait) = (watchdog.facts(), watchdog.wait());
         Fields::<NodeWatchdog> {
             node: node.clone(),

@@ -79,8 +79,7 @@ impl Hosting {
     /// Describes how switching `node` off would cause a loss of quorum. Returns `None` unless
     /// groups on other nodes would stop as a result.
     pub(crate) fn quorum_loss_without(&self, cx: &Context, node: &str) -> Option<NoQuorum> {
-        let mut groups = cx.node.views().groups.values();
-        let runs_elsewhere = groups.any(|group| group.node().is_some_and(|on| on != node));
+        let runs_elsewhere = cx.node.views().nodes_with_groups().any(|on| on != node);
         self.votes(cx)
             .quorum_loss_without(node)
             .filter(|_| runs_elsewhere)

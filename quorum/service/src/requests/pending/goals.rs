@@ -94,8 +94,11 @@ pub(super) fn unmet_condition(cx: &Context, goal: &Goal) -> Option<String> {
             Some(format!("{} to stay online elsewhere", arrives.name))
         }
         Goal::AllStopped => {
-            let mut groups = cx.node.views().groups.values();
-            let runs = groups.find(|group| group.node().is_some() && !group.held)?;
+            let views = cx.node.views();
+            let mut assigned = views
+                .nodes_with_groups()
+                .flat_map(|node| views.groups_on(node));
+            let runs = assigned.find(|group| !group.held)?;
             Some(format!("{} to stop", runs.name))
         }
     }
