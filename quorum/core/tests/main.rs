@@ -16,4 +16,5 @@ mod secrets;
 mod tenancy;
 mod times;
 mod update;
+mod views;
 mod watchdog;

@@ -63,35 +63,3 @@ impl UnstableGroups {
         });
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::{BTreeMap, Seen, UnstableGroups};
-    use crate::database::{Database, Effect};
-    use std::time::Duration;
-
-    fn assign(database: &Database, group: &str, at: &str) -> Database {
-        database.with(&[("node", "a"), ("assigned", at)].map(|(field, value)| {
-            Effect::Set(crate::views::key(&["groups", group, field]), value.into())
-        }))
-    }
-
-    #[test]
-    fn a_stable_group_is_examined_again_only_after_a_change() {
-        let database = assign(&assign(&Database::new(), "new", "1.1"), "old", "1.1");
-        let mut seen = Seen::default();
-        for (group, uptime) in [("new", Duration::ZERO), ("old", Duration::MAX)] {
-            let report = seen.groups.entry(group.to_owned()).or_default();
-            (report.online, report.online_for) = ("1.1".parse().ok(), uptime);
-        }
-        let mut unstable = UnstableGroups::default();
-        let mut round = |database: &Database| {
-            let groups = unstable.update(database.views(), &seen, &BTreeMap::new());
-            unstable.prune(&seen);
-            Vec::from_iter(groups.iter().map(|group| group.name.clone()))
-        };
-        assert_eq!(round(&database), ["new", "old"]);
-        assert_eq!(round(&database), ["new"]);
-        assert_eq!(round(&assign(&database, "old", "1.2")), ["new", "old"]);
-    }
-}

@@ -329,7 +329,7 @@ impl SingleDisk {
             LogUpdate::Checkpointed(upto) => cx.node.checkpointed(cx.now, upto),
             LogUpdate::WantsCheckpoint => match cx.node.begin_checkpoint() {
                 Some(replica) => {
-                    cx.queue_log_job(self.slot, LogJob::CheckpointReplica(Box::new(replica)))
+                    cx.queue_log_job(self.slot, LogJob::CheckpointReplica(Box::new(replica)));
                 }
                 None => cx.node.on_checkpoint_request(cx.now),
             },
