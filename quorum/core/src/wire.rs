@@ -21,5 +21,15 @@ pub(crate) fn append<T: Encode<()>>(bytes: &mut Vec<u8>, value: &T) {
     minicbor::encode(value, bytes).expect("writing to a Vec cannot fail");
 }
 
+/// Appends the header of a byte string that has `length` bytes.
+///
+/// # Panics
+/// Never; see [`to_bytes`].
+pub(crate) fn append_bytes_header(bytes: &mut Vec<u8>, length: usize) {
+    minicbor::Encoder::new(bytes)
+        .bytes_len(length as u64)
+        .expect("writing to a Vec cannot fail");
+}
+
 /// Initial buffer size in bytes, enough for most records and messages.
 const INITIAL_CAPACITY: usize = 512;

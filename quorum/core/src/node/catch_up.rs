@@ -62,7 +62,8 @@ impl Node {
         let members = members.map(|other| other.node);
         let mut members: Vec<NodeNumber> = members.filter(|one| self.links.contains(one)).collect();
         if members.len() > POLLED_PEERS_MAX {
-            let first = already_asked % members.len();
+            // Nodes that return together must not all ask the same peers.
+            let first = (usize::from(self.me.0) + already_asked) % members.len();
             members.rotate_left(first);
             members.truncate(POLLED_PEERS_MAX);
         }

@@ -4,11 +4,12 @@ use super::state::NodeState;
 use super::state_delta::{StateDelta, StateVersion};
 use crate::database::{Refusal, RequestIdentity};
 use crate::ids::{NodeNumber, Position, RequestId};
-use crate::update::ReplicationMessage;
+use crate::update::{Bytes, ReplicationMessage, Snapshot};
 use crate::views::DiskPlace;
 use crate::wire;
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A message between nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
@@ -277,6 +278,25 @@ impl Message {
         bytes.push(Self::VERSION);
         wire::append(&mut bytes, self);
         bytes
+    }
+
+    /// Like [`Self::to_bytes`], but does not copy the database of a snapshot. That is returned as a
+    /// second part, which follows the first on the wire.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_parts(&self) -> (Vec<u8>, Option<Arc<Vec<u8>>>) {
+        let Self::Parcel(ReplicationMessage::Snapshot(Snapshot { number, database })) = self else {
+            return (self.to_bytes(), None);
+        };
+        let empty = Snapshot {
+            number: *number,
+            database: Bytes(Arc::default()),
+        };
+        let mut head = Self::Parcel(ReplicationMessage::Snapshot(empty)).to_bytes();
+        // The last byte is the header of the empty database.
+        head.pop();
+        wire::append_bytes_header(&mut head, database.0.len());
+        (head, Some(Arc::clone(&database.0)))
     }
 
     /// Decodes a message.

@@ -115,6 +115,9 @@ impl Members {
         replica: &DatabaseReplica,
         outputs: &mut VecDeque<Output>,
     ) -> Result<(), CorruptReplica> {
+        // A snapshot is useless once the records that follow it are gone.
+        self.snapshot
+            .take_if(|(at, _)| replica.tail.entries_after(*at).is_none());
         let newest = replica.position();
         loop {
             let mut groups: BTreeMap<Position, Vec<NodeNumber>> = BTreeMap::new();
@@ -160,11 +163,7 @@ impl Members {
                 return Ok((ReplicationMessage::Records(records), upto, false));
             }
         }
-        let fresh = self
-            .snapshot
-            .take()
-            .filter(|(at, _)| replica.tail.entries_after(*at).is_some());
-        let (at, database) = match fresh {
+        let (at, database) = match self.snapshot.take() {
             Some(fresh) => fresh,
             // Never send a corrupt replica as a snapshot. The recipient would accept the values as
             // correct.

@@ -5,8 +5,10 @@
 
 use quorum_core::database::{Database, Transaction, TransactionPayload};
 use quorum_core::ids::{Epoch, NodeNumber, Position};
-use quorum_core::update::{DatabaseReplica, Record, ReplicationMessage};
+use quorum_core::node::Message;
+use quorum_core::update::{Bytes, DatabaseReplica, Record, ReplicationMessage, Snapshot};
 use std::path::Path;
+use std::sync::Arc;
 
 /// Reads a golden image. With `UPDATE_GOLDENFILES`, a missing image is first created by `make`.
 fn read_golden_image(name: &str, make: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
@@ -111,6 +113,20 @@ fn version_1_replication_messages_decode() {
         records.as_ref().expect("an answer").to_bytes()
     });
     assert_eq!(ReplicationMessage::from_bytes(&bytes).ok(), records);
+}
+
+#[test]
+fn a_snapshot_in_parts_has_the_same_encoding_and_shares_its_database() {
+    for length in [0, 23, 24, 255, 256, 65_535, 65_536] {
+        let database = Arc::new(vec![7; length]);
+        let message = Message::Parcel(ReplicationMessage::Snapshot(Snapshot {
+            number: length as u64,
+            database: Bytes(Arc::clone(&database)),
+        }));
+        let (head, rest) = message.to_parts();
+        assert!(Arc::ptr_eq(&rest.unwrap(), &database));
+        assert_eq!([&head[..], &database[..]].concat(), message.to_bytes());
+    }
 }
 
 #[test]

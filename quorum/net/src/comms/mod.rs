@@ -32,7 +32,7 @@ pub(crate) mod tls;
 pub use InvitedJoiner as Guest;
 pub use beats::{Beat, BeatEvent, Beats, Outgoing};
 pub use joiner::{InvitedJoiner, JoinError, join};
-pub use records::{NotSent, RecordEvent, Records};
+pub use records::{NotSent, Payload, RecordEvent, Records};
 pub use tls::provider;
 
 use crate::identity::Fingerprint;

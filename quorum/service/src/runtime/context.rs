@@ -11,7 +11,7 @@ use quorum_core::coordination::Facts;
 use quorum_core::ids::{NodeNumber, Position, RequestId};
 use quorum_core::node::{Message, Node, Request};
 use quorum_core::times::ClusterTimes;
-use quorum_net::comms::{NotSent, Records};
+use quorum_net::comms::{NotSent, Payload, Records};
 use quorum_net::identity::Identity;
 use quorum_net::seat::Seat;
 use std::collections::BTreeSet;
@@ -106,9 +106,9 @@ impl Context {
 
     /// Sends a message, or drops it if there is no connection. The caller is expected to resend it.
     pub(crate) fn send(&mut self, to: &[NodeNumber], message: &Message) {
-        let bytes = message.to_bytes();
+        let payload = Payload::from(message);
         for to in to {
-            self.send_bytes(*to, bytes.clone());
+            self.send_bytes(*to, payload.clone());
         }
     }
 
@@ -123,8 +123,8 @@ impl Context {
     }
 
     /// Returns whether the bytes were accepted for sending.
-    pub(crate) fn send_bytes(&mut self, to: NodeNumber, bytes: Vec<u8>) -> bool {
-        match self.records.send(to, bytes) {
+    pub(crate) fn send_bytes(&mut self, to: NodeNumber, bytes: impl Into<Payload>) -> bool {
+        match self.records.send_payload(to, bytes.into()) {
             Ok(()) => return true,
             Err(NotSent::Down) => {}
             // Report the link as down. The node restarts the link once the connection accepts

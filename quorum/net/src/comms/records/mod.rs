@@ -18,11 +18,14 @@
 //! * an outbox is bounded, and `Room` reports when a full one accepts messages again.
 
 mod acceptor;
+mod payload;
 mod probe;
 mod reader;
 mod sender;
 #[cfg(test)]
 mod tests;
+
+pub use payload::Payload;
 
 use super::joiner::InvitedJoiner;
 use super::roster::Roster;
@@ -254,12 +257,18 @@ impl Records {
     /// # Errors
     /// [`NotSent`].
     pub fn send(&self, to: NodeNumber, bytes: Vec<u8>) -> Result<(), NotSent> {
-        if bytes.len() > Self::BYTES_MAX {
-            return Err(NotSent::TooLong(bytes.len()));
+        self.send_payload(to, bytes.into())
+    }
+
+    /// Like [`Self::send`], for a message that may have other recipients too.
+    #[doc(hidden)]
+    pub fn send_payload(&self, to: NodeNumber, payload: Payload) -> Result<(), NotSent> {
+        if payload.len() > Self::BYTES_MAX {
+            return Err(NotSent::TooLong(payload.len()));
         }
         let outboxes = self.context.outboxes();
         let outbox = outboxes.get(&to).ok_or(NotSent::Down)?;
-        outbox.put(bytes)
+        outbox.put(payload)
     }
 }
 
@@ -318,7 +327,7 @@ fn quiet_transport() -> quinn::TransportConfig {
 /// The messages queued for one node.
 #[derive(Debug)]
 struct Outbox {
-    messages: mpsc::UnboundedSender<Vec<u8>>,
+    messages: mpsc::UnboundedSender<Payload>,
     fill: Arc<OutboxUsage>,
 }
 
@@ -330,20 +339,20 @@ struct OutboxUsage {
 }
 
 /// Returns the number of bytes that a message counts for in an outbox.
-fn outbox_cost(message: &[u8]) -> usize {
+fn outbox_cost(message: &Payload) -> usize {
     message.len().min(MESSAGE_COST_MAX) + MESSAGE_OVERHEAD_BYTES
 }
 
 impl Outbox {
-    fn put(&self, bytes: Vec<u8>) -> Result<(), NotSent> {
-        let cost = outbox_cost(&bytes);
+    fn put(&self, payload: Payload) -> Result<(), NotSent> {
+        let cost = outbox_cost(&payload);
         let before = self.fill.bytes.fetch_add(cost, Ordering::Relaxed);
         if before + cost > OUTBOX_BYTES_MAX {
             self.fill.was_refused.store(true, Ordering::Relaxed);
             self.fill.bytes.fetch_sub(cost, Ordering::Relaxed);
             return Err(NotSent::Full);
         }
-        self.messages.send(bytes).map_err(|_ended| NotSent::Down)
+        self.messages.send(payload).map_err(|_ended| NotSent::Down)
     }
 }
 
@@ -382,7 +391,7 @@ impl TaskContext {
     }
 
     /// Opens the outbox for a node, and emits `Up`.
-    fn open_outbox(&self, to: NodeNumber) -> (mpsc::UnboundedReceiver<Vec<u8>>, Arc<OutboxUsage>) {
+    fn open_outbox(&self, to: NodeNumber) -> (mpsc::UnboundedReceiver<Payload>, Arc<OutboxUsage>) {
         let (messages, queue) = mpsc::unbounded_channel();
         let fill = Arc::new(OutboxUsage::default());
         let outbox = Outbox {

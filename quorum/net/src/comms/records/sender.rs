@@ -1,7 +1,7 @@
 //! Dials one node and sends its outgoing messages.
 
 use super::{
-    HELLO, OUTBOX_BYTES_MAX, OutboxUsage, RecordEvent, TaskContext, outbox_cost, probe,
+    HELLO, OUTBOX_BYTES_MAX, OutboxUsage, Payload, RecordEvent, TaskContext, outbox_cost, probe,
     quiet_transport, small_cluster_transport,
 };
 use crate::comms::host::{self, CloseReason};
@@ -173,17 +173,17 @@ impl Route {
     async fn send_queued(
         &self,
         outbound: &mut Outbound,
-        mut queue: mpsc::UnboundedReceiver<Vec<u8>>,
+        mut queue: mpsc::UnboundedReceiver<Payload>,
         fill: &OutboxUsage,
     ) -> String {
         loop {
-            let bytes = tokio::select! {
-                Some(bytes) = queue.recv() => bytes,
+            let payload = tokio::select! {
+                Some(payload) = queue.recv() => payload,
                 why = outbound.connection.closed() => return why.to_string(),
             };
             self.probe_requests.notify_one();
-            let cost = outbox_cost(&bytes);
-            if let Err(why) = write(&mut outbound.stream, bytes).await {
+            let cost = outbox_cost(&payload);
+            if let Err(why) = write(&mut outbound.stream, payload).await {
                 return why.to_string();
             }
             let left = fill.bytes.fetch_sub(cost, Ordering::Relaxed) - cost;
@@ -212,12 +212,15 @@ async fn exchange_hello(connection: &quinn::Connection) -> Option<quinn::SendStr
 }
 
 /// Writes one message with a four-byte length prefix.
-async fn write(stream: &mut quinn::SendStream, bytes: Vec<u8>) -> Result<(), quinn::WriteError> {
+async fn write(stream: &mut quinn::SendStream, payload: Payload) -> Result<(), quinn::WriteError> {
     #[expect(
         clippy::cast_possible_truncation,
         reason = "`send` rejects messages longer than BYTES_MAX"
     )]
-    let length = bytes.len() as u32;
+    let length = payload.len() as u32;
     stream.write_all(&length.to_be_bytes()).await?;
-    stream.write_chunk(bytes.into()).await
+    for part in payload.0.into_iter().filter(|part| !part.is_empty()) {
+        stream.write_chunk(part).await?;
+    }
+    Ok(())
 }
