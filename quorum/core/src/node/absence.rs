@@ -24,18 +24,28 @@ impl Node {
         self.membership.set_absence_guards(guards);
     }
 
-    /// Returns `false` for a member of a large cluster that is not next in line for the disks.
+    /// Returns `false` for a node of a large cluster that has a lease, and neither contends for the
+    /// disks nor is next in line. Such nodes must not swamp the disks' hosts during a failover.
     #[must_use]
     pub fn may_need_disks_soon(&self, now: Instant) -> bool {
-        let Role::Member { owner } = self.role(now) else {
+        let (nodes, membership) = (&self.views().nodes, &self.membership);
+        let is_follower = matches!(self.role(now), Role::Member { .. } | Role::Orphan);
+        if nodes.len() <= SMALL_CLUSTER_MAX || !is_follower || membership.contends() {
             return true;
-        };
-        let nodes = &self.views().nodes;
+        }
+        let own_place = (membership.is_marked_absent(self.me), self.me);
         let ahead = nodes.values().filter(|node| {
-            let is_in_line = node.has_disk && node.life.is_some() && node.absence.is_none();
-            is_in_line && node.number != owner && node.number < self.me
+            let is_owner = Some(node.number) == membership.last_owner();
+            let is_in_line = node.has_disk && node.life.is_some() && !is_owner;
+            is_in_line && (node.absence.is_some(), node.number) < own_place
         });
-        nodes.len() <= SMALL_CLUSTER_MAX || ahead.count() < SUCCESSORS
+        self.uses_disk() && ahead.count() < SUCCESSORS
+    }
+
+    /// Returns `false` if this node has `disk=no`.
+    #[must_use]
+    pub fn uses_disk(&self) -> bool {
+        self.membership.has_disk(self.me)
     }
 
     /// Returns the owner if it won the disk while marked absent, and an upper bound on the time

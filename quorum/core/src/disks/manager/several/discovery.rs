@@ -16,12 +16,15 @@ use super::MultiDisk;
 use super::disk::{Disk, Log, Presence};
 use super::log_choice::{KnownSet, is_quorum};
 use crate::ids::Position;
-use crate::membership::DiskStatusUpdate;
+use crate::membership::{DiskStatusUpdate, Role};
 use crate::views::DiskPlace;
 use std::time::Duration;
 
 /// Interval between searches for a missing disk.
 pub(super) const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Additional pause between searches on a node that is not about to need the disk.
+const RELAXED_SEARCH_DELAY: Duration = Duration::from_secs(20);
 
 /// Maximum number of disks that a node tracks, regardless of how many the logs name.
 const DISKS_MAX: usize = 32;
@@ -37,7 +40,7 @@ impl MultiDisk {
         let is_idle = self.intent == Intent::Nothing && self.term.is_none();
         for disk in &mut self.disks {
             disk.is_ours |= acts && self.known.set.place(&disk.place.wwid).is_some();
-            if matches!(disk.presence, Presence::Missing(retry_at) if now >= retry_at) {
+            if is_search_due(cx, disk) {
                 disk.presence = Presence::Searching;
                 cx.push(Output::Find(disk.slot, disk.place.clone()));
             }
@@ -215,6 +218,19 @@ impl MultiDisk {
             .seen
             .as_ref()
     }
+}
+
+fn is_search_due(cx: &Context<'_>, disk: &Disk) -> bool {
+    let (Presence::Missing(retry_at), now) = (&disk.presence, cx.at()) else {
+        return false;
+    };
+    // Without an owner, even a node with `disk=no` reads the logs: its replica may be outdated.
+    let is_exempt = !cx.node.uses_disk() && matches!(cx.node.role(now), Role::Member { .. });
+    if now < *retry_at || is_exempt {
+        return false;
+    }
+    let may_relax = disk.place.is_hosted() && disk.problem.is_some();
+    !may_relax || now >= *retry_at + RELAXED_SEARCH_DELAY || cx.node.may_need_disks_soon(now)
 }
 
 fn inspect_log(cx: &mut Context<'_>, disk: &mut Disk) {

@@ -98,7 +98,7 @@ pub(super) struct Disk {
     /// Whether the disk has been up to date at any point since this node became the owner.
     pub(super) was_current: bool,
     /// The problem that was last reported for the disk.
-    problem: Option<String>,
+    pub(super) problem: Option<String>,
 }
 
 impl Disk {
