@@ -1,7 +1,8 @@
 //! The choice of hosted quorum disks by site and rack.
 
+use quorum_core::database::{Database, Effect, Value};
 use quorum_core::disks::hosted::{Choice, Host};
-use quorum_core::disks::location::Location;
+use quorum_core::disks::location::{Location, candidate_nodes};
 use quorum_core::views::{Cluster, DiskPlace, DiskSet};
 
 fn place(letter: char) -> DiskPlace {
@@ -82,4 +83,27 @@ fn every_placement_of_five_nodes_settles_on_all_its_sites() {
             );
         }
     }
+}
+
+#[test]
+fn candidates_cover_all_racks_and_skip_unavailable_nodes() {
+    let candidates = |offline: &[i64], paused: &[i64]| {
+        let mut effects = Vec::new();
+        for number in 1..=24_i64 {
+            let mut set = |field: &str, value: Value| {
+                let key = format!("nodes/n{number}/{field}").parse().unwrap();
+                effects.push(Effect::Set(key, value));
+            };
+            set("number", number.into());
+            set("labels", vec![format!("rack:r{}", (number - 1) / 8)].into());
+            set("paused", paused.contains(&number).into());
+            if !offline.contains(&number) {
+                set("life", "0000000000000001".into());
+            }
+        }
+        let chosen = candidate_nodes(Database::new().with(&effects).views());
+        Vec::from_iter(chosen.iter().map(|node| node.0))
+    };
+    assert_eq!(candidates(&[], &[]), [1, 9, 17, 2, 10, 18, 3]);
+    assert_eq!(candidates(&[9, 10], &[17]), [1, 11, 18, 2, 12, 19, 3]);
 }

@@ -1,6 +1,10 @@
 //! Spreads hosted quorum disks over sites and racks, as given by the labels `site` and `rack`.
 
-use crate::views::Node;
+use crate::ids::NodeNumber;
+use crate::views::{Node, Views};
+
+/// Maximum number of candidates, so that a large cluster does not probe every pair of nodes.
+const CANDIDATES_MAX: usize = 7;
 
 /// Where a node stands, as far as its labels say.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -10,7 +14,7 @@ pub struct Location {
 }
 
 /// How much a host has in common with those already chosen: by site, then by rack. Lower is better.
-pub type Overlap = (usize, usize);
+pub(super) type Overlap = (usize, usize);
 
 impl Location {
     /// Reads a node's location from its labels.
@@ -39,9 +43,27 @@ impl Location {
     }
 }
 
+/// Returns the nodes whose disks may become voters or spares: the first of each site and rack.
+/// Nodes that are offline or about to stop come last.
+#[must_use]
+pub fn candidate_nodes(views: &Views) -> Vec<NodeNumber> {
+    let nodes = views.nodes.values().filter(|node| !node.evicted);
+    let nodes: Vec<_> = nodes.map(|node| (node, Location::of(node))).collect();
+    let chosen = choose_spread(
+        nodes.iter().collect(),
+        CANDIDATES_MAX,
+        |&(_, location)| Some(location),
+        |(node, _), overlap| {
+            let is_stopping = node.is_withdrawn() || node.leaving;
+            (node.life.is_none(), is_stopping, overlap, node.number)
+        },
+    );
+    chosen.iter().map(|(node, _)| node.number).collect()
+}
+
 /// Chooses up to `count` hosts one by one, each time the first with the lowest `rank`. A host
 /// without a location overlaps with no other.
-pub fn choose_spread<'a, T, R: Ord>(
+pub(super) fn choose_spread<'a, T, R: Ord>(
     mut hosts: Vec<T>,
     count: usize,
     location: impl Fn(&T) -> Option<&'a Location>,

@@ -3,7 +3,7 @@
 
 use quorum_core::database::Database;
 use quorum_core::disks::hosted::Choice;
-use quorum_core::disks::location::{Location, choose_spread};
+use quorum_core::disks::location::{Location, candidate_nodes};
 use quorum_core::ids::{ClusterId, NodeNumber, Position};
 use quorum_core::views::DiskPlace;
 use quorum_net::hosted::{DiskName, HostKind, Member, Roster};
@@ -13,10 +13,6 @@ use std::net::SocketAddr;
 
 /// Each witness has the key `witnesses/NAME/disk`.
 pub(super) const WITNESSES_KEY: &str = "witnesses";
-
-/// Maximum number of nodes that the policy considers as disk hosts. It takes only the first nodes
-/// of each site and rack, so that a large cluster does not probe every pair of nodes.
-const CANDIDATE_NODES_MAX: usize = 7;
 
 /// A node or a witness.
 pub(super) struct Host {
@@ -66,13 +62,6 @@ impl Hosts {
         });
         let mut all: Vec<Host> = nodes.collect();
         all.sort_by_key(|host| host.node);
-        let candidates = choose_spread(
-            all.iter().collect(),
-            CANDIDATE_NODES_MAX,
-            |host| host.location.as_ref(),
-            |_, overlap| overlap,
-        );
-        let candidate_nodes = candidates.iter().filter_map(|host| host.node).collect();
         let locations = all
             .iter()
             .filter_map(|host| Some((host.disk.place(cluster).wwid, host.location.clone()?)))
@@ -110,7 +99,7 @@ impl Hosts {
         Self {
             all,
             choice: Choice::of(&views.cluster, first, is_hosted).with_locations(locations),
-            candidate_nodes,
+            candidate_nodes: candidate_nodes(views),
             nodes,
             position: replica.position(),
             seat_disk: (seat.disk.clone(), seat.log_bytes),
