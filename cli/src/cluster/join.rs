@@ -158,6 +158,14 @@ impl Join {
         })
     }
 
+    /// Extends a failure that ends the command after the admission, but before `--no-disk` applies.
+    fn with_no_disk_reminder(&self, mut failure: Failure, node: &str) -> Failure {
+        if self.no_disk {
+            failure.next = format!("{}; then: qctl node set {node} disk=no", failure.next);
+        }
+        failure
+    }
+
     /// Returns the `--disk` value that was given without a `WWN=` prefix.
     fn disk(&self) -> Option<&String> {
         self.disks.iter().find(|text| split_wwid(text).is_none())
@@ -306,8 +314,9 @@ impl Join {
         {
             context.output.message(&remark);
         }
-        start::ensure_service_running(&self.host)?;
-        wait_for_membership(context, &self.host)?;
+        start::ensure_service_running(&self.host)
+            .and_then(|()| wait_for_membership(context, &self.host))
+            .map_err(|failure| self.with_no_disk_reminder(failure, &seat.own_name))?;
         self.apply_no_disk(&seat.own_name)?;
         context.output.report(&JoinReport {
             seat,

@@ -56,3 +56,17 @@ fn promise_s_is_part_of_the_configuration_file() {
     apply(&export().replace("promise_s = 0", ""));
     assert!(!export().contains("promise_s"));
 }
+
+#[test]
+fn a_node_without_the_disk_refuses_to_run_alone() {
+    let world = World::cluster(&["a", "b"]);
+    world.run("b", &["node", "set", "b", "disk=no"]).done();
+    world.wait_for_event("b", "b is marked absent");
+    world.kill_host("a");
+    until("b to lose its lease", || {
+        (world.run("b", &["status"]).document["role"] == "seeking").then_some(())
+    });
+    world
+        .run("b", &["cluster", "recover", "--no-disk", "--yes"])
+        .refused(107, "has disk=no");
+}

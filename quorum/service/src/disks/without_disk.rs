@@ -137,6 +137,13 @@ impl Disks {
                 "qctl status",
             );
         }
+        if !cx.node.uses_disk() {
+            return refuse(
+                "this machine has disk=no, so it cannot tell whether the quorum disk has failed"
+                    .to_owned(),
+                "run this on a node with the disk, or: qctl cluster recover --disk DISK",
+            );
+        }
         let reachable = cx.node.others().find(|other| other.heard);
         if let Some(other) = reachable {
             let name = cx.name_of(other.node);

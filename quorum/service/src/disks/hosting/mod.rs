@@ -239,7 +239,7 @@ impl Hosting {
 
     /// Returns a problem for each disk that does not respond although its machine should be up.
     pub(crate) fn hosted_disk_problems(&self, cx: &Context) -> Vec<Problem> {
-        if !self.is_in_use {
+        if !self.is_in_use || !cx.node.uses_disk() {
             return Vec::new();
         }
         let mut up = cx.members();

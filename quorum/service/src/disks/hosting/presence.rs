@@ -31,10 +31,11 @@ impl Hosting {
                 Part::Disk(host.disk.place(self.cluster).wwid),
                 host.disk.fingerprint,
             );
-            if parts.remove(&part).is_none() {
+            let Some(recorded) = parts.remove(&part) else {
                 continue;
-            }
-            let responds = self.probes.responds(key);
+            };
+            let responds =
+                self.probes.responds(key) || !cx.node.uses_disk() && recorded == Presence::Up;
             if let Some(node) = host.node {
                 without_disk.extend((!responds).then_some(node));
             } else {

@@ -64,12 +64,13 @@ impl Hosting {
             cx.node.role(now()),
             Role::Owner { .. } | Role::Member { .. }
         );
+        let relies_on_owner = has_owner && !cx.node.uses_disk();
         let mut votes = Votes::new(set.clone());
         for host in hosts.candidates() {
             let (disk, probes) = (&host.disk, &self.probes);
             let wwid = disk.place(self.cluster).wwid;
-            let responds = probes.failure(disk.fingerprint, Duration::ZERO).is_none()
-                && (!has_owner || set.responds(&wwid));
+            let is_reached = probes.failure(disk.fingerprint, Duration::ZERO).is_none();
+            let responds = (is_reached || relies_on_owner) && (!has_owner || set.responds(&wwid));
             let addresses = disk.addresses.iter().map(SocketAddr::ip).collect();
             votes.record_host(&wwid, &disk.host, addresses, responds);
         }
