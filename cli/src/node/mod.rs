@@ -162,7 +162,7 @@ impl Args {
                     let message = format!("node {node} does not exist");
                     return Err(Failure::new(Exit::NoSuch, message, "qctl node list"));
                 };
-                let report = show::NodeReport::new(status::Nodes(vec![found]), &node, &host);
+                let report = show::NodeReport::new(status::Nodes(vec![found]), &node, &host)?;
                 let report = ReportWithLabels::new(report, &host, Some(&node))?;
                 context.output.report(&report)?;
                 Ok(Exit::Done)

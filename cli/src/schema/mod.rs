@@ -14,7 +14,7 @@ use crate::cluster::upgrade::UnfinishedUpgrade;
 use crate::exit::{Exit, Failure, FailureDocument};
 use crate::group::copies::GroupCopies;
 use crate::node::labels::NodeLabels;
-use crate::node::show::NodeProgram;
+use crate::node::show::NodeDetails;
 use crate::report::Merged;
 use crate::{
     access, alert, app, arbitrate, audit, bench, client, cluster, config, console, demo, disk,
@@ -100,7 +100,7 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
         "cluster-nodes",
         document_schema::<
             Merged<
-                Merged<status::NodesDocument<'_>, Merged<NodeProgram, NodeLabels>>,
+                Merged<status::NodesDocument<'_>, Merged<NodeDetails, NodeLabels>>,
                 UnfinishedUpgrade,
             >,
         >,

@@ -96,6 +96,17 @@ pub(crate) struct Forecast {
     fencing: Fencing,
 }
 
+impl Forecast {
+    /// Returns the wait for the next owner, which the plan's times include and the fencing's do not.
+    fn takeover_delay(&self) -> Option<Duration> {
+        let delays = self.plan.groups.iter().filter_map(|fate| {
+            let fencing_ms = self.fencing.get(&fate.group)?.after_ms?;
+            Some(fate.after_ms?.saturating_sub(fencing_ms))
+        });
+        delays.min().filter(|ms| *ms > 0).map(Duration::from_millis)
+    }
+}
+
 impl Report for Forecast {
     fn schema(&self) -> &'static str {
         "cluster-plan"
@@ -135,6 +146,14 @@ impl Report for Forecast {
                 }
                 (None, None) => writeln!(page, "  {}  {from} -> nowhere", placement.group)?,
             }
+        }
+        if let Some(delay) = self.takeover_delay() {
+            writeln!(
+                page,
+                "each failover takes {ERROR_STYLE}{} s longer{ERROR_STYLE:#}, because the next \
+                 owner is marked absent",
+                delay.as_secs()
+            )?;
         }
         match self.plan.absorbed {
             Some(true) => writeln!(page, "the other nodes can absorb this loss"),

@@ -70,3 +70,24 @@ fn a_node_without_the_disk_refuses_to_run_alone() {
         .run("b", &["cluster", "recover", "--no-disk", "--yes"])
         .refused(107, "has disk=no");
 }
+
+#[test]
+fn the_plan_and_node_show_report_a_marked_successor() {
+    let world = World::cluster(&["a", "b", "c"]);
+    let run = |line: &str| world.run("b", &Vec::from_iter(line.split(' ')));
+    run("cluster set promise_s=600").done();
+    run("node set c disk=no").done();
+    run("group create web --prefer b -- sleep 1000").done();
+    world.wait_for_event("b", "c is marked absent");
+    assert_eq!(run("node show c").done()["disk"], false);
+
+    // The new owner keeps the mark, because a may still be using it.
+    world.kill_host("a");
+    world.wait_for_event("b", "a was lost");
+    run("node set c disk=yes").done();
+    let after_ms = until("a forecast with c as the successor", || {
+        run("plan node-fails b").document["groups"][0]["after_ms"].as_u64()
+    });
+    assert!(after_ms > 600_000, "{after_ms}");
+    assert_eq!(run("node show c").done()["absent_wait_s"], 600);
+}

@@ -3,11 +3,35 @@
 
 use super::fencing::assume_fenced;
 use super::split::Split;
-use super::{NoQuorum, ObservedFailure, ObservedNode, Seen, Votes};
+use super::{NoQuorum, ObservedFailure, ObservedNode, Seen, Votes, WhatIf, can_own};
 use crate::database::Database;
 use crate::ids::Position;
 use crate::views::{Group, Network, Views};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+impl WhatIf {
+    /// Returns how much longer failovers would take because the next owner is marked absent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn takeover_delay(&self, views: &Views, seen: &Seen) -> Option<Duration> {
+        let failed = self.failed_nodes(views);
+        if !failed.contains(&seen.owner) {
+            return None;
+        }
+        let nodes = views.nodes.values().filter(|node| node.has_disk);
+        nodes
+            .filter(|node| seen.is_member(&node.name) && !failed.contains(&node.name))
+            .min_by_key(|node| {
+                (
+                    !can_own(views, seen, &node.name),
+                    node.absence.is_some(),
+                    node.number,
+                )
+            })?
+            .takeover_delay()
+    }
+}
 
 /// Marks the nodes as unreachable, with all their leases expired.
 pub(super) fn simulate_node_failure(

@@ -506,15 +506,16 @@ pub(crate) fn predict_failover(
     text: String,
     what: &WhatIf,
 ) -> Plan {
+    let seen = node.seen(now.at);
+    let delay = what.takeover_delay(node.views(), &seen).unwrap_or_default();
     let failover_ms = |group: &str| {
         let wait = node
             .views()
             .groups
             .get(group)
             .and_then(|group| group.fencing_wait);
-        ms(super::fencing::failover_time(times, wait))
+        ms(super::fencing::failover_time(times, wait) + delay)
     };
-    let seen = node.seen(now.at);
     let forecast = votes.forecast(node.copy().database(), &seen, now.clock, what);
     let is_bound = |name| {
         node.views()

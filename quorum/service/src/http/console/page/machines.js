@@ -61,6 +61,7 @@ function card(node) {
     ),
     h('p', { class: 'faint small' }, lastHeard, version && heard && ` · v${version}`),
     labels && h('p', { class: 'faint small' }, labels.replaceAll(',', ' · ')),
+    takeoverNote(name),
     node.avoided && h('p', { class: 'small' }, 'avoided after repeated failures'),
     memory
       ? gauge(memory)
@@ -83,6 +84,14 @@ function card(node) {
       ),
     ),
   );
+}
+
+function takeoverNote(name) {
+  if (picture.nodeSettings[`nodes/${name}/disk`] === 'no') {
+    return h('p', { class: 'faint small' }, 'disk=no: never the owner');
+  }
+  const seconds = picture.nodeSettings[`nodes/${name}/absent_s`];
+  return seconds && h('p', { class: 'small' }, `marked absent: as a new owner it starts groups ${seconds} s later`);
 }
 
 function witnessCard({ name, role, address, state }) {
