@@ -34,7 +34,12 @@ impl Persistent {
             return false;
         }
         let config = &self.dispatch.config;
-        let until = self.dispatch.now + config.times.challenge_wait + config.rechallenge_delay();
+        let mut until = self.dispatch.now + config.times.challenge_wait;
+        // The first rest and a challenge must fit into one turn. The next turn has a new arbiter,
+        // which would wait for the same dead keys again.
+        if !known.is_empty() {
+            until = until + config.rechallenge_delay();
+        }
         self.phase = Phase::Resting { until };
         true
     }
