@@ -15,8 +15,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, NamedGroup,
+    PeerIncompatible, SignatureScheme,
 };
 use std::sync::Arc;
 
@@ -101,7 +101,12 @@ pub(crate) fn client_config(
     protocols: &[&[u8]],
     wanted: Fingerprint,
 ) -> Result<rustls::ClientConfig, TlsErrorMessage> {
-    let provider = provider();
+    let mut provider = provider();
+    // By default each dial also computes a P-384 key share, which costs more than all the rest.
+    // The nodes' keys are P-256, and X25519 has the same strength.
+    Arc::make_mut(&mut provider)
+        .kx_groups
+        .retain(|group| group.name() == NamedGroup::X25519);
     let verifier = PinnedServerVerifier {
         wanted,
         algorithms: provider.signature_verification_algorithms,
