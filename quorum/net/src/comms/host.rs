@@ -1,6 +1,8 @@
 //! Socket and connection helpers that both QUIC endpoints share.
 
 use super::CommsError;
+use nix::sys::socket::setsockopt;
+use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce};
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -9,6 +11,10 @@ use std::time::Duration;
 /// Maximum number of concurrent incoming handshakes. Further peers are ignored, and retry. Each of
 /// 64 nodes can have several, because an abandoned dial may count until its timeout.
 pub(super) const HANDSHAKES_MAX: usize = 512;
+
+/// Size of a socket's receive buffer. All members dial a starting node at once, and from about 15
+/// nodes on their handshakes overflow the default buffer.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// Timeout of an incoming handshake.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,6 +38,9 @@ pub(super) fn bind(addresses: &[SocketAddr]) -> Result<Vec<UdpSocket>, CommsErro
         };
         let socket = UdpSocket::bind(address).map_err(failed)?;
         socket.set_nonblocking(true).map_err(failed)?;
+        if setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER_BYTES).is_err() {
+            let _best_effort = setsockopt(&socket, RcvBuf, &RECEIVE_BUFFER_BYTES);
+        }
         Ok(socket)
     };
     addresses.iter().map(bind_one).collect()

@@ -19,6 +19,7 @@
 //! * every message, queue and number of connections is bounded.
 
 mod beats;
+mod dial_pacer;
 #[cfg(test)]
 mod firewall;
 mod host;

@@ -63,6 +63,10 @@ impl Roster {
 
     /// Returns whether the cluster is too large for keep-alives on every link.
     pub(super) fn is_large(&self) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).len() >= SMALL_CLUSTER_NODES_MAX
+        self.peer_count() >= SMALL_CLUSTER_NODES_MAX
+    }
+
+    pub(super) fn peer_count(&self) -> usize {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).len()
     }
 }

@@ -5,6 +5,7 @@ use super::link::Link;
 use super::session::{Routes, SendMode, Session, Table};
 use super::socket::{EndpointAndSocket, Sessions, Socket};
 use super::{Beat, BeatEvent, DesiredState, Outgoing};
+use crate::comms::dial_pacer::DialPacer;
 use crate::comms::host::{self, CloseReason};
 use crate::comms::roster::Roster;
 use crate::comms::{Fingerprint, Peers, tls};
@@ -32,6 +33,8 @@ pub(super) enum ConnectionEvent {
     ),
     /// A connection has closed.
     Ended(NodeNumber, SocketAddr, usize, quinn::ConnectionError),
+    /// A dial has succeeded after this time.
+    Connected(Duration),
     /// A dial has failed.
     Failed(NodeNumber, SocketAddr, quinn::ConnectionError),
 }
@@ -101,6 +104,9 @@ pub(super) struct BeatEndpoint {
     pub(super) heartbeat: Duration,
     /// The largest number of networks to any one peer.
     pub(super) networks: u32,
+    pub(super) pacer: DialPacer,
+    /// How long the pacer has postponed a dial at the last check.
+    pub(super) dial_delay: Option<Duration>,
     /// When the links were last checked.
     pub(super) checked_at: Instant,
     /// The routing table for threads that send directly.
@@ -156,7 +162,7 @@ impl BeatEndpoint {
                 check_timer.reset_after(if all_work {
                     IDLE_CHECK_INTERVAL
                 } else {
-                    DIAL_INTERVAL
+                    self.dial_delay.unwrap_or(DIAL_INTERVAL).min(DIAL_INTERVAL)
                 });
                 sessions
                     .check_trigger
@@ -298,6 +304,9 @@ impl BeatEndpoint {
                 }
                 self.handle_refusal(node, address, &why, now);
             }
+            ConnectionEvent::Connected(took) => {
+                self.pacer.on_connected(took, self.client_configs.len());
+            }
             ConnectionEvent::Failed(node, address, why) => {
                 self.handle_refusal(node, address, &why, now);
             }
@@ -327,7 +336,7 @@ impl BeatEndpoint {
         if now.saturating_duration_since(self.checked_at) > timeout * 2 {
             self.links.values_mut().for_each(Link::reset_after_stall);
         }
-        self.checked_at = now;
+        (self.checked_at, self.dial_delay) = (now, None);
         // Drop each incoming-only link that has no connections left.
         let before = self.links.len();
         self.links
@@ -361,11 +370,18 @@ impl BeatEndpoint {
             if link.wants_dial(now, timeout, pace)
                 && let Some((endpoint, socket)) = from.and_then(|place| self.ports.get(place))
                 && let Some((_, client_config)) = self.client_configs.get(node)
-                && let Ok(dial) =
-                    endpoint.connect_with(client_config.clone(), *address, SERVER_NAME)
             {
-                let call = finish_dial(*node, *address, dial, socket.clone(), self.context.clone());
-                link.record_dial(tokio::spawn(call).abort_handle(), now);
+                if matches!(pace, Pace::SharedBy(_))
+                    && let Err(delay) = self.pacer.try_dial(now)
+                {
+                    self.dial_delay = Some(delay);
+                } else if let Ok(dial) =
+                    endpoint.connect_with(client_config.clone(), *address, SERVER_NAME)
+                {
+                    let call =
+                        finish_dial(*node, *address, dial, socket.clone(), self.context.clone());
+                    link.record_dial(tokio::spawn(call).abort_handle(), now);
+                }
             }
         }
         has_changed
@@ -379,8 +395,12 @@ async fn finish_dial(
     socket: Arc<Socket>,
     context: TaskContext,
 ) {
+    let began = Instant::now();
     match dial.await {
-        Ok(connection) => context.open_session(node, address, connection, socket),
+        Ok(connection) => {
+            context.send_event(ConnectionEvent::Connected(began.elapsed()));
+            context.open_session(node, address, connection, socket);
+        }
         Err(why) => context.send_event(ConnectionEvent::Failed(node, address, why)),
     }
 }

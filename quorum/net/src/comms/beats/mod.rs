@@ -32,6 +32,7 @@ mod socket;
 mod tests;
 mod transport;
 
+use super::dial_pacer::DialPacer;
 use super::roster::Roster;
 use super::{CommsError, Peers, SameKey, host, tls};
 use crate::identity::Identity;
@@ -237,6 +238,8 @@ impl Beats {
                 avoided: Vec::new(),
                 heartbeat,
                 networks: 1,
+                pacer: DialPacer::default(),
+                dial_delay: None,
                 checked_at: Instant::now(),
                 routes: endpoint_routes,
                 context,

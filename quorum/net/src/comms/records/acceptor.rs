@@ -61,6 +61,12 @@ impl Acceptor {
         let mut turn = usize::from(self.identity.fingerprint().0[0]);
         loop {
             tokio::select! {
+                // A request for a new peer must find that peer's sender.
+                biased;
+                Ok(()) = peers.changed() => {
+                    let peers = peers.borrow_and_update().clone();
+                    self.apply_peers(&peers);
+                }
                 _ = probe_timer.tick(), if self.is_large => {
                     turn = turn.wrapping_add(1);
                     let mut nodes = watched.borrow().clone();
@@ -76,10 +82,6 @@ impl Acceptor {
                     }
                     None => break,
                 },
-                Ok(()) = peers.changed() => {
-                    let peers = peers.borrow_and_update().clone();
-                    self.apply_peers(&peers);
-                }
             }
         }
         host::close(&self.endpoints).await;

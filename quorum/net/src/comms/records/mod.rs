@@ -18,6 +18,7 @@
 //! * an outbox is bounded, and `Room` reports when a full one accepts messages again.
 
 mod acceptor;
+mod dial_queue;
 mod payload;
 mod probe;
 mod reader;
@@ -34,8 +35,7 @@ use crate::identity::Identity;
 use crate::invite::Invitations;
 use crate::runtime;
 use acceptor::Acceptor;
-use nix::sys::socket::setsockopt;
-use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce};
+use dial_queue::DialQueue;
 use quorum_core::database::Database;
 use quorum_core::ids::NodeNumber;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,10 +45,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-
-/// Size of a socket's receive buffer. All members dial a starting node at once, and from about 15
-/// nodes on their handshakes overflow the default buffer.
-const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// Capacity of an outbox in bytes: a snapshot, plus the records that accumulate while it is sent.
 const OUTBOX_BYTES_MAX: usize = 2 * MESSAGE_COST_MAX;
@@ -152,6 +148,9 @@ impl Records {
 
     /// Like [`Self::start`], but accepts `known` from the first packet on. A peer that dials before
     /// [`Self::set_peers`] would otherwise be refused as if it had been evicted.
+    ///
+    /// If `known` is a large cluster, the caller should call [`Self::redial`] at a peer's first
+    /// heartbeat. The first dial waits up to 30 s for that, because it would only be replaced.
     #[doc(hidden)]
     pub fn start_accepting(
         known: &Peers,
@@ -161,14 +160,12 @@ impl Records {
         on_event: impl Fn(RecordEvent) + Send + Sync + 'static,
     ) -> Result<Self, CommsError> {
         let sockets = host::bind(listen)?;
-        for socket in &sockets {
-            if setsockopt(socket, RcvBufForce, &RECEIVE_BUFFER_BYTES).is_err() {
-                let _best_effort = setsockopt(socket, RcvBuf, &RECEIVE_BUFFER_BYTES);
-            }
-        }
         let addresses = host::addresses(&sockets)?;
+        let roster = Arc::new(Roster::of(known));
         let context = TaskContext {
-            roster: Arc::new(Roster::of(known)),
+            awaits_first_redial: roster.is_large(),
+            roster,
+            dials: Arc::default(),
             invitations: invitations.clone(),
             outboxes: Arc::default(),
             inbound: Arc::default(),
@@ -252,6 +249,15 @@ impl Records {
         self.watched.send_replace(nodes);
     }
 
+    /// Sets the nodes whose dials do not wait for those of other nodes in a large cluster.
+    #[doc(hidden)]
+    pub fn set_urgent(&self, nodes: BTreeSet<NodeNumber>) {
+        self.context
+            .dials
+            .urgent
+            .send_if_modified(|urgent| std::mem::replace(urgent, nodes) != *urgent);
+    }
+
     /// Queues a message for a node. Never blocks.
     ///
     /// # Errors
@@ -320,6 +326,10 @@ fn quiet_transport() -> quinn::TransportConfig {
     transport
         .keep_alive_interval(None)
         .max_idle_timeout(None)
+        // A node that starts has a handshake with every peer, so its replies take a while.
+        .initial_rtt(Duration::from_millis(50))
+        // The search would cost more than the handshake, on connections that mostly stay idle.
+        .mtu_discovery_config(None)
         .datagram_receive_buffer_size(Some(probe::PROBE_BUFFER_BYTES));
     transport
 }
@@ -370,6 +380,8 @@ impl std::fmt::Debug for OnEvent {
 #[derive(Clone, Debug)]
 struct TaskContext {
     roster: Arc<Roster>,
+    awaits_first_redial: bool,
+    dials: Arc<DialQueue>,
     invitations: Invitations,
     outboxes: Arc<Mutex<BTreeMap<NodeNumber, Outbox>>>,
     /// The latest incoming connection from each node.

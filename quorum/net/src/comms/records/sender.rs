@@ -10,7 +10,7 @@ use quorum_core::ids::NodeNumber;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
@@ -50,6 +50,9 @@ enum DialError {
 impl Route {
     /// Dials, sends messages and redials, for as long as the node is a member.
     pub(super) async fn serve(self) {
+        if self.context.awaits_first_redial {
+            self.pause_until_wanted().await;
+        }
         loop {
             let mut outbound = self.dial_until_connected().await;
             self.discard_redial_request();
@@ -79,7 +82,13 @@ impl Route {
     }
 
     async fn dial_until_connected(&self) -> Outbound {
+        let TaskContext { roster, dials, .. } = &self.context;
         loop {
+            if roster.is_large() {
+                dials.wait_for_turn(self.to).await;
+                self.discard_redial_request();
+            }
+            let began = Instant::now();
             // Dial again when the peer's heartbeats resume. The peer was not listening when this
             // attempt began, and the next retransmission may be far off.
             let dialled = tokio::select! {
@@ -87,8 +96,13 @@ impl Route {
                 () = self.nudge.notified() => continue,
             };
             match dialled {
-                Ok(outbound) => return outbound,
-                Err(DialError::Unreachable) => self.pause_after_failure().await,
+                Ok(outbound) => {
+                    dials
+                        .on_connected(began.elapsed(), roster.peer_count())
+                        .await;
+                    return outbound;
+                }
+                Err(DialError::Unreachable) => self.pause_until_wanted().await,
                 Err(DialError::Refusal(why)) => {
                     let node = self.to;
                     self.context.emit(RecordEvent::Refused { node, why });
@@ -116,7 +130,7 @@ impl Route {
         drop(tokio::time::timeout(time, self.nudge.notified()).await);
     }
 
-    async fn pause_after_failure(&self) {
+    async fn pause_until_wanted(&self) {
         let wanted = async {
             tokio::time::sleep(DIAL_INTERVAL).await;
             if self.context.roster.is_large() {
