@@ -229,13 +229,17 @@ impl Membership {
 
     /// Returns whether enough nodes ahead in line are calling. A caller that does not receive this
     /// node's replies is on another side of a partition. Its first call cannot show that yet.
+    ///
+    /// Its roster counts as proof even if its acknowledgements are late. Otherwise an overloaded
+    /// network would make every node call, and keep itself overloaded.
     fn is_behind_other_callers(&self) -> bool {
         let (time, own) = (self.listen_clock.time(), (self.tries(), self.me));
         let is_ahead = |(node, peer): &(&NodeNumber, &Peer)| {
             peer.calling_since.is_some_and(|since| {
                 let is_new = time.since(since) < self.times.heartbeat * 2;
-                let is_on_this_side =
-                    is_new && !self.calls.is_calling() || self.is_heard_by(**node);
+                let is_on_this_side = is_new && !self.calls.is_calling()
+                    || peer.lists_this_node
+                    || self.is_heard_by(**node);
                 peer.reachable && (peer.tries, **node) < own && is_on_this_side
             })
         };

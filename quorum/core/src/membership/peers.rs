@@ -83,6 +83,8 @@ pub(super) struct Peer {
     /// When the peer's last heartbeat arrived, if the next beat should contain a grant for it.
     pub(super) awaits_grant_since: Option<Instant>,
     pub(super) calling_since: Option<ListenTime>,
+    /// Whether the peer's last roster lists this node.
+    pub(super) lists_this_node: bool,
     pub(super) tries: u32,
     pub(super) listing: Option<Listing>,
     pub(super) probe: Option<Probe>,
@@ -107,6 +109,7 @@ impl Peer {
             is_in_star: false,
             awaits_grant_since: None,
             calling_since: None,
+            lists_this_node: false,
             tries: 0,
             listing: None,
             probe: None,

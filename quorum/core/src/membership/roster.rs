@@ -103,6 +103,9 @@ impl Membership {
 
     /// Applies a roster. A member accepts only its owner's, and an owner accepts none.
     pub(super) fn on_roster(&mut self, by: NodeNumber, roster: &Roster) {
+        if let Some(sender) = self.peers.get_mut(&by) {
+            sender.lists_this_node = roster.reachable.contains(self.me);
+        }
         let (owner, at) = (self.followed_owner(), self.listen_clock.time());
         if self.ownership().is_some() || owner.is_some_and(|owner| owner != by) {
             return;
