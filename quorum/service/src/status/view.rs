@@ -228,6 +228,8 @@ fn reachability_problems(
 ) -> Vec<String> {
     // How long other members may keep reporting a member as unreachable after it has come back.
     const SETTLE_TIME: Duration = Duration::from_secs(5);
+    // A large cluster has thousands of connections, which one firewall rule can block.
+    const LISTED_MAX: usize = 20;
     let is_settled = |node: &ObservedNode| node.member && node.up_for >= SETTLE_TIME;
     let mut problems = Vec::new();
     for (name, node) in seen.nodes.iter().filter(|(_, node)| node.member) {
@@ -242,6 +244,12 @@ fn reachability_problems(
                 "{name} cannot reach {what}, which a failover may need: {why}"
             ))
         }));
+    }
+    if problems.len() > LISTED_MAX + 1 {
+        let more = problems.drain(LISTED_MAX..).count();
+        problems.push(format!(
+            "{more} more connections that a failover may need are missing"
+        ));
     }
     problems
 }
