@@ -138,7 +138,8 @@ impl World {
             let outputs = self.on(node, |tracker, scene| {
                 tracker.observe(scene);
                 let saves = tracker.take_should_save() || scene.wall_ms % 10_000 == 0;
-                let shares = tracker.take_uninformed(scene).contains(&other);
+                let shares = tracker.take_returned().contains(&other)
+                    | (tracker.take_should_share() && scene.peers.contains_key(&other));
                 (
                     tracker.snapshot(scene),
                     saves,

@@ -52,11 +52,10 @@ pub(super) struct Onset {
 }
 
 impl Onset {
-    pub(super) fn follow_lease(&mut self, scene: &Scene<'_>) {
-        if (1..=scene.now()).contains(&self.lease_end) {
-            self.lapse = Some((self.lease_end, scene.now()));
+    pub(super) fn follow_lease(&mut self, now: Millis, end: Millis) {
+        if (1..=now).contains(&self.lease_end) {
+            self.lapse = Some((self.lease_end, now));
         }
-        let end = millis(scene.lease.runs_until.elapsed_since_zero());
         self.lease_end = self.lease_end.max(end);
     }
 

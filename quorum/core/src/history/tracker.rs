@@ -126,6 +126,12 @@ impl Tracker {
         self.onset.heard_at.insert(from, at);
     }
 
+    /// Records when this node's lease ends. Every renewal must be recorded or observed.
+    pub fn on_lease(&mut self, at: Instant, runs_until: Instant) {
+        let [at, end] = [at, runs_until].map(|time| millis(time.elapsed_since_zero()));
+        self.onset.follow_lease(at, end);
+    }
+
     /// Handles the failure of a local resource, before the scene shows it. `is_immediate` says that
     /// the failure was noticed when it happened, and not by a periodic check.
     pub fn on_failure(&mut self, scene: &Scene<'_>, unit: &Unit, why: &str, is_immediate: bool) {
@@ -195,7 +201,7 @@ impl Tracker {
 
     /// Evaluates the groups that may have changed since the last scene.
     pub fn observe(&mut self, scene: &Scene<'_>) {
-        self.onset.follow_lease(scene);
+        self.on_lease(scene.at, scene.lease.runs_until);
         let changed = self.changed_groups(scene);
         self.evaluate(scene, changed);
     }
@@ -241,14 +247,14 @@ impl Tracker {
         std::mem::take(&mut self.should_save)
     }
 
-    /// Returns the nodes that have come to need a snapshot since the last call: all peers after a
-    /// new outage, and otherwise those that have returned and may have missed one.
-    pub fn take_uninformed(&mut self, scene: &Scene<'_>) -> BTreeSet<NodeNumber> {
-        let mut nodes = std::mem::take(&mut self.returned);
-        if std::mem::take(&mut self.should_share) {
-            nodes.extend(scene.peers.keys());
-        }
-        nodes
+    /// Returns whether an outage that all peers should know has begun since the last call.
+    pub fn take_should_share(&mut self) -> bool {
+        std::mem::take(&mut self.should_share)
+    }
+
+    /// Returns the peers that have returned since the last call, and may have missed a snapshot.
+    pub fn take_returned(&mut self) -> BTreeSet<NodeNumber> {
+        std::mem::take(&mut self.returned)
     }
 
     /// Returns the group's outage so far, if the group is down or may be.

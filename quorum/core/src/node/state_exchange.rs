@@ -32,7 +32,7 @@ const SMALL_NODES_MAX: usize = 5;
 const SMALL_GROUPS_MAX: usize = 63;
 /// Minimum interval between two batches of deltas, per recipient. When all nodes report at once, as
 /// in a failover, forwarding each report separately would take a quadratic number of messages.
-const FORWARD_INTERVAL_PER_NODE: Duration = Duration::from_micros(500);
+const FORWARD_INTERVAL_PER_NODE: Duration = Duration::from_millis(2);
 
 /// What this node has sent so far.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

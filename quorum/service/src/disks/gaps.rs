@@ -38,6 +38,11 @@ const REPORT_FAILURE_AFTER: Duration = Duration::from_secs(4);
 const PROBE_PAUSE_PER_NODE: Duration = Duration::from_secs(2);
 const PROBE_PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 
+/// A new member, or the member of a new owner, first probes after this time plus a part of the
+/// spread. Until then, `status` cannot know that it lacks a disk.
+const FIRST_PROBE_AFTER: Duration = Duration::from_secs(6);
+const FIRST_PROBE_SPREAD: Duration = Duration::from_secs(16);
+
 #[derive(Default)]
 pub(crate) struct ReachabilityGaps {
     next_poll: Instant,
@@ -156,7 +161,7 @@ impl ReachabilityGaps {
         }
         if found != self.found {
             self.found = found;
-            links.update_networks(cx, pending, self);
+            links.has_unreported_change = true;
         }
     }
 
@@ -185,11 +190,12 @@ impl ReachabilityGaps {
     fn unreached_shared_disks(&mut self, cx: &Context, disks: &Disks) -> Vec<(Gap, String)> {
         let nodes = u32::try_from(cx.node.views().nodes.len()).unwrap_or(u32::MAX);
         let pause = PROBE_PAUSE_PER_NODE * nodes;
+        let first_pause = FIRST_PROBE_AFTER + FIRST_PROBE_SPREAD * u32::from(cx.me.0) / 256;
         let mut before = std::mem::take(&mut self.probes);
         let mut gaps = Vec::new();
         for place in votes::shared_disks(cx) {
             let mut probe = before.remove(&place.wwid).unwrap_or_else(|| Probe {
-                probe_at: now() + pause,
+                probe_at: now() + pause.min(first_pause),
                 answer: None,
                 failure: None,
             });

@@ -63,6 +63,11 @@ pub(crate) struct Recorder {
     in_flight: Option<(u64, usize)>,
     /// The nodes that need a snapshot.
     uninformed: BTreeSet<NodeNumber>,
+    /// The nodes that may have missed a snapshot. In a star, only the owner and a member catch
+    /// each other up, because all nodes return at once after a failover.
+    returned: BTreeSet<NodeNumber>,
+    /// The number of peers in the owner's last roster.
+    listed: usize,
     next_submit: Instant,
     next_snapshot: Instant,
     next_save: Instant,
@@ -93,6 +98,8 @@ impl Recorder {
             queue,
             in_flight: None,
             uninformed: BTreeSet::new(),
+            returned: BTreeSet::new(),
+            listed: 0,
             next_submit: Instant::ZERO,
             next_snapshot: Instant::ZERO,
             next_save: Instant::ZERO,
@@ -100,19 +107,28 @@ impl Recorder {
         })
     }
 
-    /// Records a datagram before the node handles it.
-    pub(crate) fn on_heartbeat(&mut self, cx: &Context, from: NodeNumber) {
-        let at = now();
+    /// Records a datagram before the node handles it. Returns whether the owner's roster has
+    /// grown or shrunk, which calls for a poll.
+    pub(crate) fn on_heartbeat(&mut self, cx: &Context, from: NodeNumber) -> bool {
+        let (at, listed_before) = (now(), self.listed);
         if cx.node.relies_on_rosters() && cx.node.expects_heartbeats_from(from) {
             // The owner's previous roster lists the nodes whose heartbeats had not timed out there.
             let age = cx.times.member_loss_timeout() + cx.times.heartbeat;
             let alive_at = Instant::ZERO + at.elapsed_since_zero().saturating_sub(age);
+            self.listed = 0;
             for peer in cx.node.others().filter(|peer| peer.heard) {
+                self.listed += 1;
                 self.tracker.on_heartbeat(alive_at, peer.node);
             }
         }
         self.tracker.on_heartbeat(at, from);
         self.latency.on_heartbeat(cx, from);
+        self.listed != listed_before
+    }
+
+    /// Records the current lease, by which a later freeze is dated.
+    pub(crate) fn follow_lease(&mut self, cx: &Context) {
+        self.tracker.on_lease(now(), cx.node.lease().runs_until);
     }
 
     /// Records a monitor's event before the node handles it.
@@ -139,7 +155,7 @@ impl Recorder {
     }
 
     pub(crate) fn on_reconnected(&mut self, node: NodeNumber) {
-        self.uninformed.insert(node);
+        self.returned.insert(node);
     }
 
     /// Handles another node's snapshot, which is CBOR in Base64.
@@ -195,7 +211,13 @@ impl Recorder {
         for (group, is_frozen) in freezes {
             events::log_freeze(cx, &group, is_frozen);
         }
-        self.uninformed.extend(self.tracker.take_uninformed(&scene));
+        if self.tracker.take_should_share() {
+            self.uninformed.extend(scene.peers.keys());
+        }
+        self.returned.append(&mut self.tracker.take_returned());
+        let is_partner = |node: &NodeNumber| cx.node.expects_heartbeats_from(*node);
+        self.uninformed
+            .extend(self.returned.extract_if(.., is_partner));
         if self.tracker.take_should_save() {
             self.next_save = at;
         }

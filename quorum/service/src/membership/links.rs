@@ -16,7 +16,7 @@ use quorum_core::ids::Position;
 use quorum_core::membership::{Packet, Role};
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Prefix, Views};
-use quorum_net::comms::{BeatEvent, Peer, Peers, with_record_ports};
+use quorum_net::comms::{Beat, BeatEvent, Peer, Peers, with_record_ports};
 use quorum_net::comms::{Beats, Outgoing, SMALL_CLUSTER_NODES_MAX};
 use quorum_net::seat::Seat;
 use quorum_resources::kinds::address::HostAddress;
@@ -26,6 +26,10 @@ use std::time::Duration;
 
 /// Time for a node to learn of its new addresses and switch to them.
 const ADDRESS_CHANGE_GRACE: Duration = Duration::from_secs(3);
+
+/// Shortest interval between two reports of changed links in a large cluster. Each report goes to
+/// all nodes, and many links change together.
+const REPORT_INTERVAL_PER_PEER: Duration = Duration::from_millis(50);
 
 /// The connections to the other nodes, and what this node knows about each peer.
 pub(crate) struct Links {
@@ -43,6 +47,9 @@ pub(crate) struct Links {
     pub(crate) on_host: Vec<HostAddress>,
     /// The addresses at which other nodes are reachable.
     pub(crate) reachable: BTreeSet<(NodeNumber, SocketAddr)>,
+    /// Whether `reachable` or the gaps have changed since the last report.
+    pub(crate) has_unreported_change: bool,
+    next_report: Instant,
     /// The nodes whose addresses are changing, each with the time at which the change began.
     pub(super) moving: BTreeMap<NodeNumber, Instant>,
 }
@@ -58,6 +65,8 @@ impl Links {
             refused_by: Refusals::default(),
             on_host: Vec::new(),
             reachable: BTreeSet::new(),
+            has_unreported_change: false,
+            next_report: Instant::ZERO,
             moving: BTreeMap::new(),
         }
     }
@@ -71,8 +80,19 @@ impl Links {
         self.peers.len() >= SMALL_CLUSTER_NODES_MAX
     }
 
-    /// Has the connections between the owner and its members probed while they are idle. Also
-    /// watches each reachable peer without a connection, which shortens the pause between dials.
+    /// Returns whether the connection to `node` is idle and has only one path, so that it outlasts
+    /// an outage. Replacing all of these after a switch has failed would take thousands of dials.
+    fn has_idle_connection(&self, cx: &Context, node: NodeNumber) -> bool {
+        let has_one_path = |peer: &Peer| peer.addresses.len() == 1;
+        self.are_connections_quiet()
+            && cx.node.is_connected(node)
+            && !cx.node.expects_heartbeats_from(node)
+            && self.peers.get(&node).is_some_and(has_one_path)
+    }
+
+    /// Has the connections between the owner and its members dialled first, and probed while they
+    /// are idle. Also watches each reachable peer without a connection, which shortens the pause
+    /// between dials.
     pub(crate) fn watch_connections(&mut self, cx: &Context) {
         if !self.are_connections_quiet() {
             return;
@@ -83,11 +103,14 @@ impl Links {
             Role::Orphan | Role::Seeking => return,
         };
         let needs_dial = |node: NodeNumber| {
-            !cx.node.is_connected(node) && cx.node.peer(node).is_some_and(|peer| peer.heard)
+            !cx.node.is_connected(node) && cx.node.peer(node).is_some_and(|peer| peer.has_link)
         };
         let peers = self.peers.keys().copied();
+        let has_owner_at_one_end = |peer: &NodeNumber| [cx.me, *peer].contains(&owner);
+        cx.records
+            .set_urgent(peers.clone().filter(has_owner_at_one_end).collect());
         let watched: BTreeSet<NodeNumber> = peers
-            .filter(|peer| [cx.me, *peer].contains(&owner) || needs_dial(*peer))
+            .filter(|peer| has_owner_at_one_end(peer) || needs_dial(*peer))
             .collect();
         if watched != self.watched {
             self.watched.clone_from(&watched);
@@ -100,53 +123,66 @@ impl Links {
         let _too_long = self.beats.send_all(datagrams);
     }
 
-    pub(crate) fn on_beat_event(
+    /// Passes a datagram to the node, unless it comes from a clone or an earlier incarnation.
+    pub(crate) fn on_beat(&mut self, cx: &mut Context, versions: &mut Reports, beat: &Beat) {
+        let (packet, level) = match Packet::from_bytes(&beat.bytes) {
+            Ok(decoded) => decoded,
+            Err(why) => {
+                let from = cx.name_of(beat.from);
+                let event = event_text::unreadable_message_event(&from, &why.to_string());
+                cx.journal.log_event(event);
+                return;
+            }
+        };
+        let (now, incarnation) = (clock(), packet.datagram.life);
+        match self
+            .incarnations
+            .observe(now.at, beat.from, incarnation, beat.address)
+        {
+            SenderKind::Known => {}
+            // Reconnect to the restarted peer. If its service was killed, the old connection was
+            // never closed and would lose messages for a long time.
+            SenderKind::Restarted => cx.records.redial(beat.from),
+            SenderKind::Ignored => return,
+            SenderKind::Cloned(here, there) => {
+                let name = cx.name_of(beat.from);
+                cx.journal
+                    .log_event(event_text::cloned_node_event(&name, here, there));
+                return;
+            }
+        }
+        cx.node.on_packet(now, beat.from, &packet, level);
+        versions.report_version(cx, beat.from, incarnation, level);
+    }
+
+    /// Publishes what this node can reach, if that has changed.
+    pub(crate) fn report_changed_links(
         &mut self,
         cx: &mut Context,
         pending: &mut PendingRequests,
-        versions: &mut Reports,
         gaps: &ReachabilityGaps,
-        event: BeatEvent,
     ) {
+        let at = now();
+        if at >= self.next_report && std::mem::take(&mut self.has_unreported_change) {
+            if self.are_connections_quiet() {
+                let peers = u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
+                self.next_report = at + REPORT_INTERVAL_PER_PEER * peers;
+            }
+            self.update_networks(cx, pending, gaps);
+        }
+    }
+
+    pub(crate) fn on_beat_event(&mut self, cx: &Context, event: BeatEvent) {
         match event {
-            BeatEvent::Received(beat) => match Packet::from_bytes(&beat.bytes) {
-                Ok((packet, level)) => {
-                    let (now, incarnation) = (clock(), packet.datagram.life);
-                    match self
-                        .incarnations
-                        .observe(now.at, beat.from, incarnation, beat.address)
-                    {
-                        SenderKind::Known => {}
-                        // Reconnect to the restarted peer. If its service was killed, the old
-                        // connection was never closed and would lose messages for a long time.
-                        SenderKind::Restarted => cx.records.redial(beat.from),
-                        SenderKind::Ignored => return,
-                        SenderKind::Cloned(here, there) => {
-                            let name = cx.name_of(beat.from);
-                            cx.journal
-                                .log_event(event_text::cloned_node_event(&name, here, there));
-                            return;
-                        }
-                    }
-                    cx.node.on_packet(now, beat.from, &packet, level);
-                    versions.report_version(cx, beat.from, incarnation, level);
-                    versions.report_to_listed_peers(cx);
-                }
-                Err(why) => {
-                    let from = cx.name_of(beat.from);
-                    cx.journal.log_event(event_text::unreadable_message_event(
-                        &from,
-                        &why.to_string(),
-                    ));
-                }
-            },
             BeatEvent::Network {
                 node,
                 address,
                 works,
             } => {
                 if works {
-                    cx.records.redial(node);
+                    if !self.has_idle_connection(cx, node) {
+                        cx.records.redial(node);
+                    }
                     self.reachable.insert((node, address));
                 } else {
                     self.reachable.remove(&(node, address));
@@ -160,14 +196,14 @@ impl Links {
                 let node = cx.name_of(node);
                 cx.journal
                     .log_event(event_text::network_event(&node, address, works));
-                self.update_networks(cx, pending, gaps);
+                self.has_unreported_change = true;
             }
             BeatEvent::Refused { node, why, .. } => self.on_peer_refusal(cx, node, &why),
             BeatEvent::Unprivileged(why) => {
                 cx.journal
                     .log_event(event_text::trouble_event("priority", why));
             }
-            _ => {}
+            BeatEvent::Received(_) | _ => {}
         }
     }
 

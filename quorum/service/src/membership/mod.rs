@@ -1,7 +1,8 @@
 //! Creating, joining and leaving a cluster, and keeping its nodes connected.
 
+pub(crate) mod beat_queue;
 pub(crate) mod destroy;
-pub(crate) mod duplicates;
+mod duplicates;
 pub mod founding;
 pub(crate) mod incarnations;
 pub mod joining;

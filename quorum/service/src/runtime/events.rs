@@ -40,6 +40,8 @@ use std::collections::BTreeMap;
 
 /// An event for the node's thread.
 pub(crate) enum Event {
+    /// The queue of datagrams is no longer empty.
+    BeatsQueued,
     Beat(BeatEvent),
     Record(RecordEvent),
     /// An update from the threads of one quorum disk. If the update reports the disk as held, it
@@ -91,19 +93,12 @@ impl std::fmt::Debug for Event {
 
 impl Service {
     pub(crate) fn handle_event(&mut self, received: Event) {
-        if let Event::Beat(BeatEvent::Received(beat)) = &received {
-            self.history.on_heartbeat(&self.cx, beat.from);
-        } else {
+        if !matches!(received, Event::BeatsQueued) {
             self.routine.interrupt();
         }
         match received {
-            Event::Beat(event) => self.links.on_beat_event(
-                &mut self.cx,
-                &mut self.pending,
-                &mut self.versions,
-                &self.gaps,
-                event,
-            ),
+            Event::BeatsQueued => self.handle_queued_beats(),
+            Event::Beat(event) => self.links.on_beat_event(&self.cx, event),
             Event::Record(event) => self.on_record_event(event),
             Event::Disk(slot, news, ownership) => {
                 self.destroy.on_disk_update(slot, &news);
@@ -166,6 +161,15 @@ impl Service {
             Event::Facts(facts) => self.machine_facts.send_facts(&mut self.cx, &facts),
             Event::PeerReply(to, reply) => self.queries.send_reply(&mut self.cx, to, *reply),
             Event::Stop => self.cx.exit.requested = true,
+        }
+    }
+
+    pub(super) fn handle_queued_beats(&mut self) {
+        for beat in self.beat_queue.take() {
+            if self.history.on_heartbeat(&self.cx, beat.from) {
+                self.routine.interrupt();
+            }
+            self.links.on_beat(&mut self.cx, &mut self.versions, &beat);
         }
     }
 

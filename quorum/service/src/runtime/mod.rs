@@ -35,6 +35,7 @@ use crate::groups::guests::Guests;
 use crate::groups::guests::following;
 use crate::history::{self, Recorder};
 use crate::http::{AdminServer, HttpsServer};
+use crate::membership::beat_queue::BeatQueue;
 use crate::membership::destroy::DestroyDriver;
 use crate::membership::leaving::set_aside;
 use crate::membership::links::Links;
@@ -61,6 +62,7 @@ pub(crate) use inbox::EventSender;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
+use quorum_arbiter::host::realtime::make_thread_preferred;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::node::Output;
@@ -84,6 +86,7 @@ impl Stopper {
 /// A node's service, ready to run.
 pub struct Service {
     pub(crate) inbox: inbox::Inbox,
+    beat_queue: BeatQueue,
     pub(crate) cx: Context,
     alerts: Alerts,
     pending: PendingRequests,
@@ -151,6 +154,8 @@ impl Service {
     #[must_use]
     pub fn run(mut self) -> bool {
         abort_on_panic();
+        // Leases depend on this thread. The heartbeat thread reports a missing privilege.
+        let _unprivileged = make_thread_preferred();
         if self.cx.seat.without_disk {
             self.disks.start_quorum_disk_probe(&self.cx);
         }
@@ -193,7 +198,8 @@ impl Service {
                 self.cx.node.tick(clock);
             }
             self.execute_outputs();
-            let observes = self.routine.take_history_due(&self.cx.node, clock.at) || checks;
+            let observes = self.routine.take_news() || checks;
+            self.history.follow_lease(&self.cx);
             while observes
                 && self
                     .history
@@ -201,7 +207,9 @@ impl Service {
             {
                 self.execute_outputs();
             }
-            self.copies.poll(&mut self.cx);
+            if observes || self.copies.has_workers() {
+                self.copies.poll(&mut self.cx);
+            }
             self.retry_deferred_changes();
             self.pending
                 .poll(&mut self.cx, &self.links, &self.invitations, &self.hosting);
@@ -251,6 +259,7 @@ impl Service {
         self.seat_sync
             .poll(&mut self.cx, &mut self.pending, &mut self.links);
         self.links.watch_connections(&self.cx);
+        self.versions.report_to_listed_peers(&mut self.cx);
         self.hosting.poll(&mut self.cx, &mut self.pending);
         self.watchdog
             .poll(&mut self.cx, &mut self.pending, &self.hosting, &self.links);
@@ -264,6 +273,8 @@ impl Service {
             &self.hosting,
             &self.https,
         );
+        self.links
+            .report_changed_links(&mut self.cx, &mut self.pending, &self.gaps);
         self.alarms.poll(&mut self.cx, &self.hosting, |cx| {
             assessment_builder(cx, &self.copies, &self.disks, &self.hosting, clock())
         });
@@ -303,11 +314,13 @@ impl Service {
                 Duration::ZERO
             };
             let Ok(received) = self.inbox.recv_timeout(delay) else {
-                break;
+                return;
             };
             only_requests &= matches!(received, Event::Request(_));
             self.handle_event(received);
         }
+        // Datagrams overtake a backlog of other events.
+        self.handle_queued_beats();
     }
 
     pub(crate) fn execute_outputs(&mut self) {

@@ -1,6 +1,6 @@
-//! Spares a large cluster's nodes the periodic checks while only heartbeats arrive.
+//! Limits how often the nodes of a large cluster run their periodic checks.
 //!
-//! Several checks visit every node, and the owner wakes for each member's heartbeat. Running them
+//! Several checks visit every node, and a node may wake for a packet from each peer. Running them
 //! on every wake-up would take time quadratic in the number of nodes.
 
 use quorum_core::Instant;
@@ -9,43 +9,46 @@ use quorum_core::node::Node;
 use quorum_net::comms::SMALL_CLUSTER_NODES_MAX;
 use std::time::Duration;
 
-/// Interval between the checks while nothing happens.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between the checks while only heartbeats arrive.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Tracks whether anything but heartbeats has happened since the last checks.
+/// Shortest interval between the checks, unless the node's role changes.
+const BUSY_INTERVAL: Duration = Duration::from_millis(90);
+
+/// Tracks whether anything but heartbeats has happened.
 #[derive(Default)]
 pub(super) struct Routine {
-    next_check: Instant,
+    checked_at: Instant,
     role: Option<Role>,
-    lease_end: Instant,
+    has_unchecked_news: bool,
+    has_unobserved_news: bool,
 }
 
 impl Routine {
     /// Records an event or an output other than a heartbeat.
     pub(super) const fn interrupt(&mut self) {
-        self.next_check = Instant::ZERO;
+        (self.has_unchecked_news, self.has_unobserved_news) = (true, true);
     }
 
     /// Returns whether the checks are due, in which case the caller must run them.
     pub(super) fn take_due(&mut self, node: &Node, at: Instant) -> bool {
-        let is_due = self.is_due(node, at);
+        let interval = if self.has_unchecked_news || !node.lease().acts(at) {
+            BUSY_INTERVAL
+        } else {
+            IDLE_INTERVAL
+        };
+        let role = Some(node.role(at));
+        let is_due = at >= self.checked_at + interval
+            || node.views().nodes.len() <= SMALL_CLUSTER_NODES_MAX
+            || self.role != role;
         if is_due {
-            (self.next_check, self.role) = (at + CHECK_INTERVAL, Some(node.role(at)));
+            (self.checked_at, self.role, self.has_unchecked_news) = (at, role, false);
         }
         is_due
     }
 
-    /// Returns whether the history needs to observe the node. It must see every lease, because it
-    /// dates a freeze by the last one.
-    pub(super) fn take_history_due(&mut self, node: &Node, at: Instant) -> bool {
-        let end = node.lease().runs_until;
-        std::mem::replace(&mut self.lease_end, end) != end || self.is_due(node, at)
-    }
-
-    fn is_due(&self, node: &Node, at: Instant) -> bool {
-        at >= self.next_check
-            || node.views().nodes.len() <= SMALL_CLUSTER_NODES_MAX
-            || self.role != Some(node.role(at))
-            || !node.lease().acts(at)
+    /// Returns whether anything has happened that the history must observe at once.
+    pub(super) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_unobserved_news)
     }
 }

@@ -20,8 +20,8 @@ use crate::groups::monitors::{Monitors, ResourceContext};
 use crate::groups::rights::Rights;
 use crate::history::Recorder;
 use crate::http::{AdminServer, AdminSettings, AdminStartError, Ask, HttpsServer};
+use crate::membership::beat_queue::BeatQueue;
 use crate::membership::destroy::DestroyDriver;
-use crate::membership::duplicates::DuplicateDetector;
 use crate::membership::links::Links;
 use crate::membership::readdress::SeatSync;
 use crate::membership::{links, networks};
@@ -50,7 +50,7 @@ use quorum_net::seat::Seat;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Why a node's service could not start.
 #[derive(Debug, thiserror::Error)]
@@ -118,7 +118,8 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let disks = Disks::new(own_disk, &seat, inbox_tx.clone())?;
     let invitations = Invitations::default();
     let to = inbox_tx.clone();
-    let duplicates = Mutex::new(DuplicateDetector::default());
+    let beat_queue = BeatQueue::default();
+    let queue = beat_queue.clone();
     let peers = links::listed_peers(database.views(), database.position(), &seat);
     let beats = Beats::start_accepting(
         &peers,
@@ -126,13 +127,13 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         &seat.listen,
         times.heartbeat,
         move |event| {
-            if let BeatEvent::Received(beat) = &event {
-                let mut duplicates = duplicates.lock().unwrap_or_else(PoisonError::into_inner);
-                if duplicates.is_duplicate(beat) {
-                    return;
+            if let BeatEvent::Received(beat) = event {
+                if queue.push(beat) {
+                    let _ended = to.send(Event::BeatsQueued);
                 }
+            } else {
+                let _ended = to.send(Event::Beat(event));
             }
-            let _ended = to.send(Event::Beat(event));
         },
     )?;
     let listen: Vec<_> = links::record_port_addresses(&seat);
@@ -288,6 +289,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         alerts,
         pending: PendingRequests::default(),
         copies: crate::groups::copies::Replication::new(places),
+        beat_queue,
         routine: super::routine::Routine::default(),
         destroy: DestroyDriver::default(),
     })

@@ -118,15 +118,18 @@ impl AlarmDriver {
             // If the thread cannot be spawned, the next interval tries again.
             (self.assessing, self.assessed_at) = (begun.is_ok().then_some(result), at);
         }
-        for announcement in self.machine.observe(at, &self.seen) {
+        let announcements = self.machine.observe(at, &self.seen);
+        for &announcement in &announcements {
             if let Some(event) = self.event(cx, announcement) {
                 cx.journal.log_event(event);
             }
         }
-        self.publish_ledger(cx);
+        self.publish_ledger(cx, !announcements.is_empty());
     }
 
-    fn publish_ledger(&mut self, cx: &mut Context) {
+    /// Stores and sends a changed ledger. In a star, only the first node in rank passes on what it
+    /// has learned from others.
+    fn publish_ledger(&mut self, cx: &mut Context, has_announced: bool) {
         let ledger = self.machine.ledger();
         if ledger != self.file.ledger() {
             self.file.store(ledger);
@@ -135,7 +138,11 @@ impl AlarmDriver {
         if *ledger == Ledger::default() {
             return;
         }
-        for peer in &self.seen.peers {
+        let tells_all =
+            has_announced || !cx.node.relies_on_rosters() || self.machine.rank(&self.seen) == 0;
+        let first = self.seen.owner.as_ref().or(self.seen.peers.first());
+        let peers = self.seen.peers.iter();
+        for peer in peers.filter(|peer| tells_all || Some(*peer) == first) {
             if cx.node.level_of(*peer) >= Some(Level::THREE) && self.informed.insert(*peer) {
                 let ledger = wire::to_bytes(ledger);
                 let question = serde_json::to_vec(&Question::Alarms { ledger }).unwrap_or_default();

@@ -137,6 +137,11 @@ impl Replication {
         self.informed.remove(&node);
     }
 
+    /// Returns whether this node keeps a copy of any group.
+    pub(crate) fn has_workers(&self) -> bool {
+        !self.workers.is_empty()
+    }
+
     fn report(&self, node: NodeNumber, group: &str) -> Option<&Report> {
         self.reports.get(&node)?.get(group)
     }

@@ -94,7 +94,7 @@ impl Reports {
     }
 
     /// Sends this node's version report to the peers that lack it and send no regular heartbeats.
-    pub(super) fn report_to_listed_peers(&mut self, cx: &mut Context) {
+    pub(crate) fn report_to_listed_peers(&mut self, cx: &mut Context) {
         if !cx.node.relies_on_rosters() {
             return;
         }
