@@ -153,7 +153,7 @@ def headline(pacemaker_output: str, changes_output: str) -> str:
 
 
 def nodes(output: str) -> str:
-    costs = {"packets_per_s": "", "cpu_percent": "%", "rss_mb": "MB"}
+    costs = {"packets_per_s": "", "cpu_percent": "%", "rss_mb": "MB", "anonymous_mb": "MB"}
     idle = [
         [size["nodes"]]
         + [number(size[role][key], costs[key]) for role in ("member", "owner") for key in costs]
@@ -164,6 +164,7 @@ def nodes(output: str) -> str:
         "owner": "the owner loses power",
         "rack": "a rack of {lost} loses power",
         "disk_pause": "one node is off, and the disk pauses",
+        "network_cut": "the network between the nodes fails for 0.8 s",
         "power_cycle": "all nodes are switched off and on",
     }
     failures = [
@@ -171,7 +172,8 @@ def nodes(output: str) -> str:
         + [number(one[key], "s") for key in ("failover_s", "others_pause_s")]
         for one in json_lines(output, "failure")
     ]
-    idle_head = ["nodes", "member: packets/s", "CPU", "memory", "owner: packets/s", "CPU", "memory"]
+    usage = ["CPU", "memory", "private"]
+    idle_head = ["nodes", "member: packets/s", *usage, "owner: packets/s", *usage]
     failure_head = ["fault", "nodes", "groups run again after", "longest gap of other groups"]
     return f"{table(idle_head, idle)}\n\n{table(failure_head, failures)}"
 

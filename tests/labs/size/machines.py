@@ -143,6 +143,11 @@ class Site:
         )
         return str(json.loads(lines[0])["url"])
 
+    def isolate(self, is_isolated: bool) -> None:
+        """Keeps the nodes from reaching each other, but not from reaching the array."""
+        state = "on" if is_isolated else "off"
+        ip([f"link set {node.name} type bridge_slave isolated {state}" for node in self.nodes])
+
     def power_off(self, nodes: list[Machine]) -> None:
         # Disable the switch ports first, because a kill would close the connections to the array.
         ip([f"link set {node.name} type bridge_slave state 0" for node in nodes])
