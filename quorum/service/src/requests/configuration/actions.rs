@@ -32,13 +32,15 @@ pub(super) fn plan_actions(
         Some(key.below("groups")?.split('/').next()?.to_owned())
     });
     let touched: BTreeSet<String> = touched.collect();
+    // The forecast builds its own views. Let it free them before those of `after` are built.
+    let fates = forecast(database, seen, *clock, &WhatIf::Change(effects)).fates;
     let members = touched
         .iter()
         .flat_map(|name| after.views().members_of(name));
     let mut touched: BTreeSet<String> = members.map(|one| one.name.clone()).collect();
     let (mut actions, mut remarks) = (Vec::new(), Vec::new());
     let groups = &after.views().groups;
-    for fate in forecast(database, seen, *clock, &WhatIf::Change(effects)).fates {
+    for fate in fates {
         touched.remove(&fate.group);
         let is_wanted = groups.get(&fate.group).is_some_and(should_run);
         let why = fate

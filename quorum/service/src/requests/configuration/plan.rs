@@ -59,8 +59,8 @@ impl<'a> PlanningState<'a> {
         let mut desired = DesiredState::of(file, self.database);
         checks::check(file, &desired, self.database)?;
         let (steps, effects) = steps::split_into_steps(self, &desired)?;
-        let after = self.database.with(&effects);
-        let released = release_remarks_between(self.database.views(), after.views());
+        let released =
+            release_remarks_between(self.database.views(), self.database.with(&effects).views());
         let mut plan = self.plan(effects);
         plan.remarks.extend(released);
         plan.remarks.append(&mut desired.remarks);

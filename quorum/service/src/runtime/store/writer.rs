@@ -63,7 +63,7 @@ impl StoreWriter {
             is_behind: is_behind.clone(),
             store,
             position: database.position(),
-            unstored: Some(database),
+            unstored: Some(database.without_views()),
             retry_at: None,
             on_notice: Box::new(on_notice),
         };
@@ -188,7 +188,7 @@ impl Worker {
                 }
                 Ok(Task::Replace(database)) => {
                     self.mark_dequeued(1);
-                    self.restart_from(*database);
+                    self.restart_from(database.without_views());
                     self.replace_database();
                 }
                 Ok(Task::SetAside(why)) => {
