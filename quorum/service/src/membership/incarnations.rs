@@ -101,6 +101,11 @@ impl Incarnations {
         last_seen.other = Some((incarnation, since, at + REPORT_INTERVAL));
         SenderKind::Cloned(last_seen.from, from)
     }
+
+    /// Returns whether any datagram has arrived from this node.
+    pub(crate) fn has_seen(&self, node: NodeNumber) -> bool {
+        self.last_seen.contains_key(&node)
+    }
 }
 
 #[cfg(test)]

@@ -86,6 +86,8 @@ impl Links {
         let has_one_path = |peer: &Peer| peer.addresses.len() == 1;
         self.are_connections_quiet()
             && cx.node.is_connected(node)
+            // Otherwise a restart of the peer would not be recognised, and cause no redial.
+            && self.incarnations.has_seen(node)
             && !cx.node.expects_heartbeats_from(node)
             && self.peers.get(&node).is_some_and(has_one_path)
     }

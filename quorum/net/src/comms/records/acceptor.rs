@@ -102,6 +102,7 @@ impl Acceptor {
                 sender.nudge.notify_one();
             }
         }
+        let known: BTreeSet<NodeNumber> = self.senders.keys().copied().collect();
         let gone = self
             .senders
             .extract_if(.., |number, sender| peers.get(number) != Some(&sender.peer));
@@ -152,7 +153,7 @@ impl Acceptor {
                 peer: peer.clone(),
                 nudge,
                 probe_requests,
-                task: tokio::spawn(route.serve()).abort_handle(),
+                task: tokio::spawn(route.serve(!known.contains(number))).abort_handle(),
             };
             self.senders.insert(*number, sender);
         }

@@ -49,8 +49,8 @@ enum DialError {
 
 impl Route {
     /// Dials, sends messages and redials, for as long as the node is a member.
-    pub(super) async fn serve(self) {
-        if self.context.awaits_first_redial {
+    pub(super) async fn serve(self, is_new_peer: bool) {
+        if is_new_peer && self.context.awaits_first_redial {
             self.pause_until_wanted().await;
         }
         loop {
