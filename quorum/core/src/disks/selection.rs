@@ -164,6 +164,8 @@ enum InitialRead {
     Reading,
     /// The read has failed. It is retried after a proof of ownership newer than this time.
     RetryAfter(Instant),
+    /// A further read is in progress. Unlike the first, it does not extend this node's turn.
+    Retrying,
     /// The log's contents and claim count, which the node is about to request.
     Read(Box<Database>, u64),
 }
@@ -315,7 +317,8 @@ impl Disks {
             }
             Input::Claim => match self.initial_read.take() {
                 Some(InitialRead::Read(log, claims)) => self.push(Output::Open(log, claims)),
-                Some(InitialRead::Reading | InitialRead::RetryAfter(_)) | None => {
+                Some(InitialRead::Reading | InitialRead::RetryAfter(_) | InitialRead::Retrying)
+                | None => {
                     self.push(Output::ClaimLog);
                 }
             },
@@ -323,7 +326,7 @@ impl Disks {
             Input::Proved(proof) => {
                 if matches!(self.initial_read, Some(InitialRead::RetryAfter(last)) if proof > last)
                 {
-                    self.initial_read = Some(InitialRead::Reading);
+                    self.initial_read = Some(InitialRead::Retrying);
                     self.push(Output::ClaimLog);
                 }
             }
