@@ -41,7 +41,7 @@ impl Hosting {
     pub(crate) fn unreachable_machines(&self, cx: &Context) -> Vec<String> {
         let nodes = cx.node.others().filter(|other| !other.heard);
         let mut names: Vec<String> = nodes.map(|other| cx.name_of(other.node)).collect();
-        if self.is_in_use {
+        if self.is_in_use && cx.node.uses_disk() {
             for host in self.hosts(cx).candidates() {
                 let failure = self.probes.failure(host.disk.fingerprint, Duration::ZERO);
                 names.extend(failure.map(|_| host.disk.host.clone()));
