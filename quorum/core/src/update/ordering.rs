@@ -390,8 +390,7 @@ impl Ordering {
         if std::mem::replace(&mut self.checkpointing, true) {
             return;
         }
-        let checked = self.guards.stands(Guard::CheckpointsAreSound);
-        if checked && !self.replica.database.is_sound() {
+        if self.verifies_checkpoints() && !self.replica.database.is_sound() {
             return self.on_corruption();
         }
         self.outputs.push_back(Output::Checkpoint {
@@ -400,10 +399,14 @@ impl Ordering {
         });
     }
 
+    fn verifies_checkpoints(&self) -> bool {
+        self.guards.stands(Guard::CheckpointsAreSound)
+    }
+
     /// Begins a checkpoint that the caller verifies and encodes, and returns its contents. Returns
     /// `None` if one is in progress, or if a test has disabled the verification.
     pub(crate) fn begin_checkpoint(&mut self) -> Option<Database> {
-        let begins = !self.checkpointing && self.guards.stands(Guard::CheckpointsAreSound);
+        let begins = !self.checkpointing && self.verifies_checkpoints();
         self.checkpointing |= begins;
         begins.then(|| self.replica.database.clone())
     }
