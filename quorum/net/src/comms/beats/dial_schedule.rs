@@ -31,13 +31,15 @@ pub(super) struct DialSchedule {
     first: Option<Instant>,
     last: Option<Instant>,
     paused_until: Option<Instant>,
+    /// When the first dial is due, if the link failed [with others](super::failure_burst).
+    pub(super) postponed_until: Option<Instant>,
     /// Whether a datagram was addressed to the node since the last dial.
     pub(super) is_wanted: bool,
 }
 
 impl DialSchedule {
     pub(super) fn is_due(&self, now: Instant, pace: Pace) -> bool {
-        if let Some(until) = self.paused_until {
+        if let Some(until) = self.paused_until.or(self.postponed_until) {
             return now >= until;
         }
         let Some(last) = self.last else { return true };
@@ -65,7 +67,7 @@ impl DialSchedule {
     }
 
     pub(super) const fn on_working(&mut self) {
-        self.first = None;
+        (self.first, self.postponed_until) = (None, None);
     }
 
     /// Suspends dialling until `until`.
@@ -77,6 +79,21 @@ impl DialSchedule {
 #[cfg(test)]
 mod tests {
     use super::{DIAL_INTERVAL, DialSchedule, Instant, Pace};
+
+    #[test]
+    fn a_refusal_or_a_recovery_overrides_a_postponement() {
+        let now = Instant::now();
+        let postponed = || DialSchedule {
+            postponed_until: Some(now + DIAL_INTERVAL),
+            ..DialSchedule::default()
+        };
+        assert!(!postponed().is_due(now, Pace::Full));
+        assert!(postponed().is_due(now + DIAL_INTERVAL, Pace::Full));
+        let (mut refused, mut recovered) = (postponed(), postponed());
+        refused.pause(now);
+        recovered.on_working();
+        assert!(refused.is_due(now, Pace::Full) && recovered.is_due(now, Pace::Full));
+    }
 
     #[test]
     fn broken_links_share_the_dial_rate_and_unused_ones_back_off() {

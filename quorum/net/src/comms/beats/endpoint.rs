@@ -1,6 +1,7 @@
 //! Manages all links of a node: dials peers and handles incoming connections.
 
 use super::dial_schedule::{DIAL_INTERVAL, Pace};
+use super::failure_burst::FailureBurst;
 use super::link::Link;
 use super::session::{Routes, SendMode, Session, Table};
 use super::socket::{EndpointAndSocket, Sessions, Socket};
@@ -20,6 +21,9 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 /// Interval between link checks when all links work and there is no traffic to trigger a check.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum number of quiet links that are pinged in one check.
+const PINGS_MAX: usize = 2;
 
 /// An event that a task sends to the endpoint.
 pub(super) enum ConnectionEvent {
@@ -105,10 +109,13 @@ pub(super) struct BeatEndpoint {
     /// The largest number of networks to any one peer.
     pub(super) networks: u32,
     pub(super) pacer: DialPacer,
+    pub(super) failures: FailureBurst,
     /// How long the pacer has postponed a dial at the last check.
     pub(super) dial_delay: Option<Duration>,
     /// When the links were last checked.
     pub(super) checked_at: Instant,
+    /// When quiet links were last pinged.
+    pub(super) pinged_at: Instant,
     /// The routing table for threads that send directly.
     pub(super) routes: Arc<Routes>,
     pub(super) context: TaskContext,
@@ -358,7 +365,7 @@ impl BeatEndpoint {
             let works = link.check_liveness(now, timeout);
             has_changed |= works != link.works || link.session_id() != link.published_session;
             if works != link.works {
-                link.works = works;
+                link.set_works(works, now, &mut self.failures);
                 (self.context.on_event)(BeatEvent::Network {
                     node: *node,
                     address: *address,
@@ -384,7 +391,26 @@ impl BeatEndpoint {
                 }
             }
         }
+        self.ping_quiet_links(now, timeout);
         has_changed
+    }
+
+    /// Pings the quiet links that have waited longest. After an outage all links of all nodes are in
+    /// doubt, and testing them at once would delay the heartbeats.
+    fn ping_quiet_links(&mut self, now: Instant, timeout: Duration) {
+        if now < self.pinged_at + self.heartbeat / 2 {
+            return;
+        }
+        let links = self.links.values().filter(|link| !link.is_at_rest);
+        let mut due: Vec<_> = links
+            .filter_map(Link::quiet_session)
+            .filter(|session| session.needs_ping(now, timeout))
+            .collect();
+        due.sort_by_cached_key(|session| session.last_sent());
+        for session in due.into_iter().take(PINGS_MAX) {
+            session.ping();
+            self.pinged_at = now;
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 //! alive, and its session remains until newer ones evict it.
 
 use super::dial_schedule::{DialSchedule, Pace};
+use super::failure_burst::FailureBurst;
 use super::session::{SendMode, Session};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -71,9 +72,7 @@ impl Link {
         session: Option<Arc<Session>>,
         now: Instant,
     ) -> Option<LinkConnection> {
-        for dial in self.dials.drain(..) {
-            dial.abort();
-        }
+        self.abort_dials();
         self.is_at_rest = false;
         let packets_received = connection.stats().udp_rx.datagrams;
         self.connections.push(LinkConnection {
@@ -121,7 +120,7 @@ impl Link {
     }
 
     /// Returns the session in use if the link is quiet.
-    fn quiet_session(&self) -> Option<&Arc<Session>> {
+    pub(super) fn quiet_session(&self) -> Option<&Arc<Session>> {
         self.in_use()?
             .lasting_session()
             .filter(|_| self.may_be_quiet)
@@ -165,7 +164,9 @@ impl Link {
             .filter_map(|conn| conn.session.as_ref())
         {
             if self.may_be_quiet && session.is_lasting && !session.is_confirmed() {
-                session.ping_if_in_doubt(now, timeout);
+                if session.needs_ping(now, timeout) {
+                    session.ping();
+                }
             } else {
                 session.keep_alive(now, timeout / 2);
             }
@@ -173,7 +174,6 @@ impl Link {
         }
         self.is_at_rest = false;
         if let Some(session) = self.quiet_session() {
-            session.ping_if_in_doubt(now, timeout);
             self.is_at_rest =
                 self.works && are_sessions_idle && session.unanswered_since().is_none();
         } else if let Some(conn) = self.best_connection().filter(|conn| conn.session.is_some())
@@ -224,6 +224,25 @@ impl Link {
         works
     }
 
+    /// Records that the link has failed or recovered. A quiet link recovers without a dial.
+    pub(super) fn set_works(&mut self, works: bool, now: Instant, failures: &mut FailureBurst) {
+        self.works = works;
+        if self.quiet_session().is_none() {
+            return;
+        }
+        if works {
+            self.abort_dials();
+        } else {
+            self.schedule.postponed_until = failures.record(now).map(|delay| now + delay);
+        }
+    }
+
+    fn abort_dials(&mut self) {
+        for dial in self.dials.drain(..) {
+            dial.abort();
+        }
+    }
+
     /// Handles a stall of this node: see [`Session::reset_after_stall`].
     pub(super) fn reset_after_stall(&mut self) {
         // A quiet link counts lost packets, and a stalled node sends none.
@@ -254,8 +273,8 @@ impl Link {
     }
 
     /// Aborts all dials and closes all connections.
-    pub(super) fn close(self, code: quinn::VarInt, why: &[u8]) {
-        self.dials.iter().for_each(AbortHandle::abort);
+    pub(super) fn close(mut self, code: quinn::VarInt, why: &[u8]) {
+        self.abort_dials();
         for conn in self.connections {
             conn.close(code, why);
         }

@@ -24,6 +24,7 @@ mod activity;
 mod check_trigger;
 mod dial_schedule;
 mod endpoint;
+mod failure_burst;
 mod link;
 mod seal;
 mod session;
@@ -240,6 +241,8 @@ impl Beats {
                 networks: 1,
                 pacer: DialPacer::default(),
                 dial_delay: None,
+                failures: failure_burst::FailureBurst::default(),
+                pinged_at: Instant::now(),
                 checked_at: Instant::now(),
                 routes: endpoint_routes,
                 context,

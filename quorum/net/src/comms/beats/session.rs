@@ -16,6 +16,10 @@ use std::time::{Duration, Instant};
 /// The number of consecutive lost packets after which a rarely used link is unresponsive.
 const LOSSES_MAX: u32 = 4;
 
+/// Bounds of the interval between pings on an unresponsive link. It grows with the outage.
+const OUTAGE_PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const OUTAGE_PING_INTERVAL_MAX: Duration = Duration::from_secs(10);
+
 /// The keys, addresses and traffic state for one connection's sealed datagrams.
 #[derive(Debug)]
 pub(super) struct Session {
@@ -177,21 +181,36 @@ impl Session {
         self.send(&[]);
     }
 
-    /// Requests an acknowledgement if one is missing and no other packet has been sent for
-    /// `timeout`. On a busy link, the next heartbeat serves that purpose.
-    pub(super) fn ping_if_in_doubt(&self, now: Instant, timeout: Duration) {
+    /// Returns whether an acknowledgement is missing and no other packet has been sent for
+    /// `timeout`. On a busy link, the next heartbeat serves as a ping. An unresponsive link is
+    /// pinged less often.
+    pub(super) fn needs_ping(&self, now: Instant, timeout: Duration) -> bool {
         let traffic = self.traffic();
-        let is_in_doubt = !traffic.is_confirmed
-            || traffic.unanswered.is_some() && traffic.unanswered_count < LOSSES_MAX;
-        let is_due = traffic.last_sent.is_none_or(|sent| now >= sent + timeout);
-        drop(traffic);
-        if is_in_doubt && is_due {
-            self.send(&[Outgoing {
-                to: self.node,
-                bytes: Vec::new(),
-                turn: None,
-            }]);
-        }
+        let interval = match traffic.unanswered {
+            None if traffic.is_confirmed => return false,
+            Some((_, since)) if traffic.is_confirmed && traffic.unanswered_count >= LOSSES_MAX => {
+                let outage = now.saturating_duration_since(since);
+                (outage / 4).clamp(OUTAGE_PING_INTERVAL_MIN, OUTAGE_PING_INTERVAL_MAX)
+            }
+            Some(_) | None => timeout,
+        };
+        traffic
+            .last_sent
+            .is_none_or(|sent| now >= sent + interval.max(timeout))
+    }
+
+    /// Returns when the last packet that needs an acknowledgement was sent.
+    pub(super) fn last_sent(&self) -> Option<Instant> {
+        self.traffic().last_sent
+    }
+
+    /// Requests an acknowledgement.
+    pub(super) fn ping(&self) {
+        self.send(&[Outgoing {
+            to: self.node,
+            bytes: Vec::new(),
+            turn: None,
+        }]);
     }
 
     /// Sends an empty packet in two cases: the peer has not yet confirmed receiving packets that

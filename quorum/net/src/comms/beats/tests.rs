@@ -109,7 +109,7 @@ fn old_and_new_nodes_keep_exchanging_heartbeats() {
 }
 
 #[test]
-fn a_session_outlives_its_connection_and_one_datagram_finds_a_broken_link() {
+fn a_session_outlives_its_connection_and_an_outage() {
     let [a, b] = [LASTING_PROTOCOLS; 2].map(Node::new);
     let firewall = Firewall::between(a.beats.addresses()[0], b.beats.addresses()[0]);
     for (node, other) in [(&a, &b), (&b, &a)] {
@@ -130,6 +130,12 @@ fn a_session_outlives_its_connection_and_one_datagram_finds_a_broken_link() {
     firewall.drop_if(|_| true);
     a.beats.send(OTHER, b"lost".to_vec()).unwrap();
     a.wait_for_link(false);
-    firewall.drop_if(|_| false);
+    firewall.drop_if(|packet| !is_sealed(packet));
+    a.wait_for_link(true);
+
+    // A session that stays unusable is replaced.
+    firewall.drop_if(is_sealed);
+    a.beats.send(OTHER, b"lost".to_vec()).unwrap();
+    a.wait_for_link(false);
     a.wait_for_link(true);
 }
