@@ -5,8 +5,8 @@
 //! so a winner knows the size of its side, and every reachable node's epoch and position.
 //!
 //! The line is ordered by the number of turns that a node has had, and then by node number. A node
-//! starts calling after a delay that grows with the logarithm of its rank, unless two nodes ahead
-//! of it are calling. The loss of half the line thus costs about one heartbeat interval.
+//! starts calling after a delay that grows with its rank, unless two nodes ahead of it are
+//! calling. The loss of a quarter of the line thus costs about one heartbeat interval.
 //!
 //! Safety does not depend on the line: the disk chooses between any number of contenders.
 
@@ -20,6 +20,10 @@ use std::time::Duration;
 
 /// Number of slots in a heartbeat interval. A slot is long enough for a call and its replies.
 const SLOTS_PER_HEARTBEAT: u32 = 5;
+
+/// Number of heartbeat intervals over which the calls of a full line begin. The last node must call
+/// before the failed owner's roster expires.
+const HEARTBEATS_PER_LINE: u32 = 3;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Calls {
@@ -139,8 +143,17 @@ impl Membership {
             self.calls.deferred_at = time;
             return None;
         }
-        let slots = self.rank().max(1).ilog2() + 1;
-        Some(opens.max(self.calls.deferred_at).after(self.slot() * slots))
+        Some(opens.max(self.calls.deferred_at).after(self.call_delay()))
+    }
+
+    /// Returns how long this node leaves to those ahead of it. Each doubling of the rank adds a slot.
+    /// High ranks are spread evenly instead, because dozens of them would share a slot and all call.
+    fn call_delay(&self) -> Duration {
+        let count = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
+        let (rank, places) = (count(self.rank()), self.nodes.len().max(Self::NODES_MAX));
+        let evenly =
+            self.times.heartbeat * HEARTBEATS_PER_LINE * rank.saturating_sub(1) / count(places);
+        self.slot() + evenly.max(self.slot() * rank.max(1).ilog2())
     }
 
     fn begin_turn(&mut self, now: Instant) {
@@ -211,7 +224,7 @@ impl Membership {
     }
 
     /// Returns the number of nodes that are ahead in line if they are alive.
-    fn rank(&self) -> usize {
+    pub(super) fn rank(&self) -> usize {
         let (tries, owner) = (self.tries(), self.last_owner());
         let is_ahead = |(node, peer): &(&NodeNumber, &Peer)| {
             let may_call =

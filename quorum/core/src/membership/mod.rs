@@ -14,7 +14,7 @@
 //! | topic | module |
 //! |---|---|
 //! | messages between nodes | `datagram`, `packet` |
-//! | who sends to whom in a large cluster | `star` |
+//! | who sends to whom in a large cluster | `star`, `silent_peers` |
 //! | what its members know about each other | `roster`, `sweep` |
 //! | what a grant allows, and until when | `lease`, `member` |
 //! | the owner's grants and their expiry | `owner`, `lease_table` |
@@ -55,6 +55,7 @@ mod promises;
 mod quorum_disk;
 mod roster;
 mod sides;
+mod silent_peers;
 mod star;
 mod succession;
 mod sweep;

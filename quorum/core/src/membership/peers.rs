@@ -66,7 +66,7 @@ pub(super) struct Peer {
     /// Whether the peer is reachable or listed in a roster.
     pub(super) is_heard: bool,
     /// When `is_heard` last changed.
-    since: Instant,
+    pub(super) since: Instant,
     /// The last heartbeat acknowledged by the peer, among those sent by this node's current
     /// incarnation.
     acknowledged: Option<u64>,

@@ -154,8 +154,15 @@ impl Membership {
     /// Returns whether this node has itself tried to reach every peer that it reports as
     /// unreachable.
     pub(crate) fn has_checked_unreachable_peers(&self) -> bool {
-        let is_old = |at| self.listen_clock.time().since(at) > self.listing_lifetime();
-        self.star.owner_roster_at.is_none_or(is_old)
+        // Two rotations, because a heartbeat may be lost.
+        let (time, rotations) = (self.listen_clock.time(), self.rotation_delay() * 2);
+        let now = self.listen_clock.instant_of(time);
+        let is_checked =
+            |peer: &Peer| peer.is_heard || now.saturating_since(peer.since) >= rotations;
+        self.star.owner_roster_at.is_none_or(|at| {
+            time.since(at) > self.listing_lifetime() + rotations
+                && self.peers.values().all(is_checked)
+        })
     }
 
     /// Sets the members that this owner's roster reports as receiving no changes.

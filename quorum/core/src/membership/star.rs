@@ -35,6 +35,8 @@ pub(super) struct Star {
     pub(super) hub_since: Option<ListenTime>,
     /// When a roster last arrived from the owner that this node followed.
     pub(super) owner_roster_at: Option<ListenTime>,
+    /// Where the rotation of [silent peers](super::silent_peers) continues.
+    pub(super) last_silent_recipient: Option<NodeNumber>,
     pub(super) lagging: NodeSet,
     pub(super) sweep: Sweep,
 }
@@ -54,7 +56,7 @@ impl Membership {
         self.star.has_level && self.star.has_packets && self.nodes.len() > MESH_NODES_MAX
     }
 
-    /// Returns whether this node sends every heartbeat to all peers of its star.
+    /// Returns whether this node exchanges heartbeats with every peer that it reaches.
     pub(super) const fn is_hub(&self) -> bool {
         self.term.is_some() || self.calls.is_calling()
     }
@@ -171,11 +173,16 @@ impl Membership {
         // The announcement of a hand-over is repeated, in case the heir has missed it.
         let has_just_parked =
             self.succession.parked && self.time_without_owner() <= self.times.suspicion();
-        if self.is_star() && !self.is_hub() && !has_just_parked {
-            self.number_heartbeat(now);
-            self.send_to_uncovered_peers(now, None);
+        if !self.is_star() || has_just_parked {
+            return self.send_heartbeats(now, None);
+        }
+        self.number_heartbeat(now);
+        if self.is_hub() {
+            let mut recipients = self.peers.keys().copied().collect();
+            self.limit_silent_recipients(&mut recipients);
+            self.send_requests(now, &recipients);
         } else {
-            self.send_heartbeats(now, None);
+            self.send_to_uncovered_peers(now, None);
         }
     }
 
@@ -188,7 +195,9 @@ impl Membership {
             let is_due = Some(**node) == owner || is_in_mesh || !self.is_covered_by_roster(peer);
             is_due && Some(**node) != except
         });
-        for to in peers.map(|(node, _)| *node).collect::<Vec<_>>() {
+        let mut recipients = peers.map(|(node, _)| *node).collect();
+        self.limit_silent_recipients(&mut recipients);
+        for to in recipients {
             self.send_packet(now, to, &self.trailer(Purpose::Request));
         }
         for to in self.take_due_probes() {

@@ -564,7 +564,7 @@ impl Node {
     }
 
     /// Returns whether this node has itself tried to reach every peer that it reports as unreachable.
-    /// In a large cluster, that takes a few heartbeats after it has lost its owner.
+    /// In a large cluster, that takes several seconds after it has lost its owner or a peer.
     #[doc(hidden)]
     #[must_use]
     pub fn has_checked_unreachable_peers(&self) -> bool {

@@ -87,7 +87,7 @@
 //! wants                prints the nodes that contend for the disk
 //! mesh [N…]            from their next start, exactly these hosts know only the full mesh
 //! views                prints the peers that the nodes do not see as healthy members
-//! traffic              runs for 30 heartbeats, and prints each node's packets per heartbeat
+//! traffic [N]          runs for 30 or N heartbeats, and prints each node's packets per heartbeat
 //! keys D               runs for D, and prints the largest number of keys on the disk
 //! roles                counts the nodes in each role, and those with frozen groups
 //! copies               prints each replica's position

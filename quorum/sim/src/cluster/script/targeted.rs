@@ -167,7 +167,7 @@ impl Script {
             }
             "roles" => return Ok(Some(count_roles(world))),
             "views" => return Ok(Some(format_views(world))),
-            "traffic" => return Ok(Some(measure_traffic(world))),
+            "traffic" => return measure_traffic(world, words.at(0).unwrap_or("30")).map(Some),
             "copies" => {
                 let copies = world.hosts.iter().filter_map(|(number, host)| {
                     let at = host.node.as_ref()?.copy().position();
@@ -239,23 +239,22 @@ fn format_views(world: &World) -> String {
 }
 
 /// Formats the number of packets that each running node sends and receives per heartbeat interval.
-fn measure_traffic(world: &mut World) -> String {
-    const HEARTBEATS: u32 = 30;
+fn measure_traffic(world: &mut World, heartbeats: &str) -> Result<String, String> {
+    let heartbeats = heartbeats.parse::<u32>().ok().filter(|count| *count > 0);
+    let heartbeats = heartbeats.ok_or("expected a number of heartbeats")?;
     let before: Vec<u64> = world.hosts.values().map(|host| host.packets).collect();
-    world.run(world.times.heartbeat * HEARTBEATS);
+    world.run(world.times.heartbeat * heartbeats);
     let hosts = world.hosts.iter().zip(before);
     let rates =
         hosts
             .filter(|((_, host), _)| host.node.is_some())
             .map(|((number, host), before)| {
                 let rate =
-                    (host.packets - before + u64::from(HEARTBEATS / 2)) / u64::from(HEARTBEATS);
+                    (host.packets - before + u64::from(heartbeats / 2)) / u64::from(heartbeats);
                 format!("{}={rate}", super::node_name(*number))
             });
-    format!(
-        "packets per heartbeat: {}",
-        rates.collect::<Vec<_>>().join(" ")
-    )
+    let rates = rates.collect::<Vec<_>>().join(" ");
+    Ok(format!("packets per heartbeat: {rates}"))
 }
 
 /// Runs until the log has no absence mark of `node`, which must be off. From then on the node would
