@@ -164,6 +164,7 @@ def nodes(output: str) -> str:
         "owner": "the owner loses power",
         "rack": "a rack of {lost} loses power",
         "disk_pause": "one node is off, and the disk pauses",
+        "rack_boot": "that rack boots all at once",
         "network_cut": "the network between the nodes fails for 0.8 s",
         "power_cycle": "all nodes are switched off and on",
     }
