@@ -135,4 +135,16 @@ fn node_with_a_full_disk_keeps_working_and_catches_up_later() {
     crate::health::wait_for_summary(&world, "a", "healthy", &[]);
     world.wait_for_event("b", "is up to date again");
     assert!(full.file_contains("database", &text));
+
+    // This time an append fails, and no later change prompts the repair.
+    full.fill_again();
+    let text = "y".repeat(8000);
+    world
+        .run("a", &["config", "set", &format!("apps/text={text}")])
+        .done();
+    crate::health::wait_for_summary(&world, "a", "degraded", &[&problem]);
+    full.make_room();
+    until("the replica to be stored", || {
+        full.file_contains("database", &text).then_some(())
+    });
 }

@@ -86,14 +86,19 @@ impl FullDisk {
         root.join(state).join(name)
     }
 
+    pub(crate) fn fill_again(&self) {
+        let error = std::fs::write(self.file("filler"), vec![0; 8 << 20]).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
+    }
+
     pub(crate) fn make_room(&self) {
         std::fs::remove_file(self.file("filler")).unwrap();
     }
 
     /// Returns whether the state file `name` contains `text`.
     pub(crate) fn file_contains(&self, name: &str, text: &str) -> bool {
-        let bytes = std::fs::read(self.file(name)).unwrap();
-        String::from_utf8_lossy(&bytes).contains(text)
+        let bytes = std::fs::read(self.file(name));
+        bytes.is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text))
     }
 }
 
