@@ -271,6 +271,9 @@ impl Membership {
                 // Only a lease grant proves that this node's messages reach the owner.
                 if !(self.uses_sides && is_known && is_young) {
                     self.on_owner_message(now, from, proof);
+                } else if self.stops_calling_for(from) {
+                    self.succession.granted_at = None;
+                    self.on_owner_message(now, from, proof);
                 }
             }
             AnnouncedState::Parked if self.succession.owner == Some(from) => {
@@ -302,6 +305,19 @@ impl Membership {
             | AnnouncedState::Seeks
             | AnnouncedState::Leaves => {}
         }
+    }
+
+    /// Returns whether this caller stops at the first beat of `owner` after an outage. The calls
+    /// of all nodes would otherwise delay their grants.
+    ///
+    /// It stops only once per lost grant, so an owner that cannot receive is still challenged. The
+    /// likely winners continue, because a beat renews no lease and may be the owner's last.
+    fn stops_calling_for(&self, owner: NodeNumber) -> bool {
+        let was_silent = self.peers.get(&owner).is_some_and(|peer| !peer.reachable);
+        let may_win = || {
+            self.rank() < CONTENDERS_MAX || self.has_majority() || self.succession.extends_turn()
+        };
+        was_silent && self.calls.is_calling() && self.succession.granted_at.is_some() && !may_win()
     }
 
     /// Handles a message from an owner, given the age of its proof of disk ownership. Returns

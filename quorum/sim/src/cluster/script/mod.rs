@@ -89,6 +89,7 @@
 //! views                prints the peers that the nodes do not see as healthy members
 //! traffic [N]          runs for 30 or N heartbeats, and prints each node's packets per heartbeat
 //! keys D               runs for D, and prints the largest number of keys on the disk
+//! checked N            prints whether N has tried every peer that it reports as unreachable
 //! roles                counts the nodes in each role, and those with frozen groups
 //! copies               prints each replica's position
 //! count WHAT…          prints event counters

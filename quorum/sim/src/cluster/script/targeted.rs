@@ -165,6 +165,11 @@ impl Script {
                 }
                 return Ok(Some(format!("at most {most} keys")));
             }
+            "checked" => {
+                let node = world.host(place(0)?).node.as_ref();
+                let node = node.ok_or("its service does not run")?;
+                return Ok(Some(node.has_checked_unreachable_peers().to_string()));
+            }
             "roles" => return Ok(Some(count_roles(world))),
             "views" => return Ok(Some(format_views(world))),
             "traffic" => return measure_traffic(world, words.at(0).unwrap_or("30")).map(Some),
