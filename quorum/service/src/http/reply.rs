@@ -75,10 +75,15 @@ impl Reply {
     /// Replies with the result of `find`, which runs on a thread where it blocks no other work. For
     /// read-only callers, only one `find` runs at a time.
     pub fn answer_in_background<T: Serialize>(self, find: impl FnOnce() -> T + Send + 'static) {
-        self.send(ReplyWork::Expensive(
-            JSON,
-            Box::new(move || serde_json::to_vec(&find())),
-        ));
+        self.answer_with_json(move || serde_json::to_vec(&find()));
+    }
+
+    /// Like `answer_in_background`, for a document that the caller encodes.
+    pub(crate) fn answer_with_json(
+        self,
+        encode: impl FnOnce() -> serde_json::Result<Vec<u8>> + Send + 'static,
+    ) {
+        self.send(ReplyWork::Expensive(JSON, Box::new(encode)));
     }
 
     /// Like `answer_in_background`, for a document that is not JSON.

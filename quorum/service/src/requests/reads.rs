@@ -11,8 +11,9 @@ use crate::requests::pending::PendingRequests;
 use crate::requests::watches::Watches;
 use crate::runtime::Context;
 use crate::runtime::clock;
+use crate::status::encoder::StatusEncoder;
 use crate::status::health::{Assessment, Kind};
-use crate::status::view;
+use crate::status::view::{self, GroupSink};
 use quorum_api::admin::Problem;
 use quorum_api::documents::{PlanWithFencing, Status, StatusWithHealth};
 use quorum_api::extensible::Fields;
@@ -55,29 +56,30 @@ pub(crate) fn show_status(
         ask.who.is_operator(),
     );
     let (node, times, now) = (cx.node.take_snapshot(), cx.times, clock());
-    ask.reply.answer_in_background(move || {
-        let Assessment {
-            mut status, health, ..
-        } = assess();
-        if !sees_secrets {
-            secrets::hide_in_status(&mut status);
-        }
+    ask.reply.answer_with_json(move || {
+        let mut encoder = StatusEncoder::new();
+        let Assessment { status, health, .. } = assess(&mut |mut group| {
+            if !sees_secrets {
+                secrets::hide_in_group(&mut group);
+            }
+            encoder.add(&group);
+        });
         let health = Some(health);
-        StatusWithHealth::from(Fields::<StatusWithHealth> {
+        let rest = StatusWithHealth::from(Fields::<StatusWithHealth> {
             status,
             health,
-            fencing: crate::status::fencing::documents(
-                &node,
-                &times,
-                now,
-                node.views().groups.values(),
-            ),
+            fencing: BTreeMap::new(),
             roll: node
                 .views()
                 .open_roll()
                 .map(|_| crate::roll::status::document(&node, now)),
             parents: crate::status::instances::documents(&node, now),
-        })
+        });
+        let groups = node.views().groups.values();
+        encoder.finish(
+            &rest,
+            crate::status::fencing::documents(&node, &times, now, groups),
+        )
     });
 }
 
@@ -90,17 +92,21 @@ pub(crate) fn status_builder(
     now: Now,
 ) -> impl FnOnce() -> Status + Send + use<> {
     let assess = assessment_builder(cx, copies, disks, hosting, now);
-    move || assess().status
+    move || {
+        let mut groups = Vec::new();
+        let status = assess(&mut |group| groups.push(group)).status;
+        Status { groups, ..status }
+    }
 }
 
-/// Like [`status_builder`], with the verdict on the cluster's health.
+/// Like [`status_builder`], with the verdict on the cluster's health. See [`view::status`].
 pub(crate) fn assessment_builder(
     cx: &Context,
     copies: &Replication,
     disks: &Disks,
     hosting: &Hosting,
     now: Now,
-) -> impl FnOnce() -> Assessment + Send + use<> {
+) -> impl FnOnce(GroupSink<'_>) -> Assessment + Send + use<> {
     let (node, seat) = (cx.node.take_snapshot(), cx.seat.clone());
     let (proof, votes) = (disks.custody.proof(), hosting.votes(cx));
     let mut troubles = disks.problems(cx);
@@ -112,7 +118,7 @@ pub(crate) fn assessment_builder(
     problems.extend(hosting.hosted_disk_problems(cx));
     problems.extend(copies.copy_problems(cx));
     problems.extend(crate::secrets::problems(cx));
-    move || view::status(&node, &seat, now, proof, &votes, problems)
+    move |on_group| view::status(&node, &seat, now, proof, &votes, problems, on_group)
 }
 
 pub(crate) fn show_config(cx: &Context, ask: Ask, above: String) {
@@ -200,7 +206,8 @@ fn reply_with_failure_plan(
                     .groups
                     .iter()
                     .filter_map(|fate| node.views().groups.get(&fate.group));
-                let fencing = crate::status::fencing::documents(&node, &times, now, affected);
+                let fencing =
+                    crate::status::fencing::documents(&node, &times, now, affected).collect();
                 PlanWithFencing::from(Fields::<PlanWithFencing> { plan, fencing })
             });
         }

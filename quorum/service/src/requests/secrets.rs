@@ -6,7 +6,7 @@
 //! recognized, the documentation advises keeping the secret in a file.
 
 use crate::http::Ask;
-use quorum_api::documents::Status;
+use quorum_api::documents::Group;
 use quorum_core::database::Key;
 use std::collections::BTreeMap;
 
@@ -71,10 +71,9 @@ pub(crate) fn hide(values: &mut BTreeMap<String, String>, reader: Reader) {
     }
 }
 
-/// Hides the secrets among the parameters of all resources.
-pub(crate) fn hide_in_status(status: &mut Status) {
-    let groups = status.groups.iter_mut();
-    let resources = groups.flat_map(|group| group.resources.values_mut());
+/// Hides the secrets among the parameters of a group's resources.
+pub(crate) fn hide_in_group(group: &mut Group) {
+    let resources = group.resources.values_mut();
     for (name, value) in resources.flat_map(|one| &mut one.parameters) {
         if is_secret(name) {
             SECRET_PLACEHOLDER.clone_into(value);

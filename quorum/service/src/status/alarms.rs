@@ -5,6 +5,7 @@ mod ledger_file;
 
 use super::event_text::new_event;
 use super::health::Assessment;
+use super::view::GroupSink;
 use crate::disks::hosting::Hosting;
 use crate::queries::question::Question;
 use crate::runtime::Context;
@@ -81,7 +82,7 @@ impl AlarmDriver {
     }
 
     /// Runs the machine. `prepare` returns a closure that assesses the cluster on another thread.
-    pub(crate) fn poll<F: FnOnce() -> Assessment + Send + 'static>(
+    pub(crate) fn poll<F: FnOnce(GroupSink<'_>) -> Assessment + Send + 'static>(
         &mut self,
         cx: &mut Context,
         hosting: &Hosting,
@@ -109,7 +110,7 @@ impl AlarmDriver {
         if self.assessing.is_none() && at >= self.assessed_at + interval {
             let assess = prepare(cx);
             let summarize = move || {
-                let found = assess();
+                let found = assess(&mut drop);
                 (found.is_at_risk, found.health.summary.join("; "))
             };
             let (sender, result) = channel();

@@ -18,19 +18,19 @@ pub(super) fn failover_time(times: &ClusterTimes, wait: Option<FencingWait>) -> 
     times.with_drift_margin(times.lease + wait.unwrap_or_default()) + times.stop(true)
 }
 
-/// Returns the fencing of each of `groups`, by group name.
+/// Returns the name and the fencing of each of `groups`.
 pub(crate) fn documents<'a>(
     node: &Node,
     times: &ClusterTimes,
     now: Now,
     groups: impl Iterator<Item = &'a Group>,
-) -> BTreeMap<String, GroupFencing> {
+) -> impl Iterator<Item = (String, GroupFencing)> {
     let (views, seen) = (node.views(), node.seen_nodes(now.at));
     let members = views.nodes.keys().filter(|name| seen.is_member(name));
     let obstacles: BTreeMap<&str, String> = members
         .filter_map(|name| Some((name.as_str(), power_off_obstacle(views, &seen, name)?)))
         .collect();
-    let documents = groups.map(|group| {
+    groups.map(move |group| {
         let mut document = document(node, &seen, times, now, group);
         if group.fencing_wait == Some(FencingWait::Power)
             && let Some(why) = group.node().and_then(|on| obstacles.get(on))
@@ -40,8 +40,7 @@ pub(crate) fn documents<'a>(
                 .get_or_insert(format!("may not fail over by itself, because {why}"));
         }
         (group.name.clone(), document)
-    });
-    documents.collect()
+    })
 }
 
 fn document(

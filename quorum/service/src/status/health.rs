@@ -64,6 +64,7 @@ impl Kind {
 
 /// A status with the conclusions drawn from it.
 pub(crate) struct Assessment {
+    /// The status without its list of groups.
     pub(crate) status: Status,
     pub(crate) health: Health,
     /// Whether the cluster has lost a reserve that it needs to survive the next failure. `None`

@@ -96,12 +96,11 @@ pub(crate) fn summary(node: &Node, parent: &Group, states: &[(&Group, State)]) -
 pub(super) fn reassess(
     node: &Node,
     now: Now,
-    groups: &[GroupDocument],
+    serving: &ServingCounts<'_>,
     problems: &mut Vec<Problem>,
 ) {
     let views = node.views();
-    let serving = serving_counts(views, groups);
-    let count = |name: &str| serving.get(configured_name(name)).copied().unwrap_or(0);
+    let count = |name: &str| serving.0.get(configured_name(name)).copied().unwrap_or(0);
     problems.retain(|one| !matches!(&one.kind, Kind::NoTarget { group, .. } if count(group) > 1));
     for problem in &mut *problems {
         if let Kind::GroupDown(name) = &problem.kind
@@ -144,16 +143,18 @@ fn stopped_requirement(views: &Views, parent: &Group) -> Option<Problem> {
     )))
 }
 
-/// Returns how many instances of each parent serve clients.
-fn serving_counts<'a>(views: &'a Views, groups: &[GroupDocument]) -> BTreeMap<&'a str, usize> {
-    let mut counts = BTreeMap::new();
-    for group in groups.iter().filter(|group| group.state == "online") {
-        if let Some(settings) = views.groups.get(&group.name)
+/// How many instances of each parent serve clients.
+#[derive(Default)]
+pub(super) struct ServingCounts<'a>(BTreeMap<&'a str, usize>);
+
+impl<'a> ServingCounts<'a> {
+    pub(super) fn add(&mut self, views: &'a Views, group: &GroupDocument) {
+        if group.state == "online"
+            && let Some(settings) = views.groups.get(&group.name)
             && let Some(parent) = settings.parent()
             && !has_lost_all_services(settings, group)
         {
-            *counts.entry(parent).or_default() += 1;
+            *self.0.entry(parent).or_default() += 1;
         }
     }
-    counts
 }

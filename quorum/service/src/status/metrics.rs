@@ -16,7 +16,7 @@ use quorum_api::prometheus;
 use quorum_core::node::Now;
 use quorum_core::views::DiskSet;
 use quorum_net::hosted::DiskName;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Replies with the metrics, in the format that the client asked for.
@@ -54,22 +54,24 @@ pub(crate) fn metrics(
     let copies = copies.data_copies(cx);
     let set = cx.node.views().cluster.disks.clone();
     move || {
+        let mut by_group = Vec::new();
         let Assessment {
             status,
             health,
             down_groups,
             ..
-        } = assess();
+        } = assess(&mut |group| by_group.push(group_metrics(&group)));
+        let mut groups = BTreeMap::new();
+        for group in &mut by_group {
+            group.down |= down_groups.contains(&group.name);
+            *groups.entry(group.state.clone()).or_default() += 1;
+        }
         let left = lease.runs_until.saturating_since(now.at);
         let states = ["online", "paused", "offline"];
         let mut metrics = Metrics::from(Fields::<Metrics> {
             state: Some(health.state),
             by_node: status.nodes.iter().map(node_metrics).collect(),
-            by_group: status
-                .groups
-                .iter()
-                .map(|group| group_metrics(group, &down_groups))
-                .collect(),
+            by_group,
             by_disk: disk_metrics(&status, set.as_ref()),
             disks_may_fail: status.disks.map_or(0, |set| set.may_fail as u64),
             certificate_expiry: None,
@@ -81,14 +83,11 @@ pub(crate) fn metrics(
             disk_round: disk_round.map(|span| span.as_secs_f64()),
             headroom: (left > Duration::ZERO).then_some(left.as_secs_f64()),
             nodes: states.map(|state| (state.to_owned(), 0)).into(),
-            groups: BTreeMap::new(),
+            groups,
             copies,
         });
         for node in status.nodes {
             *metrics.nodes.entry(node.state).or_default() += 1;
-        }
-        for group in status.groups {
-            *metrics.groups.entry(group.state).or_default() += 1;
         }
         metrics
     }
@@ -102,7 +101,7 @@ fn node_metrics(node: &Node) -> NodeMetrics {
     })
 }
 
-fn group_metrics(group: &Group, down_groups: &BTreeSet<String>) -> GroupMetrics {
+fn group_metrics(group: &Group) -> GroupMetrics {
     let failed = group
         .resources
         .values()
@@ -112,7 +111,7 @@ fn group_metrics(group: &Group, down_groups: &BTreeSet<String>) -> GroupMetrics 
         state: group.state.clone(),
         node: group.node.clone(),
         wanted: group.wanted,
-        down: down_groups.contains(&group.name) || group.wanted && group.state != "online",
+        down: group.wanted && group.state != "online",
         held: group.held,
         can_fail_over: group.next.is_some(),
         failed_resources: failed.count() as u64,

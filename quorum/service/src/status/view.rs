@@ -6,6 +6,7 @@
 )]
 
 use super::health::{Assessment, Kind, Problem};
+use super::instances::ServingCounts;
 use crate::runtime::journal::time_text;
 use quorum_api::documents::{
     Disk, Fate, Group, Hold, Node as NodeDocument, Plan, Resource, Status,
@@ -19,7 +20,7 @@ use quorum_core::resource;
 use quorum_core::times::ClusterTimes;
 use quorum_net::seat::Seat;
 use quorum_resources::kinds::handed_on::detect_from_settings;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -31,8 +32,14 @@ pub(super) fn ms(span: Duration) -> u64 {
 const NO_NETWORK_PROBLEM: &str = "no network leads to this machine, so it cannot reach the other nodes: check its \
     cables and its switch";
 
+/// Receives the status of one group after another.
+pub(crate) type GroupSink<'a> = &'a mut dyn FnMut(Group);
+
 /// Returns the status of the whole cluster. `troubles` are the problems that the caller has found,
 /// such as those of the quorum disk.
+///
+/// The groups go to `on_group` instead of into the status. Thousands of their documents take tens
+/// of megabytes, and most callers need only a part of each.
 pub(crate) fn status(
     node: &Node,
     seat: &Seat,
@@ -40,6 +47,7 @@ pub(crate) fn status(
     proof: Option<Instant>,
     votes: &Votes,
     troubles: Vec<Problem>,
+    on_group: GroupSink<'_>,
 ) -> Assessment {
     let role = node.role(now.at);
     let owner = match role {
@@ -52,7 +60,6 @@ pub(crate) fn status(
         .map(str::to_owned);
     let seen = node.seen(now.at);
     let nodes = nodes(node, &seen, now, owner.as_deref());
-    let mut groups = groups(node, &seen, now);
     let mut problems = troubles;
     if node.has_left() {
         let text = format!(
@@ -111,20 +118,22 @@ pub(crate) fn status(
     problems.extend(crate::power::status::problems(node.views(), &seen));
     problems.extend(super::missing_mounts::problems(&seen));
     problems.extend(crate::roll::status::problem(node.views()));
-    let wanted = groups.iter().filter(|group| group.wanted);
-    problems.extend(wanted.filter_map(|group| group_problem(node, &nodes, group)));
-    super::instances::reassess(node, now, &groups, &mut problems);
     // Show no failover target if the node's failure would cause a loss of quorum. Either the cause
     // is already listed as a problem, or this is a two-node cluster without a witness.
-    for one in nodes
-        .iter()
-        .filter(|one| owner.is_none() || votes.quorum_loss_without(&one.name).is_some())
-    {
-        let there = groups
-            .iter_mut()
-            .filter(|group| group.node.as_ref() == Some(&one.name));
-        there.for_each(|group| group.next = None);
+    let is_vital = |name: &&String| owner.is_none() || votes.quorum_loss_without(name).is_some();
+    let vital: BTreeSet<&String> = nodes.iter().map(|one| &one.name).filter(is_vital).collect();
+    let mut serving = ServingCounts::default();
+    for mut group in groups(node, &seen, now) {
+        if group.wanted {
+            problems.extend(group_problem(node, &nodes, &group));
+        }
+        serving.add(node.views(), &group);
+        if group.node.as_ref().is_some_and(|on| vital.contains(on)) {
+            group.next = None;
+        }
+        on_group(group);
     }
+    super::instances::reassess(node, now, &serving, &mut problems);
     let broken = node.views().broken.iter();
     problems.extend(broken.map(|value| Kind::Other.with(value.to_string())));
     let status = Status {
@@ -148,7 +157,7 @@ pub(crate) fn status(
         },
         disks,
         nodes,
-        groups,
+        groups: Vec::new(),
         hold: node.views().cluster.held_until_ms.map(|until| Hold {
             until: time_text(until),
             left_ms: until.saturating_sub(now.clock.wall_ms),
@@ -289,12 +298,12 @@ fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDoc
 }
 
 /// Returns the status of all groups.
-pub(crate) fn groups(node: &Node, seen: &Seen, now: Now) -> Vec<Group> {
+fn groups<'a>(node: &'a Node, seen: &'a Seen, now: Now) -> impl Iterator<Item = Group> {
     let database = node.copy().database();
     let mut failovers = placement::failovers(database, seen, now.clock);
     let absence_wait = super::absence::wait_text(node, now);
-    placement::states_and_obstacles(database, seen, now.clock)
-        .map(|(group, planned, obstacles)| {
+    placement::states_and_obstacles(database, seen, now.clock).map(
+        move |(group, planned, obstacles)| {
             let failover = failovers.remove(&group.name).unwrap_or_default();
             let mut resources = resources(node, group);
             crate::groups::guests::add_warnings(seen, group, &mut resources);
@@ -345,8 +354,8 @@ pub(crate) fn groups(node: &Node, seen: &Seen, now: Now) -> Vec<Group> {
                     .collect(),
                 resources,
             }
-        })
-        .collect()
+        },
+    )
 }
 
 /// Returns a group's state as one word.

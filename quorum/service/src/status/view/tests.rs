@@ -1,4 +1,8 @@
 use super::{predict_failover, status};
+use crate::status::encoder::StatusEncoder;
+use crate::status::{fencing, instances};
+use quorum_api::documents::StatusWithHealth;
+use quorum_api::extensible::Fields;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
@@ -100,20 +104,43 @@ fn seat() -> Seat {
 
 /// The service parses each database object once, when it changes. A status of 1024 groups parses
 /// none of them again.
+fn document(node: &Node) -> StatusWithHealth {
+    let (mut groups, votes) = (Vec::new(), Votes::default());
+    let on_group = &mut |group| groups.push(group);
+    let mut found = status(node, &seat(), now(), None, &votes, Vec::new(), on_group);
+    found.status.groups = groups;
+    StatusWithHealth::from(Fields::<StatusWithHealth> {
+        status: found.status,
+        health: Some(found.health),
+        fencing: fencing::documents(node, &times(), now(), node.views().groups.values()).collect(),
+        roll: None,
+        parents: instances::documents(node, now()),
+    })
+}
+
+#[test]
+fn groups_that_are_encoded_one_by_one_give_the_same_json() {
+    let mut whole = document(&node());
+    for count in [GROUPS, 1, 0] {
+        whole.status.groups.truncate(count);
+        let (mut rest, mut encoder) = (whole.clone(), StatusEncoder::new());
+        rest.status
+            .groups
+            .drain(..)
+            .for_each(|group| encoder.add(&group));
+        let fencing = std::mem::take(&mut rest.fencing).into_iter();
+        let json: serde_json::Value =
+            serde_json::from_slice(&encoder.finish(&rest, fencing).unwrap()).unwrap();
+        assert_eq!(json, serde_json::to_value(&whole).unwrap());
+    }
+}
+
 #[test]
 fn status_of_a_large_cluster_parses_no_object_again() {
     let node = node();
     let before = objects_read();
     let snapshot = node.take_snapshot();
-    let status = status(
-        &snapshot,
-        &seat(),
-        now(),
-        None,
-        &Votes::default(),
-        Vec::new(),
-    )
-    .status;
+    let status = document(&snapshot).status;
     assert_eq!(status.groups.len(), GROUPS);
     assert_eq!(objects_read(), before);
 }
@@ -140,11 +167,7 @@ fn forecast_for_a_large_cluster_parses_only_changed_objects() {
 #[test]
 fn owner_that_has_not_read_its_log_reports_a_stale_replica() {
     let mut node = node();
-    let is_behind = |node: &Node| {
-        status(node, &seat(), now(), None, &Votes::default(), Vec::new())
-            .status
-            .is_behind()
-    };
+    let is_behind = |node: &Node| document(node).status.is_behind();
     assert!(!is_behind(&node), "it reports that nobody owns the disk");
     let held = DiskStatusUpdate::Held {
         earlier_until: Instant::ZERO,
@@ -175,7 +198,7 @@ fn running_resource_that_delegates_its_work_gets_a_warning() {
     };
     let mut node = node();
     node.message(now(), NodeNumber(2), Message::State(state));
-    let status = status(&node, &seat(), now(), None, &Votes::default(), Vec::new()).status;
+    let status = document(&node).status;
     let server = &status.groups[0].resources["main"];
     let warning = server.why.as_deref().unwrap_or_default();
     assert_eq!(server.state, "online");
