@@ -192,7 +192,7 @@ impl Findings<'_> {
 
     fn check_health_check(&mut self, views: &Views, group: &str, resource: &Resource) {
         let Some(check) = &resource.check else {
-            if let Some(option) = resource.check_option {
+            if let Some(option) = resource.check_option() {
                 let name = &resource.name;
                 let text = format!("{group}.{name} has no check: set check, or remove {option}");
                 self.report(code::USAGE, text);
@@ -223,14 +223,14 @@ impl Findings<'_> {
     fn check_features(&mut self, views: &Views, group: &str, resource: &Resource) {
         let Resource { name, kind, .. } = resource;
         let mut allowed = views.cluster.require_level_for(kind, &resource.parameters);
-        if resource.reload_signal.is_some() {
+        if resource.reload_signal().is_some() {
             allowed = allowed.and(views.cluster.require_level(Level::THREE, "reload_signal"));
             if !TypeFacts::of(kind).is_command() {
                 let text = format!("{group}.{name} is not a command: remove its reload_signal");
                 self.report(code::USAGE, text);
             }
         }
-        if !resource.secrets.is_empty() {
+        if !resource.secrets().is_empty() {
             allowed = allowed.and(views.cluster.require_level(Level::THREE, "a secret"));
         }
         if let Err(why) = crate::secret::check_resource(resource) {

@@ -65,7 +65,7 @@ impl Validator<'_> {
         let before = &self.views().groups;
         for name in after.groups.changed_since(before) {
             let guests = after.groups.get(name).into_iter().flat_map(Group::guests);
-            for new in guests.filter(|one| one.boot.is_some()) {
+            for new in guests.filter(|one| one.boot().is_some()) {
                 let old = before.get(name).and_then(|of| of.resources.get(&new.name));
                 let digest = plain_boot_digest(&new.parameters);
                 let is_missed = old.is_some_and(|old| {

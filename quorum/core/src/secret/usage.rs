@@ -54,7 +54,10 @@ impl<'a> SecretUse<'a> {
 
     /// Iterates over the secrets that a resource uses.
     pub fn of(resource: &'a Resource) -> impl Iterator<Item = Self> {
-        resource.secrets.iter().flat_map(|entry| Self::parse(entry))
+        resource
+            .secrets()
+            .iter()
+            .flat_map(|entry| Self::parse(entry))
     }
 }
 
@@ -63,7 +66,7 @@ pub(crate) fn check_resource(resource: &Resource) -> Result<(), &'static str> {
     let facts = TypeFacts::of(&resource.kind);
     let has_environment = facts.is_command() || facts.is_third_party();
     let mut variables = BTreeSet::new();
-    for entry in &resource.secrets {
+    for entry in resource.secrets() {
         let variable = SecretUse::parse(entry)?.variable;
         if resource.is_replicated() {
             return Err("a replicated resource cannot use secrets");

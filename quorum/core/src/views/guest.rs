@@ -104,10 +104,10 @@ impl Resource {
     #[must_use]
     pub fn effective_parameters(&self) -> BTreeMap<String, String> {
         let mut given = self.parameters.clone();
-        if !self.secrets.is_empty() {
+        if !self.secrets().is_empty() {
             given.insert(
                 crate::secret::SPEC_PARAMETER.to_owned(),
-                self.secrets.join(","),
+                self.secrets().join(","),
             );
         }
         if self.strict {
@@ -116,7 +116,7 @@ impl Resource {
         if self.is_host_fenced {
             given.insert(HOST_FENCED.to_owned(), "yes".to_owned());
         }
-        let boot = self.boot.as_deref().and_then(|boot| boot.split_once(' '));
+        let boot = self.boot().and_then(|boot| boot.split_once(' '));
         if let Some((_, kept)) = boot.filter(|(of, _)| *of == plain_boot_digest(&given)) {
             given.insert(BOOT_DIGEST_PARAMETER.to_owned(), kept.to_owned());
         }

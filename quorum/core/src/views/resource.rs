@@ -56,12 +56,6 @@ pub struct Resource {
     /// The health check, if the operator has set one.
     #[doc(hidden)]
     pub check: Option<Box<HealthCheck>>,
-    /// The first option of a health check that is set, with or without a check.
-    pub(crate) check_option: Option<&'static str>,
-    /// For a command: the signal that `group reload` sends, without the prefix `SIG`.
-    pub reload_signal: Option<String>,
-    /// The secrets that the resource gets, each as `SECRET` or `VARIABLE=SECRET`.
-    pub secrets: Vec<String>,
     /// The position at which an operator cleared the failures. Earlier failures do not count.
     pub cleared: Option<Position>,
     /// Local files and directories that move with the resource.
@@ -72,11 +66,32 @@ pub struct Resource {
     pub(crate) strict: bool,
     /// For a guest: whether its group's configured fencing method stops a hung host.
     pub(crate) is_host_fenced: bool,
-    /// For a guest: the digest of parameters that were set without a restart, and the boot digest
-    /// that remains valid for them.
-    pub(crate) boot: Option<String>,
-    /// For a guest: the running state that its node last recorded.
-    pub running: Option<String>,
+    /// `None` if none of them is set.
+    rare: Option<Box<RareFields>>,
+}
+
+/// Fields that few resources have. They are boxed because a group's map reserves room for eleven
+/// resources, even if it has only one.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct RareFields {
+    check_option: Option<&'static str>,
+    reload_signal: Option<String>,
+    secrets: Vec<String>,
+    boot: Option<String>,
+    running: Option<String>,
+}
+
+impl RareFields {
+    fn read(read: &Reader<'_>) -> ReadResult<Box<Self>> {
+        let fields = Self {
+            check_option: CHECK_OPTIONS.into_iter().find(|name| read.has(name)),
+            reload_signal: read.text("reload_signal")?,
+            secrets: read.list(crate::secret::SETTING)?,
+            boot: read.text("boot")?,
+            running: read.text("running")?,
+        };
+        Ok((fields != Self::default()).then(|| Box::new(fields)))
+    }
 }
 
 impl Resource {
@@ -119,18 +134,43 @@ impl Resource {
             is_alive_interval: seconds("is_alive_s", 60)?,
             start_max,
             check: read_check(&read, start_max)?,
-            check_option: CHECK_OPTIONS.into_iter().find(|name| read.has(name)),
             stop_max: seconds("stop_s", 180)?,
-            reload_signal: read.text("reload_signal")?,
-            secrets: read.list(crate::secret::SETTING)?,
             cleared: read.position("cleared")?,
             follows: read.list("follows")?,
             parameters,
             strict: read.flag("strict")?,
             is_host_fenced,
-            boot: read.text("boot")?,
-            running: read.text("running")?,
+            rare: RareFields::read(&read)?,
         }))
+    }
+
+    /// Returns the first option of a health check that is set, with or without a check.
+    pub(crate) fn check_option(&self) -> Option<&'static str> {
+        self.rare.as_ref()?.check_option
+    }
+
+    /// For a command: returns the signal that `group reload` sends, without the prefix `SIG`.
+    #[must_use]
+    pub fn reload_signal(&self) -> Option<&str> {
+        self.rare.as_ref()?.reload_signal.as_deref()
+    }
+
+    /// Returns the secrets that the resource gets, each as `SECRET` or `VARIABLE=SECRET`.
+    #[must_use]
+    pub fn secrets(&self) -> &[String] {
+        self.rare.as_ref().map_or(&[], |rare| &rare.secrets)
+    }
+
+    /// For a guest: returns the digest of parameters that were set without a restart, and the boot
+    /// digest that remains valid for them.
+    pub(crate) fn boot(&self) -> Option<&str> {
+        self.rare.as_ref()?.boot.as_deref()
+    }
+
+    /// For a guest: returns the running state that its node last recorded.
+    #[must_use]
+    pub fn running(&self) -> Option<&str> {
+        self.rare.as_ref()?.running.as_deref()
     }
 
     /// Returns whether the resource is stored on the quorum disk. If so, the resource runs on the

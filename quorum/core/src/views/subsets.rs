@@ -38,7 +38,10 @@ pub enum Subset {
 
 impl Subset {
     fn containing(group: &Group) -> impl Iterator<Item = Self> {
-        let uses_secrets = group.resources.values().any(|one| !one.secrets.is_empty());
+        let uses_secrets = group
+            .resources
+            .values()
+            .any(|one| !one.secrets().is_empty());
         let all = [
             (!group.is_at_rest()).then_some(Self::Watched),
             group.back.is_some().then_some(Self::Moving),

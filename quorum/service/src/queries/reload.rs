@@ -117,7 +117,7 @@ fn reload(
     let [mut reloaded, mut signalled, mut skipped, mut failures] = [const { Vec::new() }; 4];
     for (running, resource) in resources {
         let facts = TypeFacts::of(&resource.kind);
-        let list = match (resource.parameters.get("unit"), &resource.reload_signal) {
+        let list = match (resource.parameters.get("unit"), resource.reload_signal()) {
             (Some(name), _) if facts.is_systemd_unit() => {
                 unit::reload(name).map(|is_done| if is_done { &mut reloaded } else { &mut skipped })
             }

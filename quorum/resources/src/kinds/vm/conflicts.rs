@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub fn check_not_outdated(group: &Group, resource: &str, after: &Parameters) -> Outcome {
     let found = || {
         let guest = group.guests().find(|one| one.name == resource)?;
-        let running = guest.running.as_deref().and_then(Running::parse);
+        let running = guest.running().and_then(Running::parse);
         find_reverted_image(
             &Definition::of(&guest.parameters).ok()?,
             &Definition::of(after).ok()?,

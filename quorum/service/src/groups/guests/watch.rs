@@ -242,7 +242,7 @@ impl Watcher {
             place.assignment = present.at.to_string();
             let task = Arc::new(Task {
                 place,
-                running: guest.running.clone(),
+                running: guest.running().map(str::to_owned),
                 may_record: known.views.cluster.has_level(Level::THREE),
                 is_at_rest: !group.held && !present.released && group.migration.is_none(),
                 claimed: self.claimed_disks(&known.views, &group.name),

@@ -121,7 +121,7 @@ fn place_of(cx: &Context, unit: &Unit) -> Option<Place> {
     let (cluster, node) = (&cx.seat.name, cx.name_of(cx.me));
     let mut place = Place::of_resource(cluster, &node, &group.name, &resource.name, &resource.kind);
     place.parameters.clone_from(&resource.parameters);
-    if !resource.secrets.is_empty() {
+    if !resource.secrets().is_empty() {
         let root = cx.places.delivered_secrets();
         place.secrets = Some(root.join(&group.name).join(&resource.name));
     }
