@@ -58,8 +58,9 @@ def hand_over(output: str) -> str:
         "defender: processor time": "defending a disk: share of one core",
         "defender: resident": "defending a disk: memory",
     }
-    took, source = find(r"sanlock.*?: (\S+ ms) for a hand-over \((.*?)\)", output).groups()
-    peer = f"sanlock on a local file takes {took} until the lease is held ({source})."
+    pattern = r"sanlock.*?: (\S+ ms) for a hand-over \((.*?)\).*? (on a file .*?),"
+    took, source, medium = find(pattern, output).groups()
+    peer = f"sanlock {medium} takes {took} until the lease is held ({source})."
     return f"{bench_series(output, labels)}\n\n{peer}"
 
 

@@ -107,8 +107,8 @@ impl Args {
             deposed,
             ..
         } = bench;
-        outcome.peers = peer::hand_over_figures(&self.contended.peer, &series);
         series.push(probe.series());
+        outcome.peers = peer::hand_over_figures(&self.contended.peer, &series, &contest, context)?;
         outcome.series = series;
         outcome.checks = vec![deposed];
         outcome.conditions.record_final_load();

@@ -120,10 +120,14 @@ fn arbitration_bench_reports_commands_and_defender_cost() {
         );
     }
     let peer = &outcome["peers"][0];
-    assert_eq!(
-        (&peer["what"], &peer["measured"]),
-        (&"hand-over".into(), &"stored".into())
-    );
+    assert_eq!(peer["what"], "hand-over");
+    // The figure is measured only on a host where sanlock can run.
+    let source = if peer["date"].is_null() {
+        "here"
+    } else {
+        "stored"
+    };
+    assert_eq!(peer["measured"], source);
     assert!(
         series(outcome, "defender: resident")["summary"]["p50"]
             .as_f64()

@@ -12,10 +12,12 @@ mod sanlock;
 use super::series::{PARKED_NOTIFIED_SERIES_NAME, Series, format_value};
 use super::test_disk::{TestDisk, interrupted_error};
 use crate::Context;
+use crate::clock;
 use crate::contest::{Contest, ContestMessage};
 use crate::exit::Failure;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// A system to compare with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -128,22 +130,60 @@ pub(super) fn figures(
 }
 
 /// Returns the hand-over times of `peers`, with their ratios to `ours`.
-pub(super) fn hand_over_figures(peers: &[Peer], ours: &[Series]) -> Vec<Figure> {
-    let ours_s = median_s(ours, &format!("{PARKED_NOTIFIED_SERIES_NAME}: next held"));
-    let sanlock = peers.contains(&Peer::Sanlock).then(|| Figure {
-        ratio: ours_s.map(|ours| 0.0109 / ours),
-        ..reference_figure(
-            HAND_OVER_LABEL,
-            "sanlock, release by one and acquire by the other",
-            0.0109,
-            90,
-            "measured with the sanlock library on a local file, until the lease is held \
-             (comparable to our held state); claiming our log takes additional time and has no \
-             sanlock equivalent",
-        )
-    });
+pub(super) fn hand_over_figures(
+    peers: &[Peer],
+    ours: &[Series],
+    contest: &Contest,
+    context: &mut Context,
+) -> Result<Vec<Figure>, Failure> {
     // Pacemaker is omitted, because it moves a resource rather than handing over a disk.
-    sanlock.into_iter().collect()
+    if !peers.contains(&Peer::Sanlock) {
+        return Ok(Vec::new());
+    }
+    let mut figure = reference_figure(
+        HAND_OVER_LABEL,
+        "sanlock, release by one and acquire by the other",
+        0.0109,
+        90,
+        "measured with the sanlock library on a file on a local disk",
+    );
+    if sanlock::is_installed() {
+        context
+            .output
+            .message("sanlock is installed; measuring its hand-overs takes about 10 s");
+        match sanlock::measure_hand_over(&mut |span| sleep(contest, span))? {
+            Ok(seconds) => {
+                figure = Figure {
+                    seconds,
+                    n: sanlock::HAND_OVERS,
+                    measured: "here".to_owned(),
+                    date: None,
+                    note: "measured on a file in memory, without the start of its client programs"
+                        .to_owned(),
+                    ..figure
+                };
+            }
+            Err(why) => context
+                .output
+                .message(&format!("sanlock could not be run: {why}")),
+        }
+    }
+    figure.note += ", until the lease is held (comparable to our held state); claiming our log \
+        takes additional time and has no sanlock equivalent";
+    let ours_s = median_s(ours, &format!("{PARKED_NOTIFIED_SERIES_NAME}: next held"));
+    figure.ratio = ours_s.map(|ours| figure.seconds / ours);
+    Ok(vec![figure])
+}
+
+/// Sleeps for `span`, unless the operator interrupts. Late messages of contenders are dropped.
+fn sleep(contest: &Contest, span: Duration) -> Result<(), Failure> {
+    let end = clock::since_boot() + span;
+    while let Some(message) = contest.receive(end.saturating_sub(clock::since_boot())) {
+        if matches!(message, ContestMessage::Interrupted) {
+            return Err(interrupted_error());
+        }
+    }
+    Ok(())
 }
 
 fn median_s(series: &[Series], name: &str) -> Option<f64> {
@@ -218,12 +258,7 @@ fn sanlock_figures(contest: &Contest, context: &mut Context) -> Result<Vec<Figur
     context
         .output
         .message("sanlock is installed; measuring one takeover takes more than a minute");
-    let mut wait = |span| match contest.receive(span) {
-        Some(ContestMessage::Interrupted) => Err(interrupted_error()),
-        Some(ContestMessage::Event(_) | ContestMessage::Sent(..) | ContestMessage::Exited(..))
-        | None => Ok(()),
-    };
-    let figure = match sanlock::measure_takeover(&mut wait)? {
+    let figure = match sanlock::measure_takeover(&mut |span| sleep(contest, span))? {
         Ok(seconds) => Figure {
             system: tightest.to_owned(),
             what: TAKEOVER_LABEL.to_owned(),

@@ -1,5 +1,5 @@
-//! Measures one takeover with the real sanlock. Two daemons share a lease file; one is killed, and
-//! the other acquires its lease. Uses the fastest settings: io_timeout 1 and no watchdog daemon.
+//! Measures takeovers and hand-overs with the real sanlock, between two daemons that share a lease
+//! file. Uses the fastest settings: io_timeout 1 and no watchdog daemon.
 //!
 //! sanlock cannot start without CAP_SYS_RESOURCE ("cannot set the limits for memlock").
 
@@ -28,6 +28,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long both daemons run before one is killed, enough for several lease renewals.
 const WARM_UP: Duration = Duration::from_secs(4);
 
+pub(super) const HAND_OVERS: u32 = 51;
+
 /// A sleep function that fails if the operator interrupts the benchmark.
 pub(super) type InterruptibleSleep<'a> = &'a mut dyn FnMut(Duration) -> Result<(), Failure>;
 
@@ -41,10 +43,20 @@ pub(super) fn measure_takeover(
     wait: InterruptibleSleep<'_>,
 ) -> Result<Result<f64, String>, Failure> {
     let dir = TempDir::new("sanlock")?;
-    match HostPair::start(dir.path()) {
-        Ok(mut pair) => pair.measure_takeover(wait),
-        Err(error) => Ok(Err(error.to_string())),
+    match HostPair::with_owner(dir.path(), wait)? {
+        Ok(pair) => pair.measure_takeover(wait),
+        Err(why) => Ok(Err(why)),
     }
+}
+
+/// Returns the median seconds for one daemon to release the lease and the other to acquire it, or
+/// the reason why sanlock could not run. The lease file is in memory, like the emulated disk.
+pub(super) fn measure_hand_over(
+    wait: InterruptibleSleep<'_>,
+) -> Result<Result<f64, String>, Failure> {
+    let dir = TempDir::in_memory("sanlock")?;
+    let pair = HostPair::with_owner(dir.path(), wait)?;
+    Ok(pair.and_then(|pair| pair.measure_hand_over()))
 }
 
 struct Host {
@@ -56,7 +68,8 @@ struct HostPair {
     hosts: [Host; 2],
     lockspace: String,
     lease: String,
-    holder: Option<Child>,
+    /// For each host, the process on whose behalf it holds the lease.
+    holders: Vec<Child>,
 }
 
 impl HostPair {
@@ -68,14 +81,22 @@ impl HostPair {
             hosts: [Host::start(dir, "a")?, Host::start(dir, "b")?],
             lockspace: format!("bench:0:{file}:0"),
             lease: format!("bench:lease:{file}:1048576"),
-            holder: None,
+            holders: Vec::new(),
         })
     }
 
-    fn measure_takeover(
-        &mut self,
+    /// Starts a pair whose first host holds the lease.
+    fn with_owner(
+        dir: &Path,
         wait: InterruptibleSleep<'_>,
-    ) -> Result<Result<f64, String>, Failure> {
+    ) -> Result<Result<Self, String>, Failure> {
+        match Self::start(dir) {
+            Ok(mut pair) => Ok(pair.set_up(wait)?.map(|()| pair)),
+            Err(error) => Ok(Err(error.to_string())),
+        }
+    }
+
+    fn set_up(&mut self, wait: InterruptibleSleep<'_>) -> Result<Result<(), String>, Failure> {
         for host in &mut self.hosts {
             if !host.is_ready(wait)? {
                 return Ok(Err("the daemon failed to start".to_owned()));
@@ -90,26 +111,56 @@ impl HostPair {
             (owner, &["add_lockspace", "-s", &first, "-o", "1"]),
             (other, &["add_lockspace", "-s", &second, "-o", "1"]),
         ];
-        for (host, args) in steps {
-            if !host
-                .client_command(args)
-                .status()
-                .is_ok_and(|status| status.success())
-            {
-                return Ok(Err(format!("{PROGRAM} client {} failed", args.join(" "))));
-            }
+        if let Err(why) = steps
+            .iter()
+            .try_for_each(|(host, args)| host.run_client(args))
+        {
+            return Ok(Err(why));
         }
-        let mut hold =
-            owner.client_command(&["command", "-r", &self.lease, "-c", "/bin/sleep", "600"]);
-        die_with_parent(&mut hold);
-        match hold.spawn() {
-            Ok(holder) => self.holder = Some(holder),
-            Err(error) => return Ok(Err(error.to_string())),
+        for (host, args) in [
+            (owner, &["command", "-r", &self.lease][..]),
+            (other, &["command"]),
+        ] {
+            let mut hold = host.client_command(args);
+            die_with_parent(hold.args(["-c", "/bin/sleep", "600"]));
+            match hold.spawn() {
+                Ok(holder) => self.holders.push(holder),
+                Err(error) => return Ok(Err(error.to_string())),
+            }
         }
         wait(WARM_UP)?;
         if other.try_acquire_lease(&self.lease) {
             return Ok(Err("the owner does not hold the lease".to_owned()));
         }
+        Ok(Ok(()))
+    }
+
+    /// Each request starts a client program, which a user of sanlock's library does not. The time
+    /// of two clients that only query their daemons is therefore subtracted.
+    fn measure_hand_over(&self) -> Result<f64, String> {
+        let time = |index: usize, request: &[&str]| {
+            let pid = self.holders[index].id().to_string();
+            let began = clock::since_boot();
+            self.hosts[index].run_client(&[request, &["-p", &pid]].concat())?;
+            Ok::<_, String>(clock::since_boot().saturating_sub(began))
+        };
+        let (mut from, mut to, mut samples) = (0, 1, Vec::new());
+        for _ in 0..HAND_OVERS {
+            let overhead = time(from, &["inquire"])? + time(to, &["inquire"])?;
+            let release = time(from, &["release", "-r", &self.lease])?;
+            let acquire = time(to, &["acquire", "-r", &self.lease])?;
+            samples.push((release + acquire).saturating_sub(overhead));
+            (from, to) = (to, from);
+        }
+        samples.sort();
+        Ok(samples[samples.len() / 2].as_secs_f64())
+    }
+
+    fn measure_takeover(
+        &self,
+        wait: InterruptibleSleep<'_>,
+    ) -> Result<Result<f64, String>, Failure> {
+        let [owner, other] = &self.hosts;
         let killed = clock::since_boot();
         owner.kill();
         loop {
@@ -172,9 +223,16 @@ impl Host {
         command
     }
 
+    fn run_client(&self, args: &[&str]) -> Result<(), String> {
+        match self.client_command(args).status() {
+            Ok(status) if status.success() => Ok(()),
+            Ok(_) | Err(_) => Err(format!("{PROGRAM} client {} failed", args.join(" "))),
+        }
+    }
+
     fn try_acquire_lease(&self, lease: &str) -> bool {
-        let mut command = self.client_command(&["command", "-r", lease, "-c", "/bin/true"]);
-        command.status().is_ok_and(|status| status.success())
+        self.run_client(&["command", "-r", lease, "-c", "/bin/true"])
+            .is_ok()
     }
 
     fn kill(&self) {
@@ -189,7 +247,7 @@ impl Host {
 /// Kills the processes, because a daemon with a lockspace ignores requests to exit.
 impl Drop for HostPair {
     fn drop(&mut self) {
-        for process in self.holder.iter_mut() {
+        for process in &mut self.holders {
             let _gone = process.kill();
             let _ended = process.wait();
         }
