@@ -552,8 +552,14 @@ const DISK_DETECTORS: &[(disks::Guard, Detector)] = &[
         disks::Guard::LooksNeedAMajority,
         Script("a_record_on_one_disk_is_done_only_with_the_next_epoch"),
     ),
-    (disks::Guard::LeadingDiskIsTaken, Seed(9_001_650)),
-    (disks::Guard::DecisionMovesFirst, Seed(265)),
+    (
+        disks::Guard::LeadingDiskIsTaken,
+        Script("a_change_whose_end_is_only_on_removed_disks_is_taken_over"),
+    ),
+    (
+        disks::Guard::DecisionMovesFirst,
+        Script("a_paused_node_passes_on_the_deciding_disk"),
+    ),
     (disks::Guard::ThreeMachinesVote, Seed(105)),
     (
         disks::Guard::NoteOutlastsTheRecovery,

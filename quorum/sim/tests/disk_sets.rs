@@ -93,15 +93,6 @@ fn node_without_a_replica_inspects_every_known_disk() {
     }
 }
 
-/// The owner dies during a change that removes a disk from the set. The change's last record has
-/// reached only that disk.
-#[test]
-fn a_change_whose_end_is_only_on_a_removed_disk_is_taken_over() {
-    assert_no_violations("seed 9001650", |traces| {
-        run(9_001_650, Guards::default(), traces)
-    });
-}
-
 #[test]
 fn one_fault_while_the_set_changes_harms_nothing() {
     let end = single_fault_run_count() - disk_move_run_count();
