@@ -7,6 +7,7 @@ use crate::runtime::Context;
 use quorum_api::admin::Problem;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
+use quorum_core::level::Level;
 use quorum_core::views::Resource;
 use quorum_resources::kinds::standby::Survey;
 use std::collections::BTreeSet;
@@ -30,7 +31,11 @@ impl Replication {
             return Ok(());
         }
         let members = cx.members();
-        if let Some(old) = members.iter().find(|node| !self.reports.contains_key(node)) {
+        // From level 2 on, a member without a report has only just joined.
+        let may_be_old = !cx.node.views().cluster.has_level(Level::TWO);
+        if may_be_old
+            && let Some(old) = members.iter().find(|node| !self.reports.contains_key(node))
+        {
             let name = cx.name_of(*old);
             let what = format!("{name} has not confirmed that its qctl can replicate data");
             let next = format!(
