@@ -36,6 +36,10 @@ enum Defect {
     /// The device acknowledges `off` and `on`, and does nothing.
     Stuck,
     /// The device switches nothing, and always reports "off".
+    #[cfg_attr(
+        not(feature = "script"),
+        expect(dead_code, reason = "only scripts choose it")
+    )]
     ReportsOff,
     /// The device works, but the host is not connected to it.
     Unwired,
