@@ -9,6 +9,7 @@
 //! * Level 2 (since 0.1.3): nodes report their level and version.
 //! * Level 3 (since 0.1.3): marks in the record of a replicated group; restores, refills and
 //!   replication modes; changing a guest's definition without a restart; fencing waits.
+//! * Level 4 (since 0.1.4): an owner that cannot write its log gives way.
 //!
 //! Invariants:
 //! * the cluster's level never decreases;
@@ -42,8 +43,10 @@ impl Level {
     pub const TWO: Self = Self(2);
     /// The level of version 0.1.3.
     pub const THREE: Self = Self(3);
+    /// The level of version 0.1.4.
+    pub const FOUR: Self = Self(4);
     /// The level of this program, at which a new cluster starts.
-    pub const NEWEST: Self = Self::THREE;
+    pub const NEWEST: Self = Self::FOUR;
 
     /// The level with this number. Zero counts as level 1.
     #[must_use]
