@@ -2,22 +2,17 @@
 //! released binary.
 
 use crate::world::{World, until};
+use quorum_core::level::Level;
 use serde_json::{Value, json};
 
-/// Creates a cluster of the nodes `a` and `b` at protocol level 1.
-fn old_cluster() -> World {
+/// Creates a cluster of the nodes `a` and `b` at an earlier protocol level.
+fn old_cluster(level: Level) -> World {
     let world = World::new();
     let address = format!("--address={}", world.address("a"));
     let disk = format!("--disk={}", world.disk);
+    let level = format!("--level={level}");
     let create = [
-        "cluster",
-        "create",
-        "alpha",
-        "--name=a",
-        "--level=1",
-        "--yes",
-        &address,
-        &disk,
+        "cluster", "create", "alpha", "--name=a", &level, "--yes", &address, &disk,
     ];
     world.run("a", &create).done();
     world.join("b", "b", &world.invite("a", &[])).done();
@@ -47,8 +42,17 @@ fn a_new_cluster_starts_at_the_programs_level() {
 }
 
 #[test]
-fn the_upgrade_needs_consent_and_restarts_no_group() {
-    let world = old_cluster();
+fn the_upgrade_from_level_1_needs_consent_and_restarts_no_group() {
+    upgrade_from(Level::ONE);
+}
+
+#[test]
+fn the_upgrade_from_level_3_needs_consent_and_restarts_no_group() {
+    upgrade_from(Level::THREE);
+}
+
+fn upgrade_from(level: Level) {
+    let world = old_cluster(level);
     world.create_workload("a", "web").done();
     let instance = world.wait_for_active_instance("web");
     let fingerprint = || world.text("b", "config get nodes/a/fingerprint");
@@ -70,10 +74,11 @@ fn the_upgrade_needs_consent_and_restarts_no_group() {
     world
         .run("b", &by_hand)
         .refused(107, "cannot be set directly");
-    assert_eq!(versions(&world, "a")["level"], 1);
+    assert_eq!(versions(&world, "a")["level"], level.number());
 
     assert_eq!(world.run("b", &upgrade).done()["changed"], true);
-    world.wait_for_event("a", "raised the cluster's protocol level to 3");
+    let raised = format!("raised the cluster's protocol level to {}", Level::NEWEST);
+    world.wait_for_event("a", &raised);
     assert_eq!(versions(&world, "a"), Value::Null);
     assert_eq!(fingerprint(), before);
     world.join("c", "c", &world.invite("b", &[])).done();
@@ -82,7 +87,7 @@ fn the_upgrade_needs_consent_and_restarts_no_group() {
 
 #[test]
 fn a_node_that_is_off_blocks_the_upgrade() {
-    let world = old_cluster();
+    let world = old_cluster(Level::ONE);
     world.kill_host("b");
     until("b to be missed", || {
         (versions(&world, "a")["machines"][1]["reachable"] == false).then_some(())

@@ -108,7 +108,7 @@ mod tests {
 
     fn new(name: &str, commit: &str) -> MachineVersion {
         let mut machine = old_machine(name);
-        machine.version = Some("0.1.3".to_owned());
+        machine.version = Some("0.1.4".to_owned());
         machine.commit = Some(commit.to_owned());
         machine.level = Some(Level::NEWEST.number());
         machine
@@ -133,7 +133,7 @@ mod tests {
         let [note] = &versions.notes[..] else {
             panic!("{versions:?}")
         };
-        let expected = "mixed versions: 0.1.2 or older on pi; 0.1.3 (1f) on a, b";
+        let expected = "mixed versions: 0.1.2 or older on pi; 0.1.4 (1f) on a, b";
         assert_eq!(note.text, expected);
         let obstacle = upgrade_blocker_note(&versions.machines).unwrap();
         assert_eq!(obstacle.text, "pi still runs qctl 0.1.2 or older");
