@@ -19,6 +19,7 @@ pub mod device;
 pub mod disk;
 #[cfg(feature = "emulated")]
 pub mod emulated;
+pub mod internal;
 #[cfg(feature = "iscsi")]
 pub mod iscsi;
 #[cfg(feature = "linux")]

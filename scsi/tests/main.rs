@@ -1,5 +1,6 @@
 //! The integration tests of `scsi`, as one program.
 
+mod all_paths;
 mod emulated;
 #[cfg(all(feature = "initiator", feature = "target"))]
 mod iscsi_loopback;

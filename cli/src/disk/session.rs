@@ -12,9 +12,9 @@ use super::own::{self, Attribution};
 use crate::exit::Failure;
 use crate::{Context, Global, output, words};
 use scsi::disk::{AccessMethod, Disk, Identity, Options, Purpose};
+use scsi::internal::is_path_failure;
 use scsi::reservation::{
-    Answer, Attention, Capabilities, Exchange, NexusId, PersistentState, Refusal, Registration,
-    Reply, Verb,
+    Answer, Attention, Capabilities, Exchange, NexusId, PersistentState, Registration, Reply, Verb,
 };
 use std::time::Duration;
 
@@ -401,22 +401,6 @@ impl Session {
             path: self.disk.paths[path].name.clone(),
             attention,
         }));
-    }
-}
-
-/// Returns whether the response indicates a failure of this path only. A standby port reports "not
-/// ready, not accessible" (SPC-4 5.15.2.4.4).
-fn is_path_failure(answer: &Answer) -> bool {
-    match answer {
-        Answer::NotSent(_) | Answer::OutcomeUnknown(_) => true,
-        Answer::Refused(Refusal::Sense(sense)) => {
-            sense.key == 0x02 && sense.asc == 0x04 && (0x0a..=0x0c).contains(&sense.ascq)
-        }
-        Answer::Done(_)
-        | Answer::Conflict { .. }
-        | Answer::Attention(_)
-        | Answer::Refused(_)
-        | Answer::Unsupported => false,
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   on       on the node itself: registers its key on every path, reserves if unreserved
-//!   off      on another node: PREEMPT AND ABORT of the node's key, then verifies the result
+//!   off      on another node: removes the node's key and aborts its commands
 //!   status   checks whether the node's key is registered
 //!   monitor  checks that the disk responds and that this node has access
 //! ```
@@ -22,6 +22,7 @@ use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{Reading, Session};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::words::quoted;
+use scsi::internal::fence::Fencing;
 use scsi::reservation::{Answer, Key, RegisterOptions, ReservationType, Support, Verb};
 use std::time::Duration;
 
@@ -190,16 +191,13 @@ fn register(
 fn fence_node(disk: &str, victim: Key, context: &Context) -> Result<(), Failure> {
     let (mut session, reading) = open(disk, context)?;
     let note = UnfenceRecord::read(&runtime_dir(), &session);
-    let known = session.working_paths().find_map(|path| {
-        let key = note::key_on(&reading, path)?;
-        Some((path, key))
-    });
+    let known = (session.working_paths()).find_map(|path| note::key_on(&reading, path));
     // If no registration on the disk can be matched to a local path, use the key that this node
     // saved when it registered.
     let noted = note
-        .map(|note| (0, note.key))
-        .filter(|(_, key)| reading.state.has_key(*key));
-    let Some((path, key)) = known.or(noted) else {
+        .map(|note| note.key)
+        .filter(|key| reading.state.has_key(*key));
+    let Some(key) = known.or(noted) else {
         return Err(Failure::new(
             Exit::Conflict,
             format!(
@@ -214,46 +212,17 @@ fn fence_node(disk: &str, victim: Key, context: &Context) -> Result<(), Failure>
             "fence this node from another node",
         ));
     }
-    if reading.state.has_key(victim) {
-        let can = session
-            .capabilities()
-            .ok()
-            .map(|(can, _)| can.preempt_and_abort);
-        let verb = Verb::Preempt {
-            key,
-            victim: Some(victim),
-            kind: RESERVATION_TYPE,
-            abort: can != Some(Support::No),
-        };
-        send(&mut session, path, &verb)?;
-    }
-    let mut after = session.read()?;
-    if after.state.reservation.is_none() {
-        // Without a reservation, even unregistered nodes can write.
-        send(
-            &mut session,
-            path,
-            &Verb::Reserve {
-                key,
-                kind: RESERVATION_TYPE,
-            },
-        )?;
-        after = session.read()?;
-    }
-    check_reservation_type(&after, disk)?;
-    if after.state.has_key(victim) || after.state.reservation.is_none() {
-        return Err(unexpected_state(
-            disk,
-            "the key of the node to be fenced is still registered, or the disk has no reservation",
-        ));
-    }
-    if !after.state.has_key(key) {
-        return Err(unexpected_state(
-            disk,
-            "this node was itself fenced in the meantime",
-        ));
-    }
-    Ok(())
+    // Reading the capabilities reveals a declared lack of PREEMPT AND ABORT. Fencing also works
+    // without them.
+    let _optional = session.capabilities();
+    let fencing = Fencing {
+        key,
+        victim,
+        kind: RESERVATION_TYPE,
+    };
+    let fenced = fencing.run(&mut session.disk.paths, COMMAND_TIMEOUT);
+    fenced.map_err(|why| unexpected_state(disk, &format!("fencing failed: {why}")))?;
+    check_reservation_type(&session.read()?, disk)
 }
 
 /// Checks that the disk responds and that this node is still allowed to write to it.

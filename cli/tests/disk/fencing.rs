@@ -164,3 +164,17 @@ fn unfencing_keeps_aptpl_and_switches_it_on_again() {
     world.assert_fence_result("b", "action=on\nplug=b", 0, "");
     assert!(world.has_aptpl("q1") && world.has_aptpl("q2"));
 }
+
+#[test]
+fn a_node_is_fenced_on_a_disk_without_preempt_and_abort() {
+    let world = World::new();
+    let run = |host: &str, action: &str, node: &str, code| {
+        let lines =
+            format!("devices=emu:t?nexus={host}&behaviour=tgt\naction={action}\nplug={node}");
+        world.assert_fence_result(host, &lines, code, "");
+    };
+    run("a", "on", "a", 0);
+    run("b", "on", "b", 0);
+    run("b", "off", "a", 0);
+    run("b", "status", "a", 2);
+}

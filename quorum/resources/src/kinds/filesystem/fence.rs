@@ -2,7 +2,7 @@
 //! assigned.
 //!
 //! ```text
-//!   take:     read ─► register all paths ─► preempt and abort older keys ─► reserve ─► verify
+//!   take:     read ─► register all paths ─► fence older keys ─► reserve ─► verify on every path
 //!   keep:     verify ─► as for take, to register new paths and remove new registrants
 //!   release:  clear, or only unregister if another host has registered
 //! ```
@@ -24,8 +24,11 @@ use super::super::{Outcome, Trouble};
 use super::key::{Assignment, Relation};
 use super::opened::{OpenDisk, cannot_fence_error, describe_answer, is_same_port};
 use scsi::disk::{Path, UsageKind};
+use scsi::internal::admission::{self, Defect, UntestedPath};
+use scsi::internal::fence::{FenceError, Fencing, reset_unit};
 use scsi::reservation::{
-    Answer, Key, PersistentState, RegisterOptions, Reservation, ReservationType, Support, Verb,
+    Answer, Key, PersistentState, RegisterOptions, Reservation, ReservationType, Support, Unsent,
+    Verb,
 };
 use std::time::Duration;
 
@@ -56,6 +59,15 @@ enum Step {
     Done,
 }
 
+/// How the disk was taken.
+#[derive(Default)]
+struct Taken {
+    /// Whether another key was fenced.
+    has_fenced: bool,
+    /// The paths that could not be registered.
+    skipped: Vec<UntestedPath>,
+}
+
 impl Fence {
     /// Creates a fence for `disk`, or for its parent if it is a partition. `timeout` applies to
     /// each command.
@@ -71,15 +83,62 @@ impl Fence {
     pub(super) fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
         let mut opened = self.open()?;
         let capabilities = opened.capabilities()?;
-        let aptpl = capabilities.aptpl_capable != Support::No;
-        if !aptpl {
-            report(&format!(
-                "{} does not keep reservations across a power loss, after which any node can \
-                 write to the disk until it is reserved again",
-                self.disk
-            ));
+        for defect in admission::declared_defects(&capabilities, RESERVATION_TYPE) {
+            report(&self.warning(&defect));
         }
-        self.converge_reservation(&mut opened, aptpl, report)
+        let aptpl = capabilities.aptpl_capable != Support::No;
+        let mut taken = self.converge_reservation(&mut opened, aptpl, report)?;
+        if capabilities.preempt_and_abort == Support::No && !taken.has_fenced {
+            self.repeat_reset(&mut opened, report)?;
+        }
+        let is_held = |state: &PersistentState| state.is_held_by(self.assignment.key());
+        let paths = &mut opened.disk.paths;
+        let blind = admission::find_blind_path(paths, is_held, &mut taken.skipped, self.timeout);
+        if let Some(defect) = blind {
+            report(&self.warning(&defect));
+        }
+        Ok(())
+    }
+
+    /// Describes a defect and its consequence. A data disk is refused only if it cannot be taken.
+    fn warning(&self, defect: &Defect) -> String {
+        let consequence = match defect {
+            Defect::NoAptpl => {
+                "after which any node can write to the disk until it is reserved again"
+            }
+            Defect::NoBarrier => "so the group cannot fail over after a crash",
+            Defect::NoReservations
+            | Defect::MissingType(_)
+            | Defect::KeyMishandled { .. }
+            | Defect::SeparateReservations { .. } => {
+                "so a node that has lost the group could still write to the disk"
+            }
+        };
+        format!("{} {defect}, {consequence}", self.disk)
+    }
+
+    /// Resets a disk without PREEMPT AND ABORT, in case an earlier attempt removed a key and then
+    /// failed. No key is ever removed from a disk that refuses resets.
+    fn repeat_reset(&self, opened: &mut OpenDisk, report: &mut dyn FnMut(&str)) -> Outcome {
+        if is_mounted(opened) {
+            return Ok(());
+        }
+        match reset_unit(&mut opened.disk.paths, self.timeout) {
+            Ok(()) => {}
+            Err(
+                Answer::Unsupported | Answer::Refused(_) | Answer::NotSent(Unsent::NotPermitted(_)),
+            ) => report(&self.warning(&Defect::NoBarrier)),
+            Err(answer) => return Err(self.fencing_error(&FenceError::NotAborted(answer))),
+        }
+        Ok(())
+    }
+
+    fn fencing_error(&self, why: &FenceError) -> Trouble {
+        Trouble(format!(
+            "cannot fence the previous user of {}: {why}. If this persists, switch that node off \
+             and remove its key with `qctl disk pr clear`",
+            self.disk
+        ))
     }
 
     /// Checks that we still hold the disk, and repairs its registrations. Succeeds if the disk does
@@ -151,8 +210,7 @@ impl Fence {
     /// this node.
     pub(super) fn release(&self) -> Outcome {
         let mut opened = self.open()?;
-        let mut usages = opened.disk.usages.iter();
-        if usages.any(|usage| matches!(usage.kind, UsageKind::Mounted { .. })) {
+        if is_mounted(&opened) {
             return Ok(());
         }
         let key = self.assignment.key();
@@ -205,25 +263,31 @@ impl Fence {
         opened: &mut OpenDisk,
         aptpl: bool,
         report: &mut dyn FnMut(&str),
-    ) -> Outcome {
+    ) -> Result<Taken, Trouble> {
         let key = self.assignment.key();
+        let mut taken = Taken::default();
         let mut registered = false;
         for _ in 0..STEPS_MAX {
             let state = opened.state()?;
             let step = self.next_step(&state)?;
             if !registered || !state.has_key(key) {
-                self.register(opened, &state, aptpl, report)?;
+                taken.skipped = self.register(opened, &state, aptpl, report)?;
                 registered = true;
                 continue;
             }
             let verb = match step {
-                Step::Done => return Ok(()),
-                Step::Preempt(victim) => Verb::Preempt {
-                    key,
-                    victim: Some(victim),
-                    kind: RESERVATION_TYPE,
-                    abort: true,
-                },
+                Step::Done => return Ok(taken),
+                Step::Preempt(victim) => {
+                    let kind = RESERVATION_TYPE;
+                    let fencing = Fencing { key, victim, kind };
+                    match fencing.run(opened.paths_from_current(), self.timeout) {
+                        Ok(_) => taken.has_fenced = true,
+                        // The next step finds out who has the disk now.
+                        Err(FenceError::CallerFenced) => {}
+                        Err(why) => return Err(self.fencing_error(&why)),
+                    }
+                    continue;
+                }
                 Step::Reserve => Verb::Reserve {
                     key,
                     kind: RESERVATION_TYPE,
@@ -280,15 +344,15 @@ impl Fence {
         })
     }
 
-    /// Registers the key on every path. Reports and skips any path that fails. The disk rejects
-    /// writes on a skipped path.
+    /// Registers the key on every path. Reports and returns the paths that fail. The disk rejects
+    /// writes on those paths.
     fn register(
         &self,
         opened: &mut OpenDisk,
         state: &PersistentState,
         aptpl: bool,
         report: &mut dyn FnMut(&str),
-    ) -> Outcome {
+    ) -> Result<Vec<UntestedPath>, Trouble> {
         let key = self.assignment.key();
         let known = state.registrations.iter().map(|entry| entry.key);
         // Not every transport reports a nexus's current key, so try the candidates.
@@ -299,11 +363,13 @@ impl Fence {
                 .map(Some),
         );
         guesses.dedup();
-        let mut failed = Vec::new();
+        let (mut failed, mut skipped) = (Vec::new(), Vec::new());
         for path in &mut opened.disk.paths {
             let answer = register(path, key, &guesses, aptpl, self.timeout);
             if !matches!(answer, Answer::Done(_)) {
                 failed.push(format!("{}: {}", path.name, describe_answer(&answer)));
+                let name = path.name.clone();
+                skipped.push(UntestedPath { name, answer });
             }
         }
         if failed.len() == opened.disk.paths.len() {
@@ -316,8 +382,13 @@ impl Fence {
         for path in failed {
             report(&format!("skipping disk path {path}"));
         }
-        Ok(())
+        Ok(skipped)
     }
+}
+
+fn is_mounted(opened: &OpenDisk) -> bool {
+    let mut usages = opened.disk.usages.iter();
+    usages.any(|usage| matches!(usage.kind, UsageKind::Mounted { .. }))
 }
 
 fn register(

@@ -1,7 +1,7 @@
 //! An open disk that fails over between its paths.
 
 use super::super::Trouble;
-use scsi::disk::{Disk, OpenError, Options};
+use scsi::disk::{Disk, OpenError, Options, Path};
 use scsi::reservation::{
     Answer, Capabilities, Key, NexusId, PersistentState, Refusal, RegisterOptions, Reply, Support,
     Uncertainty, Verb,
@@ -64,6 +64,13 @@ impl OpenDisk {
             self.current_path += 1;
         }
         answer
+    }
+
+    /// Returns all paths, starting with the one in use, so that a dead path is not tried again.
+    pub(super) fn paths_from_current(&mut self) -> &mut [Path] {
+        let current = std::mem::take(&mut self.current_path) % self.disk.paths.len();
+        self.disk.paths.rotate_left(current);
+        &mut self.disk.paths
     }
 
     /// Tries a query on each path until one responds.

@@ -171,4 +171,19 @@ fn disk_without_aptpl_is_released_while_another_host_is_registered() {
     assert_eq!(state, "disk: ?=0xb2; free\n");
 }
 
+#[test]
+fn disk_without_preempt_and_abort_is_taken_over() {
+    let disk = std::env::temp_dir().join(format!("quorum-fence-{}-no-abort", std::process::id()));
+    let fences = [("a", 7), ("b", 8)].map(|(nexus, place)| {
+        let name = format!("emu:{}?nexus={nexus}&size=1M&behaviour=tgt", disk.display());
+        let epoch = Epoch(1);
+        let assignment = Assignment::new("alpha", "web", Position { epoch, place });
+        Fence::new(name, assignment, TIMEOUT)
+    });
+    let taken = fences.each_ref().map(|one| one.take(&mut |_| {}).is_ok());
+    let held = fences.map(|one| one.verify().is_ok());
+    std::fs::remove_file(disk).unwrap();
+    assert_eq!((taken, held), ([true, true], [false, true]));
+}
+
 test_each_file::test_each_path! { in "./quorum/testscripts/fence" => run }

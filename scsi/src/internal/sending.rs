@@ -1,0 +1,124 @@
+//! Sends reservation operations on a disk whose paths may be down or on standby.
+
+use crate::disk::Path;
+use crate::reservation::{Answer, Capabilities, PersistentState, Refusal, Reply, Unsent, Verb};
+use crate::reservations::over_device::ATTENTIONS_MAX;
+use std::time::Duration;
+
+/// Returns whether the response indicates a failure of this path only. An ALUA port that is not
+/// active reports "not ready, not accessible" (SPC-4 5.15.2.4.4), and NVMe has a status code type
+/// for errors of a path.
+#[must_use]
+pub fn is_path_failure(answer: &Answer) -> bool {
+    match answer {
+        Answer::NotSent(_) | Answer::OutcomeUnknown(_) => true,
+        Answer::Refused(Refusal::Sense(sense)) => {
+            sense.key == 0x02 && sense.asc == 0x04 && (0x0a..=0x0c).contains(&sense.ascq)
+        }
+        Answer::Refused(Refusal::Nvme(status)) => (status >> 8) & 0x7 == 0x3,
+        Answer::Done(_)
+        | Answer::Conflict { .. }
+        | Answer::Attention(_)
+        | Answer::Refused(_)
+        | Answer::Unsupported => false,
+    }
+}
+
+/// Returns whether the disk lacks the operation or one of its options. Any ILLEGAL REQUEST counts,
+/// because disks differ in the additional sense code.
+#[must_use]
+pub fn is_rejected_request(answer: &Answer) -> bool {
+    matches!(answer, Answer::Unsupported)
+        || matches!(answer, Answer::Refused(Refusal::Sense(sense)) if sense.key == 0x05)
+}
+
+/// Reads the reservation state through the first path that works.
+///
+/// # Errors
+/// The disk's refusal, or the failure of the last path.
+pub fn read_state(paths: &mut [Path], timeout: Duration) -> Result<PersistentState, Answer> {
+    Route::new(paths, timeout).state()
+}
+
+/// Reads the capabilities through the first path that works.
+///
+/// # Errors
+/// The disk's refusal, or the failure of the last path.
+pub fn read_capabilities(paths: &mut [Path], timeout: Duration) -> Result<Capabilities, Answer> {
+    match Route::new(paths, timeout).read(&Verb::ReadCapabilities)? {
+        Reply::Capabilities(capabilities) => Ok(capabilities),
+        other @ (Reply::Good | Reply::State(_)) => Err(Answer::Done(other)),
+    }
+}
+
+/// Sends an operation, and repeats it after a unit attention, which means that it was not executed.
+pub(super) fn send(path: &mut Path, verb: &Verb, timeout: Duration) -> Answer {
+    let mut answer = path.reservations.perform(verb, timeout).answer;
+    for _ in 0..ATTENTIONS_MAX {
+        if !matches!(answer, Answer::Attention(_)) {
+            break;
+        }
+        answer = path.reservations.perform(verb, timeout).answer;
+    }
+    answer
+}
+
+/// A disk's paths, of which one is used until an operation fails on it.
+pub(super) struct Route<'a> {
+    paths: &'a mut [Path],
+    current: usize,
+    timeout: Duration,
+}
+
+impl<'a> Route<'a> {
+    pub(super) const fn new(paths: &'a mut [Path], timeout: Duration) -> Self {
+        Self {
+            paths,
+            current: 0,
+            timeout,
+        }
+    }
+
+    /// Sends an operation on the current path. After any failure the next path is used, because
+    /// even a conflict may only mean that this path is not registered.
+    pub(super) fn send(&mut self, verb: &Verb) -> Answer {
+        let Some(path) = self.paths.get_mut(self.current) else {
+            return Answer::NotSent(Unsent::NoPath("the disk has no path".to_owned()));
+        };
+        let answer = send(path, verb, self.timeout);
+        if !matches!(answer, Answer::Done(_)) {
+            self.current = (self.current + 1) % self.paths.len();
+        }
+        answer
+    }
+
+    /// Tries an operation on each path at most once, for as long as `try_next` accepts the failure.
+    pub(super) fn send_on_any(
+        &mut self,
+        verb: &Verb,
+        try_next: fn(&Answer) -> bool,
+    ) -> Result<Reply, Answer> {
+        let mut left = self.paths.len();
+        loop {
+            let answer = self.send(verb);
+            if let Answer::Done(reply) = answer {
+                return Ok(reply);
+            }
+            if left <= 1 || !try_next(&answer) {
+                return Err(answer);
+            }
+            left -= 1;
+        }
+    }
+
+    pub(super) fn state(&mut self) -> Result<PersistentState, Answer> {
+        match self.read(&Verb::ReadState)? {
+            Reply::State(state) => Ok(state),
+            other @ (Reply::Good | Reply::Capabilities(_)) => Err(Answer::Done(other)),
+        }
+    }
+
+    fn read(&mut self, verb: &Verb) -> Result<Reply, Answer> {
+        self.send_on_any(verb, is_path_failure)
+    }
+}
