@@ -6,6 +6,8 @@
     reason = "helpers of tests, on threads and the real clock"
 )]
 
+mod paths;
+
 use scsi::device::{Completion, Data, Device, DeviceError, ResetError};
 use scsi::iscsi::initiator::{ConnectError, IscsiDevice, Options, Portal, own_isid};
 use scsi::iscsi::keyring::Keyring;

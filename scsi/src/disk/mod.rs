@@ -11,10 +11,15 @@
 //! * opening changes nothing on the disk, sends at most INQUIRY, and returns within the timeout;
 //! * every path enforces the caller's timeout on every command.
 
+#[cfg(any(feature = "linux", feature = "initiator"))]
+pub(crate) mod attempt;
 mod identity;
+pub mod internal;
 mod open_error;
 #[cfg(any(feature = "linux", feature = "emulated", feature = "initiator"))]
 pub(crate) mod paths;
+#[cfg(all(feature = "linux", feature = "initiator"))]
+pub(crate) mod probe;
 mod usage;
 
 pub use identity::{Address, Identity};
@@ -126,8 +131,27 @@ pub enum Purpose {
     Look,
     /// The disk is opened for arbitration, and receives only the commands that an arbiter needs.
     /// Over iSCSI, the node's fixed session identifier is used, and the disk's identity contains
-    /// only its world-wide name, if it reports one.
+    /// only its world-wide name, if it reports one. Once one path is open, the others are awaited
+    /// only briefly, and connect later if they can.
     Arbitrate,
+}
+
+/// How long opening waits for a disk's paths.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Wait {
+    /// Until each path is open or has failed. Failed paths are left out.
+    ForAllPaths,
+    /// Until shortly after one path is open. The others are kept, and are opened later.
+    ForOnePath,
+}
+
+impl Wait {
+    pub(crate) const fn of(purpose: Purpose) -> Self {
+        match purpose {
+            Purpose::Arbitrate => Self::ForOnePath,
+            Purpose::Verb | Purpose::Change | Purpose::Look => Self::ForAllPaths,
+        }
+    }
 }
 
 /// A function that wraps every opened device, for example to trace it or inject faults. A path
@@ -193,10 +217,14 @@ impl fmt::Debug for Options<'_> {
 /// # Errors
 /// [`OpenError`], which has one variant for each remedy.
 pub fn open(name: &str, options: &Options<'_>) -> Result<Disk, OpenError> {
+    open_waiting(name, options, Wait::of(options.purpose))
+}
+
+fn open_waiting(name: &str, options: &Options<'_>, wait: Wait) -> Result<Disk, OpenError> {
     let scheme = name.split_once(':').map(|(scheme, _)| scheme);
     match scheme {
         Some("emu") => open_emulated(name, options),
-        Some("iscsi") => open_iscsi(name, options),
+        Some("iscsi") => open_iscsi(name, options, wait),
         Some(_) | None => open_node(name, options),
     }
 }
@@ -228,15 +256,15 @@ fn open_emulated(name: &str, _options: &Options<'_>) -> Result<Disk, OpenError> 
 }
 
 #[cfg(feature = "initiator")]
-fn open_iscsi(name: &str, options: &Options<'_>) -> Result<Disk, OpenError> {
-    let disk = crate::iscsi::initiator::open_disk(name, options)?;
+fn open_iscsi(name: &str, options: &Options<'_>, wait: Wait) -> Result<Disk, OpenError> {
+    let disk = crate::iscsi::initiator::open_disk(name, options, wait)?;
     #[cfg(feature = "linux")]
     let disk = crate::linux::with_attached(disk, &crate::linux::Roots::default());
     Ok(disk)
 }
 
 #[cfg(not(feature = "initiator"))]
-fn open_iscsi(name: &str, _options: &Options<'_>) -> Result<Disk, OpenError> {
+fn open_iscsi(name: &str, _options: &Options<'_>, _wait: Wait) -> Result<Disk, OpenError> {
     Err(OpenError::NotBuilt {
         name: name.to_owned(),
         feature: "initiator",

@@ -4,6 +4,8 @@
 //! |---|---|---|
 //! | `open` | opens a node as a [`crate::disk::Disk`] and selects the backend | |
 //! | `resolve`, `identity`, `users`, `block`, `list` | disks and their users, from sysfs | |
+//! | `scsi_paths` | the paths for SG_IO, and those that join a multipath map later | |
+//! | `path_states` | the kernel's state of each path | |
 //! | `sg_io`, `sg_queue` | SCSI commands and resets | ioctl; write and read |
 //! | `ioc_pr` | the kernel's persistent reservation ioctls | ioctl |
 //! | `nvme` | NVMe reservation commands | ioctl |
@@ -25,8 +27,11 @@ mod ioc_pr;
 mod list;
 mod nvme;
 mod open;
+#[cfg(feature = "initiator")]
+pub(crate) mod path_states;
 mod privileges;
 mod resolve;
+pub(crate) mod scsi_paths;
 mod sg_io;
 mod sg_queue;
 mod sysfs;

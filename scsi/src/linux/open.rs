@@ -19,16 +19,13 @@ use super::identity;
 use super::ioc_pr::{BlockNode, IocPr};
 use super::nvme::{NamespaceNode, Nvme};
 use super::privileges::Privileges;
-use super::resolve::{self, ResolvedDevice, ScsiDisk, disk_at};
+use super::resolve::{self, ResolvedDevice, ScsiDisk};
+use super::scsi_paths::{ScsiPath, open_all};
 use super::sg_io::SgIo;
 use super::sysfs::Roots;
 use super::users::Inventory;
-use crate::device::Device;
-use crate::disk::paths::{
-    LazyReservations, open_with_timeout, path_from_device, path_from_lazy_device, path_from_verbs,
-};
+use crate::disk::paths::{LazyReservations, open_with_timeout, path_from_verbs};
 use crate::disk::{AccessMethod, Disk, OpenError, Options, Path, Purpose, Usage};
-use crate::reservation::NexusId;
 use crate::reservations::{OverDevice, Reservations};
 use nix::libc;
 use std::fs::File;
@@ -172,39 +169,7 @@ impl Host<'_> {
     /// Opens one path for SG_IO. Prefers the SCSI generic device (`/dev/sgN`), because a thread
     /// that blocks on it can be killed.
     fn open_sg_path(&self, disk: &ScsiDisk) -> Result<Path, OpenError> {
-        let nodes = command_nodes(disk, self.roots);
-        let (shown, named) = self.path_identifiers(disk);
-        let name = shown.clone();
-        path_from_device(&shown, AccessMethod::SgIo, named, self.options, move || {
-            let (file, node) = open_first_available(&name, &nodes)?;
-            Ok(Box::new(SgIo::new(file, node)) as Box<dyn Device>)
-        })
-    }
-
-    /// Creates an SG_IO path that opens its device node later. By then, the path may have different
-    /// device nodes, or even lead to a different disk.
-    fn deferred_sg_path(&self, disk: &ScsiDisk) -> Option<Result<Path, OpenError>> {
-        let wwid = identity::of_scsi(disk, self.roots).wwid?;
-        let (shown, named) = self.path_identifiers(disk);
-        let (name, roots, device) = (shown.clone(), self.roots.clone(), disk.device.clone());
-        let open = move || {
-            let found = disk_at(device.clone());
-            let (file, node) = open_first_available(&name, &command_nodes(&found, &roots))?;
-            ensure_same_disk(&node, &wwid, identity::of_scsi(&found, &roots).wwid)?;
-            Ok(Box::new(SgIo::new(file, node)) as Box<dyn Device>)
-        };
-        let path = path_from_lazy_device(&shown, AccessMethod::SgIo, named, self.options, open);
-        Some(path)
-    }
-
-    /// Returns the path's display name, nexus and arbiter lock names.
-    fn path_identifiers(&self, disk: &ScsiDisk) -> (String, (Option<NexusId>, Vec<String>)) {
-        let shown = match &disk.block {
-            Some(block) => self.roots.node(block),
-            None => self.name.to_owned(),
-        };
-        let nexus = identity::nexus_of_scsi(disk);
-        (shown, (nexus, identity::lock_names_of_scsi(disk)))
+        ScsiPath::new(disk, self.name, self.roots).open_alone(self.options)
     }
 
     fn block_node(&self, disk: &ScsiDisk) -> Result<String, OpenError> {
@@ -274,9 +239,10 @@ impl Host<'_> {
         if self.uses_ioc_pr(&mut remarks)? {
             return self.open_map(map, paths, &[], lock_names);
         }
-        let now = |path: &ScsiDisk| self.open_sg_path(path);
-        let later = |path: &ScsiDisk| self.deferred_sg_path(path);
-        let opened = self.open_paths(paths, now, later, &mut remarks)?;
+        let described = paths
+            .iter()
+            .map(|path| ScsiPath::new(path, self.name, self.roots));
+        let opened = open_all(described.collect(), self.options, &mut remarks)?;
         Ok(self.disk_for_map(map, (paths, &[]), opened, remarks))
     }
 
@@ -471,7 +437,7 @@ impl Host<'_> {
 }
 
 /// Returns the disk's device nodes that accept SCSI commands, in order of preference.
-fn command_nodes(disk: &ScsiDisk, roots: &Roots) -> Vec<(String, Access)> {
+pub(super) fn command_nodes(disk: &ScsiDisk, roots: &Roots) -> Vec<(String, Access)> {
     let generic = disk.generic.iter().map(|node| (node, Access::Write));
     let block = disk.block.iter().map(|node| (node, Access::Read));
     generic
@@ -481,7 +447,11 @@ fn command_nodes(disk: &ScsiDisk, roots: &Roots) -> Vec<(String, Access)> {
 }
 
 /// Fails if the device node now belongs to a different disk.
-fn ensure_same_disk(node: &str, wanted: &str, found: Option<String>) -> Result<(), OpenError> {
+pub(super) fn ensure_same_disk(
+    node: &str,
+    wanted: &str,
+    found: Option<String>,
+) -> Result<(), OpenError> {
     if found.as_deref() == Some(wanted) {
         return Ok(());
     }
@@ -494,7 +464,7 @@ fn ensure_same_disk(node: &str, wanted: &str, found: Option<String>) -> Result<(
 
 /// How a node is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Access {
+pub(super) enum Access {
     /// Read-only, because closing a writable block node makes udev probe the disk.
     Read,
     /// Read-write. A SCSI generic device receives commands through `write`, and closing the device
@@ -503,7 +473,7 @@ enum Access {
 }
 
 /// Returns the first device node that opens. If none opens, returns the last error.
-fn open_first_available(
+pub(super) fn open_first_available(
     name: &str,
     nodes: &[(String, Access)],
 ) -> Result<(File, String), OpenError> {
@@ -553,6 +523,7 @@ fn open_error(node: &str, error: &io::Error) -> OpenError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::linux::resolve::disk_at;
     use crate::reservation::{Answer, Unsent, Verb};
     use std::fs;
     use std::path::PathBuf;

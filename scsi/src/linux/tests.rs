@@ -1,5 +1,7 @@
 //! Tests name resolution and usage detection on fake sysfs and procfs trees.
 
+mod paths;
+
 use super::resolve::{Node, ResolvedDevice, classify, disk_of_block, resolve};
 use super::*;
 use crate::disk::{Address, Disk, Identity, OpenError, Options, Usage, UsageKind};

@@ -1,6 +1,7 @@
 //! Test helpers shared by all crates. `.ci/tests` reads the markers printed here, and
 //! `docs/testing.md` describes the environment variables.
 
+pub mod cable;
 #[cfg(test)]
 mod layout;
 

@@ -11,9 +11,11 @@
 use super::connection::{Connection, LinkError, resolve};
 use super::link::Link;
 use super::login::LoginError;
+use super::reconnect::BackgroundLogin;
 use super::session::{Direction, Event, Session};
-use super::url::Portal;
+use super::url::{Portal, path_name};
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
+use crate::disk::attempt::STRAGGLER_WAIT;
 use crate::iscsi::chap::{Algorithm, Credentials};
 use crate::iscsi::negotiation::Preferences;
 use crate::iscsi::pdu::{Isid, Lun, TaskAnswer, TaskFunction};
@@ -33,6 +35,9 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a dropped session waits for the logout response.
 const LOGOUT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The operation code of PERSISTENT RESERVE OUT.
+const PERSISTENT_RESERVE_OUT: u8 = 0x5f;
 
 /// I_T NEXUS LOSS OCCURRED.
 const NEXUS_LOSS: Attention = Attention::new(0x29, 0x07);
@@ -56,6 +61,12 @@ pub struct Options {
     pub target_credentials: Option<Credentials>,
     /// The preferred values for parameter negotiation.
     pub wishes: Preferences,
+}
+
+impl Options {
+    pub(super) fn path_name(&self) -> String {
+        path_name(&self.portal, &self.target, self.lun)
+    }
 }
 
 /// Why a session could not be opened.
@@ -93,9 +104,20 @@ pub(super) struct Nexus {
     pub(super) link: Option<Link>,
     /// Whether a lost session has been replaced and no caller has been notified yet.
     pub(super) loss_unreported: bool,
-    /// The world-wide name that the unit must report. Set only until the first session is open
-    /// ([`super::late`]).
-    pub(super) expected_wwid: Option<String>,
+    /// Whether there has been a session.
+    pub(super) has_connected: bool,
+    /// The world-wide name that the unit must report in each new session.
+    pub(super) wwid: Option<String>,
+    /// The relative target port of the latest session, if known.
+    pub(super) target_port: Option<u16>,
+    /// Present if commands must not wait for a login.
+    pub(super) background: Option<BackgroundLogin>,
+}
+
+/// A write that got no response.
+#[derive(Clone, Copy, Debug)]
+struct LostWrite {
+    target_port: Option<u16>,
 }
 
 /// The session shared by all handles. A handle takes the `Nexus` out of the mutex while using it,
@@ -113,6 +135,9 @@ struct Shared {
 #[derive(Clone, Debug)]
 pub struct IscsiDevice {
     shared: Arc<Shared>,
+    /// This handle's write that may still take effect. It holds back no other handle, so that an
+    /// owner can defend a disk whose writes hang.
+    lost_write: Option<LostWrite>,
     /// The keep-alive thread exits when the last sender is dropped.
     _alive: mpsc::SyncSender<()>,
 }
@@ -123,18 +148,9 @@ impl IscsiDevice {
     /// # Errors
     /// [`ConnectError`].
     pub fn connect(options: Options, bound: Duration) -> Result<Self, ConnectError> {
-        let deadline = Instant::now() + bound;
-        let addresses = resolve(&options.portal, bound)?;
-        let mut only = None;
-        let link = Link::open(&options, &addresses, &mut only, deadline)?;
-        Self::from_nexus(Nexus {
-            options,
-            addresses,
-            only_algorithm: only,
-            link: Some(link),
-            loss_unreported: false,
-            expected_wwid: None,
-        })
+        let mut nexus = Nexus::new(options);
+        nexus.log_in(Instant::now() + bound, &|| true)?;
+        Self::from_nexus(nexus)
     }
 
     /// Creates the device and starts its keep-alive thread.
@@ -156,6 +172,7 @@ impl IscsiDevice {
             .map_err(|error| ConnectError::Connection(error.to_string()))?;
         Ok(Self {
             shared,
+            lost_write: None,
             _alive: alive,
         })
     }
@@ -239,7 +256,11 @@ impl Drop for Shared {
     /// for the response.
     fn drop(&mut self) {
         if let Some(nexus) = self.lock().take() {
-            nexus.log_out(Instant::now() + LOGOUT_TIMEOUT);
+            let timeout = match nexus.background {
+                Some(_) => STRAGGLER_WAIT,
+                None => LOGOUT_TIMEOUT,
+            };
+            nexus.log_out(Instant::now() + timeout);
         }
     }
 }
@@ -271,6 +292,51 @@ enum Failure {
 }
 
 impl Nexus {
+    /// Creates a nexus without a session.
+    pub(super) const fn new(options: Options) -> Self {
+        Self {
+            options,
+            addresses: Vec::new(),
+            only_algorithm: None,
+            link: None,
+            loss_unreported: false,
+            has_connected: false,
+            wwid: None,
+            target_port: None,
+            background: None,
+        }
+    }
+
+    /// Returns a nexus without a session that logs in like this one.
+    pub(super) fn unconnected_copy(&self) -> Self {
+        Self {
+            addresses: self.addresses.clone(),
+            only_algorithm: self.only_algorithm,
+            ..Self::new(self.options.clone())
+        }
+    }
+
+    /// Opens a session, without checking the unit behind it.
+    pub(super) fn log_in(
+        &mut self,
+        deadline: Instant,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> Result<(), ConnectError> {
+        if self.addresses.is_empty() {
+            let left = deadline.saturating_duration_since(Instant::now());
+            self.addresses = resolve(&self.options.portal, left)?;
+        }
+        self.link = Some(Link::open(
+            &self.options,
+            &self.addresses,
+            &mut self.only_algorithm,
+            deadline,
+            is_wanted,
+        )?);
+        self.has_connected = true;
+        Ok(())
+    }
+
     /// Logs in if there is no session. If the new session replaces a lost session, records that a
     /// caller must still be notified of the loss.
     fn ensure_session(&mut self, deadline: Instant) -> Result<(), DeviceError> {
@@ -280,28 +346,28 @@ impl Nexus {
         if self.link.is_some() {
             return Ok(());
         }
-        if self.expected_wwid.is_some() {
-            return self.first_login(deadline);
-        }
-        match Link::open(
-            &self.options,
-            &self.addresses,
-            &mut self.only_algorithm,
+        self.reconnect(deadline)
+    }
+
+    /// Waits until the target has completed or aborted the write. A new session at the same target
+    /// port has the same effect, because it reinstates the old one (RFC 7143 6.3.5).
+    fn settle(&mut self, write: LostWrite, deadline: Instant) -> Result<(), DeviceError> {
+        self.wait_until(
+            |session| !session.has_abandoned_write() || session.has_unabortable_write(),
+            "the target has not yet aborted an earlier write",
             deadline,
-        ) {
-            Ok(link) => {
-                self.link = Some(link);
-                self.loss_unreported = true;
-                Ok(())
-            }
-            Err(error) => Err(DeviceError::NotSent(Unsent::NoPath(format!(
-                "the session was lost, and a new login failed: {error}"
-            )))),
+        )?;
+        self.link.take_if(|link| link.session.has_abandoned_write());
+        self.ensure_session(deadline)?;
+        if self.target_port != write.target_port {
+            let why = "the portal now leads to another target port, and an earlier write may still take effect";
+            return Err(DeviceError::NotSent(Unsent::NoPath(why.to_owned())));
         }
+        Ok(())
     }
 
     /// Closes the session with a logout.
-    pub(super) fn close(&mut self, deadline: Instant) {
+    fn close(&mut self, deadline: Instant) {
         if let Some(mut link) = self.link.take() {
             let (connection, session) = (&mut link.connection, &mut link.session);
             session.abandon(|request| connection.queue(&request));
@@ -383,10 +449,15 @@ impl Nexus {
         }
     }
 
-    /// Waits for room in the command window.
-    fn wait_for_window(&mut self, deadline: Instant) -> Result<(), Failure> {
+    /// Handles responses until the session `is_ready`. A timeout is reported as `obstacle`.
+    fn wait_until(
+        &mut self,
+        is_ready: impl Fn(&Session) -> bool,
+        obstacle: &str,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
         while let Some(link) = &mut self.link {
-            if link.session.is_window_open() {
+            if is_ready(&link.session) {
                 return Ok(());
             }
             let taken = link
@@ -396,9 +467,7 @@ impl Nexus {
             match taken {
                 Ok(_) => {}
                 Err(LinkError::TimedOut) => {
-                    return Err(Failure::Unsent(
-                        "the target is not accepting more commands".to_owned(),
-                    ));
+                    return Err(Failure::Unsent(obstacle.to_owned()));
                 }
                 Err(LinkError::Lost(why)) => {
                     self.link = None;
@@ -415,7 +484,11 @@ impl Nexus {
         data: Data<'_>,
         deadline: Instant,
     ) -> Result<Completion, DeviceError> {
-        self.wait_for_window(deadline)?;
+        self.wait_until(
+            Session::is_window_open,
+            "the target is not accepting more commands",
+            deadline,
+        )?;
         let (direction, data_out, buffer): (_, &[u8], &mut [u8]) = match data {
             Data::None => (Direction::None, &[], &mut []),
             Data::In(buffer) => (Direction::In(length_of(buffer)?), &[], buffer),
@@ -484,6 +557,8 @@ impl Nexus {
     /// Handles received PDUs and sends a ping. Drops the link if the target stops replying to
     /// pings.
     fn poll_keep_alive(&mut self) {
+        // If the login has failed, the next command starts another.
+        drop(self.collect_login(Instant::now()));
         if let Some(link) = &mut self.link
             && !link.is_alive()
         {
@@ -534,8 +609,17 @@ impl Device for IscsiDevice {
         bound: Duration,
     ) -> Result<Completion, DeviceError> {
         let deadline = Instant::now() + bound;
-        self.with_nexus(deadline, |nexus| {
+        // An arbiter learns the outcome of a reservation command by reading the state.
+        let is_write =
+            matches!(data, Data::Out(_)) && cdb.as_bytes().first() != Some(&PERSISTENT_RESERVE_OUT);
+        let mut lost_write = self.lost_write;
+        let outcome = self.with_nexus(deadline, |nexus| {
             nexus.ensure_session(deadline)?;
+            if let Some(write) = lost_write {
+                // Leave time for the command, or for reporting that it was not sent.
+                nexus.settle(write, deadline.min(Instant::now() + bound / 2))?;
+                lost_write = None;
+            }
             if nexus.loss_unreported && reports_attentions(cdb) {
                 nexus.loss_unreported = false;
                 return Ok(Completion {
@@ -544,8 +628,21 @@ impl Device for IscsiDevice {
                     transferred: 0,
                 });
             }
-            nexus.execute(cdb, data, deadline)
-        })
+            let outcome = nexus.execute(cdb, data, deadline);
+            if is_write
+                && matches!(
+                    outcome,
+                    Err(DeviceError::TimedOut | DeviceError::Transport(_))
+                )
+            {
+                lost_write = Some(LostWrite {
+                    target_port: nexus.target_port,
+                });
+            }
+            outcome
+        });
+        self.lost_write = lost_write;
+        outcome
     }
 
     fn reset(

@@ -1,98 +1,75 @@
 //! Opens an `iscsi://…` URL as a disk. Each portal gets its own session, path and nexus.
 
-use super::device::{ConnectError, IscsiDevice, Options as SessionOptions};
-use super::login::LoginError;
-use super::url::{Portal, Url};
+use super::device::{IscsiDevice, Nexus, Options as SessionOptions};
+use super::identify::{Connected, Detail, Login};
+use super::reconnect::BackgroundLogin;
+use super::url::Url;
 use super::{arbiter_isid, os, own_isid, verbs_isid};
-use crate::device::{Data, Device, DeviceError};
+use crate::device::Device;
+use crate::disk::attempt::{Progress, gather, timeout_error};
 use crate::disk::paths::path_from_device;
-use crate::disk::{AccessMethod, Disk, Identity, OpenError, Options, Path, Purpose};
+use crate::disk::{AccessMethod, Disk, Identity, OpenError, Options, Path, Purpose, Wait};
 use crate::iscsi::keyring::Keyring;
 use crate::iscsi::name::check_name;
 use crate::iscsi::negotiation::Preferences;
-use crate::iscsi::pdu::{Isid, LoginStatus};
+use crate::iscsi::pdu::Isid;
 use crate::reservation::NexusId;
-use crate::wire::cdb::Command;
-use crate::wire::inquiry::StandardInquiry;
-use crate::wire::status::Status;
 use crate::wire::transport_id::TransportId;
-use crate::wire::vpd::{DeviceIdentification, UnitSerial};
+use std::time::Instant;
 
-/// Buffer size in bytes, enough for every INQUIRY response used here.
-const INQUIRY_BYTES: u16 = 1024;
-/// VPD pages (SPC-4 7.8).
-const UNIT_SERIAL: u8 = 0x80;
-const DEVICE_IDENTIFICATION: u8 = 0x83;
-/// PERIPHERAL QUALIFIER: there is no unit behind this LUN.
-const QUALIFIER_NO_UNIT: u8 = 3;
-const PERIPHERAL_QUALIFIER_SHIFT: u32 = 5;
+/// Opens a URL by logging in through all portals in parallel. If one works, a portal that fails is
+/// skipped, or with [`Wait::ForOnePath`] kept for a later login.
+#[expect(clippy::disallowed_methods, reason = "opening takes real time")]
+pub(crate) fn open_disk(name: &str, options: &Options<'_>, wait: Wait) -> Result<Disk, OpenError> {
+    let (sessions, keyring) = plan_sessions(name, options)?;
+    let began = Instant::now();
+    let results = log_in(&sessions, options, wait);
+    let identity = common_identity(name, &results)?;
+    let wwid = identity.as_ref().and_then(|identity| identity.wwid.clone());
+    // A later login needs the WWID to verify that it has reached the same disk.
+    let logs_in_later = wait == Wait::ForOnePath && sessions.len() > 1 && wwid.is_some();
 
-/// Opens a URL by logging in through every portal. An unreachable portal is skipped if another one
-/// works. An arbiter, which is long-lived, retries the skipped portal later.
-pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenError> {
-    let bad = |why: String| OpenError::BadName {
-        name: Url::redact_for_display(name),
-        why,
-    };
-    let url = Url::parse(name).map_err(bad)?;
-    let initiator = options.initiator.ok_or_else(|| {
-        bad("an initiator name is required: use --initiator IQN, or set QCTL_INITIATOR".to_owned())
-    })?;
-    check_name(initiator).map_err(|why| bad(format!("--initiator: {why}")))?;
-    let keyring = load_keyring(&url, options)?;
-
-    let mut paths = Vec::new();
-    let mut failed: Vec<(Session<'_>, OpenError)> = Vec::new();
-    let mut identity: Option<Identity> = None;
-    for (index, portal) in url.portals.iter().enumerate() {
-        let session = Session {
-            url: &url,
-            portal,
-            initiator,
-            isid: isid(options.purpose, index)?,
-            keyring: &keyring,
-        };
-        let (device, found) = match session.open(options) {
-            Ok(opened) => opened,
-            Err(error) if url.portals.len() > 1 && is_portal_error(&error) => {
-                failed.push((session, error));
+    let (mut paths, mut late_paths, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, (session, result)) in sessions.into_iter().zip(results).enumerate() {
+        let mut login = BackgroundLogin::default();
+        errors.push(match result {
+            Progress::Done(Ok(Connected { mut nexus, .. })) if nexus.wwid == wwid => {
+                nexus.background = logs_in_later.then_some(login);
+                paths.push(build_path(*nexus, index, options)?);
                 continue;
             }
-            Err(error) => return Err(error),
-        };
-        let first = identity.get_or_insert_with(|| found.clone());
-        if first.wwid != found.wwid {
-            return Err(bad(format!(
-                "{portal} and {} serve different disks",
-                url.portals[0]
-            )));
+            Progress::Done(Ok(_)) => OpenError::Transport {
+                name: session.path_name(),
+                why: "the portal did not report the disk's WWID".to_owned(),
+            },
+            Progress::Done(Err(error)) => error,
+            Progress::Running(attempt) => {
+                login = BackgroundLogin::continuing(attempt);
+                timeout_error(&session.path_name(), began.elapsed())
+            }
+        });
+        if logs_in_later {
+            let nexus = Nexus {
+                wwid: wwid.clone(),
+                background: Some(login),
+                ..Nexus::new(session)
+            };
+            late_paths.push(build_path(nexus, index, options)?);
         }
-        let nexus_isid = match options.purpose {
-            Purpose::Look => isid(Purpose::Change, index)?,
-            Purpose::Verb | Purpose::Change | Purpose::Arbitrate => session.isid,
-        };
-        paths.push(build_path(&session.name(), device, nexus_isid, options)?);
     }
     let Some(identity) = identity else {
-        // No portal has opened and a URL has at least one portal, so `failed` contains an error.
-        let first = failed.into_iter().next().map(|(_, error)| error);
-        return Err(first.unwrap_or_else(|| bad("the URL has no portal".to_owned())));
+        // A target's refusal says more than an unreachable portal.
+        let error = errors.into_iter().min_by_key(is_unreachable);
+        return Err(error.unwrap_or_else(|| bad_name(name, "the URL has no portal".to_owned())));
+    };
+    paths.append(&mut late_paths);
+    let fate = if logs_in_later {
+        "will be retried later"
+    } else {
+        "was left out"
     };
     let mut remarks = remarks(options.purpose, &keyring);
-    for (session, error) in failed {
-        match &identity.wwid {
-            // A later login needs the WWID to verify that it has reached the same disk.
-            Some(wwid) if options.purpose == Purpose::Arbitrate => {
-                let device =
-                    IscsiDevice::with_deferred_login(session.settings(options)?, wwid.clone())
-                        .map_err(|error| session.open_error(error, options))?;
-                // Put the paths that will log in later after the working paths.
-                paths.push(build_path(&session.name(), device, session.isid, options)?);
-                remarks.push(format!("a path will be retried later: {error}"));
-            }
-            Some(_) | None => remarks.push(format!("a path was left out: {error}")),
-        }
-    }
+    remarks.extend(errors.iter().map(|error| format!("a path {fate}: {error}")));
     Ok(Disk {
         name: name.to_owned(),
         identity,
@@ -103,8 +80,115 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenE
     })
 }
 
-/// Returns whether the error concerns only one portal, so that the target's other portals may work.
-const fn is_portal_error(error: &OpenError) -> bool {
+/// Returns a device for each portal, whose first command logs in to the disk `wwid`.
+#[cfg(feature = "linux")]
+pub(crate) fn portal_probes(
+    name: &str,
+    wwid: &str,
+    options: &Options<'_>,
+) -> Result<Vec<(super::Portal, IscsiDevice)>, OpenError> {
+    // This purpose has random ISIDs, which end no other session.
+    let options = Options {
+        purpose: Purpose::Verb,
+        ..*options
+    };
+    let devices = plan_sessions(name, &options)?.0.into_iter().map(|session| {
+        let (portal, wwid) = (session.portal.clone(), Some(wwid.to_owned()));
+        Ok((
+            portal,
+            start_device(Nexus {
+                wwid,
+                ..Nexus::new(session)
+            })?,
+        ))
+    });
+    devices.collect()
+}
+
+fn bad_name(name: &str, why: String) -> OpenError {
+    OpenError::BadName {
+        name: Url::redact_for_display(name),
+        why,
+    }
+}
+
+/// Returns the options of each portal's session, and the secrets that they were taken from.
+fn plan_sessions(
+    name: &str,
+    options: &Options<'_>,
+) -> Result<(Vec<SessionOptions>, Keyring), OpenError> {
+    let bad = |why| bad_name(name, why);
+    let url = Url::parse(name).map_err(bad)?;
+    let initiator = options.initiator.ok_or_else(|| {
+        bad("an initiator name is required: use --initiator IQN, or set QCTL_INITIATOR".to_owned())
+    })?;
+    check_name(initiator).map_err(|why| bad(format!("--initiator: {why}")))?;
+    let keyring = load_keyring(&url, options)?;
+    let chosen = options
+        .chap_file
+        .map(|_| keyring.choose(url.user.as_deref()));
+    let credentials = chosen.transpose().map_err(|why| OpenError::CannotOpen {
+        name: url.of_portal(&url.portals[0]),
+        why: format!("cannot use the CHAP file: {why}"),
+    })?;
+    let mut sessions = Vec::new();
+    for (index, portal) in url.portals.iter().enumerate() {
+        sessions.push(SessionOptions {
+            portal: portal.clone(),
+            target: url.target.clone(),
+            lun: url.lun,
+            initiator: initiator.to_owned(),
+            isid: isid(options.purpose, index)?,
+            credentials: credentials.cloned(),
+            target_credentials: keyring.target.clone(),
+            wishes: Preferences::default(),
+        });
+    }
+    Ok((sessions, keyring))
+}
+
+fn log_in(
+    sessions: &[SessionOptions],
+    options: &Options<'_>,
+    wait: Wait,
+) -> Vec<Progress<Connected>> {
+    let detail = match options.purpose {
+        Purpose::Arbitrate => Detail::Name,
+        Purpose::Verb | Purpose::Change | Purpose::Look => Detail::Full,
+    };
+    let attempts = sessions.iter().map(|session| {
+        Login::new(Nexus::new(session.clone()), options.wrap_device).start(detail, options.bound)
+    });
+    let bound = detail.duration_max(options.bound);
+    gather(attempts.collect(), bound, wait, |one| {
+        one.identity.wwid.is_some()
+    })
+}
+
+/// Returns the identity on which the open portals agree, or `None` if no portal is open.
+fn common_identity(
+    name: &str,
+    results: &[Progress<Connected>],
+) -> Result<Option<Identity>, OpenError> {
+    let mut open = results.iter().filter_map(|result| match result {
+        Progress::Done(result) => result.as_ref().ok(),
+        Progress::Running(_) => None,
+    });
+    let mut named = open.clone().filter(|one| one.identity.wwid.is_some());
+    let Some(first) = named.next().or_else(|| open.next()) else {
+        return Ok(None);
+    };
+    if let Some(other) = named.find(|one| one.identity.wwid != first.identity.wwid) {
+        let (other, first) = (&other.nexus.options.portal, &first.nexus.options.portal);
+        return Err(bad_name(
+            name,
+            format!("{other} and {first} serve different disks"),
+        ));
+    }
+    Ok(Some(first.identity.clone()))
+}
+
+const fn is_unreachable(error: &OpenError) -> bool {
     matches!(
         error,
         OpenError::Transport { .. } | OpenError::TimedOut { .. }
@@ -164,169 +248,23 @@ fn remarks(purpose: Purpose, keyring: &Keyring) -> Vec<String> {
     remarks
 }
 
-/// One session to open.
-struct Session<'a> {
-    url: &'a Url,
-    portal: &'a Portal,
-    initiator: &'a str,
-    isid: Isid,
-    keyring: &'a Keyring,
-}
-
-impl Session<'_> {
-    /// Returns the name of the session's path.
-    fn name(&self) -> String {
-        self.url.of_portal(self.portal)
-    }
-
-    /// Returns the options for opening the session.
-    fn settings(&self, options: &Options<'_>) -> Result<SessionOptions, OpenError> {
-        let with_chap = options.chap_file.is_some();
-        let credentials = if with_chap {
-            let chosen = self.keyring.choose(self.url.user.as_deref());
-            Some(chosen.cloned().map_err(|why| OpenError::CannotOpen {
-                name: self.name(),
-                why: format!("cannot use the CHAP file: {why}"),
-            })?)
-        } else {
-            None
-        };
-        Ok(SessionOptions {
-            portal: self.portal.clone(),
-            target: self.url.target.clone(),
-            lun: self.url.lun,
-            initiator: self.initiator.to_owned(),
-            isid: self.isid,
-            credentials,
-            target_credentials: self.keyring.target.clone(),
-            wishes: Preferences::default(),
-        })
-    }
-
-    fn open(&self, options: &Options<'_>) -> Result<(IscsiDevice, Identity), OpenError> {
-        let device = IscsiDevice::connect(self.settings(options)?, options.bound)
-            .map_err(|error| self.open_error(error, options))?;
-        let identity = self.identify(&device, options)?;
-        Ok((device, identity))
-    }
-
-    /// Applies the caller's device wrapper, so that the commands that identify the disk also pass
-    /// through it.
-    fn apply_device_wrapper(&self, device: &IscsiDevice, options: &Options<'_>) -> Box<dyn Device> {
-        let bare = || Box::new(device.clone()) as Box<dyn Device>;
-        let wrap = options.wrap_device;
-        wrap.and_then(|wrap| wrap(&self.name(), vec![bare()]).pop())
-            .unwrap_or_else(bare)
-    }
-
-    fn open_error(&self, error: ConnectError, options: &Options<'_>) -> OpenError {
-        let name = self.name();
-        match error {
-            ConnectError::TimedOut => OpenError::TimedOut {
-                name,
-                bound_ms: u64::try_from(options.bound.as_millis()).unwrap_or(u64::MAX),
-            },
-            ConnectError::Connection(why) => OpenError::Transport { name, why },
-            ConnectError::Login(LoginError::Refused {
-                status: LoginStatus::NOT_FOUND,
-                ..
-            }) => OpenError::NoSuchTarget {
-                target: self.url.target.clone(),
-                portal: self.portal.to_string(),
-            },
-            ConnectError::Login(
-                error @ (LoginError::Refused { .. }
-                | LoginError::TargetNotProven
-                | LoginError::Method(_)),
-            ) => OpenError::LoginRefused {
-                name,
-                why: error.to_string(),
-            },
-            ConnectError::Login(error @ LoginError::Protocol(_)) => OpenError::Transport {
-                name,
-                why: error.to_string(),
-            },
-        }
-    }
-
-    /// Identifies the unit using only INQUIRY, which consumes no unit attention and is allowed
-    /// under every reservation.
-    fn identify(&self, device: &IscsiDevice, options: &Options<'_>) -> Result<Identity, OpenError> {
-        let mut device = self.apply_device_wrapper(device, options);
-        let mut inquiry = |vpd| inquire(&mut *device, vpd, options);
-        if options.purpose == Purpose::Arbitrate
-            && let Ok(Some(page)) = inquiry(Some(DEVICE_IDENTIFICATION))
-            && let Some(identity) = identity_for_an_arbiter(&page)
-        {
-            return Ok(identity);
-        }
-        let standard = inquiry(None).map_err(|error| OpenError::Transport {
-            name: self.name(),
-            why: error.to_string(),
-        })?;
-        let standard = standard
-            .and_then(|data| StandardInquiry::parse(&data).ok())
-            .filter(|inquiry| inquiry.qualifier != QUALIFIER_NO_UNIT)
-            .ok_or_else(|| OpenError::NoSuchLun {
-                target: self.url.target.clone(),
-                lun: format!("{:?}", self.url.lun),
-            })?;
-        let mut page = |page| inquiry(Some(page)).ok().flatten();
-        let serial = page(UNIT_SERIAL).and_then(|data| UnitSerial::parse(&data).ok());
-        let named = page(DEVICE_IDENTIFICATION)
-            .and_then(|data| DeviceIdentification::parse(&data).ok())
-            .unwrap_or_default();
-        Ok(Identity {
-            vendor: Some(standard.vendor),
-            model: Some(standard.product),
-            revision: Some(standard.revision),
-            serial: serial
-                .map(|page| page.serial)
-                .filter(|serial| !serial.is_empty()),
-            wwid: named.wwid(),
-            names: named.names(),
-            transport: Some("iscsi".to_owned()),
-            ..Identity::default()
-        })
-    }
-}
-
-/// Builds an identity that contains only the world-wide name, if the Device Identification page has
-/// one. An arbiter needs nothing else, and sending a single command opens the disk faster.
-fn identity_for_an_arbiter(page: &[u8]) -> Option<Identity> {
-    let present = page.first()? >> PERIPHERAL_QUALIFIER_SHIFT == 0;
-    let wwid = DeviceIdentification::parse(page).ok()?.wwid()?;
-    present.then(|| Identity {
-        wwid: Some(wwid),
-        transport: Some("iscsi".to_owned()),
-        ..Identity::default()
+fn start_device(nexus: Nexus) -> Result<IscsiDevice, OpenError> {
+    let name = nexus.options.path_name();
+    IscsiDevice::from_nexus(nexus).map_err(|error| OpenError::CannotOpen {
+        name,
+        why: error.to_string(),
     })
-}
-
-/// Returns the INQUIRY data, or `None` if the command was rejected.
-fn inquire(
-    device: &mut dyn Device,
-    vpd: Option<u8>,
-    options: &Options<'_>,
-) -> Result<Option<Vec<u8>>, DeviceError> {
-    let command = Command::Inquiry {
-        vpd,
-        allocation_length: INQUIRY_BYTES,
-    };
-    let mut data = vec![0; INQUIRY_BYTES.into()];
-    let done = device.execute(&command.cdb(), Data::In(&mut data), options.bound)?;
-    data.truncate(done.transferred);
-    Ok((done.status == Status::GOOD).then_some(data))
 }
 
 /// Builds a path. Its two handles share one session, because a second login with the same ISID
 /// would terminate the first session.
-fn build_path(
-    name: &str,
-    device: IscsiDevice,
-    nexus_isid: Isid,
-    options: &Options<'_>,
-) -> Result<Path, OpenError> {
+fn build_path(nexus: Nexus, portal: usize, options: &Options<'_>) -> Result<Path, OpenError> {
+    let name = nexus.options.path_name();
+    let nexus_isid = match options.purpose {
+        Purpose::Look => isid(Purpose::Change, portal)?,
+        Purpose::Verb | Purpose::Change | Purpose::Arbitrate => nexus.options.isid,
+    };
+    let device = start_device(nexus)?;
     let mut initiator = device.initiator().clone();
     if let TransportId::Iscsi { isid, .. } = &mut initiator {
         *isid = Some(nexus_isid.0);
@@ -336,7 +274,7 @@ fn build_path(
         relative_target_port: None,
     };
     let named = (Some(nexus.clone()), vec![nexus.to_string()]);
-    path_from_device(name, AccessMethod::Iscsi, named, options, move || {
+    path_from_device(&name, AccessMethod::Iscsi, named, options, move || {
         Ok(Box::new(device.clone()) as Box<dyn Device>)
     })
 }

@@ -63,11 +63,12 @@ impl Link {
         addresses: &[SocketAddr],
         only: &mut Option<Algorithm>,
         deadline: Instant,
+        is_wanted: &dyn Fn() -> bool,
     ) -> Result<Self, ConnectError> {
         let mut addresses = addresses.to_vec();
         let mut redirects = 0;
         loop {
-            match Self::log_in(options, &addresses, *only, deadline) {
+            match Self::log_in(options, &addresses, *only, deadline, is_wanted) {
                 Ok(link) => return Ok(link),
                 Err(AttemptError::Moved(_)) if redirects == REDIRECTS_MAX => {
                     let why = format!("too many redirects ({redirects})");
@@ -93,6 +94,7 @@ impl Link {
         addresses: &[SocketAddr],
         only: Option<Algorithm>,
         deadline: Instant,
+        is_wanted: &dyn Fn() -> bool,
     ) -> Result<Self, AttemptError> {
         let challenge =
             os::random().map_err(|error| ConnectError::Connection(error.to_string()))?;
@@ -109,6 +111,10 @@ impl Link {
             login.offer_only(only);
         }
         loop {
+            // Completing an abandoned login would end a newer session with the same ISID.
+            if !is_wanted() {
+                return Err(ConnectError::TimedOut.into());
+            }
             connection.queue(&Request::Login(request));
             let answer = connection
                 .flush(deadline)

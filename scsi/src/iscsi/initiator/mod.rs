@@ -14,12 +14,14 @@
 //! | `connection` | TCP I/O, with a deadline on every wait |
 //! | `link` | login with redirects; liveness of the session |
 //! | `disk` | opening a URL as a disk |
-//! | `late` | deferred login to a portal that failed when the disk was opened |
+//! | `identify` | one login, and the identity of the unit behind it |
+//! | `reconnect` | a new session for a path that has none |
 //! | `device` | one session; reports its loss and logs in again, once per command |
 //!
 //! Invariants:
 //! * Every call returns within its timeout, even if the network is down.
 //! * A command is sent once. If its session is lost, the outcome is reported as unknown.
+//! * A handle sends no command while an unanswered write of its own can still take effect.
 //! * A lost session is replaced with at most one login per command, and the caller is notified. The
 //!   first command on the new session is not sent, but fails with I_T NEXUS LOSS OCCURRED (29/07)
 //!   as if the target had reported it (many targets do not). Any SPC-2 reservation has been lost by
@@ -28,13 +30,16 @@
 mod connection;
 mod device;
 mod disk;
-mod late;
+mod identify;
 mod link;
 pub mod login;
+mod reconnect;
 pub mod session;
 mod url;
 
 pub(crate) use disk::open_disk;
+#[cfg(feature = "linux")]
+pub(crate) use disk::portal_probes;
 
 pub use device::{ConnectError, IscsiDevice, Options};
 pub use login::LoginError;

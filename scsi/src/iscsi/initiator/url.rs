@@ -55,12 +55,16 @@ pub struct Url {
     pub lun: Lun,
 }
 
+/// Returns the URL of one path.
+pub(super) fn path_name(portal: &Portal, target: &str, lun: Lun) -> String {
+    format!("iscsi://{portal}/{target}/{lun:?}")
+}
+
 impl Url {
     /// Returns the URL with only the given portal.
     #[must_use]
     pub fn of_portal(&self, portal: &Portal) -> String {
-        let lun = self.lun;
-        format!("iscsi://{portal}/{}/{lun:?}", self.target)
+        path_name(portal, &self.target, self.lun)
     }
 
     /// Redacts a URL for display. The part before the `@` is omitted, because it may be a secret.

@@ -27,8 +27,8 @@ use crate::wire::cdb::Cdb;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Maximum number of sessions: three for each node of the largest cluster.
-pub const SESSIONS_MAX: usize = 192;
+/// Maximum number of sessions: three for each of two paths of each node of the largest cluster.
+pub const SESSIONS_MAX: usize = 384;
 
 /// Maximum number of connections: one per session, plus the same number for logins in progress.
 pub const CONNECTIONS_MAX: usize = 2 * SESSIONS_MAX;

@@ -108,8 +108,10 @@ enum PendingRequest {
 struct AbandonedRequest {
     /// The tag of the task, function or logout.
     tag: u32,
-    /// The tag of the ABORT TASK sent for the request.
+    /// The tag of the unanswered ABORT TASK for the request.
     aborted_by: Option<u32>,
+    /// Whether the request is a command that sends data.
+    is_write: bool,
 }
 
 /// A session in full feature phase.
@@ -153,6 +155,18 @@ impl Session {
     #[must_use]
     pub const fn has_too_many_abandoned_tasks(&self) -> bool {
         self.abandoned.len() >= ABANDONED_MAX
+    }
+
+    /// Returns whether an abandoned write may still take effect.
+    pub(super) fn has_abandoned_write(&self) -> bool {
+        self.abandoned.iter().any(|one| one.is_write)
+    }
+
+    /// Returns whether the target has refused to abort such a write.
+    pub(super) fn has_unabortable_write(&self) -> bool {
+        self.abandoned
+            .iter()
+            .any(|one| one.is_write && one.aborted_by.is_none())
     }
 
     fn allocate_task_tag(&mut self) -> u32 {
@@ -289,11 +303,12 @@ impl Session {
     /// command took effect stays unknown.
     pub fn abandon(&mut self, mut send: impl FnMut(Request)) {
         match self.waiting.take() {
-            Some(PendingRequest::Command { tag, .. }) => {
+            Some(PendingRequest::Command { tag, direction, .. }) => {
                 let abort = self.allocate_task_tag();
                 self.abandoned.push(AbandonedRequest {
                     tag,
                     aborted_by: Some(abort),
+                    is_write: matches!(direction, Direction::Out(_)),
                 });
                 let mut request = self.task_request(TaskFunction::AbortTask, abort, tag);
                 if let Request::Task(task) = &mut request {
@@ -306,6 +321,7 @@ impl Session {
                 self.abandoned.push(AbandonedRequest {
                     tag,
                     aborted_by: None,
+                    is_write: false,
                 });
             }
             None => {}
@@ -533,8 +549,13 @@ impl Session {
                 Event::Function(answer)
             }
             Some(_) | None => {
-                self.abandoned
-                    .retain(|one| one.tag != tag && one.aborted_by != Some(tag));
+                let is_gone = matches!(answer, TaskAnswer::COMPLETE | TaskAnswer::NO_TASK);
+                self.abandoned.retain_mut(|one| {
+                    match one.aborted_by.take_if(|abort| *abort == tag) {
+                        Some(_) => one.is_write && !is_gone,
+                        None => one.tag != tag,
+                    }
+                });
                 Event::Nothing
             }
         }

@@ -203,6 +203,7 @@ fn the_window_closes_and_opens_as_the_target_says() {
         pdu.counters.max_cmd_sn = Serial(4);
     }
     session.abandoned.push(AbandonedRequest {
+        is_write: false,
         tag: 9,
         aborted_by: None,
     });
@@ -242,6 +243,25 @@ fn abandoned_task_is_aborted_and_late_responses_are_ignored() {
     assert!(session.abandoned.is_empty());
     let (event, _) = deliver(&mut session, data_in(3, 0, 0, 512), &[]);
     assert!(matches!(event, Ok(Event::Data { offset: 0, .. })));
+}
+
+#[test]
+fn a_write_whose_abort_is_refused_may_still_take_effect() {
+    let mut session = session(Parameters::default());
+    start(&mut session, &WRITE10_CDB, Direction::Out(1024), &[0; 1024]);
+    session.abandon(|_| {});
+    let refused = Response::Task(TaskResponse {
+        answer: TaskAnswer::REJECTED,
+        task_tag: 2,
+        counters: counters(),
+    });
+    assert_eq!(deliver(&mut session, refused, &[]).0, Ok(Event::Nothing));
+    assert!(session.has_unabortable_write());
+    assert_eq!(
+        deliver(&mut session, status(1, Status::GOOD), &[]).0,
+        Ok(Event::Nothing)
+    );
+    assert!(!session.has_abandoned_write());
 }
 
 #[test]

@@ -1,0 +1,17 @@
+//! Items for this project's own crates. They may change in any release.
+
+#[cfg(all(feature = "linux", feature = "initiator"))]
+pub use super::probe::{Attentions, PathProbe, PathState};
+#[cfg(feature = "linux")]
+pub use crate::linux::scsi_paths::NewPaths;
+
+use super::{Disk, OpenError, Options, Wait};
+
+/// Like [`super::open`], but waits only briefly for further iSCSI portals once one is open. The
+/// others come last in [`Disk::paths`], and send nothing until they are connected.
+///
+/// # Errors
+/// [`OpenError`].
+pub fn open_promptly(name: &str, options: &Options<'_>) -> Result<Disk, OpenError> {
+    super::open_waiting(name, options, Wait::ForOnePath)
+}
