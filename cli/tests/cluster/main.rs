@@ -43,6 +43,7 @@ mod namespace;
 mod networks;
 mod odd_machines;
 mod ordering;
+mod path_health;
 mod power_fencing;
 mod recovering;
 mod reloading;

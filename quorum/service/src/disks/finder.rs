@@ -3,6 +3,7 @@
 use crate::disks::Disks;
 use crate::disks::driver as disk;
 use crate::runtime::Context;
+use quorum_core::arbitration::Mode;
 use quorum_core::views::DiskPlace;
 use quorum_net::files;
 use serde::{Deserialize, Serialize};
@@ -88,17 +89,23 @@ impl Finder {
         self.find_by(place, |seat| disk::check_disk_responds(seat, PROBE_TIMEOUT))
     }
 
-    /// Checks that some name resolves to the disk, reading only its identity.
-    pub(crate) fn probe(&self, place: &DiskPlace) -> Result<(), String> {
-        let found = self.find_by(place, |seat| disk::read_wwid(seat, PROBE_TIMEOUT));
-        found.map(drop)
+    /// Like [`Self::find`], but reads only the disk's identity, which clears no unit attention.
+    pub(crate) fn identify(&self, place: &DiskPlace) -> Result<String, String> {
+        self.find_by(place, |seat| disk::read_wwid(seat, PROBE_TIMEOUT))
     }
 
-    fn find_by(
-        &self,
-        place: &DiskPlace,
-        identify: impl Fn(&disk::Seat) -> Result<Option<String>, String>,
-    ) -> Result<String, String> {
+    /// Checks that a member could use the disk. A standby port reports the identity too, but under
+    /// SCSI-2 the owner's reservation permits nothing more.
+    pub(crate) fn probe(&self, place: &DiskPlace) -> Result<(), String> {
+        if self.seat.mode == Mode::Spc2 {
+            self.identify(place).map(drop)
+        } else {
+            self.find(place).map(drop)
+        }
+    }
+
+    /// Returns the names that the disk may have on this host, in order of preference.
+    pub(crate) fn names(&self, place: &DiskPlace) -> Result<Vec<String>, String> {
         let given = DiskNames::read(&self.seat.state_dir);
         let given = given
             .map_err(|why| format!("{DISK_NAMES_FILE}: {why}"))?
@@ -109,7 +116,6 @@ impl Finder {
         let by_id = place.wwid.split_once('.');
         let by_id = by_id.map(|(_, digits)| format!("/dev/disk/by-id/wwn-0x{digits}"));
         let named = Some(place.name.clone());
-        let mut why = None;
         let names = [
             given,
             own(is_own == Some(true)),
@@ -119,7 +125,16 @@ impl Finder {
         ];
         let mut names: Vec<String> = names.into_iter().flatten().collect();
         names.dedup();
-        for name in names {
+        Ok(names)
+    }
+
+    fn find_by(
+        &self,
+        place: &DiskPlace,
+        identify: impl Fn(&disk::Seat) -> Result<Option<String>, String>,
+    ) -> Result<String, String> {
+        let mut why = None;
+        for name in self.names(place)? {
             let found = identify(&self.seat_at(&name, place));
             if matches!(&found, Ok(Some(wwid)) if *wwid == place.wwid) {
                 return Ok(name);

@@ -22,6 +22,7 @@ use quorum_core::membership::Role;
 use quorum_core::node::Interface;
 use quorum_core::placement::Gap;
 use quorum_core::views::DiskPlace;
+use quorum_net::hosted::DiskName;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
@@ -73,7 +74,19 @@ impl ReachabilityGaps {
     }
 }
 
-/// Asks one shared disk for its identity. The query neither needs nor affects a reservation.
+/// Returns the quorum disks that no machine of the cluster hosts, spares included.
+pub(crate) fn all_shared_disks(cx: &Context) -> Vec<DiskPlace> {
+    let Some(set) = &cx.node.views().cluster.disks else {
+        return votes::shared_disks(cx);
+    };
+    set.all()
+        .into_iter()
+        .filter(|one| DiskName::parse(&one.name).is_none())
+        .cloned()
+        .collect()
+}
+
+/// Checks that one shared disk responds. The query neither needs nor affects a reservation.
 struct Probe {
     /// When the next probe is due, or when the running one started.
     probe_at: Instant,

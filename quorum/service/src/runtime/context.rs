@@ -28,6 +28,7 @@ pub(crate) struct Context {
     pub(crate) unsent: UnsentMessages,
     pub(crate) exit: Exit,
     pub(crate) secrets: crate::secrets::Holdings,
+    pub(crate) disk_health: crate::status::disk_health::DiskHealth,
 
     pub(crate) seat: Seat,
     pub(crate) me: NodeNumber,

@@ -275,6 +275,7 @@ impl Service {
         );
         self.links
             .report_changed_links(&mut self.cx, &mut self.pending, &self.gaps);
+        crate::status::disk_health::poll(&mut self.cx, &self.disks);
         self.alarms.poll(&mut self.cx, &self.hosting, |cx| {
             assessment_builder(cx, &self.copies, &self.disks, &self.hosting, clock())
         });

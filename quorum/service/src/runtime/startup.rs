@@ -241,6 +241,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             records,
             unsent: UnsentMessages::default(),
             exit: Exit::default(),
+            disk_health: crate::status::disk_health::DiskHealth::default(),
             secrets: crate::secrets::Holdings::load(places, &cluster.to_string()),
             seat,
             me,

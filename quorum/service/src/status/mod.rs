@@ -6,6 +6,7 @@ pub(crate) mod alerts;
 pub(crate) mod certificate;
 pub(crate) mod change_text;
 pub(crate) mod departures;
+pub(crate) mod disk_health;
 pub(crate) mod encoder;
 pub(crate) mod event_text;
 pub(crate) mod failures;

@@ -201,6 +201,7 @@ fn compare_self_checks(
     let online = members.map(|one| cx.name_of(one)).collect();
     let (views, versions) = (cx.node.views().clone(), versions.document(cx, hosting));
     let (cluster, seen_by) = (cx.seat.name.clone(), cx.name_of(cx.me));
+    let disk_faults = crate::status::disk_health::findings(cx);
     move || {
         let compared = Comparison {
             views: &views,
@@ -210,7 +211,8 @@ fn compare_self_checks(
             versions,
             programs: self_check::groups_by_program(&views),
         };
-        let findings = compared.findings();
+        let mut findings = compared.findings();
+        findings.extend(disk_faults);
         Check {
             cluster,
             seen_by,

@@ -8,6 +8,7 @@ use quorum_arbiter::lun::Lun;
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::database::Database;
 use quorum_core::views::{DiskPlace, Views};
+use quorum_net::hosted::DiskName;
 use quorum_net::seat::Seat;
 use scsi::disk::Options;
 use serde::{Deserialize, Serialize};
@@ -152,7 +153,10 @@ fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
     let cluster = seat
         .id()
         .ok_or("this node's membership file has no cluster ID")?;
-    let disk = quorum_net::hosted::open(&seat.disk, &options, cluster, seat.number());
+    let disk = match DiskName::parse(&seat.disk) {
+        Some(_) => quorum_net::hosted::open(&seat.disk, &options, cluster, seat.number()),
+        None => scsi::disk::internal::open_promptly(&seat.disk, &options),
+    };
     let mut disk = disk.map_err(|why| why.to_string())?;
     if seat.mode() == Some(Mode::Spc2) {
         // The owner's reservation keeps all other nodes from reading.

@@ -1,0 +1,113 @@
+//! A node's fault in using a quorum disk, and its wording.
+
+use crate::runtime::journal::NewJournalEvent;
+use crate::status::event_text::new_event;
+use serde::{Deserialize, Serialize};
+use std::mem::discriminant;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Fault {
+    /// The disk's world-wide name, if the fault concerns a particular disk.
+    pub(super) disk: Option<String>,
+    pub(super) condition: Condition,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub(super) enum Condition {
+    PathLost {
+        path: String,
+        why: String,
+    },
+    /// The kernel no longer has a path that is recorded in `file`.
+    PathMissing {
+        path: String,
+        file: String,
+    },
+    NoActivePath,
+    /// The last results of the probes have expired.
+    ProbeStalled,
+    /// A condition that a later version reports.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Condition {
+    pub(super) fn path(&self) -> Option<&str> {
+        if let Self::PathLost { path, .. } | Self::PathMissing { path, .. } = self {
+            Some(path)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether both are the same fault, possibly for different reasons.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.path() == other.path()
+            && (self.path().is_some() || discriminant(self) == discriminant(other))
+    }
+}
+
+impl Fault {
+    pub(super) fn is_among(&self, faults: &[Self]) -> bool {
+        faults
+            .iter()
+            .any(|one| one.disk == self.disk && one.condition.is_same(&self.condition))
+    }
+
+    fn disk_phrase(&self) -> String {
+        match &self.disk {
+            Some(wwid) => format!("the quorum disk {wwid}"),
+            None => "the quorum disk".to_owned(),
+        }
+    }
+
+    pub(super) fn describe(&self, node: &str) -> String {
+        let disk = self.disk_phrase();
+        match &self.condition {
+            Condition::PathLost { path, why } => {
+                format!("{node} has lost the path {path} to {disk}: {why}")
+            }
+            Condition::PathMissing { path, .. } => {
+                format!("{node} has lost the path {path} to {disk}: it has been removed")
+            }
+            Condition::NoActivePath => format!("{node} has no active path to {disk}"),
+            Condition::ProbeStalled => format!("{node} cannot check its paths to {disk}"),
+            Condition::Unknown => format!("{node} reports a fault of {disk}"),
+        }
+    }
+
+    pub(super) fn next_step(&self, node: &str) -> String {
+        match &self.condition {
+            Condition::PathLost { .. } => {
+                "check that path's cables, switch and array port".to_owned()
+            }
+            Condition::PathMissing { file, .. } => {
+                format!("restore the path. If it is gone for good: rm {file}   (on {node})")
+            }
+            Condition::NoActivePath => format!("make one of the array's ports active for {node}"),
+            Condition::ProbeStalled => format!("qctl disk check   (on {node})"),
+            Condition::Unknown => format!("qctl status   (on {node})"),
+        }
+    }
+
+    pub(super) fn event(&self, node: &str) -> NewJournalEvent {
+        new_event("quorum-disk", &["disk", node], self.describe(node))
+    }
+
+    pub(super) fn end_event(&self, node: &str) -> NewJournalEvent {
+        let disk = self.disk_phrase();
+        let what = match &self.condition {
+            Condition::PathLost { path, .. } | Condition::PathMissing { path, .. } => {
+                format!("the path {path} to {disk} as lost")
+            }
+            Condition::NoActivePath => format!("all paths to {disk} as inactive"),
+            Condition::ProbeStalled => format!("its paths to {disk} as unchecked"),
+            Condition::Unknown => format!("a fault of {disk}"),
+        };
+        NewJournalEvent {
+            text: format!("{node} no longer reports {what}"),
+            ..self.event(node)
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Decides which results of successive probes are faults.
+
+use super::fault::Condition;
+use scsi::disk::internal::PathState;
+use std::collections::BTreeMap;
+
+/// Number of consecutive probes that must fail. A single one may merely have met a reset.
+const FAILED_PROBES_MIN: u32 = 2;
+
+/// The same number while a port changes its role, which takes an array many seconds.
+const TRANSITION_PROBES_MIN: u32 = 15;
+
+/// A condition that the latest probes have all found.
+struct Streak {
+    condition: Condition,
+    probes: u32,
+    is_fault: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Verdict(Vec<Streak>);
+
+impl Verdict {
+    /// Records one probe of all paths, and returns the conditions that have lasted.
+    pub(super) fn update(&mut self, states: &BTreeMap<String, PathState>) -> Vec<Condition> {
+        let before = std::mem::take(&mut self.0);
+        for (condition, probes_min) in conditions(states) {
+            let last = before.iter().find(|one| one.condition.is_same(&condition));
+            let probes = last.map_or(1, |last| last.probes.saturating_add(1));
+            // Keep a fault's reason, so that alternating errors cause no new reports.
+            let reported = last.filter(|last| last.is_fault);
+            self.0.push(Streak {
+                condition: reported.map_or(condition, |last| last.condition.clone()),
+                probes,
+                is_fault: reported.is_some() || probes >= probes_min,
+            });
+        }
+        let faults = self.0.iter().filter(|one| one.is_fault);
+        faults.map(|one| one.condition.clone()).collect()
+    }
+}
+
+/// Returns what is wrong now, each with the number of probes after which it is a fault.
+fn conditions(states: &BTreeMap<String, PathState>) -> Vec<(Condition, u32)> {
+    let mut found = Vec::new();
+    for (path, state) in states {
+        let (why, probes_min) = match state {
+            PathState::Active | PathState::Standby => continue,
+            PathState::Transitioning => ("its port is still changing roles", TRANSITION_PROBES_MIN),
+            PathState::Unavailable => ("its port is unavailable", FAILED_PROBES_MIN),
+            PathState::Lost(why) => (why.as_str(), FAILED_PROBES_MIN),
+        };
+        let (path, why) = (path.clone(), why.to_owned());
+        found.push((Condition::PathLost { path, why }, probes_min));
+    }
+    if !states.values().any(|state| *state == PathState::Active) {
+        found.push((Condition::NoActivePath, FAILED_PROBES_MIN));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use PathState::{Active, Standby, Transitioning, Unavailable};
+
+    fn states(first: PathState, second: PathState) -> BTreeMap<String, PathState> {
+        [("first".to_owned(), first), ("second".to_owned(), second)].into()
+    }
+
+    #[test]
+    fn each_state_becomes_a_fault_after_its_number_of_probes() {
+        for (states, expected) in [
+            (states(Active, Standby), None),
+            (states(Active, Unavailable), Some(FAILED_PROBES_MIN)),
+            (states(Active, Transitioning), Some(TRANSITION_PROBES_MIN)),
+            (states(Standby, Standby), Some(FAILED_PROBES_MIN)),
+        ] {
+            let mut verdict = Verdict::default();
+            let first = (1..100).find(|_| !verdict.update(&states).is_empty());
+            assert_eq!(first, expected, "{states:?}");
+        }
+    }
+
+    #[test]
+    fn a_fault_ends_only_when_the_path_is_sound() {
+        let mut verdict = Verdict::default();
+        let counts = [
+            Unavailable,
+            Unavailable,
+            Transitioning,
+            Standby,
+            Unavailable,
+        ]
+        .map(|state| verdict.update(&states(Active, state)).len());
+        assert_eq!(counts, [0, 1, 1, 0, 0]);
+    }
+}
