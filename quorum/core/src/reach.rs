@@ -15,9 +15,9 @@
 //! it returns, every node has ten seconds to withdraw its loss.
 
 use crate::Instant;
-use crate::ids::NodeNumber;
+use crate::ids::{Incarnation, NodeNumber};
 use crate::node::{Interface, NodeState};
-use crate::placement::Seen;
+use crate::placement::{Facts, Seen};
 use crate::views::{Network, Views};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -35,6 +35,9 @@ const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// The longest time between two replies that does not interrupt a run of replies. It is shorter
 /// than any outage that causes a loss.
 const REPLY_GAP_MAX: Duration = Duration::from_secs(3);
+
+/// The start of every [`key`].
+pub(crate) const KEY_PREFIX: &str = "(reference) ";
 
 type States = BTreeMap<NodeNumber, NodeState>;
 
@@ -89,7 +92,7 @@ impl Reach {
 
 /// Returns the key of a report about `network`, which is not a valid network name.
 pub(crate) fn key(network: &str) -> String {
-    format!("(reference) {network}")
+    format!("{KEY_PREFIX}{network}")
 }
 
 /// Returns a unique id for the loss that `node` reports, if it reports one.
@@ -115,19 +118,35 @@ pub fn member_states<'a>(
     states: &'a States,
     seen: &Seen,
 ) -> Vec<(&'a crate::views::Node, &'a NodeState)> {
+    current_states(views, states, |name| seen.nodes.get(name)?.life)
+}
+
+fn current_states<'a>(
+    views: &'a Views,
+    states: &'a States,
+    incarnation_of: impl Fn(&str) -> Option<Incarnation>,
+) -> Vec<(&'a crate::views::Node, &'a NodeState)> {
     let current = views.nodes.values().filter_map(|node| {
         let state = states.get(&node.number)?;
-        (seen.nodes.get(&node.name)?.life == Some(state.life)).then_some((node, state))
+        (incarnation_of(&node.name) == Some(state.life)).then_some((node, state))
     });
     current.collect()
 }
 
 /// Adds to the planner's input which members get no replies, and which members confirm that.
 pub fn observe(views: &Views, states: &States, seen: &mut Seen) {
+    let mut facts = Facts::from(&*seen);
+    add_unanswered(views, states, &mut facts);
+    let nodes = facts.nodes.into_iter();
+    seen.nodes = nodes.map(|(name, node)| (name, node.into())).collect();
+}
+
+/// Like [`observe`], for the planner's typed input.
+pub(crate) fn add_unanswered(views: &Views, states: &States, seen: &mut Facts<'_>) {
     for network in probed_networks(views) {
         let mut confirmers: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         let mut unanswered = Vec::new();
-        for (node, state) in member_states(views, states, seen) {
+        for (node, state) in current_states(views, states, |name| seen.nodes.get(name)?.life) {
             match Reach::of(state, &network.name) {
                 Some(Reach::Reached(losses)) => {
                     for loss in losses {

@@ -48,7 +48,7 @@ pub use verb::{NewResource, Setting, Verb};
 
 use crate::database::{Database, Effect, Key, Refusal, Transaction};
 use crate::ids::Position;
-use crate::placement::{Seen, needed_for};
+use crate::placement::{Facts, Seen, needed_for};
 use crate::views::{Subset, Views};
 use crate::wire;
 use minicbor::{Decode, Encode};
@@ -205,6 +205,16 @@ impl Change {
         &self,
         newest: &Database,
         seen: &Seen,
+        position: Position,
+        node_limit: usize,
+    ) -> Result<Vec<Effect>, Refusal> {
+        self.validate_against(newest, &seen.into(), position, node_limit)
+    }
+
+    pub(crate) fn validate_against(
+        &self,
+        newest: &Database,
+        seen: &Facts<'_>,
         position: Position,
         node_limit: usize,
     ) -> Result<Vec<Effect>, Refusal> {

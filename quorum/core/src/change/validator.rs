@@ -3,19 +3,23 @@
 use super::{Setting, Verb, code};
 use crate::database::{Database, Effect, Refusal};
 use crate::ids::Position;
-use crate::placement::{Clock, Seen, Standing, standing};
+use crate::placement::{Clock, Facts, Standing};
 use crate::views::{Edit, Field, FieldWriter, Group, Node, Resource, Views, check_name, key};
 
 pub(super) type Validated<T = Vec<Effect>> = Result<T, Refusal>;
 
 pub(super) struct Validator<'a> {
     pub(super) database: &'a Database,
-    pub(super) seen: &'a Seen,
+    pub(super) seen: &'a Facts<'a>,
     pub(super) position: Position,
 }
 
 impl<'a> Validator<'a> {
-    pub(super) const fn new(database: &'a Database, seen: &'a Seen, position: Position) -> Self {
+    pub(super) const fn new(
+        database: &'a Database,
+        seen: &'a Facts<'a>,
+        position: Position,
+    ) -> Self {
         Self {
             database,
             seen,
@@ -275,7 +279,7 @@ impl<'a> Validator<'a> {
             wall_ms: group.failures.last().map_or(0, |failure| failure.at_ms),
             minute: 0,
         };
-        let standing = standing(self.database, self.seen, clock, &group.name);
+        let standing = self.seen.standing(self.database, clock, &group.name);
         standing.expect("the group was read from this database")
     }
 }

@@ -8,7 +8,7 @@ use crate::Instant;
 use crate::database::Database;
 use crate::ids::NodeNumber;
 use crate::membership::{AbsenceGuards, MarkChange, Role};
-use crate::placement::{self, Gap, Seen};
+use crate::placement::{self, Facts, Gap};
 use crate::views::{self, AbsenceMark, Edit};
 use std::time::Duration;
 
@@ -113,7 +113,7 @@ impl Node {
         if !is_unfit || self.has_offered_disk || !self.may_park() {
             return;
         }
-        let (views, seen) = (self.views(), self.seen_nodes(now.at));
+        let (views, seen) = (self.views(), self.node_facts(now.at));
         let is_successor = |node: &views::Node| {
             let may_own = node.admitted.is_none() && !node.leaving && !node.evicted;
             // A node that has only just joined may still be withdrawing its own challenge.
@@ -142,7 +142,7 @@ impl Node {
 }
 
 /// Records that the nodes with `disk=no` reach no quorum disk, so that no forecast relies on them.
-pub(super) fn add_disk_gaps(views: &views::Views, seen: &mut Seen) {
+pub(super) fn add_disk_gaps(views: &views::Views, seen: &mut Facts<'_>) {
     let cluster = &views.cluster;
     for node in views.nodes.values().filter(|node| !node.has_disk) {
         let Some(observed) = seen.nodes.get_mut(&node.name) else {
@@ -152,7 +152,8 @@ pub(super) fn add_disk_gaps(views: &views::Views, seen: &mut Seen) {
         for wwid in voters.map(|disk| &disk.wwid).chain(&cluster.disk) {
             observed
                 .faults
-                .insert(Gap::Disk(wwid.clone()).key(), "it has disk=no".to_owned());
+                .gaps
+                .insert(Gap::Disk(wwid.clone()), "it has disk=no".to_owned());
         }
     }
 }

@@ -150,7 +150,7 @@ impl Node {
 
     /// Marks the lagging members for the planner, including those that have lost their lease as a
     /// result.
-    pub(super) fn mark_lagging(&self, now: Instant, seen: &mut placement::Seen) {
+    pub(super) fn mark_lagging(&self, now: Instant, seen: &mut placement::Facts<'_>) {
         for number in self.lagging(now) {
             let Some(node) = self
                 .name_of(number)
@@ -158,7 +158,7 @@ impl Node {
             else {
                 continue;
             };
-            node.set_lagging();
+            node.faults.is_lagging = true;
             if node.end_is_over {
                 (node.member, node.life) = (false, None);
             }

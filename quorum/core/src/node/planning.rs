@@ -7,7 +7,7 @@ use crate::Instant;
 use crate::database::Database;
 use crate::ids::{NodeNumber, Position};
 use crate::membership;
-use crate::placement::{self, Guards, Order, Seen, Standing, State};
+use crate::placement::{self, Facts, Guards, Order, Seen, Standing, State};
 use crate::views::{Group, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) fn next_position(newest: &Database) -> Position {
 
 /// The input and the result of one planning round.
 struct Round {
-    seen: Seen,
+    seen: Facts<'static>,
     orders: Vec<Order>,
     /// The number of groups that were examined.
     examined: usize,
@@ -85,8 +85,7 @@ impl Node {
         // Log the hand-over order before writing the hand-over marker. Otherwise no node would know
         // the successor.
         let is_logged = self.views.views.cluster.hand_over == newest.views().cluster.hand_over;
-        let successor =
-            placement::next_disk_owner_with(self.planner, newest, &seen, next_position(newest));
+        let successor = seen.next_disk_owner_with(self.planner, newest, next_position(newest));
         if is_logged && successor.is_some() {
             self.start_hand_over();
         }
@@ -112,7 +111,7 @@ impl Node {
         // Reports are interpreted by the durable views, so they may be obstacles for a newer entry.
         let pending = views.groups.changed_since(&self.views().groups).into_iter();
         let pending = pending.filter_map(|name| views.groups.get(name));
-        let nodes = self.seen_nodes(now.at);
+        let nodes = self.node_facts(now.at);
         let mut due = Vec::from_iter(troubled.chain(pending));
         let roll = placement::roll_agenda(newest, &nodes);
         if let Some(roll) = &roll {
@@ -140,9 +139,9 @@ impl Node {
     }
 
     fn plan_full_round(&self, now: Now, newest: &Database) -> Round {
-        let (seen, next) = (self.seen(now.at), next_position(newest));
+        let (seen, next) = (self.planner_input_for(now.at, None), next_position(newest));
         Round {
-            orders: placement::plan_with(self.planner, newest, &seen, next, now.clock),
+            orders: seen.plan_with(self.planner, newest, next, now.clock),
             examined: newest.views().groups.len(),
             seen,
         }
@@ -154,10 +153,10 @@ impl Node {
         now: Instant,
         views: &Views,
         groups: &[&Group],
-    ) -> Seen {
+    ) -> Facts<'static> {
         // Each group is looked up in every node's state, which for many is slower than reading all.
         if groups.len() > LOOKED_UP_GROUPS_MAX {
-            return self.seen(now);
+            return self.planner_input_for(now, None);
         }
         self.planner_input_for(now, Some(&placement::reports_needed(views, groups)))
     }
@@ -261,12 +260,17 @@ impl Node {
     /// nodes build it from heartbeats.
     #[must_use]
     pub fn seen(&self, now: Instant) -> Seen {
-        self.planner_input_for(now, None)
+        self.planner_input_for(now, None).into()
     }
 
     /// Like `seen`, but without groups, so that the cost does not depend on their number.
     #[must_use]
     pub fn seen_nodes(&self, now: Instant) -> Seen {
+        self.node_facts(now).into()
+    }
+
+    /// Returns the planner's input without groups.
+    pub(super) fn node_facts(&self, now: Instant) -> Facts<'static> {
         self.planner_input_for(now, Some(&BTreeSet::new()))
     }
 
@@ -274,14 +278,18 @@ impl Node {
     #[must_use]
     pub fn state_of(&self, now: Now, group: &str) -> Option<State> {
         let database = self.copy().database();
-        let seen = self.seen_for(now.at, group);
-        placement::state_of(database, &seen, now.clock, group)
+        let seen = self.group_facts(now.at, group);
+        seen.state_of(database, now.clock, group)
     }
 
     /// Like `seen`, but with only the reports that affect a group or its instances.
     #[doc(hidden)]
     #[must_use]
     pub fn seen_for(&self, now: Instant, group: &str) -> Seen {
+        self.group_facts(now, group).into()
+    }
+
+    fn group_facts(&self, now: Instant, group: &str) -> Facts<'static> {
         let groups = placement::needed_for(self.copy().database().views(), group);
         self.planner_input_for(now, Some(&groups))
     }
@@ -290,8 +298,8 @@ impl Node {
     #[must_use]
     pub fn standing_of(&self, now: Now, group: &str) -> Option<Standing> {
         let database = self.copy().database();
-        let seen = self.seen_for(now.at, group);
-        placement::standing(database, &seen, now.clock, group)
+        let seen = self.group_facts(now.at, group);
+        seen.standing(database, now.clock, group)
     }
 
     /// Returns a group on `node` that the planner is about to move away, if any.
@@ -304,8 +312,7 @@ impl Node {
             .flat_map(|group| placement::needed_for(database.views(), group.configured_name()))
             .collect();
         let seen = self.planner_input_for(now.at, Some(&known));
-        let leaves =
-            assigned.find(|group| placement::is_leaving_node(database, &seen, now.clock, group));
+        let leaves = assigned.find(|group| seen.is_leaving_node(database, now.clock, group));
         leaves.map(|group| group.name.as_str())
     }
 
@@ -314,7 +321,7 @@ impl Node {
         &self,
         now: Instant,
         groups: Option<&BTreeSet<String>>,
-    ) -> Seen {
+    ) -> Facts<'static> {
         let cold = self.term.is_some_and(|term| {
             term.cold && now.saturating_since(term.since) < self.times.cold_start
         });
@@ -332,7 +339,7 @@ impl Node {
         let mut seen = state::build_planner_input(now, &myself, &known, groups);
         self.mark_lagging(now, &mut seen);
         super::absence::add_disk_gaps(&self.views.views, &mut seen);
-        crate::reach::observe(&self.views.views, &self.states.all, &mut seen);
+        crate::reach::add_unanswered(&self.views.views, &self.states.all, &mut seen);
         seen
     }
 

@@ -6,7 +6,7 @@ use crate::Instant;
 use crate::change::{Verb, code};
 use crate::database::{Database, Refusal};
 use crate::ids::{Epoch, NodeNumber};
-use crate::placement::{self, Seen};
+use crate::placement;
 use crate::power::{
     AUTHOR, AgentResult, Agents, Checks, Facts, Fencer, Guard, Guards, Record, Restriction,
 };
@@ -144,7 +144,7 @@ impl Node {
             let since = fencers.get(&node.number).and_then(Fencer::busy_since);
             since.unwrap_or(now.at)
         });
-        let mut seen = self.seen_nodes(now.at);
+        let mut seen = self.node_facts(now.at);
         let has_stranded_groups = |node: &&views::Node| {
             seen.is_certainly_stopped(&node.name)
                 && self.views().index.group_count_on(&node.name) > 0
@@ -160,7 +160,12 @@ impl Node {
         self.hand_over_if_fenced(&seen);
     }
 
-    fn advance_fencer(&mut self, now: Now, durable: &views::Node, seen: &Seen) -> Option<()> {
+    fn advance_fencer(
+        &mut self,
+        now: Now,
+        durable: &views::Node,
+        seen: &placement::Facts<'_>,
+    ) -> Option<()> {
         let newest = self.local_replica.ordering()?.newest().reader_snapshot();
         let node = newest.views().nodes.get(&durable.name)?;
         let waits = self
@@ -189,7 +194,9 @@ impl Node {
             lease_is_over,
             is_awaited: lease_is_over
                 && !node.power.is_confirmed_off()
-                && !placement::groups_awaiting_power_off(&newest, seen, now.clock, name).is_empty(),
+                && !seen
+                    .groups_awaiting_power_off(&newest, now.clock, name)
+                    .is_empty(),
             restriction: self.fencing_restriction(now.at, node, seen),
         };
         let fencer = self.power.fencers.entry(node.number);
@@ -223,7 +230,7 @@ impl Node {
         &self,
         now: Instant,
         node: &views::Node,
-        seen: &Seen,
+        seen: &placement::Facts<'_>,
     ) -> Option<Restriction> {
         let guards = self.power.agents.guards;
         if self.membership.is_fenced(self.me) && guards.stands(Guard::FencedOwnerFencesNobody) {
@@ -260,7 +267,7 @@ impl Node {
 
     /// Hands the disk to a member if this owner may be switched off at any moment. It does so only
     /// once, because each new epoch restarts the wait that closes the request.
-    fn hand_over_if_fenced(&mut self, seen: &Seen) {
+    fn hand_over_if_fenced(&mut self, seen: &placement::Facts<'_>) {
         if !self.membership.is_fenced(self.me) || self.power.has_handed_over || !self.may_park() {
             return;
         }

@@ -250,8 +250,7 @@ impl Node {
                 code: crate::change::code::USAGE,
                 text: why.to_string(),
             })?;
-            let validate =
-                || change.validate_with_node_limit(newest, &seen, position, self.node_limit);
+            let validate = || change.validate_against(newest, &seen, position, self.node_limit);
             objection.map_or_else(validate, Err)
         });
         if concerns_cluster {

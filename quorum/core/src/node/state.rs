@@ -4,7 +4,7 @@ use super::state_delta::StateVersion;
 use crate::guest::Notice;
 use crate::ids::{Incarnation, NodeNumber, Position};
 use crate::membership::{self, Membership, Role};
-use crate::placement::{ObservedFailure, ObservedGroup, ObservedNode, Seen};
+use crate::placement::{Facts, NodeFacts, ObservedFailure, ObservedGroup};
 use crate::resource::{CLEANING_UP, GroupStage, Report};
 use crate::times::ClusterTimes;
 use crate::views::{Size, Views};
@@ -163,7 +163,7 @@ pub(super) fn build_planner_input<'a>(
     myself: &LocalNode,
     known: &Sources<'a>,
     only: Option<&'a BTreeSet<String>>,
-) -> Seen {
+) -> Facts<'static> {
     let LocalNode {
         me,
         since,
@@ -180,18 +180,18 @@ pub(super) fn build_planner_input<'a>(
         .iter()
         .map(|(name, node)| (node.number, name))
         .collect();
-    let mut seen = Seen {
+    let mut seen = Facts {
         owner: names
             .get(&me)
             .map_or_else(String::new, |name| (*name).clone()),
         cold,
-        ..Seen::default()
+        ..Facts::default()
     };
-    let myself = ObservedNode {
+    let myself = NodeFacts {
         life: states.all.get(&me).map(|state| state.life),
         member: true,
         up_for: now.saturating_since(since),
-        ..ObservedNode::default()
+        ..NodeFacts::default()
     };
     seen.nodes.insert(seen.owner.clone(), myself);
     let is_not_owner = membership.lease_table().is_none();
@@ -210,16 +210,16 @@ pub(super) fn build_planner_input<'a>(
             .lease_table()
             .map(|book| book.run_lease_expiry(other.node));
         let stop_delay = states.stop_delay(&other, &times);
-        let mut one = ObservedNode {
+        let mut one = NodeFacts {
             life: other.life.filter(|_| member),
             member,
             up_for: now.saturating_since(other.since),
             end_is_over: end.is_some_and(|end| now >= end + stop_delay),
-            ..ObservedNode::default()
+            ..NodeFacts::default()
         };
         if let Some(book) = membership.lease_table().filter(|_| one.end_is_over) {
             let frozen_at = book.last_grant_expiry(other.node) + stop_delay;
-            one.set_expired_for(times.min_local_span(now.saturating_since(frozen_at)));
+            one.faults.expired_for = Some(times.min_local_span(now.saturating_since(frozen_at)));
         }
         seen.nodes.insert((*name).clone(), one);
     }
@@ -234,7 +234,7 @@ pub(super) fn build_planner_input<'a>(
         };
         let faults = state.networks.iter();
         let faults = faults.filter_map(|(name, one)| Some((name.clone(), one.fault.clone()?)));
-        node.faults.extend(faults);
+        node.faults.add_reported(faults);
         (node.size, node.predates_guests) = (state.size.unwrap_or_default(), state.size.is_none());
         // Iterate over the smaller collection, and search the other.
         let few = only.filter(|only| only.len() < state.groups.len());
@@ -252,7 +252,7 @@ pub(super) fn build_planner_input<'a>(
         let some = few.map(some).into_iter().flatten();
         for (group, report) in all.chain(some) {
             if let Some(group) = crate::migration::group_of_side(group) {
-                let steps = &mut seen.groups.entry(group.to_owned()).or_default().steps;
+                let steps = &mut seen.report_mut(group.to_owned()).steps;
                 steps.extend(super::migration_endpoints::extract_verdicts(
                     group,
                     report,
@@ -262,7 +262,7 @@ pub(super) fn build_planner_input<'a>(
             }
             let online_for = states.online_for(now, *number, group);
             let is_superseded = is_superseded(views, group, name, report);
-            let group = seen.groups.entry(group.clone()).or_default();
+            let group = seen.report_mut(group.clone());
             if is_superseded {
                 group.unable.insert((*name).clone(), CLEANING_UP.to_owned());
             }
@@ -277,7 +277,7 @@ pub(super) fn build_planner_input<'a>(
         let report = states.all.get(number).and_then(|one| one.groups.get(&key));
         let name = name.filter(|name| !is_not_owner || seen.is_member(name));
         if let Some((name, report)) = name.zip(report) {
-            let group = seen.groups.entry(key).or_default();
+            let group = seen.report_mut(key);
             apply_report(group, name, report, Duration::ZERO);
         }
     }

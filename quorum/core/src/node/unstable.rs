@@ -6,7 +6,7 @@
 use super::NodeState;
 use crate::SharedMap;
 use crate::ids::NodeNumber;
-use crate::placement::{Seen, is_stable};
+use crate::placement::{Facts, is_stable};
 use crate::resource::Report;
 use crate::views::{Group, Views};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ impl UnstableGroups {
     pub(super) fn update<'a>(
         &mut self,
         views: &'a Views,
-        seen: &Seen,
+        seen: &Facts<'_>,
         states: &BTreeMap<NodeNumber, NodeState>,
     ) -> Vec<&'a Group> {
         self.names.extend(
@@ -56,7 +56,7 @@ impl UnstableGroups {
     }
 
     /// Removes the groups that are unassigned, or stable according to `seen`.
-    pub(super) fn prune(&mut self, seen: &Seen) {
+    pub(super) fn prune(&mut self, seen: &Facts<'_>) {
         self.names.retain(|name| {
             let group = self.groups.get(name);
             group.is_some_and(|group| group.node().is_some() && !is_stable(seen, group))

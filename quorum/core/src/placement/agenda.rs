@@ -9,7 +9,7 @@
 //! condition in [`Group::is_at_rest`] or [`is_disturbed`].
 
 use super::group::STABLE_AFTER;
-use super::{Seen, needed_for};
+use super::{Facts, needed_for};
 use crate::fencing::FencingMethod;
 use crate::migration::{source_side, target_side};
 use crate::views::{Failback, Group, Subset, Views};
@@ -69,7 +69,7 @@ impl Group {
 }
 
 /// Returns whether groups that are at rest may have to leave the node `name`.
-pub(super) fn is_disturbed(views: &Views, seen: &Seen, name: &str) -> bool {
+pub(super) fn is_disturbed(views: &Views, seen: &Facts<'_>, name: &str) -> bool {
     let Some((node, observed)) = views.nodes.get(name).zip(seen.nodes.get(name)) else {
         return true;
     };
@@ -102,7 +102,7 @@ pub(super) fn is_disturbed(views: &Views, seen: &Seen, name: &str) -> bool {
 /// every assigned group that is not [stable](is_stable).
 pub(crate) fn agenda<'a>(
     views: &'a Views,
-    seen: &Seen,
+    seen: &Facts<'_>,
     troubled: impl Iterator<Item = &'a Group>,
 ) -> Vec<&'a Group> {
     let disturbed = views
@@ -120,7 +120,7 @@ pub(crate) fn agenda<'a>(
 }
 
 /// Returns whether the group has been online for long enough that a roll need not wait for it.
-pub(crate) fn is_stable(seen: &Seen, group: &Group) -> bool {
+pub(crate) fn is_stable(seen: &Facts<'_>, group: &Group) -> bool {
     let both = group.assignment.as_ref().zip(seen.groups.get(&group.name));
     both.is_some_and(|(present, report)| {
         report.online == Some(present.at) && report.online_for >= STABLE_AFTER

@@ -5,7 +5,7 @@ use super::agenda::Scope;
 use super::displacement::Victims;
 use super::reservations::Reservations;
 use super::shortlist::NodeSummary;
-use super::{Clock, Guard, Guards, Order, Seen};
+use super::{Clock, Facts, Guard, Guards, Order};
 use crate::database::{Database, Effect, Key, Value, is_at_or_below};
 use crate::ids::Position;
 use crate::views::{Assignment, Edit, Group, Load, ReferenceTarget, Views};
@@ -22,7 +22,7 @@ pub(super) const FAILURE_PERIOD: Duration = Duration::from_hours(1);
 pub(super) struct Board<'a> {
     pub(super) database: &'a Database,
     pub(super) views: &'a Views,
-    pub(super) seen: &'a Seen,
+    pub(super) seen: &'a Facts<'a>,
     pub(super) clock: Clock,
     pub(super) guards: Guards,
     pub(super) scope: Scope<'a>,
@@ -45,7 +45,7 @@ pub(super) struct Board<'a> {
 impl<'a> Board<'a> {
     pub(super) fn new(
         database: &'a Database,
-        seen: &'a Seen,
+        seen: &'a Facts<'a>,
         next: Position,
         clock: Clock,
         guards: Guards,

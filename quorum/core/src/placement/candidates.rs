@@ -1,7 +1,7 @@
 //! Which nodes may run a group, and which of them is the best.
 
 use super::board::{Board, FAILURE_PERIOD, MOVES_PERIOD};
-use super::{Clock, Guard, Guards, ObservedNode, Seen};
+use super::{Clock, Facts, Guard, Guards, Seen};
 use crate::database::Database;
 use crate::fencing::FencingMethod;
 use crate::roll::Stage;
@@ -108,6 +108,7 @@ impl fmt::Display for Obstacle {
 /// times. A quarantined node gets a group only if no other node can run it.
 #[must_use]
 pub fn quarantined_nodes(database: &Database, seen: &Seen, clock: Clock) -> Vec<String> {
+    let seen = &Facts::from(seen);
     let next = database.position();
     let board = Board::new(database, seen, next, clock, Guards::ALL_ON);
     let nodes = board.views.nodes.values();
@@ -117,7 +118,7 @@ pub fn quarantined_nodes(database: &Database, seen: &Seen, clock: Clock) -> Vec<
 
 /// Returns whether `node` could run the group if it owned the quorum disk and its instances were
 /// online.
-pub(crate) fn may_run(database: &Database, seen: &Seen, group: &Group, node: &Node) -> bool {
+pub(crate) fn may_run(database: &Database, seen: &Facts<'_>, group: &Group, node: &Node) -> bool {
     let next = database.position();
     let board = Board::new(database, seen, next, Clock::default(), Guards::ALL_ON);
     let obstacle = board.obstacle(group, node);
@@ -183,7 +184,7 @@ impl<'a> Board<'a> {
             .seen
             .nodes
             .get(name)
-            .is_some_and(ObservedNode::is_lagging);
+            .is_some_and(|node| node.faults.is_lagging);
         if is_lagging && group.node() != Some(name) {
             return Some(Obstacle::Lagging);
         }
@@ -240,7 +241,7 @@ impl<'a> Board<'a> {
         if group.node() == Some(name) || !self.is_enabled(Guard::OnlyWhereClientsReachIt) {
             return None;
         }
-        let faults = &self.seen.nodes.get(name)?.faults;
+        let faults = &self.seen.nodes.get(name)?.faults.networks;
         // An explicitly configured interface may still work.
         let names_interface = |one: &&Resource| {
             let mut names = ["interface", "nic"].into_iter();

@@ -2,13 +2,22 @@
 //! capacity on both its source and its target.
 
 use super::board::Board;
-use super::{Obstacle, Seen};
+use super::{Facts, Obstacle, Seen};
 use crate::views::{Group, Node, Size, Views, memory_text};
 
 /// Returns the node's capacity for groups, as set by an operator or else as reported by the node.
 #[must_use]
 pub fn capacity(seen: &Seen, node: &Node) -> Size {
-    let reported = seen.nodes.get(&node.name).map(|seen| seen.size);
+    capacity_given(seen.nodes.get(&node.name).map(|seen| seen.size), node)
+}
+
+impl Facts<'_> {
+    pub(super) fn capacity(&self, node: &Node) -> Size {
+        capacity_given(self.nodes.get(&node.name).map(|one| one.size), node)
+    }
+}
+
+fn capacity_given(reported: Option<Size>, node: &Node) -> Size {
     let reported = reported.unwrap_or_default();
     let or = |set: u64, reported| if set == 0 { reported } else { set };
     Size {
@@ -73,7 +82,7 @@ impl Board<'_> {
         need: Size,
         node: &Node,
     ) -> Option<String> {
-        let all = capacity(self.seen, node);
+        let all = self.seen.capacity(node);
         let free = all.minus(self.taken_by_others(group, &node.name));
         if all.memory > 0 && need.memory > free.memory {
             let (free, need) = (memory_text(free.memory), memory_text(need.memory));
@@ -93,7 +102,7 @@ impl Board<'_> {
         utilisation(
             group.size,
             self.taken_by_others(group, &node.name),
-            capacity(self.seen, node),
+            self.seen.capacity(node),
         )
     }
 

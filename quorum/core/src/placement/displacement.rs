@@ -3,8 +3,8 @@
 //! A victim stays wanted, and may displace others in turn. Such a chain ends, because the priority
 //! falls at each step.
 
+use super::Order;
 use super::board::{Board, OrderBuilder};
-use super::{Order, capacity};
 use crate::views::{Group, Node, Occupancy, Size};
 use std::collections::BTreeMap;
 
@@ -67,7 +67,7 @@ impl<'a> Board<'a> {
             .occupants(name, Occupancy::Leaving)
             .filter(frees_room);
         let freed = leaving.fold(chosen, |sum, other| sum.plus(other.size));
-        let all = capacity(self.seen, node);
+        let all = self.seen.capacity(node);
         let demand = self.taken_by_others(group, name).plus(group.size);
         let excess = demand.minus(freed).minus(all);
         let if_counted = |all: u64, own: u64, excess| if all > 0 && own > 0 { excess } else { 0 };

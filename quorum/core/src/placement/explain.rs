@@ -1,7 +1,7 @@
 //! Explains a group's state and placement, for `qctl why` and `qctl status`.
 
 use super::board::Board;
-use super::{Clock, Guards, Obstacle, Seen};
+use super::{Clock, Facts, Guards, Obstacle, Seen};
 use crate::database::Database;
 use crate::fencing::FencingMethod;
 use crate::views::Group;
@@ -91,15 +91,7 @@ pub struct Standing {
 /// invalid value.
 #[must_use]
 pub fn standing(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<Standing> {
-    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
-    let group = board.views.groups.get(group)?;
-    let choices = board.ranked_candidates(group);
-    Some(Standing {
-        state: board.state(group),
-        held: group.held,
-        choices: choices.into_iter().map(|node| node.name.clone()).collect(),
-        obstacles: board.obstacles(group),
-    })
+    Facts::from(seen).standing(database, clock, group)
 }
 
 /// Returns every group with its state, and with the nodes that cannot run it.
@@ -108,26 +100,64 @@ pub fn states_and_obstacles<'a>(
     seen: &'a Seen,
     clock: Clock,
 ) -> impl Iterator<Item = (&'a Group, State, Vec<(String, Obstacle)>)> {
-    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
-    let groups = database.views().groups.values();
-    groups.map(move |group| (group, board.state(group), board.obstacles(group)))
+    // The iterator cannot hold both the facts and a board that borrows them.
+    const GROUPS_PER_BOARD: usize = 256;
+    let facts = Facts::from(seen);
+    let mut groups = database.views().groups.values();
+    let batches = std::iter::from_fn(move || {
+        let board = Board::new(database, &facts, database.position(), clock, Guards::ALL_ON);
+        let batch = groups.by_ref().take(GROUPS_PER_BOARD);
+        let batch = batch.map(|group| (group, board.state(group), board.obstacles(group)));
+        Some(Vec::from_iter(batch)).filter(|batch| !batch.is_empty())
+    });
+    batches.flatten()
 }
 
 /// Like `standing`, but returns only the state. Intended for callers that poll.
 #[must_use]
 pub fn state_of(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<State> {
-    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
-    let group = board.views.groups.get(group)?;
-    Some(board.state(group))
+    Facts::from(seen).state_of(database, clock, group)
 }
 
 /// Returns whether an assigned group is stopping on its node, or is about to.
 #[must_use]
 pub fn is_leaving_node(database: &Database, seen: &Seen, clock: Clock, group: &Group) -> bool {
-    let mut next = database.position();
-    next.place += 1;
-    let board = Board::new(database, seen, next, clock, Guards::ALL_ON);
-    board.is_leaving(group)
+    Facts::from(seen).is_leaving_node(database, clock, group)
+}
+
+impl Facts<'_> {
+    /// Implements [`standing`].
+    pub(crate) fn standing(
+        &self,
+        database: &Database,
+        clock: Clock,
+        group: &str,
+    ) -> Option<Standing> {
+        let board = Board::new(database, self, database.position(), clock, Guards::ALL_ON);
+        let group = board.views.groups.get(group)?;
+        let choices = board.ranked_candidates(group);
+        Some(Standing {
+            state: board.state(group),
+            held: group.held,
+            choices: choices.into_iter().map(|node| node.name.clone()).collect(),
+            obstacles: board.obstacles(group),
+        })
+    }
+
+    /// Implements [`state_of`].
+    pub(crate) fn state_of(&self, database: &Database, clock: Clock, group: &str) -> Option<State> {
+        let board = Board::new(database, self, database.position(), clock, Guards::ALL_ON);
+        let group = board.views.groups.get(group)?;
+        Some(board.state(group))
+    }
+
+    /// Implements [`is_leaving_node`].
+    pub(crate) fn is_leaving_node(&self, database: &Database, clock: Clock, group: &Group) -> bool {
+        let mut next = database.position();
+        next.place += 1;
+        let board = Board::new(database, self, next, clock, Guards::ALL_ON);
+        board.is_leaving(group)
+    }
 }
 
 impl Board<'_> {

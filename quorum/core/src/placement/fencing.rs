@@ -1,94 +1,51 @@
 //! Decides when the fencing wait of a group on a lost node is over: see [`crate::fencing`].
 
 use super::board::{Board, OrderBuilder};
-use super::{Clock, Gap, Guards, ObservedNode, Obstacle, Seen, Wait};
+use super::{Clock, Facts, Gap, Guards, NodeFacts, Obstacle, Seen, Wait};
 use crate::database::Database;
 use crate::fencing::{FencingWait, UnfencedStorage, capabilities};
 use crate::power::{Device, Method};
 use crate::views::{Group, Node, Views};
 use std::time::Duration;
 
-// `ObservedNode` cannot gain fields without breaking the released API, so these facts are entries
-// of its `faults`. No network can have such a name.
-const EXPIRED_FOR_KEY: &str = "(expired)";
-const ASSUMED_OFF_KEY: &str = "(off)";
-
-impl ObservedNode {
-    /// Records how long ago the node's last lease and its time to freeze ran out.
-    pub(crate) fn set_expired_for(&mut self, elapsed: Duration) {
-        let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
-        self.faults
-            .insert(EXPIRED_FOR_KEY.to_owned(), millis.to_string());
-    }
-
-    fn expired_for(&self) -> Option<Duration> {
-        let millis = self.faults.get(EXPIRED_FOR_KEY)?.parse().ok()?;
-        Some(Duration::from_millis(millis))
-    }
-
+impl NodeFacts {
     /// Returns whether the node's lease had already expired when it last became reachable or
     /// unreachable. An expiry that a forecast merely assumes does not count.
     pub(super) fn has_returned_without_lease(&self) -> bool {
-        let assumed = Duration::from_millis(u64::MAX);
-        self.expired_for()
-            .is_some_and(|expired| expired > self.up_for && expired < assumed)
+        self.faults
+            .expired_for
+            .is_some_and(|expired| expired > self.up_for && expired < Duration::MAX)
     }
 }
 
 /// Makes a forecast skip every wait for the lost node `name` that would end without an operator.
-pub(super) fn assume_fenced(views: &Views, seen: &mut Seen, name: &str) {
-    let goes_off = power_off_obstacle(views, seen, name).is_none();
+pub(super) fn assume_fenced(views: &Views, seen: &mut Facts<'_>, name: &str) {
+    let goes_off = seen.power_off_obstacle(views, name).is_none();
     let node = seen.nodes.entry(name.to_owned()).or_default();
-    node.set_expired_for(Duration::MAX);
-    if goes_off {
-        node.faults
-            .insert(ASSUMED_OFF_KEY.to_owned(), String::new());
-    }
+    node.faults.expired_for = Some(Duration::MAX);
+    node.faults.is_assumed_off |= goes_off;
 }
 
 /// Returns why the other members may be unable to switch `name` off if it is lost. Any of them can
 /// be the owner by then, so each one needs a method whose check has not failed there.
 #[must_use]
 pub fn power_off_obstacle(views: &Views, seen: &Seen, name: &str) -> Option<String> {
-    let node = views.nodes.get(name);
-    let Some(node) = node.filter(|node| capabilities::can_power_off(views, node)) else {
-        return Some(format!("{name} has no usable power device"));
-    };
-    let nodes = views.nodes.values().filter(|one| !one.evicted);
-    let mut survivors = nodes.clone().filter_map(|one| {
-        let observed = seen.nodes.get(&one.name)?;
-        (observed.member && one.name != name).then_some((&one.name, observed))
-    });
-    if survivors.clone().count() * 2 < nodes.count() {
-        return Some(format!(
-            "fewer than half of all nodes would be left to switch {name} off"
-        ));
-    }
-    let works_from = |from: &ObservedNode, method: &Method| {
-        let fails = |device: &Device| {
-            from.gaps()
-                .any(|(gap, _)| gap == Gap::PowerDevice(device.id()))
-        };
-        node.power.trusts_method(method) && !method.devices.iter().any(fails)
-    };
-    let methods = &node.power.methods;
-    let (from, _) = survivors.find(|(_, from)| !methods.iter().any(|one| works_from(from, one)))?;
-    Some(format!("no power method of {name} works from {from}"))
+    Facts::from(seen).power_off_obstacle(views, name)
 }
 
 /// Returns what a group on a lost node still waits for, in addition to the node's lease.
-pub(crate) fn pending_fencing(views: &Views, seen: &Seen, group: &Group) -> Option<Wait> {
+pub(crate) fn pending_fencing(views: &Views, seen: &Facts<'_>, group: &Group) -> Option<Wait> {
     let (wait, present) = group.fencing_wait.zip(group.assignment.as_ref())?;
     let (node, observed) = (
         views.nodes.get(&present.node),
         seen.nodes.get(&present.node),
     );
     let is_off = node.is_some_and(|node| capabilities::is_proven_off(views, node))
-        || observed.is_some_and(|node| node.faults.contains_key(ASSUMED_OFF_KEY));
+        || observed.is_some_and(|node| node.faults.is_assumed_off);
     // A node that returns may restart an assignment unless it is released, which would make the
     // operator's confirmation obsolete.
     let is_confirmed = present.released && group.freed == Some(present.at);
-    let elapsed = observed.and_then(ObservedNode::expired_for);
+    let elapsed = observed.and_then(|node| node.faults.expired_for);
     let left = wait.duration().zip(elapsed);
     let left = left.map(|(duration, elapsed)| duration.saturating_sub(elapsed));
     (!is_off && !is_confirmed && left != Some(Duration::ZERO)).then(|| Wait::Fencing {
@@ -106,16 +63,56 @@ pub fn groups_awaiting_power_off(
     clock: Clock,
     node: &str,
 ) -> Vec<String> {
-    if !seen.is_certainly_stopped(node) {
-        return Vec::new();
+    Facts::from(seen).groups_awaiting_power_off(database, clock, node)
+}
+
+impl Facts<'_> {
+    /// Implements [`power_off_obstacle`].
+    pub(crate) fn power_off_obstacle(&self, views: &Views, name: &str) -> Option<String> {
+        let node = views.nodes.get(name);
+        let Some(node) = node.filter(|node| capabilities::can_power_off(views, node)) else {
+            return Some(format!("{name} has no usable power device"));
+        };
+        let nodes = views.nodes.values().filter(|one| !one.evicted);
+        let mut survivors = nodes.clone().filter_map(|one| {
+            let observed = self.nodes.get(&one.name)?;
+            (observed.member && one.name != name).then_some((&one.name, observed))
+        });
+        if survivors.clone().count() * 2 < nodes.count() {
+            return Some(format!(
+                "fewer than half of all nodes would be left to switch {name} off"
+            ));
+        }
+        let works_from = |from: &NodeFacts, method: &Method| {
+            let fails = |device: &Device| {
+                !from.faults.gaps.is_empty() && from.has_gap(&Gap::PowerDevice(device.id()))
+            };
+            node.power.trusts_method(method) && !method.devices.iter().any(fails)
+        };
+        let methods = &node.power.methods;
+        let (from, _) =
+            survivors.find(|(_, from)| !methods.iter().any(|one| works_from(from, one)))?;
+        Some(format!("no power method of {name} works from {from}"))
     }
-    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
-    let waiting = board.views.groups_on(node).filter(|group| {
-        group.fencing_wait == Some(FencingWait::Power)
-            && pending_fencing(board.views, seen, group).is_some()
-            && board.could_start_elsewhere(group)
-    });
-    waiting.map(|group| group.name.clone()).collect()
+
+    /// Implements [`groups_awaiting_power_off`].
+    pub(crate) fn groups_awaiting_power_off(
+        &self,
+        database: &Database,
+        clock: Clock,
+        node: &str,
+    ) -> Vec<String> {
+        if !self.is_certainly_stopped(node) {
+            return Vec::new();
+        }
+        let board = Board::new(database, self, database.position(), clock, Guards::ALL_ON);
+        let waiting = board.views.groups_on(node).filter(|group| {
+            group.fencing_wait == Some(FencingWait::Power)
+                && pending_fencing(board.views, self, group).is_some()
+                && board.could_start_elsewhere(group)
+        });
+        waiting.map(|group| group.name.clone()).collect()
+    }
 }
 
 impl Board<'_> {

@@ -2,11 +2,10 @@
 
 use super::agenda::Scope;
 use super::board::Board;
-use super::fencing::power_off_obstacle;
 use super::what_if::{
     groups_stopped_by_disk_loss, simulate_network_failure, simulate_node_failure,
 };
-use super::{Clock, Guards, NoQuorum, Order, Seen, State, Votes, Wait, next_disk_owner, state_of};
+use super::{Clock, Facts, Guards, NoQuorum, Order, Seen, State, Votes, Wait};
 use crate::database::{Database, Effect};
 use crate::fencing::FencingMethod;
 use crate::migration::{Migration, ObservedStep, Stage, Step, Verdict};
@@ -90,7 +89,7 @@ pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -
 pub(super) fn outcome(
     votes: &Votes,
     database: &Database,
-    seen: &Seen,
+    seen: &Facts<'_>,
     clock: Clock,
     what: &WhatIf,
     scope: Scope<'_>,
@@ -144,7 +143,8 @@ pub(super) fn outcome(
             .run_round();
         if round.is_empty() {
             let is_change = matches!(what, WhatIf::Change(_));
-            let successor = is_change.then(|| next_disk_owner(&database, &seen, next));
+            let successor =
+                is_change.then(|| seen.next_disk_owner_with(Guards::ALL_ON, &database, next));
             let Some(successor) = successor.flatten() else {
                 break;
             };
@@ -194,7 +194,7 @@ pub(super) fn outcome(
     awaited.retain(|name, _| !after.contains_key(name));
     let stranded = awaited.into_iter().filter_map(|(group, lost)| {
         let why = if still_awaited.contains_key(&group) {
-            let state = state_of(&database, &seen, clock, &group)?;
+            let state = seen.state_of(&database, clock, &group)?;
             wait_for_operator(database.views(), &seen, &state)?
         } else {
             format!("would have nowhere to go after its wait for {lost}")
@@ -224,7 +224,7 @@ fn extra_rounds(group: &Group) -> usize {
 fn follow_renames(
     before: &Views,
     after: &Views,
-    seen: &mut Seen,
+    seen: &mut Facts<'_>,
     running: &mut BTreeMap<String, String>,
 ) {
     for old in before.nodes.values() {
@@ -243,13 +243,18 @@ fn follow_renames(
     }
 }
 
-fn why_not_running(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<String> {
-    let state = state_of(database, seen, clock, group)?;
+fn why_not_running(
+    database: &Database,
+    seen: &Facts<'_>,
+    clock: Clock,
+    group: &str,
+) -> Option<String> {
+    let state = seen.state_of(database, clock, group)?;
     wait_for_operator(database.views(), seen, &state).or_else(|| Some(state.to_string()))
 }
 
 /// Explains a wait for a power-off that the cluster may be unable to end by itself.
-fn wait_for_operator(views: &Views, seen: &Seen, state: &State) -> Option<String> {
+fn wait_for_operator(views: &Views, seen: &Facts<'_>, state: &State) -> Option<String> {
     let State::Waiting(Wait::Fencing {
         node,
         method: FencingMethod::Power,
@@ -258,13 +263,17 @@ fn wait_for_operator(views: &Views, seen: &Seen, state: &State) -> Option<String
     else {
         return None;
     };
-    let why = power_off_obstacle(views, seen, node)?;
+    let why = seen.power_off_obstacle(views, node)?;
     Some(format!("may have to wait for an operator, because {why}"))
 }
 
 /// Returns the groups that will start elsewhere once the wait for their lost node is over, each
 /// with that node.
-fn pending_failovers(database: &Database, seen: &Seen, clock: Clock) -> BTreeMap<String, String> {
+fn pending_failovers(
+    database: &Database,
+    seen: &Facts<'_>,
+    clock: Clock,
+) -> BTreeMap<String, String> {
     let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
     let lost = board
         .views
@@ -284,7 +293,7 @@ fn pending_failovers(database: &Database, seen: &Seen, clock: Clock) -> BTreeMap
 /// Returns the groups that run or are about to fail over, each with its node.
 pub(super) fn groups_at_stake(
     database: &Database,
-    seen: &Seen,
+    seen: &Facts<'_>,
     clock: Clock,
 ) -> BTreeMap<String, String> {
     let mut groups = running_groups(database, seen, Scope::All);
@@ -339,6 +348,7 @@ pub struct Failover {
 /// Like [`failover_forecast`], but also names the groups that each failover would displace.
 #[must_use]
 pub fn failovers(database: &Database, seen: &Seen, clock: Clock) -> BTreeMap<String, Failover> {
+    let seen = &Facts::from(seen);
     let views = database.views();
     let mut on: BTreeMap<&str, Vec<&Group>> = BTreeMap::new();
     for group in views.groups.values() {
@@ -371,14 +381,18 @@ pub fn failovers(database: &Database, seen: &Seen, clock: Clock) -> BTreeMap<Str
 }
 
 /// Returns the running groups, each with its node.
-fn running_groups(database: &Database, seen: &Seen, scope: Scope<'_>) -> BTreeMap<String, String> {
+fn running_groups(
+    database: &Database,
+    seen: &Facts<'_>,
+    scope: Scope<'_>,
+) -> BTreeMap<String, String> {
     let running = scope.groups(database.views());
     let running =
         running.filter_map(|group| Some((group.name.clone(), runs_on(group, seen)?.into())));
     running.collect()
 }
 
-fn runs_on<'a>(group: &'a Group, seen: &Seen) -> Option<&'a str> {
+fn runs_on<'a>(group: &'a Group, seen: &Facts<'_>) -> Option<&'a str> {
     let present = group.assignment.as_ref()?;
     let runs = seen.is_member(&present.node) && !present.released && group.failed.is_none();
     runs.then_some(present.node.as_str())
@@ -401,7 +415,7 @@ fn simulated_verdicts(open: &Migration, arrives: bool) -> Vec<ObservedStep> {
 }
 
 /// Simulates every member carrying out its assignments and reporting the result.
-fn simulate_members<'a>(groups: impl Iterator<Item = &'a Group>, seen: &mut Seen) {
+fn simulate_members<'a>(groups: impl Iterator<Item = &'a Group>, seen: &mut Facts<'_>) {
     for group in groups {
         let Some(present) = &group.assignment else {
             continue;
@@ -412,7 +426,7 @@ fn simulate_members<'a>(groups: impl Iterator<Item = &'a Group>, seen: &mut Seen
         let arrives = group
             .migration_copy_node()
             .is_some_and(|to| seen.is_member(to));
-        let report = seen.groups.entry(group.name.clone()).or_default();
+        let report = seen.report_mut(group.name.clone());
         if let Some(open) = &group.migration {
             report.steps = simulated_verdicts(open, arrives);
         }

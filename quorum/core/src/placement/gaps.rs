@@ -5,7 +5,7 @@
 //! quorum disk or to another member. Each member therefore tests these connections, and includes
 //! any failures ("gaps") in its state report.
 
-use super::{ObservedNode, Seen};
+use super::{Facts, NodeFacts, ObservedNode};
 use crate::node::Interface;
 use crate::views::Views;
 
@@ -54,7 +54,7 @@ impl Gap {
         }
     }
 
-    fn from_key(key: &str) -> Option<Self> {
+    pub(super) fn from_key(key: &str) -> Option<Self> {
         match key.split_once(' ')? {
             ("(disk)", wwid) => Some(Self::Disk(wwid.to_owned())),
             ("(node)", name) => Some(Self::Node(name.to_owned())),
@@ -74,24 +74,30 @@ impl ObservedNode {
         let faults = self.faults.iter();
         faults.filter_map(|(key, why)| Some((Gap::from_key(key)?, why.as_str())))
     }
+}
+
+impl NodeFacts {
+    pub(super) fn has_gap(&self, gap: &Gap) -> bool {
+        self.faults.gaps.contains_key(gap)
+    }
 
     pub(super) fn lacks_mount(&self, path: &str) -> bool {
-        self.faults.contains_key(&Gap::Mount(path.to_owned()).key())
+        self.has_gap(&Gap::Mount(path.to_owned()))
     }
 
     pub(super) fn reaches_disk(&self, wwid: &str) -> bool {
-        !self.faults.contains_key(&Gap::Disk(wwid.to_owned()).key())
+        !self.has_gap(&Gap::Disk(wwid.to_owned()))
     }
 }
 
 /// Returns whether this member could take the quorum disks and replicate changes to all other
 /// members.
-pub(crate) fn can_own(views: &Views, seen: &Seen, name: &str) -> bool {
+pub(crate) fn can_own(views: &Views, seen: &Facts<'_>, name: &str) -> bool {
     let Some(node) = seen.nodes.get(name).filter(|node| node.member) else {
         return false;
     };
     let reaches_disks = views.cluster.forms_quorum(|wwid| node.reaches_disk(wwid));
-    let mut gaps = node.gaps();
-    let misses_member = gaps.any(|(gap, _)| matches!(gap, Gap::Node(one) if seen.is_member(&one)));
-    views.uses_disk(name) && reaches_disks && !misses_member && !node.is_lagging()
+    let mut gaps = node.faults.gaps.keys();
+    let misses_member = gaps.any(|gap| matches!(gap, Gap::Node(one) if seen.is_member(one)));
+    views.uses_disk(name) && reaches_disks && !misses_member && !node.faults.is_lagging
 }

@@ -22,11 +22,13 @@ mod board;
 mod candidates;
 mod capacity;
 mod colocation;
+mod conversion;
 mod copies;
 mod dependencies;
 mod disk;
 mod displacement;
 mod explain;
+mod facts;
 mod failback;
 mod fencing;
 mod forecast;
@@ -63,6 +65,7 @@ pub use capacity::{capacity, used_capacity};
 #[doc(hidden)]
 pub use explain::states_and_obstacles;
 pub use explain::{Standing, State, Wait, is_leaving_node, standing, state_of};
+pub(crate) use facts::{Facts, NodeFacts};
 #[doc(hidden)]
 pub use failover_forecast as if_its_node_fails;
 pub(crate) use fencing::pending_fencing;
@@ -149,7 +152,7 @@ pub fn plan_with(
     next: Position,
     clock: Clock,
 ) -> Vec<Order> {
-    plan_on(Board::new(database, seen, next, clock, guards))
+    Facts::from(seen).plan_with(guards, database, next, clock)
 }
 
 /// Returns the roll's next entry, if one is due, and the orders of one round.
@@ -184,7 +187,7 @@ fn plan_on(board: Board<'_>) -> Vec<Order> {
 /// Like `plan`, but examines only the groups of an [`agenda()`].
 pub(crate) fn plan_agenda(
     database: &Database,
-    seen: &Seen,
+    seen: &Facts<'_>,
     next: Position,
     clock: Clock,
     groups: &[&crate::views::Group],
@@ -213,8 +216,31 @@ pub fn next_disk_owner_with(
     seen: &Seen,
     next: Position,
 ) -> Option<String> {
-    let board = Board::new(database, seen, next, Clock::default(), guards);
-    board.ready_hand_over_target().map(str::to_owned)
+    Facts::from(seen).next_disk_owner_with(guards, database, next)
+}
+
+impl Facts<'_> {
+    /// Implements [`plan_with`].
+    pub(crate) fn plan_with(
+        &self,
+        guards: Guards,
+        database: &Database,
+        next: Position,
+        clock: Clock,
+    ) -> Vec<Order> {
+        plan_on(Board::new(database, self, next, clock, guards))
+    }
+
+    /// Implements [`next_disk_owner_with`].
+    pub(crate) fn next_disk_owner_with(
+        &self,
+        guards: Guards,
+        database: &Database,
+        next: Position,
+    ) -> Option<String> {
+        let board = Board::new(database, self, next, Clock::default(), guards);
+        board.ready_hand_over_target().map(str::to_owned)
+    }
 }
 
 #[doc(hidden)]

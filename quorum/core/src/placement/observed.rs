@@ -43,22 +43,6 @@ pub struct ObservedNode {
     pub predates_guests: bool,
 }
 
-impl ObservedNode {
-    /// The key in `faults` for the replication connection. No real network has this name.
-    const REPLICATION_FAULT_KEY: &str = "(changes)";
-
-    /// Records that the node answers heartbeats but receives no changes.
-    pub(crate) fn set_lagging(&mut self) {
-        let why = "the node is not receiving changes".to_owned();
-        self.faults
-            .insert(Self::REPLICATION_FAULT_KEY.to_owned(), why);
-    }
-
-    pub(crate) fn is_lagging(&self) -> bool {
-        self.faults.contains_key(Self::REPLICATION_FAULT_KEY)
-    }
-}
-
 /// The reported state of one group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ObservedGroup {

@@ -4,22 +4,24 @@
 //! run the group instead [confirms](crate::reach) it, so it never leaves a group without a node.
 
 use super::board::{Board, MOVES_PERIOD};
-use super::{ObservedNode, Obstacle, Order, Seen};
+use super::{Facts, NodeFacts, Obstacle, Order};
 use crate::database::Effect;
-use crate::reach::{self, probed_networks};
+use crate::reach::probed_networks;
 use crate::views::{Group, Network, Node, Resource, Views, key};
 
-impl ObservedNode {
+impl NodeFacts {
     /// Records that the node gets no replies from the network's references, and which nodes
     /// confirm that the fault is its own.
     pub(crate) fn set_unanswered(&mut self, network: &str, confirmers: &[&str]) {
+        let confirmers = confirmers.iter().map(|&name| name.to_owned()).collect();
         self.faults
-            .insert(reach::key(network), confirmers.join(" "));
+            .unanswered
+            .insert(network.to_owned(), confirmers);
     }
 
     /// Returns the confirming nodes, or `None` unless the node's probes go unanswered.
-    pub(super) fn unanswered(&self, network: &str) -> Option<std::str::SplitWhitespace<'_>> {
-        Some(self.faults.get(&reach::key(network))?.split_whitespace())
+    pub(super) fn unanswered(&self, network: &str) -> Option<&[String]> {
+        Some(self.faults.unanswered.get(network)?)
     }
 }
 
@@ -38,7 +40,12 @@ impl Group {
 }
 
 /// Simulates the loss of a network's references on one node, or on all.
-pub(super) fn simulate_loss(views: &Views, seen: &mut Seen, network: &str, only: Option<&str>) {
+pub(super) fn simulate_loss(
+    views: &Views,
+    seen: &mut Facts<'_>,
+    network: &str,
+    only: Option<&str>,
+) {
     // `can_take_over` ignores those of these nodes that get no replies themselves.
     let confirmers: Vec<&str> = views.nodes.keys().map(String::as_str).collect();
     for (name, node) in &mut seen.nodes {
@@ -53,9 +60,9 @@ pub(super) fn simulate_loss(views: &Views, seen: &mut Seen, network: &str, only:
 impl Board<'_> {
     /// Returns an obstacle if `node` has lost a network that another eligible node reaches.
     pub(super) fn reach_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
-        let observed = self.node_with_faults(node)?;
+        let observed = self.node_without_replies(node)?;
         group.networks_to_reach(self.views).find_map(|network| {
-            let mut confirmers = observed.unanswered(&network.name)?;
+            let mut confirmers = observed.unanswered(&network.name)?.iter();
             let has_alternative = confirmers.any(|name| self.can_take_over(group, name));
             has_alternative.then(|| Obstacle::NoReference(network.name.clone()))
         })
@@ -63,17 +70,17 @@ impl Board<'_> {
 
     /// Returns whether the node's probes go unanswered in any of the group's networks.
     pub(super) fn lacks_replies(&self, group: &Group, node: &Node) -> bool {
-        self.node_with_faults(node).is_some_and(|observed| {
+        self.node_without_replies(node).is_some_and(|observed| {
             let mut networks = group.networks_to_reach(self.views);
             networks.any(|network| observed.unanswered(&network.name).is_some())
         })
     }
 
-    fn node_with_faults(&self, node: &Node) -> Option<&ObservedNode> {
+    fn node_without_replies(&self, node: &Node) -> Option<&NodeFacts> {
         self.seen
             .nodes
             .get(&node.name)
-            .filter(|observed| !observed.faults.is_empty())
+            .filter(|observed| !observed.faults.unanswered.is_empty())
     }
 
     fn can_take_over(&self, group: &Group, name: &str) -> bool {

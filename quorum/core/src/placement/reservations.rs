@@ -7,7 +7,7 @@
 //! The planner reserves nothing for a group that is running. Only an operator's `--displace` does.
 
 use super::board::{Board, OrderBuilder};
-use super::{Clock, Guards, Obstacle, Order, Seen};
+use super::{Clock, Facts, Guards, Obstacle, Order};
 use crate::database::{Database, Effect};
 use crate::views::{Group, Node, Size, Totals, Views};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ impl Reservations<'_> {
 /// others. `to` restricts the choice. Groups without such a node are omitted.
 pub(crate) fn reserve_for_moves<'a>(
     database: &'a Database,
-    seen: &'a Seen,
+    seen: &'a Facts<'a>,
     groups: Vec<&'a Group>,
     to: Option<&str>,
 ) -> Vec<(&'a Group, &'a Node)> {

@@ -5,7 +5,7 @@
 
 use super::board::Board;
 use super::candidates::Rank;
-use super::capacity::{capacity, uses_capacity, utilisation};
+use super::capacity::{uses_capacity, utilisation};
 use super::{Guards, Obstacle};
 use crate::views::{Group, Node, Size};
 use smol_str::SmolStr;
@@ -124,7 +124,7 @@ impl<'a> Board<'a> {
             name: name.into(),
             is_open: observed.is_some_and(|one| one.member && one.faults.is_empty())
                 && !super::agenda::is_disturbed(self.views, self.seen, name),
-            capacity: capacity(self.seen, node),
+            capacity: self.seen.capacity(node),
             taken: self.load(name).size,
             groups: self.count_groups_on(name),
         }

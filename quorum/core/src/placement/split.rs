@@ -3,8 +3,8 @@
 //! This module models the rules in `node/yielding.rs`. The simulator checks that the model matches
 //! those rules.
 
+use super::Facts;
 use super::candidates::{may_run, side_can_run_groups};
-use super::observed::Seen;
 use crate::database::Database;
 use crate::level::Level;
 use crate::views::{Group, Network, Node, Purpose};
@@ -14,7 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 /// nodes.
 pub(super) struct Split<'a> {
     pub(super) database: &'a Database,
-    pub(super) seen: &'a Seen,
+    pub(super) seen: &'a Facts<'a>,
     pub(super) network: &'a Network,
     pub(super) only: Option<&'a str>,
 }
@@ -107,7 +107,8 @@ impl<'a> Split<'a> {
     fn network_works_for(&self, node: &Node, network: Option<&Network>) -> bool {
         network.is_none_or(|network| {
             let seen = self.seen.nodes.get(&node.name);
-            let has_failed = seen.is_some_and(|seen| seen.faults.contains_key(&network.name));
+            let has_failed =
+                seen.is_some_and(|seen| seen.faults.networks.contains_key(&network.name));
             let fails = network.name == self.network.name && self.is_affected(node);
             !has_failed && !fails
         })

@@ -7,7 +7,7 @@
 use super::agenda::Scope;
 use super::forecast::{groups_at_stake, outcome};
 use super::split::Split;
-use super::{Clock, Forecast, GroupForecast, ObservedNode, Seen, WhatIf};
+use super::{Clock, Facts, Forecast, GroupForecast, NodeFacts, Seen, WhatIf};
 use crate::database::Database;
 use crate::views::{DiskSet, Node};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub struct Votes {
     /// The hosts of hosted disks, keyed by the disk's world-wide name.
     hosts: BTreeMap<String, Host>,
     /// The members, with what each has reported about the disks.
-    members: BTreeMap<String, ObservedNode>,
+    members: BTreeMap<String, NodeFacts>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -80,7 +80,7 @@ impl Votes {
     /// Records the members, and which disks each of them does not reach.
     pub fn record_members(&mut self, seen: &Seen) {
         let members = seen.nodes.iter().filter(|(_, node)| node.member);
-        let members = members.map(|(name, node)| (name.clone(), node.clone()));
+        let members = members.map(|(name, node)| (name.clone(), node.into()));
         self.members = members.collect();
     }
 
@@ -205,6 +205,7 @@ impl Votes {
         clock: Clock,
         what: &WhatIf,
     ) -> Forecast {
+        let seen = &Facts::from(seen);
         let no_quorum = match outcome(self, database, seen, clock, what, Scope::All) {
             Ok(forecast) => return forecast,
             Err(no_quorum) => no_quorum,
@@ -235,8 +236,9 @@ impl Votes {
 
 #[cfg(test)]
 mod tests {
-    use super::{DiskSet, ObservedNode, Seen, Votes};
+    use super::{DiskSet, Seen, Votes};
     use crate::placement::Gap;
+    use crate::placement::ObservedNode;
     use crate::views::DiskPlace;
 
     /// Builds three members and three shared disks. `gaps` lists the disks that each node cannot

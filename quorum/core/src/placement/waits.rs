@@ -1,7 +1,7 @@
 //! Conditions that delay a group's start even though a node could run it.
 
 use super::board::Board;
-use super::{Clock, Guard, Guards, Seen, Wait};
+use super::{Clock, Facts, Guard, Guards, Wait};
 use crate::database::Database;
 use crate::guest::Notice;
 use crate::views::Group;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 /// Returns the subset of `groups` that must wait for another group.
 pub(crate) fn blocked_by_start_order(
     database: &Database,
-    seen: &Seen,
+    seen: &Facts<'_>,
     clock: Clock,
     mut groups: BTreeSet<String>,
 ) -> BTreeSet<String> {

@@ -3,7 +3,7 @@
 
 use super::fencing::assume_fenced;
 use super::split::Split;
-use super::{NoQuorum, ObservedFailure, ObservedNode, Seen, Votes, WhatIf, can_own};
+use super::{Facts, NoQuorum, NodeFacts, ObservedFailure, Seen, Votes, WhatIf, can_own};
 use crate::database::Database;
 use crate::ids::Position;
 use crate::views::{Group, Network, Views};
@@ -15,6 +15,7 @@ impl WhatIf {
     #[doc(hidden)]
     #[must_use]
     pub fn takeover_delay(&self, views: &Views, seen: &Seen) -> Option<Duration> {
+        let seen = &Facts::from(seen);
         let failed = self.failed_nodes(views);
         if !failed.contains(&seen.owner) {
             return None;
@@ -36,7 +37,7 @@ impl WhatIf {
 /// Marks the nodes as unreachable, with all their leases expired.
 pub(super) fn simulate_node_failure(
     views: &Views,
-    seen: &mut Seen,
+    seen: &mut Facts<'_>,
     next: &mut Position,
     names: &[impl AsRef<str>],
 ) {
@@ -49,10 +50,10 @@ pub(super) fn simulate_node_failure(
     }
 }
 
-fn mark_lost(views: &Views, seen: &mut Seen, next: &mut Position, name: &str) {
-    let lost = ObservedNode {
+fn mark_lost(views: &Views, seen: &mut Facts<'_>, next: &mut Position, name: &str) {
+    let lost = NodeFacts {
         end_is_over: true,
-        ..ObservedNode::default()
+        ..NodeFacts::default()
     };
     seen.nodes.insert(name.to_owned(), lost);
     seen.cold = false;
@@ -76,7 +77,7 @@ fn mark_lost(views: &Views, seen: &mut Seen, next: &mut Position, name: &str) {
 /// If a node is missing and no side has a quorum.
 pub(super) fn simulate_network_failure(
     (database, votes): (&Database, &Votes),
-    seen: &mut Seen,
+    seen: &mut Facts<'_>,
     next: &mut Position,
     network: &str,
     only: Option<&str>,
@@ -116,7 +117,7 @@ pub(super) fn simulate_network_failure(
 /// Marks the groups' addresses on this network as unreachable for clients.
 fn mark_addresses_unreachable(
     views: &Views,
-    seen: &mut Seen,
+    seen: &mut Facts<'_>,
     network: &Network,
     only: Option<&str>,
 ) {
@@ -127,7 +128,7 @@ fn mark_addresses_unreachable(
         .filter(|group| has_address_in(group, network))
     {
         let why = format!("{} has failed", network.name);
-        let report = seen.groups.entry(group.name.clone()).or_default();
+        let report = seen.report_mut(group.name.clone());
         let affected = views.nodes.keys().filter(|node| is_affected(node));
         report
             .unable
@@ -154,7 +155,10 @@ fn has_address_in(group: &Group, network: &Network) -> bool {
 
 /// Returns the groups that would stop running if the quorum disk did not respond, each with the
 /// reason. Other groups continue as long as all nodes reach each other.
-pub(super) fn groups_stopped_by_disk_loss(views: &Views, seen: &Seen) -> BTreeMap<String, String> {
+pub(super) fn groups_stopped_by_disk_loss(
+    views: &Views,
+    seen: &Facts<'_>,
+) -> BTreeMap<String, String> {
     let missing = views
         .nodes
         .values()

@@ -4,7 +4,7 @@ use super::faults::is_out;
 use super::{Coordinator, FAULTS_SHOWN_MAX};
 use crate::database::Database;
 use crate::placement::board::Board;
-use crate::placement::{Clock, Guards, Seen};
+use crate::placement::{Clock, Facts, Guards, Seen};
 use crate::roll::{Fault, Stage, Turn};
 use crate::views::Node;
 use std::collections::BTreeSet;
@@ -24,6 +24,7 @@ pub struct TurnProgress {
 /// Returns the nodes of the current or the last roll, in the order of their turns.
 #[must_use]
 pub fn roll_progress(database: &Database, seen: &Seen, clock: Clock) -> Vec<TurnProgress> {
+    let seen = &Facts::from(seen);
     let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
     let coordinator = Coordinator::new(&board);
     let current = board.current_turns();
@@ -93,12 +94,13 @@ pub struct RollMove {
 /// Predicts each remaining turn from the present placement.
 #[must_use]
 pub fn forecast_roll(database: &Database, seen: &Seen, clock: Clock) -> RollForecast {
+    let seen = &Facts::from(seen);
     forecast_turns(database, seen, clock, usize::MAX)
 }
 
 /// Returns the faults that an operator has to accept. The owner decides nothing else meanwhile, so
 /// a large cluster predicts only the next turns. Every turn is checked again before it begins.
-pub(crate) fn faults_to_accept(database: &Database, seen: &Seen, clock: Clock) -> Vec<Fault> {
+pub(crate) fn faults_to_accept(database: &Database, seen: &Facts<'_>, clock: Clock) -> Vec<Fault> {
     const GROUPS_TIMES_TURNS_MAX: usize = 16_384;
     let turns_max = GROUPS_TIMES_TURNS_MAX.div_ceil(database.views().groups.len().max(1));
     forecast_turns(database, seen, clock, turns_max).faults
@@ -106,7 +108,7 @@ pub(crate) fn faults_to_accept(database: &Database, seen: &Seen, clock: Clock) -
 
 fn forecast_turns(
     database: &Database,
-    seen: &Seen,
+    seen: &Facts<'_>,
     clock: Clock,
     turns_max: usize,
 ) -> RollForecast {

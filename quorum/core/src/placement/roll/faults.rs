@@ -82,7 +82,7 @@ impl<'a> Board<'a> {
 
     fn is_working(&self, node: &Node) -> bool {
         let seen = self.seen.nodes.get(&node.name);
-        !node.leaving && seen.is_some_and(|seen| seen.member && !seen.is_lagging())
+        !node.leaving && seen.is_some_and(|seen| seen.member && !seen.faults.is_lagging)
     }
 
     fn group_fault(&self, group: &Group) -> Option<Fault> {

@@ -16,7 +16,7 @@ pub(crate) use explain::faults_to_accept;
 pub use explain::{RollForecast, RollMove, TurnProgress, forecast_roll, roll_progress};
 
 use super::board::Board;
-use super::{Clock, Guards, Seen};
+use super::{Clock, Facts, Guards};
 use crate::database::Database;
 use crate::roll::{Fault, Roll, Stage, Turn};
 use crate::views::{Group, Node, Subset};
@@ -35,7 +35,7 @@ pub(crate) struct RollAgenda<'a> {
 }
 
 /// Returns what the open roll adds to the planner's agenda. `seen` needs no groups.
-pub(crate) fn roll_agenda<'a>(database: &'a Database, seen: &Seen) -> Option<RollAgenda<'a>> {
+pub(crate) fn roll_agenda<'a>(database: &'a Database, seen: &Facts<'_>) -> Option<RollAgenda<'a>> {
     let views = database.views();
     let is_running = views.open_roll()?.halted.is_none();
     let board = Board::new(

@@ -1,0 +1,102 @@
+//! The planner's typed input.
+//!
+//! A node builds [`Facts`] directly. The released functions take a [`Seen`](super::Seen), which
+//! cannot gain fields, and [convert](super::conversion) it. A new fact is a new field here.
+
+use super::{Gap, ObservedGroup};
+use crate::ids::Incarnation;
+use crate::views::Size;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The cluster state as observed by the owner.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Facts<'a> {
+    /// The name of the node that owns the quorum disk.
+    pub(crate) owner: String,
+    /// The nodes by name. A node without an entry is unreachable and may still run its groups.
+    pub(crate) nodes: BTreeMap<String, NodeFacts>,
+    /// The reports by group. A conversion borrows them, so its cost is independent of their number.
+    pub(crate) groups: Cow<'a, BTreeMap<String, ObservedGroup>>,
+    /// Whether the whole cluster has just started.
+    pub(crate) cold: bool,
+}
+
+/// The state of one node as observed by the owner.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct NodeFacts {
+    /// The most recently seen incarnation of the node's service.
+    pub(crate) life: Option<Incarnation>,
+    pub(crate) member: bool,
+    /// The time since the node last became reachable or unreachable.
+    pub(crate) up_for: Duration,
+    /// Whether every lease of the node has expired, and its monitors have had time to stop.
+    pub(crate) end_is_over: bool,
+    /// The memory and processors that the node has available for groups.
+    pub(crate) size: Size,
+    /// Whether the node's version is too old to support guests and sizes.
+    pub(crate) predates_guests: bool,
+    pub(crate) faults: Faults,
+}
+
+/// What is wrong with a node. The planner takes shortcuts for nodes that have the default value.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Faults {
+    /// The networks on which the node is unreachable, each with the reason.
+    pub(crate) networks: BTreeMap<String, String>,
+    /// What else the node cannot reach or use, each with the reason.
+    pub(crate) gaps: BTreeMap<Gap, String>,
+    /// The networks whose references do not reply to the node, each with the nodes that confirm
+    /// that the fault is its own.
+    pub(crate) unanswered: BTreeMap<String, Vec<String>>,
+    /// Whether the node answers heartbeats but receives no changes.
+    pub(crate) is_lagging: bool,
+    /// How long ago the node's last lease and its time to freeze ran out. A forecast assumes
+    /// [`Duration::MAX`].
+    pub(crate) expired_for: Option<Duration>,
+    /// Whether a forecast assumes that the node has been switched off.
+    pub(crate) is_assumed_off: bool,
+}
+
+impl Faults {
+    pub(super) fn is_empty(&self) -> bool {
+        let Self {
+            networks,
+            gaps,
+            unanswered,
+            is_lagging,
+            expired_for,
+            is_assumed_off,
+        } = self;
+        networks.is_empty()
+            && gaps.is_empty()
+            && unanswered.is_empty()
+            && !is_lagging
+            && expired_for.is_none()
+            && !is_assumed_off
+    }
+}
+
+impl Facts<'_> {
+    pub(crate) fn is_member(&self, node: &str) -> bool {
+        self.nodes.get(node).is_some_and(|one| one.member)
+    }
+
+    /// Returns whether `node` is a member and reports that the group has left something behind.
+    pub(crate) fn is_stuck(&self, group: &str, node: &str) -> bool {
+        let report = self.groups.get(group);
+        self.is_member(node) && report.is_some_and(|report| report.unable.contains_key(node))
+    }
+
+    /// Returns whether `node` is guaranteed not to be running anything any more.
+    pub(crate) fn is_certainly_stopped(&self, node: &str) -> bool {
+        let node = self.nodes.get(node);
+        node.is_some_and(|node| !node.member && node.end_is_over)
+    }
+
+    /// Returns a group's report, which is added if it is missing.
+    pub(crate) fn report_mut(&mut self, group: String) -> &mut ObservedGroup {
+        self.groups.to_mut().entry(group).or_default()
+    }
+}
