@@ -8,6 +8,7 @@ mod exhaustive;
 mod guards;
 mod instances;
 mod large;
+mod lost_write_model;
 mod migrations;
 mod ordering;
 mod power;
