@@ -7,6 +7,7 @@
 //! | defending, including after a reset | `persistent::defence`, `spc2::defence` |
 //! | whether this node holds the disk | `persistent::verdict` |
 //! | the maximum age of a proof of ownership | `term`, with [`crate::times`] |
+//! | a write that is lost on one of several paths | `persistent::lost_writes` |
 //! | power loss of the disk | `persistent::power_loss` |
 //! | cleanup after a loss, refusal or release | `persistent::leave` |
 //!
@@ -31,6 +32,7 @@ mod config;
 mod dispatch;
 mod event;
 mod guards;
+pub mod internal;
 mod io;
 mod keys;
 mod persistent;

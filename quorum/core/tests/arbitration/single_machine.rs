@@ -14,6 +14,8 @@
 //!                responds to the oldest command, or to the oldest on path=N
 //! mark K|none    epoch ours|other    park    release    path N up|down    serials N    feed
 //! handed-over    stalled
+//! write-lost N   drained N   write-conflict N   add-path    reports from the block layer
+//! writable       prints the paths on which the log may be written
 //! was-reset      the kernel reports a reset
 //! may-take       a machine that is waiting in line starts to contend
 //! pass D         advances time in one step, and feeds the machine unless `hungry` was given
@@ -23,6 +25,7 @@
 //! ```
 
 use goldenscript::{Argument, Command};
+use quorum_core::arbitration::internal::{PathReport, add_path, report_path, writable_paths};
 use quorum_core::arbitration::{
     Arbitration, CommandId, Guards, Input, Output, ParkedMark, PathId, Status,
 };
@@ -173,6 +176,24 @@ impl SingleMachine {
                 path: PathId(word()?.parse().map_err(|_| "not a path")?),
                 usable: words.get(1) == Some(&"up"),
             },
+            name @ ("write-lost" | "drained" | "write-conflict") => {
+                let report = match name {
+                    "write-lost" => PathReport::WriteLost,
+                    "drained" => PathReport::Drained,
+                    _ => PathReport::Conflict,
+                };
+                let path = PathId(word()?.parse().map_err(|_| "not a path")?);
+                report_path(&mut self.machine, self.now, path, report);
+                return Ok(self.drain());
+            }
+            "add-path" => {
+                add_path(&mut self.machine, self.now);
+                return Ok(self.drain());
+            }
+            "writable" => {
+                let paths = writable_paths(&self.machine).into_iter().map(|path| path.0);
+                return Ok(format!("writable: {:?}\n", Vec::from_iter(paths)));
+            }
             "was-reset" => {
                 self.machine.disk_was_reset(self.now);
                 return Ok(self.drain());

@@ -11,7 +11,7 @@ use crate::host::Host;
 use quorum_core::Instant;
 use quorum_core::arbitration::{Arbitration, CommandId, Config, PathId};
 use scsi::reservation::{Key, Verb};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
@@ -70,6 +70,8 @@ pub struct Node {
     pub(crate) path_up: Vec<bool>,
     /// For each path, whether the state machine allows writes on it.
     pub(crate) path_good: Vec<bool>,
+    /// The paths whose lost log write has been reported to the state machine.
+    pub(crate) lost_paths: BTreeSet<PathId>,
     /// The key that was registered last.
     pub(crate) registered_as: Option<Key>,
     /// The local time at which the ownership proof expires.
@@ -172,6 +174,7 @@ impl Node {
             nexuses: Vec::new(),
             path_up: vec![true; paths],
             path_good: vec![false; paths],
+            lost_paths: BTreeSet::new(),
             registered_as: None,
             proved_until: Instant::ZERO,
             reported_until: Instant::ZERO,
@@ -214,6 +217,7 @@ impl Node {
         self.writes_out = 0;
         self.hungry = false;
         self.path_good.fill(false);
+        self.lost_paths.clear();
         self.outstanding.clear();
         self.seen = ObservedCommands::default();
         self.win = Win::default();

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! world [standard|lio|tgt|hostile] [no-aptpl] [no-reset] [no-cts] [no-attentions] [no-abort]
-//!                         creates the disk
+//!                         creates the disk; with `real-log`, owners keep a `qlog` on it
 //! node N [options of `machine`]   adds a node
 //! node N as=M [options]   adds a clone of node M
 //! start N...   kill N   restart N
@@ -54,6 +54,7 @@ impl ScriptedWorld {
     pub fn begin(command: &Command, guards: Guards) -> Result<Self, String> {
         let mut behaviour = Behaviour::Standard;
         let mut lacks = MissingFeatures::default();
+        let mut keeps_log = false;
         let mut arguments = command.consume_args();
         while let Some(word) = arguments.next_pos() {
             match word {
@@ -62,6 +63,7 @@ impl ScriptedWorld {
                 "no-cts" => lacks.clear_task_set = true,
                 "no-attentions" => lacks.attentions = true,
                 "no-abort" => lacks.abort = true,
+                "real-log" => keeps_log = true,
                 name => {
                     behaviour =
                         Behaviour::from_name(name).ok_or_else(|| format!("what is {name}?"))?;
@@ -69,6 +71,9 @@ impl ScriptedWorld {
             }
         }
         let mut world = World::new(1, Disk::new(behaviour, 1, lacks));
+        if keeps_log {
+            world.keep_a_log();
+        }
         // In scripts, the live-owner check applies only to the node named by `protect`.
         world.checkers.live_owner.void = true;
         Ok(Self {

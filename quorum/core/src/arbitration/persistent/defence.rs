@@ -18,8 +18,8 @@
 //! All paths read concurrently and the first clean state is the proof, so a hung path delays
 //! nothing. If the path that holds the reservation dies, the reservation stays there: the holder's
 //! key is still this node's, so the node remains the owner and defends over another path. Moving
-//! the reservation would briefly remove the key from the other paths, so only a release does that
-//! (see `leave`).
+//! the reservation would briefly remove the key from the other paths, so only a release or a lost
+//! write does that (see `leave` and `lost_writes`).
 //!
 //! A path that appears or recovers during a term joins that term by registering the term's key
 //! once. It first waits for a successful reservation check sent after it appeared, and is used only
@@ -34,12 +34,13 @@
 //! loss resets the generation to zero, so numbers can repeat. A remembered generation is therefore
 //! valid only until another number or a power-on is seen.
 //!
-//! Invariants: at most one state-changing command is in flight; a round reads at most [`READS_MAX`]
-//! times; no round starts once the application has stopped sending keep-alives.
+//! Invariants: a round has at most one state-changing command in flight, and reads at most
+//! [`READS_MAX`] times; no round starts once the application has stopped sending keep-alives.
 
 use super::super::guards::Guard;
 use super::super::term::{Term, is_stale};
 use super::super::{CommandId, PathId};
+use super::lost_writes::PathFence;
 use super::removals::{self, Removals};
 use super::verdict::{Verdict, evaluate, keys_to_preempt};
 use super::{
@@ -62,7 +63,7 @@ const CONTESTED_WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Owning {
-    key: Key,
+    pub(super) key: Key,
     pub(super) term: Term,
     round: Option<Round>,
     /// Whether to start a round as soon as a path is free and no round is running. Set if this host
@@ -70,6 +71,7 @@ pub(super) struct Owning {
     round_pending: bool,
     /// A path that is being given the term's key.
     join: Option<PathJoin>,
+    pub(super) fence: PathFence,
     aptpl: Aptpl,
 }
 
@@ -114,19 +116,24 @@ struct PathJoin {
 }
 
 impl Owning {
-    pub(super) const fn new(key: Key, term: Term, aptpl_at: Option<u32>) -> Self {
+    pub(super) fn new(key: Key, term: Term, aptpl_at: Option<u32>) -> Self {
         Self {
             key,
             term,
             round: None,
             round_pending: false,
             join: None,
+            fence: PathFence::default(),
             aptpl: Aptpl {
                 on_at: aptpl_at,
                 outstanding: None,
                 times_off: 0,
             },
         }
+    }
+
+    pub(super) const fn is_joining(&self) -> bool {
+        self.join.is_some()
     }
 
     /// Forces PTPL_A to be read after the next successful reservation check, regardless of the
@@ -141,6 +148,7 @@ impl Owning {
         rename: &impl Fn(CommandId) -> Option<CommandId>,
     ) {
         self.term.normalize(now);
+        self.fence.awaited = self.fence.awaited.and_then(rename);
         if let Some(round) = &mut self.round {
             round.found_at = normalize_instant(round.found_at, now);
             round.change = round.change.and_then(rename);
@@ -193,8 +201,8 @@ impl Persistent {
         }
     }
 
-    /// Proves ownership again after a stall, which may have invalidated the last proof. A round
-    /// that is already due starts automatically.
+    /// Proves ownership again ahead of time, for example after a stall, which may have invalidated
+    /// the last proof. A round that is already due starts automatically.
     pub(super) fn renew_ownership_proof(&mut self) {
         let fed_at = self.fed_at;
         let Phase::Owning(owning) = &mut self.phase else {
@@ -281,7 +289,14 @@ impl Persistent {
         sent_at: Instant,
         answer: Answer,
     ) {
-        self.apply_round_response(id, path, verb, sent_at, answer);
+        if matches!(&self.phase, Phase::Owning(owning) if owning.fence.awaited == Some(id)) {
+            self.on_fence_response(path, verb, &answer);
+        } else {
+            if let Answer::Done(Reply::State(state)) = &answer {
+                self.fence_lost_writes(path, state);
+            }
+            self.apply_round_response(id, path, verb, sent_at, answer);
+        }
         let fed_at = self.fed_at;
         if let Phase::Owning(owning) = &self.phase
             && owning.round_pending
@@ -595,7 +610,7 @@ impl Persistent {
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
-        if owning.join.is_some() {
+        if owning.join.is_some() || owning.fence.awaited.is_some() {
             return;
         }
         let key = owning.key;
@@ -665,6 +680,7 @@ impl Persistent {
                     self.paths.set_shares_registration(path, true);
                     self.paths.accept_term_key(path, key);
                 }
+                owning.round_pending |= !self.paths.paths_lacking_key(key).is_empty();
                 self.dispatch.emit(Event::Registered { path, key });
                 self.dispatch.emit(Event::Path { path, usable: true });
             }

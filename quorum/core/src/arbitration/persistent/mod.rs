@@ -20,6 +20,7 @@
 //! * [`challenge`] notes the holder, waits, checks and takes;
 //! * [`win`] turns a take into a term;
 //! * [`defence`] runs the rounds;
+//! * [`lost_writes`] fences a path of this node;
 //! * [`power_loss`] retakes the disk;
 //! * [`leave`] removes this node's registrations and reservation;
 //! * [`paths`] tracks each path's registration;
@@ -45,6 +46,7 @@ mod challenge;
 mod crowd;
 mod defence;
 mod leave;
+mod lost_writes;
 mod paths;
 mod power_loss;
 mod probe;
@@ -130,6 +132,8 @@ pub(crate) struct Persistent {
     foreign_removed: VecDeque<Instant>,
     /// When a path last became usable, if ever.
     path_up_at: Option<Instant>,
+    /// Whether paths may be added after the start.
+    expects_more_paths: bool,
 }
 
 /// The machine's current phase.
@@ -185,6 +189,7 @@ impl Persistent {
             rivals: BTreeSet::new(),
             foreign_removed: VecDeque::new(),
             path_up_at: None,
+            expects_more_paths: false,
         }
     }
 
@@ -234,6 +239,15 @@ impl Persistent {
 
     pub(crate) const fn require_permit(&mut self) {
         self.needs_permit = true;
+    }
+
+    pub(crate) const fn expect_more_paths(&mut self) {
+        self.expects_more_paths = true;
+    }
+
+    pub(crate) fn add_path(&mut self, now: Instant) {
+        self.paths.add();
+        self.path_up_at = Some(self.dispatch.now.max(now));
     }
 
     pub(crate) const fn set_reached(&mut self, is_reached: bool) {
@@ -348,9 +362,11 @@ impl Persistent {
             let own = |registration: &&Registration| Some(registration.key) == self.key;
             state.registrations.iter().filter(own).count()
         });
-        let several = self.dispatch.config.paths > 1 || nexuses > 1;
+        let shared = ReservationType::WriteExclusiveRegistrantsOnly;
+        let may_grow = self.expects_more_paths && probe::has_type(&self.capabilities, shared);
+        let several = self.dispatch.config.paths > 1 || nexuses > 1 || may_grow;
         if several && !self.capabilities.host_registration {
-            ReservationType::WriteExclusiveRegistrantsOnly
+            shared
         } else {
             ReservationType::WriteExclusive
         }
@@ -575,6 +591,12 @@ impl Persistent {
             Phase::Stopped(_) => {}
             Phase::Idle | Phase::Resting { .. } => self.stop(Stopped::Withdrawn),
             Phase::Leaving(leaving) => leaving.request_stop(),
+            // An unreserved disk would admit the fenced write.
+            Phase::Owning(_) | Phase::Registering(_) | Phase::Win(_)
+                if self.paths.has_fenced_write() =>
+            {
+                self.stop(Stopped::Released { confirmed: false });
+            }
             Phase::Owning(_) => {
                 self.leave(AfterLeaving::Stop(Stopped::Released { confirmed: true }));
             }

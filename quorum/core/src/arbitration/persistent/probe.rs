@@ -105,6 +105,6 @@ impl Persistent {
     }
 }
 
-fn has_type(capabilities: &Capabilities, kind: ReservationType) -> bool {
+pub(super) fn has_type(capabilities: &Capabilities, kind: ReservationType) -> bool {
     capabilities.types.is_none_or(|types| types.contains(kind))
 }

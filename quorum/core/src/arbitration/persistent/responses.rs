@@ -102,10 +102,22 @@ impl Persistent {
 
     /// Handles responses to commands that change the disk, and failed reads.
     fn on_other_response(&mut self, path: PathId, verb: &Verb, sent_at: Instant, answer: &Answer) {
+        let has_alternative = self.paths.has_untried_alternative(path);
+        let is_path_at_fault = self.blame_path(path, answer);
+        self.resume_after_other_response(path, verb, sent_at, answer);
+        // The pause before a retry spares a disk that fails, but only one path has failed so far.
+        if is_path_at_fault && has_alternative && self.sequence.retry_at.is_some() {
+            self.sequence.retry_at = Some(self.dispatch.now);
+            self.sequence.failures = self.sequence.failures.saturating_sub(1);
+        }
+    }
+
+    /// Makes later commands prefer another path if this one has failed, and returns whether it has.
+    fn blame_path(&mut self, path: PathId, answer: &Answer) -> bool {
         match answer {
             Answer::NotSent(Unsent::NoPath(_) | Unsent::NotPermitted(_)) => self.paths.fail(path),
             Answer::NotSent(_) | Answer::OutcomeUnknown(_) => self.paths.avoid(path),
-            // The port is in standby or not yet available, so prefer another path.
+            // The port is in standby or not yet available.
             Answer::Refused(Refusal::Sense(sense)) if sense.key == SENSE_KEY_NOT_READY => {
                 self.paths.avoid(path);
             }
@@ -113,8 +125,18 @@ impl Persistent {
             | Answer::Conflict { .. }
             | Answer::Attention(_)
             | Answer::Refused(_)
-            | Answer::Unsupported => {}
+            | Answer::Unsupported => return false,
         }
+        true
+    }
+
+    fn resume_after_other_response(
+        &mut self,
+        path: PathId,
+        verb: &Verb,
+        sent_at: Instant,
+        answer: &Answer,
+    ) {
         if verb.is_read() {
             if self.phase == Phase::Probing && matches!(answer, Answer::Conflict { .. }) {
                 // PERSISTENT RESERVE IN conflicts only under an SPC-2 reservation (SPC-2 5.5.1).

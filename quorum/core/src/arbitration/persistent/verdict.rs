@@ -41,6 +41,12 @@ pub(super) fn evaluate(state: &PersistentState, key: Key, kind: ReservationType)
     }
 }
 
+/// Counts the registrations with this key.
+pub(super) fn count_registrations(state: &PersistentState, key: Key) -> usize {
+    let own = |registration: &&Registration| registration.key == key;
+    state.registrations.iter().filter(own).count()
+}
+
 /// Counts the initiator ports that the disk reports for this key.
 pub(super) fn count_ports_with_key(state: &PersistentState, key: Key) -> usize {
     let own = |registration: &&Registration| registration.key == key;

@@ -133,6 +133,12 @@ impl DeposedWrites {
         }
     }
 
+    /// Returns whether the disk admitted a write for one of the reasons that this checker accepts.
+    pub(crate) fn is_excused(&self, token: u64) -> bool {
+        let write = self.writes.get(&token);
+        write.is_some_and(|write| write.open_in.is_some() || write.excused || write.let_in)
+    }
+
     /// Records that a write will never land.
     pub fn on_write_dropped(&mut self, token: u64) {
         self.writes.remove(&token);

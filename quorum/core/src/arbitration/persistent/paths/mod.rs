@@ -14,7 +14,10 @@
 //! * A path on which a change conflicted is suspect. Changes use another path until a REGISTER
 //!   reveals its key.
 
+mod late_writes;
+
 use super::super::PathId;
+use late_writes::LateWrite;
 use scsi::reservation::{Answer, Key, PersistentState, Verb};
 
 /// Maximum number of guesses (keys that a path may have) per path. Each consecutive REGISTER
@@ -53,6 +56,11 @@ struct Path {
     /// Whether the path shares another path's registration. Some disks keep one registration per
     /// initiator port, regardless of the target port.
     shares: bool,
+    /// Whether the path was found to have the key without a REGISTER of its own succeeding.
+    may_share: bool,
+    /// Whether the path's last read of the state failed.
+    is_unresponsive: bool,
+    late_write: LateWrite,
     /// Whether the operator has been notified that the path is not registered.
     left_out: bool,
     /// Whether the key in the last REGISTER was in `guesses` before that command was sent.
@@ -65,22 +73,13 @@ struct Path {
 
 impl Paths {
     pub(super) fn new(count: u16) -> Self {
-        let path = Path {
-            up: true,
-            failed: false,
-            failures: 0,
-            retry_in: 0,
-            avoided: false,
-            suspect: false,
-            shares: false,
-            left_out: false,
-            guessed_before: false,
-            guesses: vec![None],
-            tried: Vec::new(),
-        };
         Self {
-            list: vec![path; usize::from(count)],
+            list: vec![Path::new(); usize::from(count)],
         }
+    }
+
+    pub(super) fn add(&mut self) {
+        self.list.push(Path::new());
     }
 
     fn get(&mut self, path: PathId) -> Option<&mut Path> {
@@ -106,6 +105,23 @@ impl Paths {
             path.retry_in = RETRY_AFTER_ROUNDS << path.failures;
             path.failures = (path.failures + 1).min(RETRY_DOUBLINGS_MAX);
         }
+    }
+
+    /// Ends a failed path's wait for its next retry.
+    pub(super) fn retry_now(&mut self, path: PathId) {
+        if let Some(path) = self.get(path).filter(|path| path.failed) {
+            (path.failed, path.failures) = (false, 0);
+            path.tried.clear();
+        }
+    }
+
+    /// Returns whether neither `path` nor some other usable path has failed a command yet.
+    pub(super) fn has_untried_alternative(&self, path: PathId) -> bool {
+        let untried = || {
+            let paths = self.iter_with_ids();
+            paths.filter(|(_, path)| path.is_usable() && !path.avoided)
+        };
+        untried().any(|(id, _)| id == path) && untried().count() > 1
     }
 
     /// Advances the retry timers of failed paths at the start of a defence round.
@@ -139,7 +155,7 @@ impl Paths {
     /// Deprioritises a path on which a change conflicted. If that applies to all paths, only the
     /// latest remains suspect. (A change also conflicts on a registered path if the victim has
     /// changed its key.)
-    fn mark_suspect(&mut self, suspect: PathId) {
+    pub(super) fn mark_suspect(&mut self, suspect: PathId) {
         if let Some(path) = self.get(suspect) {
             path.suspect = true;
         }
@@ -216,10 +232,21 @@ impl Paths {
         registered.into_iter().map(|(id, _)| id).collect()
     }
 
-    /// Returns the paths on which an owner reads the state: those known to have `key`. Suspect
-    /// paths are included only if there are no others. Falls back to the paths that may have the
-    /// key.
+    /// Returns the paths on which an owner reads the state: the registered ones, or all paths once
+    /// none of those responds. Any path can prove ownership, after which it can be registered.
     pub(super) fn paths_for_defence(&self, key: Key) -> Vec<PathId> {
+        let paths = self.most_surely_registered(key);
+        let is_unresponsive = |path: &PathId| self.list[usize::from(path.0)].is_unresponsive;
+        if paths.is_empty() || !paths.iter().all(is_unresponsive) {
+            return paths;
+        }
+        let up = self.iter_with_ids().filter(|(_, path)| path.up);
+        up.map(|(id, _)| id).collect()
+    }
+
+    /// Returns the paths known to have `key`. Suspect paths are included only if there are no
+    /// others. Falls back to the paths that may have the key.
+    fn most_surely_registered(&self, key: Key) -> Vec<PathId> {
         let mut paths = self.registered_with(key);
         if paths.is_empty() {
             let may =
@@ -248,16 +275,16 @@ impl Paths {
         best.map(|(id, _)| id)
     }
 
-    fn is_suspect(&self, path: PathId) -> bool {
+    pub(super) fn is_suspect(&self, path: PathId) -> bool {
         let path = self.list.get(usize::from(path.0));
         path.is_some_and(|path| path.suspect)
     }
 
-    /// Returns the usable paths that may lack `key`.
+    /// Returns the usable paths that may lack `key`, except those with a lost write.
     pub(super) fn paths_lacking_key(&self, key: Key) -> Vec<PathId> {
         let lacking = self
             .iter_with_ids()
-            .filter(|(_, path)| path.is_usable())
+            .filter(|(_, path)| path.is_usable() && path.late_write == LateWrite::None)
             .filter(|(_, path)| path.suspect || path.confirmed_key() != Some(key));
         lacking.map(|(id, _)| id).collect()
     }
@@ -400,6 +427,9 @@ impl Paths {
         if let Answer::Done(_) = answer {
             path.avoided = false;
         }
+        if several && *verb == Verb::ReadState {
+            path.is_unresponsive = !matches!(answer, Answer::Done(_));
+        }
         let Some((existing, new)) = old_and_new_keys(verb) else {
             // With a single path, the state already shows whether its registration is gone.
             if several && !verb.is_read() {
@@ -470,13 +500,33 @@ impl Paths {
     pub(super) fn accept_term_key(&mut self, path: PathId, key: Key) {
         if let Some(path) = self.get(path) {
             path.confirm(Some(key));
+            path.may_share = true;
         }
     }
 }
 
 impl Path {
+    fn new() -> Self {
+        Self {
+            up: true,
+            failed: false,
+            failures: 0,
+            retry_in: 0,
+            avoided: false,
+            suspect: false,
+            shares: false,
+            may_share: false,
+            is_unresponsive: false,
+            late_write: LateWrite::None,
+            left_out: false,
+            guessed_before: false,
+            guesses: vec![None],
+            tried: Vec::new(),
+        }
+    }
+
     const fn is_usable(&self) -> bool {
-        self.up && !self.failed
+        self.up && !self.failed && !matches!(self.late_write, LateWrite::Fenced)
     }
 
     /// Ranks the path for sending a state-changing command. Lower is better.
@@ -489,6 +539,7 @@ impl Path {
         self.guesses = vec![has];
         self.tried.clear();
         self.suspect = false;
+        self.may_share = false;
         self.left_out = false;
         self.failures = 0;
     }

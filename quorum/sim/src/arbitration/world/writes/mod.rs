@@ -7,6 +7,8 @@
 //! acknowledges a record if the write returns GOOD while its proof of disk ownership is valid. Some
 //! simulations write the real log instead ([`crate::arbitration::log`]).
 
+mod log_paths;
+
 use super::{Step, World};
 use crate::arbitration::checkers::deposed_writes::Landed;
 use crate::arbitration::checkers::{Excuse, Property};
@@ -52,6 +54,8 @@ struct Write {
     content: Content,
     /// Whether the disk accepted the write while an operator's action had left the disk unreserved.
     admitted_by_operator: bool,
+    /// Whether its log has continued on another path since the write was lost.
+    is_overtaken: bool,
 }
 
 /// The payload of a write.
@@ -107,6 +111,10 @@ impl World {
 
     /// Writes the hand-over marker to the real log.
     pub(super) fn park_log(&mut self, index: usize) {
+        if self.has_log_on_several_paths(index) && self.log_paths(index).is_empty() {
+            self.on_mark_written(index, false);
+            return;
+        }
         let (_, _) = self.begin_log_write(index);
         let number = self.nodes[index].number;
         let Some(done) = self.log.as_mut().map(|log| log.park(number)) else {
@@ -122,8 +130,13 @@ impl World {
     fn write_log(&mut self, index: usize, claims: bool) {
         let number = self.nodes[index].number;
         let opens = claims || self.log.as_ref().is_some_and(|log| !log.is_open(number));
-        if opens && self.nodes[index].writes_out > 0 {
-            // The driver guarantees that it opens a log only when the node has no writes in flight.
+        let must_wait = if self.has_log_on_several_paths(index) {
+            !self.prepare_log_paths(index)
+        } else {
+            // A device sends nothing while its last write is in flight.
+            opens && self.nodes[index].writes_out > 0
+        };
+        if must_wait {
             self.nodes[index].tenant.must_claim = true;
             return;
         }
@@ -175,6 +188,7 @@ impl World {
             term: node.term,
             content: Content::Record,
             admitted_by_operator: false,
+            is_overtaken: false,
         };
         let reachable = node.path_up[path] && self.now >= self.outage_until;
         self.record_issued_write(token, &write, index);
@@ -208,6 +222,8 @@ impl World {
                 },
             )
         });
+        let scripted = self.nodes[index].hold_next;
+        let write_fault = write_fault.or(scripted.map(|_| (0, WriteFault::HeldInHost)));
         if let Some((_, write_fault)) = write_fault.filter(|_| admitted) {
             let kind = match write_fault {
                 WriteFault::HeldInHost => FaultKind::WriteHeldInHost,
@@ -242,6 +258,7 @@ impl World {
     }
 
     fn check_landed(&mut self, token: u64, write: &Write) -> Landed {
+        let is_excused = self.checkers.deposed_writes.is_excused(token);
         let landed = match self.checkers.deposed_writes.landed(token) {
             Ok(landed) => {
                 match landed {
@@ -259,7 +276,7 @@ impl World {
             }
         };
         match landed {
-            Landed::Present => {}
+            Landed::Present => self.check_not_overtaken(write, is_excused),
             Landed::LetIn => self.counts.let_in += 1,
             Landed::Exposed | Landed::Unbarred => self.count_exposed_write(write, landed),
         }
@@ -287,6 +304,7 @@ impl World {
             term: node.term,
             content,
             admitted_by_operator: false,
+            is_overtaken: false,
         };
         self.record_issued_write(token, &write, index);
         self.writes.in_flight.insert(token, write);
@@ -310,7 +328,11 @@ impl World {
         if good.len() == 1 {
             return 0;
         }
-        let good: Vec<usize> = (0..good.len()).filter(|path| good[*path]).collect();
+        let good: Vec<usize> = if self.has_log_on_several_paths(index) {
+            self.log_paths(index)
+        } else {
+            (0..good.len()).filter(|path| good[*path]).collect()
+        };
         let at = self.rng.below(good.len() as u64);
         usize::try_from(at)
             .ok()

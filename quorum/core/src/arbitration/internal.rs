@@ -1,0 +1,54 @@
+//! The interface between an arbitration machine and the block layer below its log. It is not part
+//! of the supported API.
+//!
+//! A SCSI-2 reservation belongs to one nexus, so in that mode there is never another path to use.
+
+use super::{Arbitration, Machine, PathId};
+use crate::Instant;
+
+/// What the block layer has learnt about a path.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum PathReport {
+    /// A write got no response and may still land. The log needs to continue on another path.
+    WriteLost,
+    /// The lost write can no longer land.
+    Drained,
+    /// A write got RESERVATION CONFLICT, so the path may have lost its registration.
+    Conflict,
+    /// The path has begun to accept I/O.
+    Ready,
+}
+
+/// Passes a report to the machine. Drain its outputs afterwards.
+pub fn report_path(machine: &mut Arbitration, now: Instant, path: PathId, report: PathReport) {
+    match &mut machine.0 {
+        Machine::Persistent(machine) => machine.on_path_report(now, path, report),
+        Machine::Spc2(_) => {}
+    }
+}
+
+/// Returns the paths on which an owner may write. There are none while a lost write can land.
+#[must_use]
+pub fn writable_paths(machine: &Arbitration) -> Vec<PathId> {
+    match &machine.0 {
+        Machine::Persistent(machine) => machine.writable_paths(),
+        Machine::Spc2(_) => vec![PathId(0)],
+    }
+}
+
+/// Makes the machine choose a reservation type that admits further paths, even if it has only one.
+/// Call this before starting.
+pub const fn expect_more_paths(machine: &mut Arbitration) {
+    match &mut machine.0 {
+        Machine::Persistent(machine) => machine.expect_more_paths(),
+        Machine::Spc2(_) => {}
+    }
+}
+
+/// Adds a path, which gets the next free id. The machine must [expect it](expect_more_paths).
+pub fn add_path(machine: &mut Arbitration, now: Instant) {
+    match &mut machine.0 {
+        Machine::Persistent(machine) => machine.add_path(now),
+        Machine::Spc2(_) => {}
+    }
+}
