@@ -57,11 +57,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         ..Options::default()
     };
     let mut disk = scsi::disk::open(&name, &options)?;
-    let device = disk.paths[0]
-        .device
-        .take()
-        .ok_or("this disk has no way to read and write blocks")?;
-    let lun = Lun::open(device, COMMAND_TIMEOUT)?;
+    let lun = Lun::on_disk(&mut disk, COMMAND_TIMEOUT)?;
     if what == "--create" {
         return create(&lun.unfenced());
     }
@@ -70,16 +66,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let profile = Profile::from_name(&profile).ok_or(USAGE)?;
 
     let settings = settings(&disk, node, profile);
-    let paths = disk
-        .paths
-        .into_iter()
-        .map(|path| path.reservations)
-        .collect();
-    let arbiter = Arc::new(Arbiter::start_with_log(
-        paths,
-        Box::new(lun.reader()),
-        settings,
-    )?);
+    let arbiter = Arc::new(Arbiter::start_on_disk(disk, Some(&lun), settings)?);
     feed_arbiter_watchdog(&arbiter);
     let notices = arbiter.notices();
     let mut log = None;
@@ -140,11 +127,7 @@ fn settings(disk: &Disk, node: NodeNumber, profile: Profile) -> Settings {
             .wwid
             .clone()
             .unwrap_or_else(|| disk.name.clone()),
-        nexuses: disk
-            .paths
-            .iter()
-            .flat_map(|path| path.lock_names.clone())
-            .collect(),
+        nexuses: Vec::new(),
         state_dir: state_dir(),
         runtime_dir: runtime_dir(),
         watchdog: None,

@@ -25,6 +25,8 @@
 pub mod arbiter {
     #[doc(hidden)]
     pub use ArbiterEvent as Happening;
+    #[doc(hidden)]
+    pub use quorum_arbiter::arbiter::internal;
     pub use quorum_arbiter::arbiter::{
         Arbiter, ArbiterEvent, Fenced, LockError, Notice, Notices, Ownership, QuorumLog,
         SerialNotice, Settings, Stage, Stall, StartError, WatchdogError, WatchdogOptions,

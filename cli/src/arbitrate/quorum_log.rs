@@ -12,7 +12,6 @@ use quorum::arbiter::{Ownership, QuorumLog};
 use quorum::log::{Claimed, ExpectedCluster, LogError, ParkError, claim};
 use quorum::lun::Lun;
 use quorum_core::times::Times;
-use scsi::device::Companion;
 use scsi::disk::Disk;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -78,7 +77,7 @@ pub(super) struct Claim {
 }
 
 impl LogAccess {
-    /// Prepares access to the log. If the log is on the arbitrated disk, uses the device of one of
+    /// Prepares access to the log. If the log is on the arbitrated disk, takes the devices of
     /// the disk's paths for block I/O.
     pub(super) fn new(
         location: &LogLocation,
@@ -90,23 +89,15 @@ impl LogAccess {
         let backing = match location {
             LogLocation::Path(path) => LogBackingStore::Path(path.clone()),
             LogLocation::Disk => {
-                let device = disk.paths.iter_mut().find_map(|path| path.device.take());
-                let Some(device) = device else {
-                    return Err(Failure::new(
-                        Exit::Unsupported,
-                        format!(
-                            "--log disk: no path to {} supports direct block I/O",
-                            disk.name
-                        ),
-                        "specify a file or a block device: --log /dev/disk/by-id/...-part1",
-                    ));
-                };
-                let lun = Lun::open(device, times.command_bound).map_err(|error| {
-                    Failure::new(
-                        Exit::Transport,
-                        format!("--log disk: {error}"),
-                        format!("qctl disk show {}", quoted(&disk.name)),
-                    )
+                let lun = Lun::on_disk(disk, times.command_bound).map_err(|error| {
+                    let message = format!("--log disk: {error}");
+                    if error.kind() == io::ErrorKind::Unsupported {
+                        let next =
+                            "specify a file or a block device: --log /dev/disk/by-id/...-part1";
+                        return Failure::new(Exit::Unsupported, message, next);
+                    }
+                    let next = format!("qctl disk show {}", quoted(&disk.name));
+                    Failure::new(Exit::Transport, message, next)
                 })?;
                 LogBackingStore::Lun(lun)
             }
@@ -152,12 +143,11 @@ impl LogAccess {
         }
     }
 
-    /// Keeps the arbiter's nexus locked while a log write is in flight. Applies only to a log on
-    /// the disk itself, which is written over that nexus.
-    pub(super) fn set_companion(&self, with: Companion) {
+    /// Returns the log's unit, if the log is on the arbitrated disk itself.
+    pub(super) const fn lun(&self) -> Option<&Lun> {
         match &self.backing {
-            LogBackingStore::Lun(lun) => lun.attach_companion(with),
-            LogBackingStore::Path(_) => {}
+            LogBackingStore::Lun(lun) => Some(lun),
+            LogBackingStore::Path(_) => None,
         }
     }
 

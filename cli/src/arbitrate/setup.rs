@@ -17,7 +17,6 @@ use quorum_core::times::{Demand, Times};
 use scsi::disk::{AccessMethod, Disk, Options, Path, Purpose};
 use scsi::linux::{Roots, claimable_nodes};
 use scsi::reservation::{Answer, Capabilities, Reply, Support, Verb};
-use scsi::reservations::Reservations;
 use std::path::PathBuf;
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -35,8 +34,8 @@ pub(super) const STILL_IN_USE_HINT: &str = "stop the processes using the file sy
 
 /// Everything needed to start an arbitration.
 pub(super) struct Setup {
-    /// The reservation interface of each path.
-    pub(super) paths: Vec<Box<dyn Reservations>>,
+    /// The open disk.
+    pub(super) disk: Disk,
     /// The arbiter's settings.
     pub(super) settings: Settings,
     /// The quorum log.
@@ -111,11 +110,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let settings = Settings {
         config,
         wwid: wwid.clone(),
-        nexuses: disk
-            .paths
-            .iter()
-            .flat_map(|path| path.lock_names.clone())
-            .collect(),
+        nexuses: Vec::new(),
         state_dir,
         runtime_dir,
         watchdog: args.watchdog.as_ref().map(|path| WatchdogOptions {
@@ -134,11 +129,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
             .filter(|_| mode == Mode::Spc2)
             .map(|address| address.to_string()),
         loss_grace: args.grace.min(times.stop_time / 2),
-        paths: disk
-            .paths
-            .into_iter()
-            .map(|path| path.reservations)
-            .collect(),
+        disk,
     })
 }
 

@@ -41,7 +41,8 @@ pub(crate) fn open_without_usages(
     })
 }
 
-fn open_by(
+/// Like [`open`], with another function that opens the disk.
+pub(crate) fn open_by(
     name: &str,
     global: &Global,
     options: &Options<'_>,

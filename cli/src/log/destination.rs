@@ -84,7 +84,7 @@ pub(super) struct Destination {
     pub(super) plan: Plan,
     /// The exclusively opened device, which cannot be mounted while this file is open.
     claim: Option<File>,
-    /// The disk, if it is opened in user space.
+    /// The disk, if it is written through the block layer.
     unit: Option<Lun>,
 }
 
@@ -103,7 +103,11 @@ impl Destination {
             (plan, None, Some(lun))
         } else {
             let (plan, claim) = inspect_path(verb, path, sizing)?;
-            (plan, claim, None)
+            let paths = plan
+                .place
+                .is_device
+                .then(|| unit::open_paths_of_map(path, context));
+            (plan, claim, paths.flatten())
         };
         Ok(confirm(plan, consent, context)?.map(|plan| Self { plan, claim, unit }))
     }
@@ -250,7 +254,8 @@ fn inspect_path(
         format,
         found,
         refusals,
-        remarks: remarks(path),
+        // A device's data is not on the file system that holds its node.
+        remarks: if is_device { Vec::new() } else { remarks(path) },
         token,
         dry_run: false,
     };

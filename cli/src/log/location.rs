@@ -118,7 +118,11 @@ fn open_whole_disk(
             std::fs::metadata(path).map_err(|error| failure::from_io(path, "access it", &error))?;
         let storage =
             FileStorage::open(path).map_err(|error| failure::from_io(path, "open it", &error))?;
-        (Arc::new(storage), metadata.file_type().is_block_device())
+        let is_device = metadata.file_type().is_block_device();
+        match is_device.then(|| unit::open_paths_of_map(path, context)) {
+            Some(Some(lun)) => (Arc::new(lun.reader()), is_device),
+            Some(None) | None => (Arc::new(storage), is_device),
+        }
     };
     let place = Location {
         path: path.to_owned(),

@@ -1,11 +1,14 @@
-//! A log on a logical unit that is opened in user space: `iscsi://…`, or an emulated unit.
+//! A log that is reached through the block layer: on `iscsi://…`, an emulated unit, or the paths of
+//! a multipath map.
 
 use crate::Context;
+use crate::disk::opening;
 use crate::exit::{Exit, Failure};
 use crate::words::quoted;
 use quorum::lun::Lun;
-use scsi::disk::Options;
-use scsi::reservation::{Answer, Reply, Verb};
+use scsi::disk::internal::open_promptly;
+use scsi::disk::{Disk, Options};
+use scsi::reservation::{Answer, Reply, Unsent, Verb};
 use std::path::Path;
 use std::time::Duration;
 
@@ -25,6 +28,17 @@ pub(super) fn is_unit_name(path: &Path) -> bool {
     name.starts_with("emu:") || name.starts_with("iscsi:")
 }
 
+/// Opens the paths of a whole multipath map, because the map itself may queue a command for ever,
+/// or repeat a write. Returns `None` for anything else, or if this user may not open the paths.
+pub(super) fn open_paths_of_map(path: &Path, context: &Context) -> Option<Lun> {
+    let options = Options {
+        bound: TIMEOUT,
+        ..Options::default()
+    };
+    let mut disk = opening::open_without_usages(path.to_str()?, &context.global, &options).ok()?;
+    (disk.paths.len() > 1).then(|| Lun::on_disk(&mut disk, TIMEOUT).ok())?
+}
+
 /// Opens the unit and reads its registrations.
 pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
     let name = path.to_str().unwrap_or_default();
@@ -32,7 +46,7 @@ pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
         bound: TIMEOUT,
         ..Options::default()
     };
-    let disk = crate::disk::opening::open(name, &context.global, &options)?;
+    let mut disk = opening::open_by(name, &context.global, &options, open_promptly)?;
     let unreachable = |why: String| {
         Failure::new(
             Exit::Transport,
@@ -40,11 +54,8 @@ pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
             format!("qctl disk show {}", quoted(name)),
         )
     };
-    let Some(path) = disk.paths.into_iter().next() else {
-        return Err(unreachable("no path to the disk".to_owned()));
-    };
-    let mut verbs = path.reservations;
-    let registered = match verbs.perform(&Verb::ReadState, TIMEOUT).answer {
+    let lun = Lun::on_disk(&mut disk, TIMEOUT).map_err(|error| unreachable(error.to_string()))?;
+    let registered = match read_state(&mut disk) {
         Answer::Done(Reply::State(state)) => state
             .registrations
             .iter()
@@ -63,11 +74,17 @@ pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
             vec![format!("cannot read its registrations: {why}")]
         }
     };
-    let Some(device) = path.device else {
-        return Err(unreachable(
-            "this access method cannot read or write blocks".to_owned(),
-        ));
-    };
-    let lun = Lun::open(device, TIMEOUT).map_err(|error| unreachable(error.to_string()))?;
     Ok(OpenLun { lun, registered })
+}
+
+/// Reads the reservation state on the first path that can, or returns the last failure.
+fn read_state(disk: &mut Disk) -> Answer {
+    let mut answer = Answer::NotSent(Unsent::NoPath(disk.name.clone()));
+    for path in &mut disk.paths {
+        answer = path.reservations.perform(&Verb::ReadState, TIMEOUT).answer;
+        if let Answer::Done(_) = answer {
+            break;
+        }
+    }
+    answer
 }

@@ -38,7 +38,7 @@ impl World {
         Lun::open(Box::new(emulated::open(&name, TIMEOUT).unwrap()), TIMEOUT).unwrap()
     }
 
-    fn create_log(&self, cluster: &str) {
+    pub(super) fn create_log(&self, cluster: &str) {
         create_log(&self.lun("operator").unfenced(), cluster);
     }
 
@@ -68,7 +68,7 @@ impl World {
 
 impl Owner {
     /// Waits until this node holds the disk. The node may then claim the log.
-    fn wait_until_held(&mut self) -> Ownership {
+    pub(super) fn wait_until_held(&mut self) -> Ownership {
         self.wait_for_notice("the disk is held", |what| {
             matches!(what, ArbiterEvent::Arbitration(Event::Held { .. })).then_some(())
         });

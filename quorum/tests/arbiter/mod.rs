@@ -10,6 +10,7 @@
 )]
 
 mod log;
+mod multipath;
 mod unresponsive_disk;
 
 use quorum::arbiter::{

@@ -40,6 +40,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::Output;
 use nix::sys::signal::{SigSet, Signal};
 use qlog::ClaimError;
+use quorum::arbiter::internal::start_on_disk;
 use quorum::arbiter::{Arbiter, ArbiterEvent, Notice, Settings, make_thread_urgent, now};
 use quorum::keeper::{CommandUpdate, SupervisedCommand};
 use quorum::log::{LogError, ParkError};
@@ -165,14 +166,10 @@ pub(super) fn run(
     let (cluster, node, times) = (config.cluster, config.node.0, config.times);
     let tenancy = Tenancy::new(build_tenancy_plan(args, config.mode, times.stop_time));
     let runtime_dir = setup.settings.runtime_dir.clone();
-    let arbiter = match &setup.log {
-        Some(log) => Arbiter::start_with_log(setup.paths, log.reader(), setup.settings),
-        None => Arbiter::start(setup.paths, setup.settings),
-    }
-    .map_err(|error| start::failure_from_start_error(&error))?;
-    if let Some(log) = &setup.log {
-        log.set_companion(arbiter.companion());
-    }
+    let lun = setup.log.as_ref().and_then(LogAccess::lun);
+    let reader = setup.log.as_ref().map(LogAccess::reader);
+    let arbiter = start_on_disk(setup.disk, lun, reader, setup.settings, Default::default())
+        .map_err(|error| start::failure_from_start_error(&error))?;
     let quiet = Output::new(context.global.json, context.global.color);
     let output = std::mem::replace(&mut context.output, quiet);
     let shown = Arc::clone(status);

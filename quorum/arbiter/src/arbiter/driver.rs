@@ -20,6 +20,8 @@
 //! * Ownership is revoked whenever the thread exits, even by a panic.
 
 use super::alarm::Alarm;
+use super::lock::NexusLocks;
+use super::log_paths::{LogPaths, PathUpdate};
 use super::log_reader::{LogQuery, LogReader};
 use super::notice::{ArbiterEvent, Notices};
 use super::ownership::{ExtendOutcome, Ownership};
@@ -30,7 +32,10 @@ use super::serials::Block;
 use super::stall::StallWatch;
 use super::watchdog_feeder::{NotArmed, WatchdogFeeder};
 use crate::host::now;
-use quorum_core::arbitration::{Arbitration, Event, Input, KeyMarks, Output, Status, Stopped};
+use quorum_core::arbitration::internal::{add_path, report_path, writable_paths};
+use quorum_core::arbitration::{
+    Arbitration, Event, Input, KeyMarks, Output, PathId, Status, Stopped,
+};
 use quorum_core::times::Times;
 use quorum_core::{Instant, Machine as _};
 use scsi::reservation::Key;
@@ -38,7 +43,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, TryRecvError};
+use std::sync::mpsc::{Receiver, Sender, TryRecvError};
 use std::time::Duration;
 
 /// Non-blocking requests from the service to the driver.
@@ -78,6 +83,8 @@ impl Requests {
 /// The channels on which helper threads return results before they wake the driver.
 pub(super) struct Inbox {
     pub(super) done: Receiver<Completion>,
+    /// The other end of `done`, for paths that are added later.
+    pub(super) done_in: Sender<Completion>,
     pub(super) serials: Receiver<io::Result<Block>>,
     /// The log reader's results.
     pub(super) log_replies: Receiver<Input>,
@@ -87,6 +94,8 @@ pub(super) struct Driver {
     pub(super) machine: Arbitration,
     pub(super) times: Times,
     pub(super) paths: Vec<Path>,
+    pub(super) log_paths: Arc<LogPaths>,
+    pub(super) locks: Arc<NexusLocks>,
     pub(super) serial_worker: SerialWorker,
     pub(super) log_reader: Option<LogReader>,
     pub(super) inbox: Inbox,
@@ -119,7 +128,11 @@ pub(super) struct State {
 impl Driver {
     /// Runs until the state machine stops, and returns the reason.
     pub(super) fn run(mut self) -> Option<Stopped> {
-        let _exit_guard = ExitGuard(Arc::clone(&self.term), self.notices.clone());
+        let _exit_guard = ExitGuard(
+            Arc::clone(&self.term),
+            self.notices.clone(),
+            Arc::clone(&self.log_paths),
+        );
         // The state machine requests key serial numbers only after it has read the disk's
         // registrations. A stale high-water mark is therefore detected before any serial number is
         // used.
@@ -146,6 +159,10 @@ impl Driver {
             }
             self.machine
                 .record_client_alive(self.requests.last_healthy_at());
+            if let Some(update) = self.log_paths.take_update() {
+                self.handle_path_update(update);
+                continue;
+            }
             match self.next_input() {
                 Some(input) => {
                     self.handle_input(input);
@@ -159,6 +176,22 @@ impl Driver {
             }
         }
         self.state.ended
+    }
+
+    fn handle_path_update(&mut self, update: PathUpdate) {
+        match update {
+            PathUpdate::Report(path, report) => {
+                self.drive(|machine| report_path(machine, now(), path, report));
+            }
+            PathUpdate::Added(handle) => {
+                let id = PathId(u16::try_from(self.paths.len()).expect("the watcher limits paths"));
+                let (locks, alarm) = (Arc::clone(&self.locks), Arc::clone(&self.alarm));
+                let path = Path::start(id, handle, locks, self.inbox.done_in.clone(), alarm);
+                self.paths
+                    .push(path.unwrap_or_else(|_| Path::without_thread(id)));
+                self.drive(|machine| add_path(machine, now()));
+            }
+        }
     }
 
     /// Returns the next pending input, if any. Ticks take priority over requests, so that a busy
@@ -270,6 +303,11 @@ impl Driver {
 
     fn drive(&mut self, act: impl FnOnce(&mut Arbitration)) {
         act(&mut self.machine);
+        let status = self.machine.status();
+        // Publish first, because the log is claimed as soon as `Held` is reported.
+        let holds = matches!(status, Status::Held | Status::Owner);
+        self.log_paths
+            .publish(holds.then(|| writable_paths(&self.machine)));
         let outputs: Vec<Output> = self.machine.drain().collect();
         for output in outputs {
             // Ignore outputs once the driver has stopped, because they belong to a term of
@@ -278,7 +316,6 @@ impl Driver {
                 self.execute_output(output);
             }
         }
-        let status = self.machine.status();
         let succession = self.machine.succession();
         self.with_ownership(|ownership| match status {
             Status::Held | Status::Owner => {
@@ -451,11 +488,12 @@ impl Driver {
 
 /// A guard that ends the term of ownership and closes the notice stream when the driver's thread
 /// exits, even by a panic.
-struct ExitGuard(Arc<SharedTerm>, Notices);
+struct ExitGuard(Arc<SharedTerm>, Notices, Arc<LogPaths>);
 
 impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.end();
+        self.2.close();
         self.1.close();
     }
 }

@@ -12,12 +12,14 @@
 use super::names::file_name;
 use crate::host::now;
 use quorum_core::Instant;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// Polling interval while waiting for an earlier arbiter in this process to release the lock.
@@ -46,6 +48,44 @@ pub enum LockError {
 
 fn pid_text(pid: Option<u32>) -> String {
     pid.map_or_else(|| String::from("(unknown)"), |pid| pid.to_string())
+}
+
+/// The locks of all nexuses of one arbiter. Paths may share a nexus, which is locked only once. For
+/// example, all of a host's paths to an NVMe namespace share one.
+#[derive(Debug, Default)]
+pub(super) struct NexusLocks {
+    runtime_dir: PathBuf,
+    wwid: String,
+    held: Mutex<BTreeMap<String, NexusLock>>,
+}
+
+impl NexusLocks {
+    pub(super) fn new(runtime_dir: &Path, wwid: &str) -> Self {
+        Self {
+            runtime_dir: runtime_dir.to_owned(),
+            wwid: wwid.to_owned(),
+            held: Mutex::default(),
+        }
+    }
+
+    /// Locks those of the nexuses that are not locked yet, in the order of their names.
+    pub(super) fn take(&self, nexuses: &[String], deadline: Instant) -> Result<(), LockError> {
+        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        for nexus in BTreeSet::from_iter(nexuses) {
+            if !held.contains_key(nexus) {
+                let lock =
+                    NexusLock::take_with_deadline(&self.runtime_dir, &self.wwid, nexus, deadline)?;
+                held.insert(nexus.clone(), lock);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a duplicate descriptor of each lock.
+    pub(super) fn descriptors(&self) -> io::Result<Vec<OwnedFd>> {
+        let held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        held.values().map(NexusLock::descriptor).collect()
+    }
 }
 
 /// A lock that is held until its own file descriptor and every duplicate handed out are closed.

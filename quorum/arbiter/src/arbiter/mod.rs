@@ -43,12 +43,15 @@
 
 mod alarm;
 mod driver;
+pub mod internal;
 mod lock;
+mod log_paths;
 mod log_reader;
 mod names;
 mod notice;
 mod ownership;
 mod path;
+mod path_watcher;
 mod self_stop;
 mod serial_worker;
 mod serials;
@@ -63,6 +66,7 @@ pub use crate::host::{WatchdogError, WatchdogOptions, now, runtime_dir, state_di
 #[doc(hidden)]
 pub use ArbiterEvent as Happening;
 pub use lock::LockError;
+pub(crate) use log_paths::LogPaths;
 pub use log_reader::QuorumLog;
 pub use notice::{ArbiterEvent, Notice, Notices};
 pub use ownership::{Fenced, Ownership, Stage};
@@ -72,18 +76,20 @@ pub use urgent::make_thread_urgent;
 
 use crate::host::realtime::STACK_BYTES;
 use crate::host::{realtime, watchdog};
+use crate::lun::Lun;
 use alarm::Alarm;
 use driver::{Driver, Inbox, Requests, State};
-use lock::NexusLock;
+use lock::NexusLocks;
 use log_reader::{ClaimedIncarnation, LogReader};
 use path::Path;
+use quorum_core::arbitration::internal::expect_more_paths;
 use quorum_core::arbitration::{Arbitration, Config, KeyMarks, PathId, Stopped};
+use scsi::disk::Disk;
 use scsi::reservations::{Companion, Reservations};
 use self_stop::SharedTerm;
 use serial_worker::SerialWorker;
 use serials::Serials;
 use stall::StallWatch;
-use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -134,7 +140,8 @@ pub struct Arbiter {
     notices: Notices,
     watchdog: Option<WatchdogFeeder>,
     claimed: ClaimedIncarnation,
-    locks: Arc<Vec<NexusLock>>,
+    locks: Arc<NexusLocks>,
+    log_paths: Arc<LogPaths>,
     driver: Option<JoinHandle<Option<Stopped>>>,
     timer: Option<JoinHandle<()>>,
 }
@@ -186,6 +193,24 @@ impl Arbiter {
         Self::start_with_options(paths, Some(log), settings, ContendOptions::default())
     }
 
+    /// Starts contending on every path of `disk`, including those that a multipath map gains later.
+    /// The number of paths and their nexuses come from `disk`, so `settings` need not have them.
+    ///
+    /// `log` is the unit that [`Lun::on_disk`] made from this disk, or a part of it. It is used as
+    /// in [`Self::start_with_log`]. When it loses a write, the arbiter also fences that path, so
+    /// that the log can be claimed again on another.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn start_on_disk(
+        disk: Disk,
+        log: Option<&Lun>,
+        settings: Settings,
+    ) -> Result<Self, StartError> {
+        let reader = log.map(|lun| Box::new(lun.reader()) as Box<dyn QuorumLog>);
+        internal::start_on_disk(disk, log, reader, settings, ContendOptions::default())
+    }
+
     /// Like [`Self::start_with_log`], but only registers, and does not take the disk until
     /// [`Self::start_contending`] is called.
     ///
@@ -213,6 +238,16 @@ impl Arbiter {
         settings: Settings,
         contend: ContendOptions,
     ) -> Result<Self, StartError> {
+        Self::launch(paths, log, settings, contend, false)
+    }
+
+    fn launch(
+        paths: Vec<Box<dyn Reservations>>,
+        log: Option<Box<dyn QuorumLog>>,
+        settings: Settings,
+        contend: ContendOptions,
+        may_gain_paths: bool,
+    ) -> Result<Self, StartError> {
         let mut config = settings.config;
         config.policy.has_log = log.is_some();
         assert_eq!(
@@ -230,25 +265,16 @@ impl Arbiter {
             watchdog::check_timeout_fits(&times)?;
         }
         // Each path's thread holds all nexus locks, so a nexus stays locked until its last command
-        // has returned. Lock each name only once, because paths may share a nexus. For example, all
-        // of a host's paths to an NVMe namespace share one nexus.
-        let nexuses: BTreeSet<&String> = settings.nexuses.iter().collect();
-        let deadline = now() + times.command_bound + times.lateness;
-        let locks = nexuses
-            .into_iter()
-            .map(|nexus| {
-                NexusLock::take_with_deadline(
-                    &settings.runtime_dir,
-                    &settings.wwid,
-                    nexus,
-                    deadline,
-                )
-            })
-            .collect::<Result<Vec<_>, _>>()?;
-        let locks = Arc::new(locks);
+        // has returned.
+        let locks = Arc::new(NexusLocks::new(&settings.runtime_dir, &settings.wwid));
+        locks.take(
+            &settings.nexuses,
+            now() + times.command_bound + times.lateness,
+        )?;
 
         let notices = Notices::new();
         let alarm = Arc::new(Alarm::new()?);
+        let log_paths = Arc::new(LogPaths::new(Arc::clone(&alarm)));
         let term = Arc::new(SharedTerm::new()?);
         let requests = Arc::new(Requests::default());
         let watchdog = settings
@@ -290,6 +316,9 @@ impl Arbiter {
             .transpose()?;
         let timer = self_stop::start(Arc::clone(&term), notices.clone(), Arc::clone(&alarm))?;
         let mut machine = Arbitration::new(config);
+        if may_gain_paths {
+            expect_more_paths(&mut machine);
+        }
         if contend.in_line {
             machine.stand_in_line();
         }
@@ -303,10 +332,13 @@ impl Arbiter {
             machine,
             times,
             paths,
+            log_paths: Arc::clone(&log_paths),
+            locks: Arc::clone(&locks),
             serial_worker,
             log_reader,
             inbox: Inbox {
                 done,
+                done_in,
                 serials,
                 log_replies,
             },
@@ -326,6 +358,7 @@ impl Arbiter {
             watchdog,
             claimed,
             locks,
+            log_paths,
             driver: None,
             timer: Some(timer),
         };
@@ -466,7 +499,7 @@ impl Arbiter {
     /// # Errors
     /// Fails if no file descriptor is available.
     pub fn lock_descriptors(&self) -> std::io::Result<Vec<OwnedFd>> {
-        self.locks.iter().map(NexusLock::descriptor).collect()
+        self.locks.descriptors()
     }
 
     /// Returns a setup hook for other I/O threads that use this arbiter's nexuses, such as the

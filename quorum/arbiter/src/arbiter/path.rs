@@ -12,7 +12,7 @@
 //!   on timeout.
 
 use super::alarm::Alarm;
-use super::lock::NexusLock;
+use super::lock::NexusLocks;
 use super::notice::{ArbiterEvent, Notices};
 use crate::host::now;
 use crate::host::realtime::{STACK_BYTES, make_thread_urgent};
@@ -84,7 +84,7 @@ impl Path {
     pub(super) fn start(
         id: PathId,
         reservations: Box<dyn Reservations>,
-        locks: Arc<Vec<NexusLock>>,
+        locks: Arc<NexusLocks>,
         done: Sender<Completion>,
         alarm: Arc<Alarm>,
     ) -> io::Result<Self> {
@@ -104,6 +104,19 @@ impl Path {
             waiting: VecDeque::new(),
             state: State::Idle,
         })
+    }
+
+    /// Returns a path whose thread could not be started. It reports every command as not sent.
+    pub(super) fn without_thread(id: PathId) -> Self {
+        Self {
+            id,
+            orders: sync_channel(1).0,
+            waiting: VecDeque::new(),
+            state: State::Hung {
+                id: CommandId(0),
+                given_up_at: now(),
+            },
+        }
     }
 
     /// Queues a command. Returns an input for the state machine if the command fails immediately.
@@ -229,7 +242,7 @@ fn not_sent_input(id: CommandId, why: Unsent) -> Input {
 
 /// Returns a hook that gives a thread real-time priority and holds the nexus locks for the thread's
 /// lifetime.
-pub(super) fn thread_setup_hook(locks: &Arc<Vec<NexusLock>>) -> Companion {
+pub(super) fn thread_setup_hook(locks: &Arc<NexusLocks>) -> Companion {
     let locks = Arc::clone(locks);
     Arc::new(move || {
         // The driver thread reports a failure on behalf of all threads.
@@ -242,7 +255,7 @@ pub(super) fn thread_setup_hook(locks: &Arc<Vec<NexusLock>>) -> Companion {
 fn run_path_thread(
     path: PathId,
     mut reservations: Box<dyn Reservations>,
-    locks: &Arc<Vec<NexusLock>>,
+    locks: &Arc<NexusLocks>,
     orders: &Receiver<QueuedVerb>,
     done: &Sender<Completion>,
     alarm: &Alarm,

@@ -16,13 +16,31 @@ pub(super) enum Cause {
     InvalidField,
     /// There is no path, or the host adapter refuses the length.
     NotSent,
+    /// This process may not use the device, or the device cannot hold a log safely.
+    NotPermitted,
     TimedOut,
-    /// The connection was lost, or the path or the unit is busy.
+    /// The connection was lost, or the path or the unit is busy or not ready.
     Unavailable,
     Other,
 }
 
-#[derive(Debug)]
+impl Cause {
+    /// Returns whether the same command might succeed on another path.
+    pub(super) const fn may_be_the_path(self) -> bool {
+        match self {
+            Self::Medium | Self::Attention | Self::InvalidField => false,
+            Self::Conflict
+            | Self::NotSent
+            | Self::NotPermitted
+            | Self::TimedOut
+            | Self::Unavailable
+            | Self::Other => true,
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
 pub(super) struct Failure {
     pub(super) cause: Cause,
     text: String,
@@ -33,7 +51,13 @@ impl Failure {
         let cause = match error {
             DeviceError::NotSent(Unsent::Busy) | DeviceError::Transport(_) => Cause::Unavailable,
             DeviceError::NotSent(Unsent::NoPath(_)) => Cause::NotSent,
-            DeviceError::NotSent(_) => Cause::Other,
+            DeviceError::NotSent(Unsent::NotPermitted(why)) => {
+                let (cause, text) = (
+                    Cause::NotPermitted,
+                    format!("block I/O is not permitted: {why}"),
+                );
+                return Self { cause, text };
+            }
             DeviceError::TimedOut => Cause::TimedOut,
         };
         let text = format!("{command}: {error}");
@@ -45,6 +69,7 @@ impl Failure {
         let cause = match (completion.status, sense.map(|sense| sense.key)) {
             (Status::RESERVATION_CONFLICT, _) => Cause::Conflict,
             (Status::BUSY | Status::TASK_SET_FULL, _) => Cause::Unavailable,
+            (_, Some(key::NOT_READY)) => Cause::Unavailable,
             (_, Some(key::MEDIUM_ERROR)) => Cause::Medium,
             (_, Some(key::UNIT_ATTENTION)) => Cause::Attention,
             _ if sense.is_some_and(Sense::is_invalid_field) => Cause::InvalidField,
@@ -63,7 +88,7 @@ impl From<Failure> for io::Error {
         let kind = match failure.cause {
             Cause::Medium => ErrorKind::InvalidData,
             Cause::Conflict => ErrorKind::PermissionDenied,
-            Cause::InvalidField => ErrorKind::Unsupported,
+            Cause::InvalidField | Cause::NotPermitted => ErrorKind::Unsupported,
             Cause::NotSent => ErrorKind::InvalidInput,
             Cause::TimedOut | Cause::Unavailable => ErrorKind::HostUnreachable,
             Cause::Attention | Cause::Other => ErrorKind::NotConnected,

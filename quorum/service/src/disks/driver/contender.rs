@@ -3,11 +3,13 @@
 
 use super::{DiskUpdate, Seat};
 use qlog::{Cluster, Format, Storage};
+use quorum_arbiter::arbiter::internal::start_on_disk;
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Ownership, QuorumLog, Settings, StartError,
 };
 use quorum_arbiter::host::now;
 use quorum_arbiter::log::ExpectedCluster;
+use quorum_arbiter::lun::internal::on_disk;
 use quorum_arbiter::lun::{Lun, LunReader};
 use quorum_core::arbitration::{ClusterTag, Config, KeyMarks};
 use quorum_core::database::Database;
@@ -15,6 +17,7 @@ use quorum_core::disks::manager::{
     ArbiterOrder, Contention, Hold, LogState, SlotEvent, SlotTransition, Step,
 };
 use quorum_net::hosted::{DiskName, ReadPurpose, open_log};
+use scsi::disk::internal::open_promptly;
 use scsi::disk::{Disk, Options, Purpose};
 use std::io;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -379,9 +382,8 @@ impl Worker {
         let bound = self.seat.times.command_bound;
         let (disk, lun) = open(&self.seat, Purpose::Arbitrate, OPEN_TIMEOUT, bound)?;
         check_wwid(&disk, self.wwid.as_deref())?;
-        let settings = self.settings(&disk)?;
+        let settings = self.settings(&disk);
         let wwid = disk.identity.wwid.clone();
-        let paths = disk.paths.into_iter().map(|path| path.reservations);
         let log: Box<dyn QuorumLog> = if lun.is_hosted() {
             Box::new(NoReadAheadLog(lun.reader()))
         } else {
@@ -390,9 +392,8 @@ impl Worker {
         // Load the key flags only now. Opening the disk may have taken seconds, and they may have
         // changed in that time.
         manner.marks = Some(KeyMarks::from_bits(self.marks.load(Ordering::Acquire)));
-        let arbiter = Arbiter::start_with_options(paths.collect(), Some(log), settings, manner)
+        let arbiter = start_on_disk(disk, Some(&lun), Some(log), settings, manner)
             .map_err(|why: StartError| why.to_string())?;
-        lun.attach_companion(arbiter.companion());
         Ok(Term {
             arbiter: Arc::new(arbiter),
             lun,
@@ -400,26 +401,21 @@ impl Worker {
         })
     }
 
-    fn settings(&self, disk: &Disk) -> Result<Settings, String> {
+    fn settings(&self, disk: &Disk) -> Settings {
         let seat = &self.seat;
         let (name, id) = &seat.cluster;
         let mut config = Config::new(seat.mode, name, seat.node, seat.times);
         config.cluster = ClusterTag::with_id(name, u128::from_be_bytes(id.0), &seat.times);
-        config.paths = u16::try_from(disk.paths.len()).map_err(|_| "too many paths")?;
         config.policy.wait = true;
         let wwid = disk.identity.wwid.clone();
-        Ok(Settings {
+        Settings {
             config,
             wwid: wwid.unwrap_or_else(|| disk.name.clone()),
-            nexuses: disk
-                .paths
-                .iter()
-                .flat_map(|path| path.lock_names.clone())
-                .collect(),
+            nexuses: Vec::new(),
             state_dir: seat.state_dir.clone(),
             runtime_dir: seat.runtime_dir.clone(),
             watchdog: None,
-        })
+        }
     }
 }
 
@@ -455,10 +451,8 @@ pub(super) fn open(
     command_bound: Duration,
 ) -> Result<(Disk, Lun), String> {
     let mut disk = open_disk(seat, purpose, bound)?;
-    let device = disk.paths.iter_mut().find_map(|path| path.device.take());
-    let device = device.ok_or("no path to the disk supports direct block I/O")?;
     let hosted = DiskName::parse(&seat.disk).map(|_| seat.times.self_stop);
-    let whole = Lun::open_with(device, command_bound, hosted).map_err(|why| why.to_string())?;
+    let whole = on_disk(&mut disk, command_bound, hosted).map_err(|why| why.to_string())?;
     let lun = match &seat.log_bytes {
         Some(bytes) => whole.part(bytes.clone()).map_err(|why| why.to_string())?,
         None => whole,
@@ -474,7 +468,10 @@ fn open_disk(seat: &Seat, purpose: Purpose, bound: Duration) -> Result<Disk, Str
         chap_file: seat.chap_file.as_deref(),
         ..Options::default()
     };
-    let disk = quorum_net::hosted::open(&seat.disk, &options, seat.cluster.1, seat.node);
+    let disk = match DiskName::parse(&seat.disk) {
+        Some(_) => quorum_net::hosted::open(&seat.disk, &options, seat.cluster.1, seat.node),
+        None => open_promptly(&seat.disk, &options),
+    };
     disk.map_err(|why| why.to_string())
 }
 

@@ -1,7 +1,7 @@
-//! A log's storage on a raw logical unit, written through the nexus that holds the reservation.
+//! The block layer below a log: a raw logical unit, reached through all of its paths.
 //!
 //! ```text
-//!   qlog ──► LunStorage ── ownership.check() ──► Device ──► the disk, which rejects other nodes
+//!   qlog ──► LunStorage ── ownership.check() ──► a path ──► the disk, which rejects other nodes
 //!            LunReader  ── reads only
 //! ```
 //!
@@ -13,8 +13,11 @@
 //! * a unit attention, an abort or an unanswered write is an error that disables the storage,
 //!   because the reservation may be gone. The owner creates a new storage after a clean round, and
 //!   verifies the log's tail again;
-//! * an unanswered read is retried in smaller pieces for a limited time, and by an owner only after
-//!   another clean round;
+//! * after an unanswered write, another path writes only once that write can no longer land. An
+//!   arbiter from [`crate::arbiter::Arbiter::start_on_disk`] ensures that by fencing the lost path;
+//! * a write and its flush use the same path;
+//! * a failed read is tried on each path. If none responds, it is retried in smaller pieces for a
+//!   limited time, and by an owner only after another clean round;
 //! * only MEDIUM ERROR is reported as damage.
 //!
 //! A write counts as durable only after SYNCHRONIZE CACHE, whatever the unit claims. The Linux
@@ -30,22 +33,29 @@
 //! whose first byte the log begins.
 
 mod failure;
+pub mod internal;
 mod pace;
+mod path;
+mod paths;
+mod storage;
 
-use crate::arbiter::{Fenced, Ownership};
-use crate::host::now;
+pub use storage::{LunReader, LunStorage};
+
+use crate::arbiter::Ownership;
 use failure::{Cause, Failure};
 use pace::TransferSizer;
-use qlog::Storage;
+use paths::LunPaths;
+use quorum_core::arbitration::PathId;
 use scsi::device::{Companion, Data, Device};
+use scsi::disk::Disk;
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity16};
 use scsi::wire::cdb::{Access, BlockRange, Cdb, Command};
-use scsi::wire::status::Status;
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use storage::AccessRight;
 
 /// Maximum size of one write. Every host adapter supports this size.
 const TRANSFER_BYTES_MAX: usize = 256 << 10;
@@ -65,6 +75,9 @@ const READ_PAUSE: Duration = Duration::from_millis(20);
 
 /// Minimum timeout of the initial capacity query. Ownership does not depend on this query.
 const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum timeout of the first capacity query on each of several paths.
+const CAPACITY_FIRST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Maximum number of unit attentions before a reply: one for each kind of reset, and for a
 /// reservation change.
@@ -90,7 +103,9 @@ pub struct Lun {
 }
 
 struct Shared {
-    device: Mutex<Box<dyn Device>>,
+    paths: LunPaths,
+    /// Held during each write and flush, so that at most one write can be lost at a time.
+    writing: Mutex<()>,
     block_bytes: u32,
     /// The time limit of each command.
     timeout: Duration,
@@ -116,8 +131,18 @@ impl std::fmt::Debug for Lun {
 }
 
 impl Lun {
-    /// Opens the unit and queries its size. `timeout` applies to every later command, but this
-    /// first query may take longer.
+    /// Takes the devices of all paths out of `disk`, and queries the unit's size. `timeout` applies
+    /// to every later command, but this first query may take longer. To write as the owner, pass
+    /// both to [`crate::arbiter::Arbiter::start_on_disk`].
+    ///
+    /// # Errors
+    /// Returns `Unsupported`, with the reason, if the disk cannot hold a log. Also fails if no path
+    /// reports the unit's size.
+    pub fn on_disk(disk: &mut Disk, timeout: Duration) -> io::Result<Self> {
+        internal::on_disk(disk, timeout, None)
+    }
+
+    /// Like [`Self::on_disk`], but on a single path, without which the log cannot be used.
     ///
     /// # Errors
     /// Fails if the unit does not report its size, or has a block size that a log cannot use.
@@ -129,31 +154,17 @@ impl Lun {
     /// log of such a disk has its own connection, so log commands cannot delay an arbiter.
     #[doc(hidden)]
     pub fn open_with(
-        mut device: Box<dyn Device>,
+        device: Box<dyn Device>,
         timeout: Duration,
         hosted: Option<Duration>,
     ) -> io::Result<Self> {
-        let command = Command::ReadCapacity16 {
-            allocation_length: ALLOCATION_LENGTH_16,
-        };
-        let (name, cdb) = (command.name(), command.cdb());
+        let paths = LunPaths::new([(PathId(0), String::new(), device)], timeout);
+        Self::on_paths(paths.expect("there is one device"), timeout, hosted)
+    }
+
+    fn on_paths(paths: LunPaths, timeout: Duration, hosted: Option<Duration>) -> io::Result<Self> {
         let mut reply = [0; ALLOCATION_LENGTH_16 as usize];
-        // The first command receives any pending unit attention. Discarding the attention is safe,
-        // because no decision depends on the disk's state yet.
-        let mut tries = ATTENTIONS_MAX;
-        let moved = loop {
-            let data = Data::In(&mut reply);
-            match send(
-                &mut *device,
-                name,
-                &cdb,
-                data,
-                timeout.max(CAPACITY_TIMEOUT),
-            ) {
-                Err(failure) if failure.cause == Cause::Attention && tries > 1 => tries -= 1,
-                sent => break sent?,
-            }
-        };
+        let moved = read_capacity(&paths, &mut reply, timeout)?;
         let size = Capacity16::parse(&reply[..moved])
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
         if !size.block_bytes.is_power_of_two() || size.block_bytes > 1 << 16 {
@@ -176,7 +187,8 @@ impl Lun {
             ))
         };
         let shared = Shared {
-            device: Mutex::new(device),
+            paths,
+            writing: Mutex::default(),
             block_bytes: size.block_bytes,
             timeout: hosted.map_or(timeout, |longer| longer.max(timeout)),
             is_hosted: hosted.is_some(),
@@ -193,7 +205,7 @@ impl Lun {
     }
 
     /// Returns a byte range, such as a partition, as a unit that cannot access anything outside the
-    /// range. Both units share one nexus, and send one command at a time.
+    /// range. Both units share their paths, and each path sends one command at a time.
     ///
     /// # Errors
     /// Returns `InvalidInput` if the range is empty, out of bounds, not made of whole blocks, or
@@ -227,7 +239,13 @@ impl Lun {
     /// has returned. For a log on an arbiter's nexus, pass [`crate::arbiter::Arbiter::companion`],
     /// so that no other arbiter gets the nexus while a write is in flight.
     pub fn attach_companion(&self, with: Companion) {
-        lock(&self.shared.device).accompany(with);
+        for path in self.paths().all() {
+            path.attach_companion(Arc::clone(&with));
+        }
+    }
+
+    pub(crate) fn paths(&self) -> &LunPaths {
+        &self.shared.paths
     }
 
     /// Returns a read-only storage, which needs no ownership.
@@ -314,17 +332,23 @@ impl Lun {
         let Shared { reads, timeout, .. } = &*self.shared;
         let mut attentions = if right.is_some() { 1 } else { ATTENTIONS_MAX };
         let (mut done, mut progress_at) = (0, Instant::now());
+        let mut failed_paths = 0;
         while done < buffer.len() {
             // Read-ahead threads wait here, and then use the transfer size as adjusted by the
             // previous command.
-            let mut device = lock(&self.shared.device);
+            let path = self.paths().current();
+            let mut device = path.acquire();
+            if self.paths().current().id != path.id {
+                continue;
+            }
             let step = lock(reads).bytes().min(buffer.len() - done);
             let (cdb, piece) = (command(done..done + step), &mut buffer[done..done + step]);
             let began = Instant::now();
-            let sent = send(&mut **device, "READ", &cdb, Data::In(piece), *timeout);
+            let sent = device.send("READ", &cdb, Data::In(piece), *timeout);
             let failure = match sent {
                 Ok(moved) if moved == step => {
                     lock(reads).record_transfer(step, began.elapsed());
+                    path.record_ready();
                     (done, progress_at) = (done + step, Instant::now());
                     continue;
                 }
@@ -334,6 +358,13 @@ impl Lun {
                 }
                 Err(failure) => failure,
             };
+            if failure.cause.may_be_the_path() {
+                self.paths().avoid(&path);
+                failed_paths = (failed_paths + 1) % self.paths().count();
+                if failed_paths > 0 {
+                    continue;
+                }
+            }
             match failure.cause {
                 Cause::Attention if attentions > 1 => attentions -= 1,
                 Cause::InvalidField | Cause::NotSent
@@ -354,6 +385,7 @@ impl Lun {
                 | Cause::InvalidField
                 | Cause::Medium
                 | Cause::Conflict
+                | Cause::NotPermitted
                 | Cause::Other => return Err(failure.into()),
             }
         }
@@ -384,8 +416,11 @@ impl Lun {
         reply: &mut [u8],
         timeout: Duration,
     ) -> io::Result<Option<usize>> {
-        let mut device = lock(&self.shared.device);
-        match send(&mut **device, "READ", cdb, Data::In(reply), timeout) {
+        match self
+            .paths()
+            .current()
+            .send("READ", cdb, Data::In(reply), timeout)
+        {
             Err(failure) if failure.cause == Cause::Attention => Err(failure.into()),
             sent => Ok(sent.ok()),
         }
@@ -399,224 +434,26 @@ impl Lun {
     }
 }
 
-/// A logical unit, read only.
-#[derive(Clone, Debug)]
-pub struct LunReader(Lun);
-
-/// A logical unit that its owner can write.
-#[derive(Clone, Debug)]
-pub struct LunStorage {
-    lun: Lun,
-    right: AccessRight,
-    /// Set when a command has failed, after which nothing more is sent.
-    has_failed: Arc<AtomicBool>,
-    /// Whether the next flush can be skipped. A disk hosted by `qctl` flushes before it
-    /// acknowledges a write.
-    is_flushed: Arc<AtomicBool>,
-}
-
-#[derive(Clone, Debug)]
-enum AccessRight {
-    Owned(Ownership),
-    Unfenced,
-}
-
-impl AccessRight {
-    /// Checks that this node owns the disk, and shortens `timeout` to end before that ownership
-    /// expires.
-    fn limit_timeout(&self, timeout: Duration) -> io::Result<Duration> {
-        let Self::Owned(ownership) = self else {
-            return Ok(timeout);
-        };
-        ownership.check_before_write().map_err(fenced_error)?;
-        Ok(timeout.min(ownership.proved_until().saturating_since(now())))
-    }
-
-    /// Waits for the arbiter's next successful reservation check, which a slow read on the same
-    /// session may have delayed. Returns `false` if ownership expires first, or if the disk must be
-    /// reserved again.
-    fn wait_for_next_proof(&self) -> bool {
-        let Self::Owned(ownership) = self else {
-            return true;
-        };
-        let seen = ownership.proved_until();
-        while ownership.check().is_ok() {
-            if ownership.proved_until() > seen {
-                return true;
-            }
-            std::thread::sleep(READ_PAUSE);
+/// Reads the unit's capacity on any path, and returns the length of the reply. With several paths,
+/// each gets a short timeout first, so that a dead one costs little.
+fn read_capacity(paths: &LunPaths, reply: &mut [u8], timeout: Duration) -> Result<usize, Failure> {
+    let command = Command::ReadCapacity16 {
+        allocation_length: ALLOCATION_LENGTH_16,
+    };
+    let (short, long) = (
+        timeout.min(CAPACITY_FIRST_TIMEOUT),
+        timeout.max(CAPACITY_TIMEOUT),
+    );
+    let count = paths.count();
+    let mut tries = if count > 1 { 2 * count } else { 1 };
+    loop {
+        let (path, timeout) = (paths.current(), if tries > count { short } else { long });
+        tries -= 1;
+        // Discarding unit attentions is safe, because no decision depends on the disk's state yet.
+        match path.send_ignoring_attentions(&command, reply, timeout) {
+            Err(_) if tries > 0 => paths.avoid(&path),
+            sent => return sent,
         }
-        false
-    }
-}
-
-fn fenced_error(why: Fenced) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, why)
-}
-
-impl LunStorage {
-    fn new(lun: Lun, right: AccessRight) -> Self {
-        Self {
-            lun,
-            right,
-            has_failed: Arc::default(),
-            is_flushed: Arc::default(),
-        }
-    }
-
-    fn check_not_failed(&self) -> io::Result<()> {
-        if self.has_failed.load(Ordering::Acquire) {
-            let why = "an earlier command returned a unit attention or an error; ownership and the log \
-                must be verified first";
-            return Err(io::Error::new(io::ErrorKind::NotConnected, why));
-        }
-        Ok(())
-    }
-
-    /// Runs `act` unless an earlier command failed, and disables the storage if `act` fails.
-    fn run_unless_failed(&self, act: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        self.check_not_failed()?;
-        act().inspect_err(|_| self.has_failed.store(true, Ordering::Release))
-    }
-
-    fn flush_all(&self) -> io::Result<()> {
-        let mut device = lock(&self.lun.shared.device);
-        let timeout = self.right.limit_timeout(self.lun.shared.timeout)?;
-        if self.is_flushed.swap(false, Ordering::AcqRel) {
-            return Ok(());
-        }
-        let command = Command::SynchronizeCache {
-            range: BlockRange::new(0, 0),
-            immediate: false,
-        };
-        let (name, cdb) = (command.name(), command.cdb());
-        send(&mut **device, name, &cdb, Data::None, timeout)?;
-        Ok(())
-    }
-
-    fn write(&self, mut offset: u64, mut bytes: &[u8]) -> io::Result<()> {
-        let shared = &*self.lun.shared;
-        self.lun.check_range(offset, bytes.len())?;
-        let mut device = lock(&shared.device);
-        while !bytes.is_empty() {
-            let step = lock(&shared.writes).bytes().min(bytes.len());
-            let (piece, rest) = bytes.split_at(step);
-            let timeout = self.right.limit_timeout(shared.timeout)?;
-            let (range, access) = (self.lun.blocks(offset, step), Access::default());
-            let command = Command::Write { range, access };
-            let (name, cdb, began) = (command.name(), command.cdb(), Instant::now());
-            if let Err(failure) = send(&mut **device, name, &cdb, Data::Out(piece), timeout) {
-                // The failed write is not retried. Smaller writes are used once the log has been
-                // reopened.
-                if failure.cause == Cause::TimedOut {
-                    lock(&shared.writes).shrink_after_timeout(step);
-                }
-                return Err(failure.into());
-            }
-            lock(&shared.writes).record_transfer(step, began.elapsed());
-            self.is_flushed.store(shared.is_hosted, Ordering::Release);
-            (offset, bytes) = (offset + step as u64, rest);
-        }
-        Ok(())
-    }
-}
-
-impl Storage for LunStorage {
-    fn region_bytes(&self) -> u64 {
-        self.lun.bytes()
-    }
-
-    fn block_bytes(&self) -> u32 {
-        self.lun.shared.block_bytes
-    }
-
-    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.check_not_failed()?;
-        let read = self.lun.read(offset, buffer, Some(&self.right));
-        read.inspect_err(|error| {
-            self.lun
-                .last_write_is_readable
-                .store(true, Ordering::Release);
-            // A medium error does not mean that the reservation is lost, and the log can skip the
-            // damaged block.
-            if error.kind() != io::ErrorKind::InvalidData {
-                self.has_failed.store(true, Ordering::Release);
-            }
-        })
-    }
-
-    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.run_unless_failed(|| self.write(offset, bytes))
-    }
-
-    fn flush(&self) -> io::Result<()> {
-        self.run_unless_failed(|| self.flush_all())
-    }
-
-    fn write_all_durable(&self, writes: &[(u64, &[u8])]) -> io::Result<()> {
-        let mut can_be_read = false;
-        let write = |(offset, bytes): &(u64, &[u8])| {
-            self.write_at(*offset, bytes)?;
-            can_be_read = true;
-            Ok(())
-        };
-        let written = writes.iter().try_for_each(write);
-        let durable = written.and_then(|()| self.flush());
-        if durable.is_err() && can_be_read {
-            self.lun
-                .last_write_is_readable
-                .store(true, Ordering::Release);
-        }
-        durable
-    }
-
-    fn recall(&self, offset: u64, buffer: &mut [u8]) -> bool {
-        self.lun.read_from_cache(offset, buffer)
-    }
-}
-
-impl Storage for LunReader {
-    fn region_bytes(&self) -> u64 {
-        self.0.bytes()
-    }
-
-    fn block_bytes(&self) -> u32 {
-        self.0.shared.block_bytes
-    }
-
-    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, buffer, None)
-    }
-
-    fn remember(&self, read: Vec<(u64, Vec<u8>)>) {
-        *self.0.lock_read_cache() = read;
-    }
-
-    fn recall(&self, offset: u64, buffer: &mut [u8]) -> bool {
-        self.0.read_from_cache(offset, buffer)
-    }
-
-    fn write_at(&self, _offset: u64, _bytes: &[u8]) -> io::Result<()> {
-        Err(io::ErrorKind::ReadOnlyFilesystem.into())
-    }
-
-    fn flush(&self) -> io::Result<()> {
-        Err(io::ErrorKind::ReadOnlyFilesystem.into())
-    }
-}
-
-/// Sends one command, and returns the number of bytes transferred.
-fn send(
-    device: &mut dyn Device,
-    name: &str,
-    cdb: &Cdb,
-    data: Data<'_>,
-    timeout: Duration,
-) -> Result<usize, Failure> {
-    match device.execute(cdb, data, timeout) {
-        Ok(completion) if completion.status == Status::GOOD => Ok(completion.transferred),
-        Ok(completion) => Err(Failure::refused(name, &completion)),
-        Err(error) => Err(Failure::unanswered(name, &error)),
     }
 }
 

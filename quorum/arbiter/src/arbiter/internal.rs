@@ -1,0 +1,56 @@
+//! Starts an arbiter on all paths of a disk, with the options that only `qctl` needs. This module
+//! is not part of the supported API.
+
+use super::path_watcher::PathWatcher;
+use super::{Arbiter, ContendOptions, QuorumLog, Settings, StartError};
+use crate::lun::Lun;
+use quorum_core::arbitration::Mode;
+use scsi::disk::Disk;
+use scsi::disk::internal::NewPaths;
+use std::io;
+use std::sync::Arc;
+
+/// Like [`Arbiter::start_on_disk`]. `log` reads the hand-over marker, which need not be on `lun`.
+///
+/// # Errors
+/// See [`StartError`].
+pub fn start_on_disk(
+    disk: Disk,
+    lun: Option<&Lun>,
+    log: Option<Box<dyn QuorumLog>>,
+    mut settings: Settings,
+    contend: ContendOptions,
+) -> Result<Arbiter, StartError> {
+    let config = &mut settings.config;
+    config.paths = u16::try_from(disk.paths.len()).map_err(io::Error::other)?;
+    let interval = config.times.defend_interval;
+    let new_paths = NewPaths::watch(&disk).filter(|_| config.mode == Mode::Persistent);
+    let path_count = config.paths;
+    let (mut names, mut handles) = (Vec::new(), Vec::new());
+    for path in disk.paths {
+        settings.nexuses.extend(path.lock_names);
+        names.push(path.name);
+        handles.push(path.reservations);
+    }
+    if lun.is_some_and(|lun| !lun.paths().belong_to(&names)) {
+        let why = "the log's unit was not made from this disk by `Lun::on_disk`";
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, why).into());
+    }
+    let arbiter = Arbiter::launch(handles, log, settings, contend, new_paths.is_some())?;
+    if let Some(lun) = lun {
+        lun.attach_companion(arbiter.companion());
+        lun.paths().connect(Arc::clone(&arbiter.log_paths));
+    }
+    if new_paths.is_some() || lun.is_some_and(|lun| lun.paths().count() > 1) {
+        let watcher = PathWatcher {
+            log_paths: Arc::clone(&arbiter.log_paths),
+            lun: lun.cloned(),
+            new_paths,
+            waiting: Vec::new(),
+            path_count,
+            locks: Arc::clone(&arbiter.locks),
+        };
+        watcher.start(interval)?;
+    }
+    Ok(arbiter)
+}
