@@ -7,10 +7,10 @@
 //! ```
 
 use super::{AccessMethod, OpenError, Options, Path, Purpose};
+#[cfg(feature = "linux")]
+use crate::device::bounded::OvertakingDevice;
 use crate::device::bounded::{BoundedDevice, BoundedReservations, HANDLES_MAX, StartError, within};
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
-#[cfg(feature = "linux")]
-use crate::reservation::{Answer, Capabilities, Exchange, Verb};
 use crate::reservation::{NexusId, ResetScope, Unsent};
 use crate::reservations::{OverDevice, Reservations};
 use crate::wire::cdb::Cdb;
@@ -122,26 +122,21 @@ fn path_from_handles(
     })
 }
 
-/// Builds a path on which the kernel implements the reservation operations.
-#[cfg_attr(
-    not(feature = "linux"),
-    expect(
-        dead_code,
-        reason = "only the kernel's reservation ioctls work without a device"
-    )
-)]
+/// Builds a path from handles that perform reservation operations without SCSI commands. The path
+/// has no device yet.
+#[cfg(feature = "linux")]
 pub(crate) fn path_from_verbs(
     name: &str,
     way: AccessMethod,
     (nexus, lock_names): (Option<NexusId>, Vec<String>),
     options: &Options<'_>,
-    verbs: Box<dyn Reservations>,
+    handles: Vec<Box<dyn Reservations>>,
 ) -> Result<Path, OpenError> {
-    let verbs = match options.wrap_reservations {
-        Some(wrap) => wrap(name, verbs),
-        None => verbs,
+    let handles = match options.wrap_reservations {
+        Some(wrap) => handles.into_iter().map(|verbs| wrap(name, verbs)).collect(),
+        None => handles,
     };
-    let reservations = BoundedReservations::start(name, verbs)
+    let reservations = BoundedReservations::over_handles(name, handles)
         .map_err(|error| thread_spawn_error(name, error.to_string()))?;
     Ok(Path {
         name: name.to_owned(),
@@ -153,40 +148,25 @@ pub(crate) fn path_from_verbs(
     })
 }
 
-/// Performs reservation operations on a path that was unavailable when the disk was opened. Each
-/// operation tries to open the path until an attempt succeeds.
+/// Gives a path from [`path_from_verbs`] a device for block I/O over these handles.
 #[cfg(feature = "linux")]
-pub(crate) struct LazyReservations<F> {
-    open: F,
-    opened: Option<Box<dyn Reservations>>,
-}
-
-#[cfg(feature = "linux")]
-impl<F> LazyReservations<F> {
-    pub(crate) const fn new(open: F) -> Self {
-        Self { open, opened: None }
-    }
-}
-
-#[cfg(feature = "linux")]
-impl<F: Fn() -> Result<Box<dyn Reservations>, OpenError> + Send> Reservations
-    for LazyReservations<F>
-{
-    fn capabilities(&self) -> Capabilities {
-        let opened = self.opened.as_ref();
-        opened.map_or_else(Capabilities::default, |verbs| verbs.capabilities())
-    }
-
-    fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange {
-        let verbs = match self.opened.take() {
-            Some(verbs) => verbs,
-            None => match (self.open)() {
-                Ok(verbs) => verbs,
-                Err(error) => return Answer::NotSent(Unsent::NoPath(error.to_string())).into(),
-            },
-        };
-        self.opened.insert(verbs).perform(verb, bound)
-    }
+pub(crate) fn attach_blocks(
+    path: &mut Path,
+    options: &Options<'_>,
+    handles: Vec<Box<dyn Device>>,
+) -> Result<(), OpenError> {
+    let name = &path.name;
+    let handles = match options.wrap_device {
+        Some(wrap) => wrap(name, handles),
+        None => handles,
+    };
+    let handles = handles
+        .into_iter()
+        .map(|handle| BoundedDevice::start(name, handle))
+        .collect::<Result<_, _>>()
+        .map_err(|error| thread_spawn_error(name, error.to_string()))?;
+    path.device = OvertakingDevice::new(handles).map(|device| Box::new(device) as _);
+    Ok(())
 }
 
 /// A lazily opened handle on a nexus. The first command opens it, on the thread that executes the

@@ -11,26 +11,30 @@
 //! This module never uses SG_IO on a map, because the map would send the command down only one
 //! path.
 //!
+//! Without SG_IO on each path, only the first path has a device, which serves the whole disk. If the
+//! disk cannot hold a log, that device refuses commands with the reason.
+//!
 //! If one path of a multipath map fails to open, it is skipped as long as another path opens. An
 //! arbiter is long-lived, so it keeps the failed path. Each command then tries again, until the
 //! path opens and leads to the same disk.
 
 use super::identity;
-use super::ioc_pr::{BlockNode, IocPr};
-use super::nvme::{NamespaceNode, Nvme};
+use super::ioc_pr::{BlockNode, IocPr, MapBlocks, PathBlocks};
+use super::nvme::{Namespace, NamespaceNode, Nvme, User};
 use super::privileges::Privileges;
 use super::resolve::{self, ResolvedDevice, ScsiDisk};
 use super::scsi_paths::{ScsiPath, open_all};
 use super::sg_io::SgIo;
 use super::sysfs::Roots;
 use super::users::Inventory;
-use crate::disk::paths::{LazyReservations, open_with_timeout, path_from_verbs};
+use crate::disk::paths::{attach_blocks, open_with_timeout, path_from_verbs};
 use crate::disk::{AccessMethod, Disk, OpenError, Options, Path, Purpose, Usage};
 use crate::reservations::{OverDevice, Reservations};
 use nix::libc;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Arc;
 
 /// Opens the disk that this name stands for.
 ///
@@ -121,7 +125,11 @@ impl Host<'_> {
         let path = if self.uses_ioc_pr(&mut remarks)? {
             let names = identity::lock_names_of_scsi(disk);
             let reader = self.scsi_reader(Some(disk));
-            self.ioc_pr_path(&self.block_node(disk)?, reader, names)?
+            let node = self.block_node(disk)?;
+            let mut path = self.ioc_pr_path(&node, reader, names, None)?;
+            let blocks = PathBlocks::new(self.open_in_time(&node)?, node, &self.roots.proc);
+            attach_blocks(&mut path, self.options, vec![Box::new(blocks)])?;
+            path
         } else {
             self.open_sg_path(disk)?
         };
@@ -198,6 +206,7 @@ impl Host<'_> {
         node: &str,
         reader: FallbackReader,
         lock_names: Vec<String>,
+        namespace: Option<&Arc<Namespace>>,
     ) -> Result<Path, OpenError> {
         let has_sys_admin = self.privileges.sys_admin;
         let path = node.to_owned();
@@ -218,13 +227,17 @@ impl Host<'_> {
             let node = BlockNode::new(file, path.clone(), has_sys_admin);
             Ok(Box::new(IocPr::new(node, path, reader)) as Box<dyn Reservations>)
         })?;
-        path_from_verbs(
-            node,
-            AccessMethod::IocPr,
-            (None, lock_names),
-            self.options,
-            verbs,
-        )
+        let verbs = match namespace {
+            Some(namespace) => namespace.guard(verbs),
+            None => verbs,
+        };
+        let named = (None, lock_names);
+        path_from_verbs(node, AccessMethod::IocPr, named, self.options, vec![verbs])
+    }
+
+    fn open_in_time(&self, node: &str) -> Result<File, OpenError> {
+        let opened = node.to_owned();
+        open_with_timeout(node, self.options, move || open_node(&opened))
     }
 
     /// Opens each path of a multipath map separately, if the process has permission. The caller can
@@ -270,37 +283,33 @@ impl Host<'_> {
             return self.open_map(map, &[], namespaces, lock_names);
         }
         let mut remarks = Vec::new();
-        let now = |namespace: &String| self.open_nvme_path(namespace);
-        let later = |namespace: &String| self.deferred_nvme_path(namespace);
-        let opened = self.open_paths(namespaces, now, later, &mut remarks)?;
+        let namespace = self.namespace(map, &namespaces[0]);
+        let now = |block: &String| self.open_nvme_path(&namespace, block);
+        let later = |block: &String| Some(self.nvme_path(&namespace, block));
+        let mut opened = self.open_paths(namespaces, now, later, &mut remarks)?;
+        attach_blocks(&mut opened[0], self.options, namespace.blocks())?;
         Ok(self.disk_for_map(map, (&[], namespaces), opened, remarks))
     }
 
-    /// Opens one namespace node for passthrough.
-    fn open_nvme_path(&self, block: &str) -> Result<Path, OpenError> {
-        let node = self.roots.node(block);
-        let opened = node.clone();
-        let verbs = open_with_timeout(&node, self.options, move || {
-            let file = NamespaceNode::new(open_node(&opened)?);
-            Ok(Box::new(Nvme::new(file, opened)) as Box<dyn Reservations>)
-        })?;
-        self.nvme_path_over(block, verbs)
+    /// Describes the namespace or map `block`, which has the identity of the namespace `path`.
+    fn namespace(&self, block: &str, path: &str) -> Arc<Namespace> {
+        let user = User {
+            arbitrates: self.options.purpose == Purpose::Arbitrate,
+            has_sys_admin: self.privileges.sys_admin,
+        };
+        let wwid = identity::of_nvme(path, self.roots).wwid;
+        Arc::new(Namespace::new(block, wwid, self.roots, user))
     }
 
-    /// Creates an NVMe passthrough path that opens its device node later.
-    fn deferred_nvme_path(&self, block: &str) -> Option<Result<Path, OpenError>> {
-        let wwid = identity::of_nvme(block, self.roots).wwid?;
-        let (node, roots, name) = (self.roots.node(block), self.roots.clone(), block.to_owned());
-        let verbs = LazyReservations::new(move || {
-            let file = open_node(&node)?;
-            ensure_same_disk(&node, &wwid, identity::of_nvme(&name, &roots).wwid)?;
-            let file = NamespaceNode::new(file);
-            Ok(Box::new(Nvme::new(file, node.clone())) as Box<dyn Reservations>)
-        });
-        Some(self.nvme_path_over(block, Box::new(verbs)))
+    /// Creates a passthrough path, and fails unless its node can be opened now.
+    fn open_nvme_path(&self, namespace: &Arc<Namespace>, block: &str) -> Result<Path, OpenError> {
+        self.open_in_time(&self.roots.node(block))?;
+        self.nvme_path(namespace, block)
     }
 
-    fn nvme_path_over(&self, block: &str, verbs: Box<dyn Reservations>) -> Result<Path, OpenError> {
+    /// Creates a passthrough path, which opens its node when a command needs it.
+    fn nvme_path(&self, namespace: &Arc<Namespace>, block: &str) -> Result<Path, OpenError> {
+        let verbs = namespace.verbs(block);
         let named = (
             identity::nexus_of_nvme(block, self.roots),
             identity::lock_names_of_nvme(block, self.roots),
@@ -339,7 +348,16 @@ impl Host<'_> {
             Some(namespace) => FallbackReader::Nvme(self.roots.node(namespace)),
             None => self.scsi_reader(paths.first()),
         };
-        let path = self.ioc_pr_path(&node, reader, lock_names)?;
+        let namespace = namespaces.first().map(|path| self.namespace(map, path));
+        let mut path = self.ioc_pr_path(&node, reader, lock_names, namespace.as_ref())?;
+        let blocks = match namespace {
+            Some(namespace) => namespace.blocks(),
+            None => vec![Box::new(MapBlocks {
+                name: self.name.to_owned(),
+                has_paths: !paths.is_empty(),
+            }) as _],
+        };
+        attach_blocks(&mut path, self.options, blocks)?;
         Ok(self.disk_for_map(map, (paths, namespaces), vec![path], remarks))
     }
 
@@ -400,31 +418,18 @@ impl Host<'_> {
     fn open_nvme(&self, block: &str) -> Result<Disk, OpenError> {
         let node = self.roots.node(block);
         let lock_names = identity::lock_names_of_nvme(block, self.roots);
-        let path = match self.options.via {
-            None | Some(AccessMethod::Nvme) => self.open_nvme_path(block)?,
+        let namespace = self.namespace(block, block);
+        let mut path = match self.options.via {
+            None | Some(AccessMethod::Nvme) => self.open_nvme_path(&namespace, block)?,
             Some(AccessMethod::IocPr) => {
-                let opened = node.clone();
-                let has_sys_admin = self.privileges.sys_admin;
-                let verbs = open_with_timeout(&node, self.options, move || {
-                    // Read through passthrough if the kernel lacks the read ioctls.
-                    let reader = Nvme::new(NamespaceNode::new(open_node(&opened)?), opened.clone());
-                    let file = open_node(&opened)?;
-                    let node = BlockNode::new(file, opened.clone(), has_sys_admin);
-                    let verbs = IocPr::new(node, opened, Some(Box::new(reader)));
-                    Ok(Box::new(verbs) as Box<dyn Reservations>)
-                })?;
-                path_from_verbs(
-                    &node,
-                    AccessMethod::IocPr,
-                    (None, lock_names),
-                    self.options,
-                    verbs,
-                )?
+                let reader = FallbackReader::Nvme(node.clone());
+                self.ioc_pr_path(&node, reader, lock_names, Some(&namespace))?
             }
             Some(other @ (AccessMethod::SgIo | AccessMethod::Emulated | AccessMethod::Iscsi)) => {
                 return Err(self.unsupported_backend_error(other));
             }
         };
+        attach_blocks(&mut path, self.options, namespace.blocks())?;
         Ok(Disk {
             name: self.name.to_owned(),
             identity: identity::of_nvme(block, self.roots),

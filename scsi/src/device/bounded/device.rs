@@ -30,6 +30,12 @@ impl BoundedDevice {
         Worker::start(name, device).map(|worker| Self { worker })
     }
 
+    /// Returns whether the last command has returned.
+    #[cfg(feature = "linux")]
+    pub(super) fn is_idle(&mut self) -> bool {
+        !self.worker.has_outstanding()
+    }
+
     /// Converts the outcome of a call into its reply or an error.
     fn finish_call(&mut self, called: CallOutcome<Reply>) -> Result<Reply, DeviceError> {
         // Discard any late reply. No caller wants its data, and callers learn the command's effect

@@ -21,6 +21,8 @@
 //! effect.
 
 mod device;
+#[cfg(feature = "linux")]
+mod overtaking;
 mod reservations;
 mod within;
 mod worker;
@@ -29,6 +31,8 @@ pub use device::BoundedDevice;
 pub use reservations::{BoundedReservations, HANDLES_MAX};
 pub use within::within;
 pub use worker::StartError;
+#[cfg(feature = "linux")]
+pub(crate) use {overtaking::OvertakingDevice, worker::spawn};
 
 #[cfg(test)]
 mod tests;

@@ -51,7 +51,7 @@ pub(super) enum CallOutcome<R> {
 }
 
 /// Starts a thread.
-pub(super) fn spawn<E>(
+pub(crate) fn spawn<E>(
     name: &str,
     run: impl FnOnce() + Send + 'static,
 ) -> Result<Thread, StartError<E>> {

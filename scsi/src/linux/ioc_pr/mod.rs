@@ -17,10 +17,12 @@
 //!
 //! Unit attentions are not visible, because the kernel's retries consume them.
 
+mod blocks;
 mod calls;
 #[cfg(test)]
 mod tests;
 
+pub(super) use blocks::{MapBlocks, PathBlocks};
 pub(super) use calls::BlockNode;
 
 use super::abi::{

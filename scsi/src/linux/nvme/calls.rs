@@ -7,21 +7,24 @@ use super::{Calls, Transfer};
 use nix::errno::Errno;
 use std::fs::File;
 use std::os::fd::AsRawFd;
+use std::sync::Arc;
 
 nix::ioctl_none_bad!(nvme_id, nix::request_code_none!(NVME_IOCTL_TYPE, 0x40));
 nix::ioctl_readwrite!(nvme_admin_cmd, NVME_IOCTL_TYPE, 0x41, NvmePassthruCmd);
 nix::ioctl_readwrite!(nvme_io_cmd, NVME_IOCTL_TYPE, 0x43, NvmePassthruCmd);
 
-/// A namespace's node.
-#[derive(Debug)]
+/// The node of a namespace, or of a controller that has only this namespace.
+#[derive(Clone, Debug)]
 pub(in crate::linux) struct NamespaceNode {
-    file: File,
+    file: Arc<File>,
 }
 
 impl NamespaceNode {
     /// Wraps an open device node. Read-only access is enough for a privileged process.
     pub(in crate::linux) fn new(file: File) -> Self {
-        Self { file }
+        Self {
+            file: Arc::new(file),
+        }
     }
 }
 
@@ -53,7 +56,7 @@ fn with_data(command: NvmePassthruCmd, data: Transfer<'_>) -> Result<NvmePassthr
         Transfer::Out(bytes) => (bytes.as_ptr().expose_provenance(), bytes.len()),
     };
     Ok(NvmePassthruCmd {
-        addr: address as u64,
+        addr: if length == 0 { 0 } else { address as u64 },
         data_len: u32::try_from(length).map_err(|_| Errno::EINVAL)?,
         ..command
     })

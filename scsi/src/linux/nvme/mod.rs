@@ -2,8 +2,14 @@
 //! node.
 //!
 //! This module avoids `IOC_PR_*`, because older kernels send wrong RELEASE and CLEAR commands,
-//! cannot unregister, and do not report the registrants. It also avoids the controller's device
-//! node, because that node does not identify the namespace.
+//! cannot unregister, and do not report the registrants.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `namespace` | creates the handles for reservations and blocks |
+//! | `topology`, `routes` | the controllers, and which device node takes a command |
+//! | `blocks` | block I/O for a log |
+//! | `quiesce`, `write_record` | how long a lost write may land, and the host's record of one |
 //!
 //! Invariants:
 //! * The registrant is the host identifier, not the path, so all of a host's controllers share one
@@ -14,12 +20,19 @@
 //!   while changes need CAP_SYS_ADMIN.
 //! * Unit attentions, SPC-2 reservations, resets and CLEAR TASK SET are unavailable.
 
+mod blocks;
 mod calls;
 mod commands;
+mod namespace;
+mod quiesce;
+mod routes;
 #[cfg(test)]
 mod tests;
+mod topology;
+mod write_record;
 
 pub(super) use calls::NamespaceNode;
+pub(super) use namespace::{Namespace, User};
 
 use super::abi::NvmePassthruCmd;
 use super::errno;
@@ -44,6 +57,8 @@ pub(super) enum Transfer<'a> {
 
 /// Abstracts the ioctls, so that result handling can be tested without a disk.
 pub(super) trait Calls: Send {
+    /// Starts an operation. A call that cannot be sent within `bound` may fail with EBUSY.
+    fn begin(&mut self, _bound: Duration) {}
     /// Returns the node's namespace ID.
     fn namespace_id(&mut self) -> Result<u32, Errno>;
     /// An I/O command; a positive result is its NVMe status.
@@ -300,6 +315,11 @@ fn error_answer(error: Errno, name: &str) -> Answer {
             "{name}: {}",
             errno::describe(error)
         ))),
+        // Native multipath has found no path.
+        Errno::EAGAIN => {
+            Answer::NotSent(Unsent::NoPath(format!("{name} has no usable controller")))
+        }
+        Errno::EBUSY => Answer::NotSent(Unsent::Busy),
         Errno::ETIMEDOUT => Answer::OutcomeUnknown(Uncertainty::TimedOut),
         // EINTR means that the command was cancelled, or the controller was reset, while the
         // command was in flight.
@@ -320,6 +340,7 @@ impl<C: Calls> Reservations for Nvme<C> {
     }
 
     fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange {
+        self.calls.begin(bound);
         let reply = match verb {
             Verb::ReadState => self.read_state(bound).map(Reply::State),
             Verb::ReadCapabilities => self.probe(bound).map(Reply::Capabilities),

@@ -7,6 +7,8 @@ use super::{le16, le32, le64};
 use crate::reservation::{Capabilities, ReservationType, Support, TypeMask};
 use crate::wire::ParameterError;
 use crate::wire::bytes::{array, bit, byte, flag, put, space_padded, unpadded_ascii};
+#[cfg(feature = "linux")]
+use std::time::Duration;
 
 /// The size of either Identify structure in bytes.
 pub const IDENTIFY_LENGTH: usize = 4096;
@@ -133,9 +135,9 @@ impl IdentifyNamespace {
     }
 }
 
-/// Returns the active format's block size (LBADS). The format index is FLBAS bits 3 to 0, extended
-/// by bits 6 to 5 if there are more than 16 formats.
-fn parse_block_size(data: &[u8]) -> Result<u32, ParameterError> {
+/// Returns the offset of the active LBA format. Its index is FLBAS bits 3 to 0, extended by bits 6
+/// to 5 if there are more than 16 formats.
+fn active_format_at(data: &[u8]) -> usize {
     let flbas = byte(data, namespace::FLBAS);
     let more = byte(data, namespace::NLBAF) >= 16;
     let high = if more { flbas >> 5 & 0x03 } else { 0 };
@@ -144,7 +146,18 @@ fn parse_block_size(data: &[u8]) -> Result<u32, ParameterError> {
         index < namespace::LBAF_COUNT_MAX,
         "a six-bit index is at most 63"
     );
-    let at = namespace::LBAF + 4 * index;
+    namespace::LBAF + 4 * index
+}
+
+/// Returns the size of each block's metadata (MS) from Identify Namespace.
+#[cfg(feature = "linux")]
+pub(crate) fn metadata_bytes(data: &[u8]) -> u16 {
+    le16(data, active_format_at(data))
+}
+
+/// Returns the active format's block size (LBADS).
+fn parse_block_size(data: &[u8]) -> Result<u32, ParameterError> {
+    let at = active_format_at(data);
     let [_, _, shift, _] = le32(data, at).to_le_bytes();
     // LBADS is at least 9 (512 bytes), and no device has blocks larger than 64 KiB.
     if !(9..=16).contains(&shift) {
@@ -154,6 +167,30 @@ fn parse_block_size(data: &[u8]) -> Result<u32, ParameterError> {
         });
     }
     Ok(1 << shift)
+}
+
+/// The fields of Identify Controller that say how soon a lost host's commands end.
+#[cfg(feature = "linux")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct LossTimes {
+    /// KAS: the granularity of the keep-alive timer.
+    pub(crate) keep_alive_step: Duration,
+    /// CQT, if it is reported: the longest time to end all commands once the loss is noticed.
+    pub(crate) quiesce: Option<Duration>,
+}
+
+#[cfg(feature = "linux")]
+impl LossTimes {
+    const KAS: usize = 320;
+    const CQT: usize = 386;
+
+    pub(crate) fn parse(data: &[u8]) -> Self {
+        let ms = |at| Duration::from_millis(le16(data, at).into());
+        Self {
+            keep_alive_step: ms(Self::KAS) * 100,
+            quiesce: Some(ms(Self::CQT)).filter(|time| !time.is_zero()),
+        }
+    }
 }
 
 /// The relevant fields of Identify Controller.

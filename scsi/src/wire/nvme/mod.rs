@@ -3,12 +3,15 @@
 //! | file | contents | section of NVMe Base 2.0 |
 //! |---|---|---|
 //! | `command` | Reservation Acquire, Register, Release, Report | same names |
+//! | `block` | Read, Write, Flush | NVM Command Set |
 //! | `report` | Reservation Status data, both forms | Reservation Report command |
 //! | `identify` | Identify Namespace and Controller | Identify command (also NVM Command Set) |
 //! | `status` | status codes and descriptions | Common Completion Queue Entry, Status Field |
 //!
 //! The invariants of [`super`] apply, and nothing depends on the host's byte order.
 
+#[cfg(feature = "linux")]
+pub(crate) mod block;
 mod command;
 mod identify;
 mod report;
@@ -18,6 +21,8 @@ pub use command::{
     AcquireAction, PowerLossPersistence, RegisterAction, ReleaseAction, ReservationCommand,
 };
 pub use identify::{IDENTIFY_LENGTH, IdentifyController, IdentifyNamespace};
+#[cfg(feature = "linux")]
+pub(crate) use identify::{LossTimes, metadata_bytes};
 pub use report::{Registrant, ReportForm, ReservationReport};
 pub use status::NvmeStatus;
 
