@@ -172,6 +172,10 @@ class San:
                 self.ledger.check(node.client)
         self.app.check_never_ran_twice()
 
+    def verify_log(self) -> None:
+        """Reads the whole log, since the nodes' replicas could hide damage to it."""
+        self.member().sh(f"qctl log verify {self.transport.disk}")
+
     def keep_evidence(self) -> None:
         kept = Path(tempfile.mkdtemp(prefix="san-lab-"))
         commands = {

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from guests import PORTALS, Host
-from lab import say
+from lab import expect, say
 from san import San
 from transports import Role
 
@@ -28,12 +28,15 @@ def under_load(san: San) -> Iterator[None]:
 
 
 def lose_path(san: San, nodes: list[Host], path: int) -> None:
+    owner = san.owner()
     with under_load(san):
         for node in nodes:
             node.pull(path)
         san.ledger.until_commits()
         for node in nodes:
             san.until_degraded(node, path)
+    if not san.transport.may_give_way:
+        expect(san.owner() is owner, f"{owner.name} lost the disk although it had a path")
 
 
 def pull_cable(san: San, node: Host, path: int) -> None:

@@ -17,6 +17,8 @@ class Transport(ABC):
     files: dict[str, str]
     disk: str
     create_options = ""
+    # Whether an owner that loses one path may leave the disk to another node.
+    may_give_way = False
 
     @abstractmethod
     def export(self, array: Host, nodes: list[Host]) -> None:
@@ -119,6 +121,7 @@ class Nvme(Transport):
     # The target has reservations from Linux 6.13 on, and cannot keep them across a loss of power.
     suite = "trixie-backports"
     create_options = "--accept-no-aptpl"
+    may_give_way = True
     array_modules = ["nvmet_tcp"]
     node_modules = ["nvme_tcp"]
     disk = "/dev/nvme0n1"
