@@ -36,8 +36,6 @@ role=node; [ $number != {ARRAY_NUMBER} ] || role=array
 for module in /modules/$role/*; do insmod $module; done
 [ $role = node ] || exec mount -t configfs none /sys/kernel/config
 socat TCP-LISTEN:{HTTP_PORT},fork UNIX-CONNECT:/run/qctl/qctl.sock 2>/dev/null &
-# The service locks its program in memory, and must start within ten seconds.
-dd if=/usr/bin/qctl of=/dev/null bs=1M 2>/dev/null
 attach
 """
 APP = """#!/bin/sh

@@ -52,9 +52,13 @@ class San:
         say(f"both nodes have two paths, with Linux {first.sh('uname -r').strip()}")
         place = f"--disk {self.transport.disk} --name $host --address $address"
         options = self.transport.create_options
-        first.sh(f"qctl cluster create san --yes --profile classic {options} {place}")
+        # On a busy host an emulated service needs longer to start than these commands wait.
+        or_timeout = "|| [ $? = 33 ]"
+        first.sh(f"qctl cluster create san --yes --profile classic {options} {place} {or_timeout}")
+        until("a cluster", lambda: first.client.status().get("healthy"), PATIENCE_S, 1)
         invitation = first.sh("qctl cluster invite 2>/dev/null").strip()
-        second.sh(f"echo {invitation} | qctl cluster join {place}")
+        second.sh(f"echo {invitation} | qctl cluster join {place} {or_timeout}")
+        self.until_healthy()
         first.sh("qctl group create app -- /bin/app")
         until("the group to run", self.app.ticks)
         self.until_healthy()
