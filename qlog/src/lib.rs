@@ -43,6 +43,7 @@ mod guards;
 mod huge;
 mod ids;
 pub mod inspect;
+pub mod internal;
 mod layout;
 mod log;
 #[cfg(feature = "pieces")]

@@ -26,6 +26,7 @@ mod failing;
 mod fencing_methods;
 #[path = "../common/folder.rs"]
 mod folder;
+mod giving_way;
 mod guests;
 mod health;
 mod health_checks;

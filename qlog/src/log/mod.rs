@@ -22,6 +22,7 @@ mod place;
 mod space;
 mod store;
 mod superblocks;
+pub(crate) mod test_write;
 mod waiters;
 
 pub(crate) use create::create_from;

@@ -5,6 +5,7 @@ mod cluster_guards;
 mod cluster_traces;
 mod disk_sets;
 mod exhaustive;
+mod giving_way;
 mod guards;
 mod instances;
 mod large;

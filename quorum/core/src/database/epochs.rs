@@ -12,6 +12,7 @@ pub struct EpochStart {
     #[n(0)]
     pub number: Epoch,
     /// Random bits that distinguish this epoch from one with the same number on a cloned machine.
+    /// An owner keeps them when it continues its own epoch without a loss.
     #[n(1)]
     pub mark: u64,
     /// The log index of the epoch's first transaction.

@@ -9,6 +9,7 @@
 //! | [`recovery`] | how a cluster is recovered onto a disk |
 
 pub mod hosted;
+pub mod internal;
 #[doc(hidden)]
 pub mod location;
 pub mod manager;

@@ -246,6 +246,11 @@ impl Disks {
         matches!(self.initial_read, Some(InitialRead::Reading))
     }
 
+    /// Stops waiting for the initial read. Returns `false` if there was none.
+    pub(super) fn skip_initial_read(&mut self) -> bool {
+        self.initial_read.take().is_some()
+    }
+
     /// Returns the disk named in the replica, unless this node already uses it. If a log directed
     /// this node to the current disk, that log overrides an older replica.
     fn other_disk_in_replica<'a>(&self, view: &NodeView<'a>) -> Option<&'a DiskPlace> {

@@ -173,7 +173,7 @@ impl Membership {
                 Some(owner) => marks.get(&owner)?.mark.limit,
                 None => marks.values().map(|known| known.mark.limit).max()?,
             };
-            self.epoch_since + self.times.with_drift_margin(limit + self.times.lease)
+            self.term_since + self.times.with_drift_margin(limit + self.times.lease)
         };
         self.enforces(Guard::OldAssignmentsWait)
             .then(|| expiry + self.times.stop(true))
@@ -235,11 +235,11 @@ impl Membership {
     }
 
     /// Finds the marks that the disk has had time to write back. Only a proof shows that the disk
-    /// kept its power, and a new epoch may have had to append a lost mark again.
+    /// kept its power, and a new term may have had to append a lost mark again.
     fn age_marks(&mut self) {
         let acts_until = self.lease().acts_until;
         for known in self.absences.marks.values_mut() {
-            let written_at = known.seen_at.max(self.epoch_since);
+            let written_at = known.seen_at.max(self.term_since);
             known.is_written_back |= acts_until >= written_at + WRITE_BACK_DELAY + self.times.lease;
         }
     }

@@ -227,8 +227,9 @@ impl Membership {
     pub(super) fn rank(&self) -> usize {
         let (tries, owner) = (self.tries(), self.last_owner());
         let is_ahead = |(node, peer): &(&NodeNumber, &Peer)| {
-            let may_call =
-                self.nodes.get(node) == Some(&NodeStanding::Full) && self.has_disk(**node);
+            let may_call = self.nodes.get(node) == Some(&NodeStanding::Full)
+                && self.has_disk(**node)
+                && !self.stands_back_for_this_node(**node);
             let announced = if peer.reachable {
                 peer.tries
             } else {

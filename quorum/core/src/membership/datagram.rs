@@ -111,6 +111,10 @@ pub enum AnnouncedState {
     /// side must not take the disk. Sent at protocol level 2 and above.
     #[n(7)]
     GaveWay,
+    /// The node has stopped defending the quorum disk, because it cannot write the log. Sent at
+    /// protocol level 4 and above.
+    #[n(8)]
+    CannotWrite,
 }
 
 /// An owner's reply to a heartbeat, which grants a lease.
@@ -193,7 +197,10 @@ impl Datagram {
     pub const fn heartbeat_number(&self) -> Option<u64> {
         match &self.body {
             Body::Heartbeat(heartbeat) => match heartbeat.says {
-                AnnouncedState::Leaves | AnnouncedState::Parked | AnnouncedState::GaveWay => None,
+                AnnouncedState::Leaves
+                | AnnouncedState::Parked
+                | AnnouncedState::GaveWay
+                | AnnouncedState::CannotWrite => None,
                 AnnouncedState::Seeks
                 | AnnouncedState::Follows(_)
                 | AnnouncedState::Overdue(_)

@@ -97,6 +97,8 @@ pub enum Suspicion {
     Parked,
     /// This node was the owner, and its disk is unresponsive.
     DiskSilent,
+    /// The owner has given way, because it cannot write the log.
+    CannotWrite,
 }
 
 /// The stage of a regroup.

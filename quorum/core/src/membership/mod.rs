@@ -21,6 +21,7 @@
 //! | keeping groups running while the disk is unresponsive | `promises` |
 //! | doing so without nodes that are away | `absence`, `absence_guards` |
 //! | which node contends for the disk, and when | `succession`, `calls` |
+//! | which nodes could not write the log | `giving_way` |
 //! | which nodes are on this side of a partition | `sides` |
 //! | which of two quorum disks is authoritative | `quorum_disk` |
 //! | peer timeouts, measured in listening time | `listen_clock` |
@@ -43,6 +44,7 @@ mod beats;
 mod calls;
 mod datagram;
 mod event;
+mod giving_way;
 mod guards;
 mod lease;
 mod lease_table;
@@ -149,8 +151,10 @@ pub struct Membership {
     /// The nodes with an open fencing request.
     fenced: BTreeSet<NodeNumber>,
     applied: Position,
-    /// When the local replica reached its current epoch.
-    epoch_since: Instant,
+    /// The local replica's latest epochs, if one owner began them without losing a record.
+    term_epochs: Vec<Epoch>,
+    /// When the local replica reached the first of `term_epochs`.
+    term_since: Instant,
     epoch: Epoch,
     listen_clock: ListenClock,
     beats: HeartbeatHistory,
@@ -163,6 +167,7 @@ pub struct Membership {
     absences: absence::Absences,
     term: Option<Term>,
     succession: Succession,
+    round: giving_way::Round,
     star: Star,
     calls: Calls,
     quorum_disk: QuorumDisk,
@@ -196,7 +201,8 @@ impl Membership {
             peers: BTreeMap::new(),
             fenced: BTreeSet::new(),
             applied: Position::START,
-            epoch_since: now,
+            term_epochs: Vec::new(),
+            term_since: now,
             epoch: Epoch(0),
             listen_clock: ListenClock::new(now),
             beats: HeartbeatHistory::new(now),
@@ -208,6 +214,7 @@ impl Membership {
             succession: Succession::new(times.discovery),
             quorum_disk: QuorumDisk::default(),
             uses_sides: false,
+            round: giving_way::Round::default(),
             star: Star::default(),
             calls: Calls::default(),
             leaving: false,
@@ -268,8 +275,8 @@ impl Membership {
     }
 
     fn advance_applied(&mut self, now: Instant, position: Position) {
-        if position.epoch > self.applied.epoch {
-            self.epoch_since = now;
+        if position.epoch > self.applied.epoch && !self.is_of_this_term(self.applied.epoch) {
+            self.term_since = now;
         }
         self.applied = self.applied.max(position);
     }
@@ -386,9 +393,19 @@ impl Membership {
         self.epoch
     }
 
-    /// Returns when the local replica reached its current epoch.
-    pub(crate) const fn epoch_since(&self) -> Instant {
-        self.epoch_since
+    /// Sets the epochs of the replica's latest term. Call this before [`Self::applied`].
+    pub(crate) fn set_term_epochs(&mut self, epochs: Vec<Epoch>) {
+        self.term_epochs = epochs;
+    }
+
+    /// Returns whether `epoch` belongs to the replica's latest term.
+    pub(crate) fn is_of_this_term(&self, epoch: Epoch) -> bool {
+        self.term_epochs.contains(&epoch)
+    }
+
+    /// Returns when the local replica reached its latest term.
+    pub(crate) const fn term_since(&self) -> Instant {
+        self.term_since
     }
 
     /// Returns this node's current role.
@@ -483,6 +500,7 @@ impl Membership {
         match self.role(now) {
             Role::Member { owner } if self.is_grant_overdue() => AnnouncedState::Overdue(owner),
             Role::Member { owner } => AnnouncedState::Follows(owner),
+            _ if self.round.announces => AnnouncedState::CannotWrite,
             _ if self.succession.parked && self.succession.for_another_side => {
                 AnnouncedState::GaveWay
             }
@@ -512,6 +530,7 @@ impl Membership {
     fn reevaluate(&mut self, now: Instant) {
         self.release_outdated_disk(now);
         self.update_peers(now);
+        self.update_round(now);
         self.update_calls(now);
         self.update_absences(now);
         self.update_contention();

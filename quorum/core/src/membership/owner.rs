@@ -50,13 +50,20 @@ pub(super) struct Term {
     pub(super) book: LeaseTable,
     /// For each node, the send time of the last heartbeat it answered with a promise.
     pub(super) answered: BTreeMap<NodeNumber, Instant>,
-    /// Whether ownership has ended because the disk is unresponsive.
+    /// Whether ownership has ended because the disk is unresponsive or this node gave way.
     pub(super) over: bool,
     /// When a higher epoch was seen on another node.
     higher_epoch_seen_at: Option<Instant>,
     /// The newly admitted nodes that are known to all other nodes.
     pub(super) known: BTreeSet<NodeNumber>,
     parks: bool,
+}
+
+impl Term {
+    /// Ends the ownership. Promises can still extend the leases.
+    pub(super) const fn end(&mut self) {
+        (self.over, self.higher_epoch_seen_at) = (true, None);
+    }
 }
 
 impl Membership {
@@ -72,7 +79,7 @@ impl Membership {
             DiskStatusUpdate::Proved { proof } => self.on_proof(proof),
             DiskStatusUpdate::Silent => {
                 if let Some(term) = &mut self.term {
-                    (term.over, term.higher_epoch_seen_at) = (true, None);
+                    term.end();
                     self.suspect_owner(Suspicion::DiskSilent);
                 }
             }
@@ -336,7 +343,7 @@ impl Membership {
         let runs = if term.epoch.is_none() || self.is_up_to_date(to) {
             since
         } else {
-            since.min(self.epoch_since)
+            since.min(self.term_since)
         };
         let time_alone = self.is_enabled(Guard::PromisesGiveTimeAlone);
         let proof = if time_alone { proof } else { Some(since) };

@@ -134,7 +134,10 @@ impl Peer {
         );
         PeerStatus {
             is_member: if owns { self.granted } else { claims_lease },
-            waits: self.says == AnnouncedState::Waits,
+            waits: matches!(
+                self.says,
+                AnnouncedState::Waits | AnnouncedState::CannotWrite
+            ),
             has_left: self.says == AnnouncedState::Leaves,
         }
     }
@@ -280,10 +283,12 @@ impl Membership {
         }
     }
 
-    /// Returns whether the peer's replica is in the same epoch as the local one.
+    /// Returns whether the peer's replica is in the same term as the local one.
     pub(super) fn is_up_to_date(&self, node: NodeNumber) -> bool {
         let peer = self.peers.get(&node);
-        peer.is_some_and(|peer| peer.applied.epoch == self.applied.epoch)
+        peer.is_some_and(|peer| {
+            peer.applied.epoch == self.applied.epoch || self.is_of_this_term(peer.applied.epoch)
+        })
     }
 
     /// Returns whether the peer receives this node's heartbeats. Heartbeats arriving from the peer
@@ -411,7 +416,10 @@ impl Membership {
     pub(super) fn may_contend(&self) -> bool {
         match self.nodes.get(&self.me) {
             Some(NodeStanding::Full) => {
-                !self.leaving && self.has_disk(self.me) && self.may_use_known_disk()
+                !self.round.stands_back
+                    && !self.leaving
+                    && self.has_disk(self.me)
+                    && self.may_use_known_disk()
             }
             Some(NodeStanding::New { .. }) => !self.is_enabled(Guard::NewNodesKeepOff),
             Some(NodeStanding::Expelled) | None => false,

@@ -109,7 +109,7 @@ impl AnnouncedState {
     /// counts as neither an owner nor a member.
     pub(super) const fn for_outdated_disk(self) -> Self {
         match self {
-            Self::Owns(_) | Self::Follows(_) | Self::Overdue(_) => Self::Seeks,
+            Self::Owns(_) | Self::Follows(_) | Self::Overdue(_) | Self::CannotWrite => Self::Seeks,
             Self::Seeks | Self::Waits | Self::Parked | Self::GaveWay | Self::Leaves => self,
         }
     }

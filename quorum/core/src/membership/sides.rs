@@ -58,6 +58,7 @@ impl Membership {
                 | AnnouncedState::Waits
                 | AnnouncedState::Parked
                 | AnnouncedState::GaveWay
+                | AnnouncedState::CannotWrite
                 | AnnouncedState::Overdue(_) => true,
                 AnnouncedState::Follows(_) | AnnouncedState::Owns(_) | AnnouncedState::Leaves => {
                     false

@@ -279,6 +279,7 @@ impl Membership {
             AnnouncedState::Parked if self.succession.owner == Some(from) => {
                 self.suspect_owner(Suspicion::Parked);
             }
+            AnnouncedState::CannotWrite => self.on_peer_gave_way(from),
             // If the other side of the partition does not take the disk, the former owner must get
             // it back. Only the former owner knows not to yield the disk again.
             AnnouncedState::GaveWay if self.followed_owner() == Some(from) => {
@@ -462,6 +463,7 @@ impl Membership {
         let peers = self.peers.iter().filter(|(node, peer)| {
             peer.takes_part()
                 && self.has_disk(**node)
+                && !self.stands_back_for_this_node(**node)
                 && (!is_split || self.lacks_an_owner_too(**node))
         });
         let before = peers.clone().filter(|(node, _)| **node < self.me).count();

@@ -4,7 +4,7 @@
 use super::message::Message;
 use super::requests::Requester;
 use super::unstable::UnstableGroups;
-use super::{CachedViews, Event, Node, Now, Output, assignments};
+use super::{CachedViews, Event, Node, Now, Output, assignments, continuity};
 use crate::ids::NodeNumber;
 use crate::level::Level;
 use crate::membership::{NodeStanding, Role};
@@ -87,13 +87,17 @@ impl Node {
                     .set_logged_incarnation(node.number, incarnation);
             }
         }
+        let epochs = continuity::term_epochs(self.copy().database()).collect();
+        self.membership.set_term_epochs(epochs);
         if position < self.views.position {
             self.membership.set_aside(now.at, position);
         } else {
             self.membership.applied(now.at, position);
         }
-        if position.epoch != self.views.position.epoch {
-            self.on_new_epoch(now);
+        if position.epoch != self.views.position.epoch
+            && !self.membership.is_of_this_term(self.views.position.epoch)
+        {
+            self.on_new_term(now);
         }
         self.pass_health_checks(&views);
         let starts_from = self.first_startable_position(position);

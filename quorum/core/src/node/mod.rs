@@ -21,10 +21,12 @@ mod assignments;
 mod backlog;
 mod boot;
 mod catch_up;
+mod continuity;
 mod disk_set;
 mod divergence;
 mod following;
 mod foreign;
+mod giving_way;
 mod guards;
 mod health_checks;
 mod levels;
@@ -157,6 +159,7 @@ pub struct Node {
     /// Whether the log handle failed, so that the log is claimed again after the next proof of
     /// ownership.
     claims_again: bool,
+    failing_writes: Option<giving_way::FailingWrites>,
     /// Whether this node has handed the disk over because of its absence mark or `disk=no`.
     has_offered_disk: bool,
     /// Whether this incarnation has left the cluster.
@@ -224,6 +227,8 @@ struct Term {
     claim: u64,
     /// With a set of disks, the highest epoch claimed on them.
     above: Option<Epoch>,
+    /// The record that the log must contain for the next epoch to [continue](continuity) the last.
+    continues_from: Option<crate::database::Standing>,
 }
 
 impl Node {
@@ -274,6 +279,7 @@ impl Node {
             reported_to: None,
             term: None,
             claims_again: false,
+            failing_writes: None,
             has_offered_disk: false,
             left: false,
             belonged: false,

@@ -64,6 +64,7 @@ impl Node {
             after_mark,
             claim: 0,
             above: None,
+            continues_from: None,
         });
         self.exchange.begin_term(&self.states.all);
         self.wait_for_log(now);
@@ -119,6 +120,7 @@ impl Node {
         if let Some(term) = &mut self.term {
             (term.claim, term.above) = (claim, above);
         }
+        self.check_continuity(&log, replica.database());
         self.detect_failed_yield(now, log.position().epoch);
         match Claimed::new(
             self.me,
@@ -161,12 +163,12 @@ impl Node {
             return self.refuse_log(now, found);
         }
         // The previous owner wrote the hand-over marker after all of its other records. Records may
-        // have been lost before that owner's epoch, but they no longer matter once the epoch is at
+        // have been lost before that owner's term, but they no longer matter once the term is at
         // least one lease duration old.
         let after_mark = self.term.is_some_and(|term| term.after_mark);
         let knows_all = after_mark
             && !super::absence::is_last_owner_marked(claimed.newest_state())
-            && now.at >= self.earlier_leases_expire_at(self.membership.epoch_since());
+            && now.at >= self.earlier_leases_expire_at(self.membership.term_since());
         let claim = self.term.map_or(0, |term| term.claim);
         let others: Vec<NodeNumber> = self.membership.others().map(|other| other.node).collect();
         // `cluster create` only writes the log, so no lease exists before its first claim.
@@ -177,7 +179,10 @@ impl Node {
         }
         let others = others.into_iter().chain([UNKNOWN_NODE]);
         let others = others.filter(|_| !knows_all);
-        self.unsettled = others.map(|node| (node, None)).collect();
+        let continued = self.term.and_then(|term| term.continues_from);
+        if continued.is_none() {
+            self.unsettled = others.map(|node| (node, None)).collect();
+        }
         let LocalReplica::Claimed { claimed, .. } = self.local_replica.take() else {
             unreachable!("the state was checked above")
         };
@@ -197,7 +202,7 @@ impl Node {
         };
         let orders_from = self.term.map_or(now.at, |term| term.orders_from);
         // The owner's incarnation distinguishes two epochs with the same number.
-        let mark = self.incarnation.0 ^ now.clock.wall_ms;
+        let mark = continued.map_or(self.incarnation.0 ^ now.clock.wall_ms, |last| last.mark);
         let opening = claimed.begin(now.clock.wall_ms, seen, mark, effects, orders_from);
         self.local_replica = LocalReplica::Opening(opening);
     }
@@ -223,6 +228,7 @@ impl Node {
                 self.start_hand_over();
             }
         }
+        self.expect_durable_records();
         self.propagate_outputs(now);
     }
 
@@ -300,6 +306,7 @@ impl Node {
             match output {
                 update::Output::Append(record) => {
                     self.membership.on_transaction_begun(record.position());
+                    self.expect_group_change(record.transaction());
                     self.push(Output::Log(LogOrder::Append(record)));
                 }
                 update::Output::Checkpoint { upto, database } => {

@@ -10,8 +10,10 @@
 //! leases to expire before it starts or thaws a group under an earlier epoch's assignment. Waiting
 //! for all other nodes to reach the new epoch is not enough. The disk may have lost a node's
 //! admission, so an unknown node may exist.
+//!
+//! An epoch that [continues](super::continuity) its predecessor is not new in this sense.
 
-use super::{Node, Now, assignments};
+use super::{Node, Now, assignments, continuity};
 use crate::Instant;
 use crate::ids::Position;
 
@@ -58,9 +60,9 @@ impl Node {
         }
     }
 
-    /// Called when the replica enters a new epoch. The disk may have lost the last records of the
-    /// previous epoch.
-    pub(super) fn on_new_epoch(&mut self, now: Now) {
+    /// Called when the replica enters a new term. The disk may have lost the last records of the
+    /// previous one.
+    pub(super) fn on_new_term(&mut self, now: Now) {
         if self.trust.lease_lapsed || !self.trust.is_trusted {
             self.reset_trust(now);
         }
@@ -97,9 +99,10 @@ impl Node {
         if self.trust.is_trusted {
             return Position::START;
         }
+        let first = continuity::term_epochs(self.copy().database()).last();
         Position {
+            epoch: first.unwrap_or(present.epoch),
             place: 0,
-            ..present
         }
     }
 }

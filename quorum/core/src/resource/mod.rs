@@ -29,6 +29,7 @@ mod restarts;
 mod run;
 mod storage;
 mod unit;
+mod withheld;
 
 pub use reports::{GroupStage, Report};
 #[doc(hidden)]
@@ -108,6 +109,8 @@ pub struct Runner {
     /// The groups whose guests must not start, because they may be running outside the cluster's
     /// control.
     barred: BTreeSet<String>,
+    /// The assignments that this node has stopped because it gives up the disk that they use.
+    withheld: BTreeMap<String, Position>,
     runs_until: Instant,
     acts_until: Instant,
     /// The deadline for the monitors to report what they run. Nothing starts while this is set.
@@ -142,6 +145,7 @@ impl Runner {
             unfit: BTreeMap::new(),
             held_back: BTreeSet::new(),
             barred: BTreeSet::new(),
+            withheld: BTreeMap::new(),
             runs_until: Instant::ZERO,
             acts_until: Instant::ZERO,
             discovery_deadline: Some(surely_ended),
@@ -519,8 +523,9 @@ impl Runner {
         if let Some(named) = named {
             run.fill_in_specs(&named.resources);
         }
+        let is_withheld = self.withheld.get(group) == Some(&run.assignment);
         if let Some(since) = run.frozen {
-            let stays = named.is_some_and(|named| !named.released);
+            let stays = named.is_some_and(|named| !named.released) && !is_withheld;
             let is_held = named.is_some_and(|named| named.held);
             let has_timed_out = now.saturating_since(since) >= self.frozen_limit && !is_held;
             if !stays || has_timed_out {
@@ -538,7 +543,7 @@ impl Runner {
             self.terminate_group(group);
             return;
         };
-        if named.released {
+        if named.released || is_withheld {
             run.stop();
         } else if named.held {
             run.add_missing(&named.resources);
@@ -576,7 +581,9 @@ impl Runner {
             || self.has_sibling(group)
             || self.undrained.contains_key(group);
         let is_old = named.assignment < self.named.starts_from;
-        if named.released || named.held || is_known || is_old || self.held_back.contains(group) {
+        let waits =
+            self.held_back.contains(group) || self.withheld.get(group) == Some(&named.assignment);
+        if named.released || named.held || is_known || is_old || waits {
             return;
         }
         let mut run = GroupRun::new(group, named.assignment);

@@ -371,6 +371,7 @@ fn membership_event(
             let text = match why {
                 Suspicion::Silent => format!("{owner} is unreachable"),
                 Suspicion::OldProof => format!("the quorum disk is not responding to {owner}"),
+                Suspicion::CannotWrite => format!("{owner} cannot write the log and gives way"),
                 Suspicion::Parked => format!("{owner} has handed over the quorum disk"),
                 Suspicion::DiskSilent => {
                     "the quorum disk is not responding to this node".to_owned()

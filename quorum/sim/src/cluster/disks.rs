@@ -73,6 +73,7 @@ impl World {
     /// Makes every disk respond to every host.
     pub(super) fn end_disk_outages(&mut self) {
         self.silent.clear();
+        self.write_faults.clear();
         for disk in &mut self.disks {
             disk.silent.clear();
         }

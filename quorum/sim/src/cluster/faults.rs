@@ -20,6 +20,7 @@
 //!   holds the disk.
 //! * Memory corruption: a bit flips in an application value in a service's memory.
 //! * One unresponsive disk: only the current quorum disk, or only the requested one.
+//! * Failing writes: all writes or only large ones are refused or time out, on one host or all.
 //! * Disk change: an operator requests another quorum disk, or reverts to the current one.
 //!
 //! The simulator does not suspend whole hosts. A host that resumes after its lease has expired runs

@@ -4,6 +4,7 @@
 //! `qlog` is synchronous, so its operations take no simulated time. Before each operation, a probe
 //! write from the node's nexus determines whether the disk accepts the node's writes.
 
+use super::write_faults::{Affected, WriteFault};
 use qlog::{Claim, Cluster, Entry, Fencing, Format, Lsn, Owner, Proof, Replay, Storage};
 use quorum_core::arbitration::ParkedMark;
 use quorum_core::database::{Database, Transaction};
@@ -13,6 +14,11 @@ use scsi::reservation::Key;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The largest write that passes if only large writes fail, in bytes.
+const SMALL_WRITE_BYTES: usize = 4096;
+/// The size of a small log's spare area, which takes the test writes.
+const SPARE_BYTES: u64 = 8 << 10;
 
 /// Returns the log's layout, which has eight segments as in a real cluster. Unless `large` is set,
 /// the segments are small enough for the log to wrap within a few terms of ownership.
@@ -29,7 +35,7 @@ fn log_format(large: bool) -> Format {
         chunks: 48,
         region_bytes: 0,
     };
-    format.region_bytes = format.used_bytes().next_multiple_of(4096);
+    format.region_bytes = format.used_bytes().next_multiple_of(4096) + SPARE_BYTES;
     format
 }
 
@@ -37,6 +43,8 @@ fn log_format(large: bool) -> Format {
 struct Region {
     image: Vec<u8>,
     admits: bool,
+    /// The fault of the host that is executing a job.
+    fault: Option<WriteFault>,
     /// The data overwritten by each append since the last claim or checkpoint, oldest first.
     replaced: Vec<Vec<(usize, Vec<u8>)>>,
     /// Whether the disk may lose epoch claims and checkpoints, in addition to appends.
@@ -82,6 +90,13 @@ impl Storage for RegionHandle {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let range = self.range(offset, buffer.len())?;
+        if self
+            .lock()
+            .fault
+            .is_some_and(|fault| fault.affects == Affected::Transfers)
+        {
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "refused"));
+        }
         buffer.copy_from_slice(&self.lock().image[range]);
         Ok(())
     }
@@ -92,12 +107,19 @@ impl Storage for RegionHandle {
         if !region.admits {
             return Err(io::Error::other("reservation conflict"));
         }
+        let is_large = bytes.len() > SMALL_WRITE_BYTES;
+        let fault = region
+            .fault
+            .filter(|fault| is_large || fault.affects != Affected::LargeWrites);
+        if fault.is_some_and(|fault| !fault.stalls) {
+            return Err(io::Error::other("refused"));
+        }
         let before = region.image[range.clone()].to_vec();
         if let Some(append) = region.replaced.last_mut() {
             append.push((range.start, before));
         }
         region.image[range].copy_from_slice(bytes);
-        Ok(())
+        fault.map_or(Ok(()), |_| Err(io::ErrorKind::TimedOut.into()))
     }
 
     fn flush(&self) -> io::Result<()> {
@@ -170,6 +192,7 @@ impl RegionHandle {
         let port = Self(Arc::new(Mutex::new(Region {
             image: vec![0; len],
             admits: true,
+            fault: None,
             replaced: Vec::new(),
             fragile,
         })));
@@ -181,9 +204,14 @@ impl RegionHandle {
         port
     }
 
-    /// Sets whether the disk accepts writes from now on.
+    /// Sets whether the disk accepts writes from now on, and clears the fault.
     pub(super) fn set_admits_writes(&self, admits: bool) {
-        self.lock().admits = admits;
+        let mut region = self.lock();
+        (region.admits, region.fault) = (admits, None);
+    }
+
+    pub(super) fn set_fault(&self, fault: Option<WriteFault>) {
+        self.lock().fault = fault;
     }
 
     /// Reads the log and starts an epoch for a new owner. Also returns the transactions after the
@@ -282,7 +310,7 @@ impl OpenLog {
         self.proof.0.store(is_proved, Ordering::Relaxed);
         match job {
             LogJob::Append(_) => self.port.lock().replaced.push(Vec::new()),
-            LogJob::Park | LogJob::Close => {}
+            LogJob::Park | LogJob::Close | LogJob::TestWrite => {}
             _ => self.port.lock().make_writes_durable(),
         }
         self.log.perform(job, is_settled)

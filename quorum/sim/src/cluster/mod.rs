@@ -36,6 +36,7 @@
 //! | what members believe about each other | `peer_views` |
 //! | operator requests | `operators` |
 //! | the fault model | `faults` |
+//! | writes that fail while reservation commands pass | `write_faults` |
 //! | racks, and the other faults of large clusters | `large` |
 //! | generating a run from a seed, and ending it | `plan` |
 //! | every single fault at every moment | `one_fault` |
@@ -97,7 +98,13 @@ mod unfenced;
 mod unfenced_runs;
 pub(crate) mod watchdog;
 mod world;
+mod write_faults;
 mod writer;
+
+/// Items for this project's tests. They may change in any release.
+pub mod internal {
+    pub use super::write_faults::run_with_write_faults;
+}
 
 #[doc(hidden)]
 pub use absence_runs::run_with_absent_nodes;

@@ -89,6 +89,7 @@ pub struct World {
     pub(super) truth: ReferenceLog,
     /// The hosts to which no disk responds.
     pub(super) silent: BTreeSet<u8>,
+    pub(super) write_faults: Vec<super::write_faults::WriteFault>,
     pub(super) tokens: u64,
     pub(super) network: Network,
     /// The hosts whose kernels report that all network links are down.
@@ -191,6 +192,7 @@ impl World {
             hosted: None,
             truth: ReferenceLog::new(log),
             silent: BTreeSet::new(),
+            write_faults: Vec::new(),
             tokens: 0,
             network: Network::new((ms(1) / 5, ms(1))),
             unplugged: UnpluggedHosts::new(),

@@ -5,6 +5,7 @@ use super::checkers::Checkers;
 use super::contender::nexus;
 use super::log::{OpenLog, RegionHandle};
 use super::step::Step;
+use super::write_faults::Affected;
 use crate::arbitration::disk::Admission;
 use quorum_core::Instant;
 use quorum_core::arbitration::Status;
@@ -45,6 +46,10 @@ impl World {
             let noted = transactions.try_for_each(|one| self.truth.note_proposed(one));
             noted.unwrap_or_else(|why| self.checkers.record_violation(self.now, why));
         }
+        // Without write faults a test takes no time, so that it does not shift a seed's other events.
+        if job == LogJob::TestWrite && self.write_faults.is_empty() {
+            return self.execute_job(number, slot, Job::Log(job));
+        }
         self.queue_job(number, slot, Job::Log(job));
     }
 
@@ -60,7 +65,10 @@ impl World {
         let Some((disk, held)) = self.slot(number, slot).map(|one| (one.disk, one.held)) else {
             return;
         };
-        if self.is_unresponsive(disk, number) {
+        let fault = self.write_fault(disk, number);
+        if self.is_unresponsive(disk, number)
+            || fault.is_some_and(|fault| fault.affects == Affected::Transfers)
+        {
             let bound = self.times.arbitration.command_bound;
             return self.schedule_disk_update(number, slot, bound, SlotEvent::Seen(None));
         }
@@ -140,7 +148,10 @@ impl World {
         let Some(disk) = self.slot(number, slot).map(|one| one.disk) else {
             return;
         };
-        let silent = self.is_unresponsive(disk, number);
+        let silent = self.is_unresponsive(disk, number)
+            || self
+                .write_fault(disk, number)
+                .is_some_and(|fault| fault.stalls);
         let Some(writer) = self.slot(number, slot).map(|one| &mut one.writer) else {
             return;
         };
@@ -160,6 +171,14 @@ impl World {
                 writer.queue.pop_front();
             }
         }
+        self.execute_job(number, slot, job);
+        self.start_next_job(number, slot);
+    }
+
+    fn execute_job(&mut self, number: u8, slot: Slot, job: Job) {
+        let Some(disk) = self.slot(number, slot).map(|one| one.disk) else {
+            return;
+        };
         let log = self.log_for_writer(disk, number);
         let news = match job {
             Job::Claim(claim) => vec![self.execute_claim(number, slot, claim)],
@@ -169,7 +188,6 @@ impl World {
         for news in news {
             self.report_log(number, slot, news);
         }
-        self.start_next_job(number, slot);
     }
 
     /// Returns the disk's log. The returned log accepts this node's writes only if the simulated
@@ -183,6 +201,7 @@ impl World {
         };
         let log = self.disks[disk].log.clone();
         log.set_admits_writes(admits);
+        log.set_fault(self.write_fault(disk, number));
         log
     }
 
@@ -199,7 +218,13 @@ impl World {
             .claim((number, key), incarnation, claim);
         let (mut open, opened, transactions) = match claimed {
             Ok(claimed) => claimed,
-            Err(why) => return LogUpdate::Ended(why),
+            Err(why) => {
+                if !self.is_unresponsive(disk, number) {
+                    let (why, read) = (why.clone(), self.disks[disk].log.read().map(Box::new));
+                    self.report_log(number, slot, LogUpdate::ClaimFailed { why, read });
+                }
+                return LogUpdate::Ended(why);
+            }
         };
         if let LogUpdate::Opened { state, .. } = &opened {
             self.checkers.history.note_read(number, &state.database);

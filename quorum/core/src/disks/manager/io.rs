@@ -70,7 +70,7 @@ pub enum ArbiterOrder {
     /// Stop contending, and release the disk if it is held.
     Withdraw,
     /// Stop the arbiter but keep the reservation, because the write of the hand-over marker has
-    /// been sent.
+    /// been sent or the node gives way.
     Park,
     /// Check for the hand-over marker, because another node is handing over the disk.
     LookForMark,
@@ -130,6 +130,8 @@ pub enum LogJob {
     Park,
     /// Close the handle, so that it accepts no more jobs.
     Close,
+    /// Make a large write that leaves the log unchanged.
+    TestWrite,
 }
 
 /// The contents of a log.
@@ -173,6 +175,15 @@ pub enum LogUpdate {
     Ended(String),
     /// The last records of a log that is being opened. They can bring other disks up to date.
     Recent(Vec<Record>),
+    /// The test write is durable.
+    TestPassed,
+    /// An attempt to claim the log has failed. [`Self::Opened`] or [`Self::Ended`] still follows.
+    ClaimFailed {
+        /// The reason.
+        why: String,
+        /// The log's contents, if they could be read.
+        read: Option<Box<Database>>,
+    },
 }
 
 /// An arbiter's information about the disk that it holds.

@@ -26,6 +26,7 @@ mod last_set;
 mod several;
 mod single;
 mod term_log;
+mod write_test;
 
 #[doc(hidden)]
 pub use InitialState as Brought;

@@ -11,6 +11,7 @@ use super::io::{
     SlotEvent,
 };
 use super::several::{HandOver, KnownSet};
+use super::write_test::WriteTest;
 use super::{LastSet, Start};
 use crate::Instant;
 use crate::database::Database;
@@ -36,6 +37,9 @@ pub(super) struct SingleDisk {
     proof: Option<Instant>,
     /// The ticket of the current log claim.
     ticket: Option<u64>,
+    write_test: WriteTest,
+    /// The slot whose arbiter was stopped to give way, until that arbiter reports its end.
+    abandoned: Option<Slot>,
     /// The disks being searched for, each with a flag that marks the target of a move.
     searches: Vec<(Slot, DiskPlace, bool)>,
     /// The slot of a disk that has just been found and is not in use yet.
@@ -73,6 +77,8 @@ impl SingleDisk {
             is_settled: false,
             proof: None,
             ticket: None,
+            write_test: WriteTest::default(),
+            abandoned: None,
             searches: Vec::new(),
             found: None,
             next: None,
@@ -99,6 +105,19 @@ impl SingleDisk {
 
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.drive_selection(cx, Input::Tick);
+        let proof = self.hold.as_ref().map(|hold| hold.proof);
+        if cx.node.give_way_if_due(cx.now, proof) {
+            self.stop_defending(cx);
+        } else if let Some(ticket) = self.ticket {
+            self.write_test.poll(cx, self.slot, ticket);
+        }
+    }
+
+    /// Leaves the disk reserved, so that a successor has to challenge and abort this node's writes.
+    fn stop_defending(&mut self, cx: &mut Context<'_>) {
+        self.drive_selection(cx, Input::Over);
+        self.on_disk_order(cx, DiskOrder::Park);
+        (self.hold, self.proof, self.abandoned) = (None, None, Some(self.slot));
     }
 
     /// Restores the intent that the node had before the switch to single-disk mode.
@@ -202,6 +221,9 @@ impl SingleDisk {
             self.on_next_disk_event(cx, slot, input);
         } else if let SlotEvent::Log(ticket, input) = input {
             self.on_log_event(cx, ticket, input);
+        } else if self.abandoned == Some(slot) {
+            self.abandoned
+                .take_if(|_| matches!(input, SlotEvent::Ended(_)));
         } else if !self.has_left(cx) {
             // Late events from a disk that the cluster has left are ignored.
             self.on_disk_event(cx, input);
@@ -323,8 +345,23 @@ impl SingleDisk {
             LogUpdate::Ended(why) => {
                 cx.report(Report::LogEnded(why.clone()));
                 let last_proof = self.hold.as_ref().map_or(Instant::ZERO, |hold| hold.proof);
-                self.drive_selection(cx, Input::LogEnded { why, last_proof });
+                self.drive_selection(
+                    cx,
+                    Input::LogEnded {
+                        why: why.clone(),
+                        last_proof,
+                    },
+                );
+                self.on_write_failed(cx, &why);
             }
+            LogUpdate::ClaimFailed { why, read } => {
+                self.on_write_failed(cx, &why);
+                let may_own = read.is_some_and(|log| cx.node.may_own_unclaimed(&log));
+                if may_own && !self.has_left(cx) && self.mover.skip_initial_read() {
+                    self.report_held(cx);
+                }
+            }
+            LogUpdate::TestPassed => cx.node.on_write_test_passed(cx.now),
             LogUpdate::Full(first) => cx.node.log_full(cx.now, first),
             LogUpdate::Checkpointed(upto) => cx.node.checkpointed(cx.now, upto),
             LogUpdate::WantsCheckpoint => match cx.node.begin_checkpoint() {
@@ -336,6 +373,12 @@ impl SingleDisk {
             LogUpdate::CorruptReplica => cx.node.on_corrupt_replica(cx.now),
             LogUpdate::MarkSent => cx.node.mark_sent(cx.now),
             LogUpdate::EpochClaimed(_) | LogUpdate::Recent(_) => {}
+        }
+    }
+
+    fn on_write_failed(&self, cx: &mut Context<'_>, why: &str) {
+        if self.hold.is_some() {
+            cx.node.on_write_failed(cx.now, Vec::new(), why);
         }
     }
 

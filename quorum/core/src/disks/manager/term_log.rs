@@ -64,6 +64,10 @@ impl Replayed {
         })
     }
 
+    pub(crate) fn database(&self) -> Option<&Database> {
+        self.error.is_none().then_some(&self.database)
+    }
+
     fn record_error(&mut self, error: String) {
         self.error.get_or_insert(error);
     }
@@ -244,6 +248,9 @@ impl<S: Storage> TermLog<S> {
                 let _sent = self.log.park();
                 Ok(LogUpdate::MarkSent)
             }
+            LogJob::TestWrite => qlog::internal::test_write(&self.log)
+                .map(|()| LogUpdate::TestPassed)
+                .map_err(|why| why.to_string()),
             LogJob::Close => {
                 self.has_ended = true;
                 return Vec::new();

@@ -6,6 +6,7 @@ use quorum_arbiter::arbiter::{Ownership, Stage};
 use quorum_arbiter::log::{Claimed, ExpectedCluster};
 use quorum_arbiter::lun::{Lun, LunStorage};
 use quorum_core::database::Database;
+use quorum_core::disks::internal::replayed_database;
 use quorum_core::disks::manager::{LogClaim, LogJob, LogUpdate, TermLog};
 use quorum_core::ids::Position;
 use quorum_core::times::Times;
@@ -230,13 +231,29 @@ impl Worker {
         right: Ownership,
         replica: &Database,
     ) -> Result<LogUpdate, String> {
+        // All attempts together can outlast a lease, so each failure is reported before the next.
+        let mut failure = None;
         let open = || {
-            Ok(open_log(
+            if let Some(failure) = failure.take() {
+                (self.report)(self.ticket, failure);
+            }
+            let opened = open_log(
                 lun,
                 lun.owned_by(right.clone()),
                 ReadPurpose::Claim,
                 replica,
-            )?)
+            );
+            failure = Some(match &opened {
+                Ok((_, log)) => LogUpdate::ClaimFailed {
+                    why: "the write that claims the log failed".into(),
+                    read: replayed_database(log).cloned().map(Box::new),
+                },
+                Err(why) => LogUpdate::ClaimFailed {
+                    why: why.to_string(),
+                    read: None,
+                },
+            });
+            Ok(opened?)
         };
         let wanted = ExpectedCluster {
             name: &self.log_name,

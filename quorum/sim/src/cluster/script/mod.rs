@@ -7,6 +7,7 @@
 //!     [clocks=fast/slow/right]        the drift of each clock
 //!     [log=large+fragile]             a log for the largest database; one that may lose any write
 //!     [level=N]                       the protocol level, if not the newest
+//!     [--scsi2]                       SCSI-2 reservations
 //! group G [SETTING=V]…   qctl NOUN VERB …
 //!                      sends a request on the first running node, and waits for the reply
 //! invite               admits the first machine outside the cluster
@@ -41,7 +42,10 @@
 //! keep-disk   put-back saves an image of the quorum disk; restores it
 //! from-disk N          an operator on N declares the quorum disk authoritative
 //! silent [N…] [at=DISK]   all disks, or DISK, stop responding to these hosts (default: all)
-//! answers              all disks respond again
+//! unwritable N… [at=DISK]   these hosts' writes fail, while their reservation commands pass
+//!     [--large|--reads] [--stall]   only large writes, or reads too; they land but time out
+//! write-failures       prints what each node does about its failing writes
+//! answers              all disks respond and accept writes again
 //! set DISK… [spare=DISK]…   requests these quorum disks
 //! hosted [witness]     the nodes, and perhaps a witness, host the quorum disks from now on
 //! wipe DISK            erases the disk's reservations and log
@@ -100,6 +104,7 @@
 //! Every checker runs after every step, and a violation ends the script.
 
 mod targeted;
+mod write_faults;
 
 use super::World;
 use super::initial_log::node_name;
@@ -295,6 +300,8 @@ impl Script {
                     }
                 }
             }
+            "unwritable" => write_faults::inject(world, words)?,
+            "write-failures" => return Ok(write_faults::describe(world)),
             "answers" => world.end_disk_outages(),
             "set" => {
                 let spare = words.settings.iter().filter(|one| one.name == "spare");
@@ -487,7 +494,12 @@ fn build_world(
     let profile = setting("profile").unwrap_or("default");
     let profile = Profile::ALL.into_iter().find(|one| one.name() == profile);
     let profile = profile.ok_or("there is no such profile")?;
-    let mut times = ClusterTimes::of(profile, Mode::Persistent);
+    let mode = if words.has("--scsi2") {
+        Mode::Spc2
+    } else {
+        Mode::Persistent
+    };
+    let mut times = ClusterTimes::of(profile, mode);
     let mut clocks = vec![Clock::default(); usize::from(nodes + out)];
     if let Some(wrong) = setting("clocks") {
         times.arbitration.drift_ppm = DRIFT_PPM.unsigned_abs();
@@ -502,7 +514,7 @@ fn build_world(
     let level = setting("level").map(|text| text.parse().map_err(|_| "level=N"));
     let level = level.transpose()?.map_or(Level::NEWEST, Level::new);
     let log = super::initial_log::database(nodes, &[], level);
-    let mut world = World::with_log(Mode::Persistent, times, &clocks, log, 1);
+    let mut world = World::with_log(mode, times, &clocks, log, 1);
     if let Some(log) = setting("log") {
         let large = log.split('+').any(|word| word == "large");
         let fragile = log.split('+').any(|word| word == "fragile");

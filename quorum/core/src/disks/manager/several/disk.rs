@@ -3,8 +3,10 @@
 
 use super::super::context::{Context, Intent};
 use super::super::io::{ArbiterOrder, Hold, LogJob, LogState, Report, Slot};
+use super::super::write_test::WriteTest;
 use crate::Instant;
 use crate::arbitration::Event;
+use crate::database::Database;
 use crate::ids::{Epoch, NodeNumber, Position};
 use crate::update::Record;
 use crate::views::DiskPlace;
@@ -86,6 +88,9 @@ pub(super) struct Disk {
     pub(super) ticket: u64,
     /// The log's contents when it was last read.
     pub(super) seen: Option<LogState>,
+    /// The log's contents, if its last claim in the present hold could read but not write.
+    pub(super) unclaimed: Option<Box<Database>>,
+    pub(super) write_test: WriteTest,
     /// The tail of the log when it was last claimed.
     pub(super) recent: Vec<Record>,
     /// Whether the log is being read without a claim.
@@ -102,7 +107,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    pub(super) const fn new(slot: Slot, place: DiskPlace) -> Self {
+    pub(super) fn new(slot: Slot, place: DiskPlace) -> Self {
         Self {
             place,
             slot,
@@ -114,6 +119,8 @@ impl Disk {
             has_failed: false,
             ticket: 0,
             seen: None,
+            unclaimed: None,
+            write_test: WriteTest::default(),
             recent: Vec::new(),
             inspecting: false,
             next_inspection_at: Instant::ZERO,
@@ -158,8 +165,13 @@ impl Disk {
         }
     }
 
-    /// Returns whether the disk has all of the current owner's log, except for records in flight.
+    /// Returns whether the disk has the whole log and accepts writes of every size.
     pub(super) fn is_current(&self) -> bool {
+        self.has_whole_log() && !self.write_test.has_failed()
+    }
+
+    /// Returns whether the disk has all of the current owner's log, except for records in flight.
+    pub(super) fn has_whole_log(&self) -> bool {
         self.progress().is_some_and(|disk| disk.acked.is_some())
     }
 
@@ -212,6 +224,7 @@ impl Disk {
         }
         self.close(cx);
         (self.log, self.has_failed) = (Log::Closed, false);
+        (self.unclaimed, self.write_test) = (None, WriteTest::default());
     }
 
     pub(super) fn close(&mut self, cx: &mut Context<'_>) {
@@ -240,6 +253,9 @@ impl Disk {
 
     /// Reports a problem with the disk when it appears and when it is resolved.
     pub(super) fn report_problem(&mut self, cx: &mut Context<'_>, problem: Option<String>) {
+        if problem.is_none() && self.write_test.has_failed() {
+            return;
+        }
         if self.problem.is_some() != problem.is_some() {
             self.problem.clone_from(&problem);
             cx.report(Report::OfTheSet(self.place.clone(), problem));

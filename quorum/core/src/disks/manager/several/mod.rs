@@ -15,6 +15,7 @@
 //! | `acquisition` | when a disk is taken and released |
 //! | `ownership` | when the node is the owner, its proof, and handing all disks over |
 //! | `replication` | what each disk is sent, and when a record is committed |
+//! | `write_failures` | test writes, and giving way |
 //! | `reconfiguration` | changing the set, spares, and reporting unresponsive disks |
 //!
 //! Invariants:
@@ -34,6 +35,7 @@ mod log_choice;
 mod ownership;
 mod reconfiguration;
 mod replication;
+mod write_failures;
 
 pub(super) use log_choice::KnownSet;
 
@@ -155,14 +157,16 @@ impl MultiDisk {
     /// Runs all due steps in order. Stops early if a step leaves the node with outputs, because
     /// those must be handled first.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
-        let steps: [fn(&mut Self, &mut Context<'_>); 9] = [
+        let steps: [fn(&mut Self, &mut Context<'_>); 11] = [
             Self::poll_term,
+            Self::give_way,
             Self::poll_disks,
             Self::contend,
             Self::permit_next_takes,
             Self::claim_logs,
             Self::begin_term,
             Self::write,
+            Self::test_writes,
             Self::reconfigure,
             Self::release_minority,
         ];

@@ -48,7 +48,7 @@ impl Term {
 impl MultiDisk {
     /// Returns the current proof of ownership for the disks in `set`, or `None` if the proof is too
     /// old.
-    fn quorum_proof(&self, cx: &Context<'_>, set: &DiskSet) -> Option<Instant> {
+    pub(super) fn quorum_proof(&self, cx: &Context<'_>, set: &DiskSet) -> Option<Instant> {
         let of = |wwid: &str| Some(self.disk(wwid)?.hold()?.proof);
         let proof = if cx.is_enabled(Guard::ProofOfAMajority) {
             quorum_value(cx, set, of)
@@ -85,15 +85,22 @@ impl MultiDisk {
 
     /// Ends this node's ownership. The node must request the disks again if it still wants them.
     pub(super) fn end_term(&mut self, cx: &mut Context<'_>, event: DiskStatusUpdate, why: &str) {
-        let Some(term) = self.term.take() else { return };
-        self.last_proof = term.proof;
+        if self.term.is_some() {
+            self.clear_term(cx);
+            cx.report(Report::TermOver(why.into()));
+            cx.notify_node(event);
+        }
+    }
+
+    pub(super) fn clear_term(&mut self, cx: &mut Context<'_>) {
+        if let Some(term) = self.term.take() {
+            self.last_proof = term.proof;
+        }
         (self.intent, self.node_waits, self.is_stale) = (Intent::Nothing, false, true);
         self.stop_writing(cx);
         for disk in &mut self.disks {
             disk.unresponsive_since = None;
         }
-        cx.report(Report::TermOver(why.into()));
-        cx.notify_node(event);
     }
 
     /// Makes the node the owner once it has read the logs of a quorum of disks. Passes the
@@ -109,6 +116,9 @@ impl MultiDisk {
         let read = self.disks.iter().filter(|disk| disk.log == Log::Read);
         let votes = read.filter_map(|disk| self.vote(cx, disk)).collect();
         let Some(vote) = self.choose_authoritative_log(cx, votes) else {
+            if let Some(voters) = self.voters_of_unclaimed_logs(cx) {
+                self.become_owner(cx, voters);
+            }
             return;
         };
         let wwid = vote.wwid.to_owned();
@@ -117,6 +127,10 @@ impl MultiDisk {
             term.voters = voters;
             return self.adopt_log(cx, &wwid);
         }
+        self.become_owner(cx, voters);
+    }
+
+    fn become_owner(&mut self, cx: &mut Context<'_>, voters: DiskSet) {
         let Some(proof) = self.quorum_proof(cx, &voters) else {
             return;
         };

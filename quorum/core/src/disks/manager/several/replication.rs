@@ -152,10 +152,18 @@ impl MultiDisk {
     pub(super) fn on_log_event(&mut self, cx: &mut Context<'_>, index: usize, event: LogUpdate) {
         let disk = &mut self.disks[index];
         match (&mut disk.log, event) {
-            (_, LogUpdate::Ended(why)) => disk.fail_log(cx, why),
+            (_, LogUpdate::Ended(why)) => {
+                disk.fail_log(cx, why.clone());
+                self.on_write_failed(cx, index, &why);
+            }
+            (Log::Reading, LogUpdate::ClaimFailed { why, read }) => {
+                disk.unclaimed = read;
+                self.on_write_failed(cx, index, &why);
+            }
+            (Log::Written(_), LogUpdate::TestPassed) => self.on_test_passed(cx, index),
             (Log::Reading, LogUpdate::Recent(records)) => disk.recent = records,
             (Log::Reading, LogUpdate::Opened { state, .. }) => {
-                disk.log = Log::Read;
+                (disk.log, disk.unclaimed) = (Log::Read, None);
                 self.record_log(cx, index, state);
             }
             (Log::Written(progress), LogUpdate::EpochClaimed(epoch)) => progress.claimed = epoch,

@@ -1,0 +1,39 @@
+//! Owners that cannot write. Their scripts are in `testscripts/giving_way`.
+
+mod rounds;
+mod waits;
+
+use quorum_sim::cluster::internal::run_with_write_faults;
+use std::collections::HashSet;
+use std::hash::Hash;
+
+/// Visits every reachable state of a model. `next` returns a state's successors, or the property
+/// that the state violates.
+fn explore<S: Copy + Eq + Hash>(
+    initial: impl IntoIterator<Item = S>,
+    next: impl Fn(S) -> Result<Vec<S>, &'static str>,
+) -> Result<(), &'static str> {
+    let (mut open, mut seen) = (Vec::from_iter(initial), HashSet::new());
+    while let Some(state) = open.pop() {
+        open.extend(next(state)?.into_iter().filter(|one| seen.insert(*one)));
+    }
+    Ok(())
+}
+
+/// `WRITE_FAULT_SEEDS=FROM..END` selects other seeds.
+#[test]
+fn failing_writes_break_no_property() {
+    let range = std::env::var("WRITE_FAULT_SEEDS").unwrap_or_else(|_| "0..12".into());
+    let (from, end) = range.split_once("..").unwrap();
+    let mut has_given_way = false;
+    for seed in from.parse().unwrap()..end.parse().unwrap() {
+        let report = run_with_write_faults(seed);
+        let (timeline, violations) = (report.timeline.join("\n"), report.violations);
+        assert!(
+            violations.is_empty(),
+            "{timeline}\nseed {seed}: {violations:?}"
+        );
+        has_given_way |= timeline.contains("cannot write the log");
+    }
+    assert!(has_given_way);
+}
