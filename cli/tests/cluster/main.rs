@@ -47,6 +47,7 @@ mod ordering;
 mod path_health;
 mod power_fencing;
 mod recovering;
+mod released;
 mod reloading;
 mod replicating;
 mod resources;

@@ -1,0 +1,69 @@
+//! A node starts from the files that a release has stored.
+//!
+//! Each archive has the files of a one-node cluster that lost its power while the group `web` ran,
+//! including its hosted quorum disk. The key and the secret were made for this test. The release
+//! wrote these files, so they must never be regenerated.
+
+use crate::namespace::{run_in_namespace, shell};
+use crate::world::{World, until};
+use quorum::service::store;
+use quorum_core::database::Database;
+use quorum_core::history::Ledger;
+use serde_json::json;
+use std::process::Command;
+
+/// Starts the node of an archive, and calls `check` before and after `cluster upgrade`. Returns the
+/// archive's replica. The node's address is fixed, so this needs a network namespace.
+fn start_and_upgrade(archive: &[u8], level: u32, check: impl Fn(&World)) -> Database {
+    shell("ip link set lo up");
+    let world = World::new();
+    std::fs::write(world.file("archive"), archive).unwrap();
+    std::fs::create_dir_all(world.file("a")).unwrap();
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(world.file("archive"));
+    assert!(tar.current_dir(world.file("a")).status().unwrap().success());
+    let replica = std::fs::read(world.file("a/state/database")).unwrap();
+    // The service would replace an unreadable replica from the log.
+    let stored = store::read(&replica, None).unwrap();
+
+    let _service = world.serve("a");
+    let status = until("a healthy cluster that runs the group", || {
+        let status = world.run("a", &["status"]);
+        let runs = status.document["groups"][0]["state"] == "online";
+        (status.code == 0 && runs).then_some(status.document)
+    });
+    assert_eq!(status["versions"]["level"], level);
+    check(&world);
+    let upgrade = world.run_line("a", "cluster upgrade --yes").done();
+    assert_eq!(upgrade["changed"], true);
+    check(&world);
+    stored.database().clone()
+}
+
+#[test]
+fn files_of_level_2_open() {
+    run_in_namespace("released::files_of_level_2_open", || {
+        start_and_upgrade(include_bytes!("0.1.3-level-2.tar.gz"), 2, |world| {
+            assert!(world.text("a", "config get apps/colour").contains("green"));
+        });
+    });
+}
+
+#[test]
+fn files_of_level_3_open() {
+    run_in_namespace("released::files_of_level_3_open", || {
+        let stored = start_and_upgrade(include_bytes!("0.1.3-level-3.tar.gz"), 3, |world| {
+            let delivered = world.file("a/run/secrets/web/service/.env/PASSWORD");
+            assert_eq!(std::fs::read_to_string(delivered).unwrap(), "example");
+
+            let roll = world.run_line("a", "roll status").done();
+            assert_eq!(roll["state"], "finished");
+            assert_eq!(roll["command"], json!(["true"]));
+        });
+        // The output of `history` would depend on today's date.
+        let history = Ledger::of(&stored, "web");
+        let entries = history.entries().iter();
+        let entries = entries.map(|entry| (entry.kind.name(), entry.length_ms()));
+        assert_eq!(Vec::from_iter(entries), [("restart", 369)]);
+    });
+}
