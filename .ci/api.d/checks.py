@@ -149,6 +149,9 @@ class Writer:
         trait = inner["trait"]
         if inner["is_negative"] or trait and trait["path"] in UNSTABLE_TRAITS:
             return
+        subject = inner["for"].get("resolved_path")
+        if subject and not self.surface.path_of(syntax.crate, subject["id"]):
+            return
         header = replace(syntax, elided="'header")
         try:
             syntax = replace(syntax, this=header.type(inner["for"]))

@@ -10,6 +10,9 @@ from typing import Any
 
 Json = Any
 
+# The crates whose paths keep working, except those in a module named `internal`.
+SUPPORTED = ["scsi", "qlog", "quorum_core", "quorum_sim", "quorum"]
+
 # The kind of an item and the path of its definition. Unlike an id, it is equal in all crates.
 Definition = tuple[str, ...]
 
@@ -38,6 +41,12 @@ class Export:
     crate: Crate
     item: Json
 
+    @property
+    def is_internal(self) -> bool:
+        *modules, name = self.path.split("::")
+        is_module = bool(self.item) and "module" in self.item["inner"]
+        return "internal" in modules or is_module and name == "internal"
+
 
 def kind_of(value: Json) -> tuple[str, Json]:
     """Takes apart an enum of rustdoc, which is a string or an object with one key."""
@@ -48,7 +57,7 @@ def kind_of(value: Json) -> tuple[str, Json]:
 
 
 class Surface:
-    """Everything that a user of these crates can name."""
+    """Everything that a user of the supported crates can name."""
 
     def __init__(self, files: list[Path]) -> None:
         self.crates = [Crate(file) for file in files]
@@ -58,7 +67,14 @@ class Surface:
             for key, definition in crate.definitions.items()
             if key in crate.items and crate.items[key]["crate_id"] == 0
         }
-        self.exports = [export for crate in self.crates for export in self._walk(crate)]
+        walks = {crate.name: list(self._walk(crate)) for crate in self.crates}
+        self.exports = [one for name in SUPPORTED for one in walks[name] if not one.is_internal]
+        # The items that any crate defines in an internal module or exports through one.
+        self.internal: dict[Definition, Export] = {}
+        for one in itertools.chain(*walks.values()):
+            definition = one.item and one.crate.definitions.get(one.item["id"])
+            if definition and (one.is_internal or "internal" in definition[:-1]):
+                self.internal.setdefault(definition, one)
         # The first, and therefore shortest, path of each item, by its crate's name and its id.
         self.paths: dict[tuple[str, int], str] = {}
         for export in self.exports:
@@ -79,7 +95,9 @@ class Surface:
         mentioned = {
             crate.definitions[key]
             for crate in self.crates
-            for key in _ids([one["inner"] for one in crate.items.values() if not is_blanket(one)])
+            for item in crate.items.values()
+            if not is_blanket(item)
+            for key in mentioned_ids(item["inner"])
             if key in crate.definitions
         }
         guesses = []
@@ -134,7 +152,7 @@ def is_blanket(item: Json) -> bool:
     return bool(item["inner"].get("impl", {}).get("blanket_impl"))
 
 
-def _ids(value: Json) -> Iterator[int]:
+def mentioned_ids(value: Json) -> Iterator[int]:
     """The ids of all types and traits that a piece of JSON mentions."""
     if isinstance(value, dict):
         if "path" in value and "id" in value:
@@ -142,4 +160,4 @@ def _ids(value: Json) -> Iterator[int]:
         value = list(value.values())
     if isinstance(value, list):
         for part in value:
-            yield from _ids(part)
+            yield from mentioned_ids(part)

@@ -2,6 +2,7 @@
 //!
 //! This crate is a facade over the `quorum-*` crates. Only the paths in this crate are stable.
 //! Hidden paths are internals that an earlier release exported, and they keep working.
+//! Modules named `internal`, in any crate, are not stable.
 //!
 //! | module | purpose | feature |
 //! |---|---|---|
