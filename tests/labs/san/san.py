@@ -59,7 +59,7 @@ class San:
         invitation = first.sh("qctl cluster invite 2>/dev/null").strip()
         second.sh(f"echo {invitation} | qctl cluster join {place} {or_timeout}")
         self.until_healthy()
-        first.sh("qctl group create app -- /bin/app")
+        first.sh("qctl group create app -- /bin/app; qctl config set groups/app/moves_max=60")
         until("the group to run", self.app.ticks)
         self.until_healthy()
 
