@@ -27,7 +27,8 @@ fn cluster_with_cables() -> (World, SocketAddr, [Cable; 2]) {
     (world, address, cables)
 }
 
-fn until_all_report(world: &World, words: &str) {
+/// Waits until the status and the events of both hosts contain `words`.
+pub(crate) fn until_all_report(world: &World, words: &str) {
     for host in HOSTS {
         let status = until(words, || {
             let status = world.run(host, &["status"]);

@@ -162,9 +162,7 @@ fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
         // The owner's reservation keeps all other nodes from reading.
         return Ok((disk.identity.wwid.clone(), Duration::ZERO));
     }
-    let device = disk.paths.iter_mut().find_map(|path| path.device.take());
-    let device = device.ok_or("no path to the disk supports direct block reads")?;
-    let reader = Lun::open(device, DISK_TIMEOUT).map_err(|why| why.to_string())?;
+    let reader = Lun::on_disk(&mut disk, DISK_TIMEOUT).map_err(|why| why.to_string())?;
     let reader = reader.reader();
     let mut slowest = Duration::ZERO;
     for _ in 0..LATENCY_READ_COUNT {

@@ -2,6 +2,7 @@
 
 use crate::runtime::journal::NewJournalEvent;
 use crate::status::event_text::new_event;
+use quorum_core::disks::internal::WriteFailure;
 use serde::{Deserialize, Serialize};
 use std::mem::discriminant;
 
@@ -27,6 +28,11 @@ pub(super) enum Condition {
     NoActivePath,
     /// The last results of the probes have expired.
     ProbeStalled,
+    /// The node cannot write the log, or has given way for that reason.
+    CannotWrite {
+        /// A [`WriteFailure`] as CBOR.
+        failure: Vec<u8>,
+    },
     /// A condition that a later version reports.
     #[serde(other)]
     Unknown,
@@ -73,6 +79,10 @@ impl Fault {
             }
             Condition::NoActivePath => format!("{node} has no active path to {disk}"),
             Condition::ProbeStalled => format!("{node} cannot check its paths to {disk}"),
+            Condition::CannotWrite { failure } => match minicbor::decode::<WriteFailure>(failure) {
+                Ok(failure) => failure.describe(node),
+                Err(_) => format!("{node} cannot write the log on {disk}"),
+            },
             Condition::Unknown => format!("{node} reports a fault of {disk}"),
         }
     }
@@ -87,7 +97,9 @@ impl Fault {
             }
             Condition::NoActivePath => format!("make one of the array's ports active for {node}"),
             Condition::ProbeStalled => format!("qctl disk check   (on {node})"),
-            Condition::Unknown => format!("qctl status   (on {node})"),
+            Condition::CannotWrite { .. } | Condition::Unknown => {
+                format!("qctl events   (on {node})")
+            }
         }
     }
 
@@ -103,6 +115,7 @@ impl Fault {
             }
             Condition::NoActivePath => format!("all paths to {disk} as inactive"),
             Condition::ProbeStalled => format!("its paths to {disk} as unchecked"),
+            Condition::CannotWrite { .. } => format!("failing writes to {disk}"),
             Condition::Unknown => format!("a fault of {disk}"),
         };
         NewJournalEvent {

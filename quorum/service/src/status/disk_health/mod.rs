@@ -20,6 +20,7 @@ use quorum_api::documents::Finding;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
+use quorum_core::disks::internal::write_failure;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::node::Message;
@@ -69,7 +70,8 @@ pub(crate) fn poll(cx: &mut Context, disks: &Disks) {
         return;
     }
     cx.disk_health.next_poll = now() + POLL_INTERVAL;
-    let mut faults = path_faults(cx, disks);
+    let mut faults = Vec::from_iter(log_fault(cx));
+    faults.extend(path_faults(cx, disks));
     faults.truncate(FAULTS_MAX);
     let last = cx.disk_health.reports.get(&cx.me);
     if faults != last.map_or(&[][..], |last| &last.faults)
@@ -84,6 +86,14 @@ pub(crate) fn poll(cx: &mut Context, disks: &Disks) {
         cx.disk_health.informed.clear();
     }
     publish(cx);
+}
+
+fn log_fault(cx: &Context) -> Option<Fault> {
+    let failure = quorum_core::wire::to_bytes(write_failure(&cx.node)?);
+    Some(Fault {
+        disk: None,
+        condition: Condition::CannotWrite { failure },
+    })
 }
 
 fn path_faults(cx: &mut Context, disks: &Disks) -> Vec<Fault> {
