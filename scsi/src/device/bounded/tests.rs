@@ -319,3 +319,20 @@ fn each_thread_keeps_its_companion_until_its_last_command_returns() {
     drop(stuck);
     is_dropped.recv().unwrap();
 }
+
+#[cfg(feature = "linux")]
+#[test]
+fn a_stuck_read_is_overtaken_and_a_stuck_write_is_not() {
+    let cdb = Cdb::new(&[0; 6]).unwrap();
+    let next_after_stuck = |data: Data<'_>| {
+        let (hanging, _gate) = gated_device(ScriptedDevice::always_good(b""));
+        let handles = vec![start(hanging), start(ScriptedDevice::always_good(b""))];
+        let mut device = OvertakingDevice::new(handles).unwrap();
+        let stuck = device.execute(&cdb, data, SHORT_TIMEOUT);
+        assert_eq!(stuck, Err(DeviceError::TimedOut));
+        device.execute(&cdb, Data::None, LONG_TIMEOUT).map(drop)
+    };
+    assert_eq!(next_after_stuck(Data::In(&mut [0])), Ok(()));
+    let busy = DeviceError::NotSent(Unsent::Busy);
+    assert_eq!(next_after_stuck(Data::Out(&[0])), Err(busy));
+}

@@ -18,6 +18,7 @@
 
 use super::namespace::Namespace;
 use super::quiesce::wait_after_loss;
+use super::topology::PAGE_BYTES;
 use super::{CNS_CONTROLLER, CNS_NAMESPACE, Calls, IDENTIFY, Transfer, error_answer};
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
 use crate::linux::abi::NvmePassthruCmd;
@@ -133,9 +134,12 @@ impl<C: Calls> Blocks<C> {
     }
 
     fn read(&mut self, range: BlockRange, fua: bool, buffer: &mut [u8]) -> Result<(), Failure> {
+        let mut memory = Vec::new();
         for (command, piece) in self.split(block::READ, range, fua, buffer.len())? {
-            let result = self.calls.io(command, Transfer::In(&mut buffer[piece]));
+            let aligned = page_aligned(&mut memory, piece.len());
+            let result = self.calls.io(command, Transfer::In(aligned));
             self.check(result)?;
+            buffer[piece].copy_from_slice(aligned);
         }
         Ok(())
     }
@@ -166,8 +170,11 @@ impl<C: Calls> Blocks<C> {
         wait: Duration,
         deadline: Duration,
     ) -> Result<(), Failure> {
+        let mut memory = Vec::new();
+        let aligned = page_aligned(&mut memory, bytes.len());
+        aligned.copy_from_slice(bytes);
         let noted = self.namespace.note_write(wait, deadline)?;
-        let result = self.calls.io(command, Transfer::Out(bytes));
+        let result = self.calls.io(command, Transfer::Out(aligned));
         let written = self.check(result);
         if let Err(Failure::Unknown(_)) = written {
             drop(noted);
@@ -285,7 +292,7 @@ impl<C: Calls> Blocks<C> {
             let wait = wait_after_loss(one.link, loss).ok_or_else(|| {
                 self.unfit(&format!(
                     "the controller {name} reports no keep-alive timeout, so a lost write could \
-                     land at any time; connect it with --keep-alive-tmo=5"
+                     land at any time; use a newer kernel, and connect with --keep-alive-tmo=5"
                 ))
             })?;
             Ok(longest.max(wait))
@@ -326,6 +333,14 @@ impl<C: Calls> Blocks<C> {
         let name = self.namespace.name();
         Unsent::NotPermitted(format!("{name} cannot hold a log: {why}")).into()
     }
+}
+
+/// Returns a buffer in `memory` that begins at a page boundary. The kernel accepts blocks that
+/// straddle pages, but its loop target then transfers the wrong bytes and reports success.
+fn page_aligned(memory: &mut Vec<u8>, length: usize) -> &mut [u8] {
+    *memory = vec![0; length + PAGE_BYTES];
+    let start = memory.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
+    &mut memory[start..start + length]
 }
 
 impl<C: Calls> Device for Blocks<C> {

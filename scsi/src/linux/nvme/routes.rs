@@ -230,3 +230,54 @@ impl Calls for Router {
         self.send(&name, |node| node.admin(command, data))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::quiesce::Link;
+    use super::super::topology::Controller;
+    use super::*;
+
+    const NOW: Duration = Duration::from_secs(10);
+
+    fn node(name: &str, controllers: &[&str]) -> Node {
+        let controller = |name: &&str| Controller {
+            name: (*name).to_owned(),
+            is_usable: true,
+            is_dedicated: true,
+            link: Link::Pcie,
+            host_id: None,
+        };
+        Node {
+            name: name.to_owned(),
+            controllers: controllers.iter().map(controller).collect(),
+        }
+    }
+
+    #[test]
+    fn a_detour_lasts_only_while_a_command_is_stuck() {
+        let (mut routes, mut nodes) = (Routes::default(), [node("head", &["a", "b", "c"])]);
+        nodes[0].controllers[2].is_dedicated = false;
+        routes.route("head").in_flight.push(NOW);
+        assert_eq!(routes.choose(&nodes, NOW / 2), Choice::Use("head".into()));
+        let both = Choice::Probe(vec!["a".into(), "b".into()]);
+        assert_eq!(routes.choose(&nodes, NOW), both);
+        routes.detour = Some("b".into());
+        assert_eq!(routes.choose(&nodes, NOW), Choice::Use("b".into()));
+        routes.route("head").in_flight.clear();
+        assert_eq!(routes.choose(&nodes, NOW), Choice::Use("head".into()));
+    }
+
+    #[test]
+    fn a_map_avoids_paths_that_are_down_stuck_or_have_failed() {
+        let mut nodes = ["down", "stuck", "failed", "sound"].map(|name| node(name, &["a"]));
+        nodes[0].controllers[0].is_usable = false;
+        let mut routes = Routes::default();
+        routes.route("stuck").in_flight.push(NOW);
+        routes.route("failed").failed_at = Some(NOW);
+        assert_eq!(routes.choose(&nodes, NOW), Choice::Use("sound".into()));
+        assert_eq!(
+            routes.choose(&nodes[..3], NOW),
+            Choice::Use("failed".into())
+        );
+    }
+}

@@ -1,5 +1,7 @@
 //! Tests the command sent for each operation, and the handling of statuses and reports.
 
+mod blocks;
+
 use super::*;
 use crate::reservation::{HostId, Key, NexusId, RegisterOptions, ReservationType};
 use crate::wire::nvme::Registrant;

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Maximum size of one command in bytes. The kernel can always copy this much into one request.
 const TRANSFER_BYTES_MAX: usize = 512 << 10;
 /// The smallest page size, and so the least that a whole segment of a buffer holds.
-const PAGE_BYTES: usize = 4096;
+pub(super) const PAGE_BYTES: usize = 4096;
 
 /// A namespace's place in sysfs.
 pub(super) struct Topology {
@@ -81,8 +81,7 @@ impl Topology {
         let queue = self.roots.block(&self.block).join("queue");
         let number = |name| sysfs::read_number::<usize>(&queue.join(name)).unwrap_or(0);
         let by_size = number("max_hw_sectors_kb").saturating_mul(1024);
-        // A buffer that begins within a page takes one more segment.
-        let pages = number("max_segments").saturating_sub(1);
+        let pages = number("max_segments");
         let bytes = by_size.min(pages.saturating_mul(PAGE_BYTES));
         Limits {
             block_bytes: sysfs::read_number(&queue.join("logical_block_size")),
