@@ -32,6 +32,7 @@ struct State {
     updates: VecDeque<PathUpdate>,
     /// `None` unless this node holds the disk.
     writable: Option<Vec<PathId>>,
+    is_watcher_due: bool,
     is_closed: bool,
 }
 
@@ -59,11 +60,19 @@ impl LogPaths {
         self.lock().writable.clone()
     }
 
-    /// Sleeps for `pause`, or until the arbiter stops. Returns whether it still runs.
+    /// Makes the path watcher run now.
+    pub(crate) fn wake_watcher(&self) {
+        self.lock().is_watcher_due = true;
+        self.changed.notify_all();
+    }
+
+    /// Lets the path watcher sleep for at most `pause`. Returns whether the arbiter still runs.
     pub(super) fn sleep(&self, pause: Duration) -> bool {
-        let is_open = |state: &mut State| !state.is_closed;
-        let waited = self.changed.wait_timeout_while(self.lock(), pause, is_open);
-        !waited.unwrap_or_else(PoisonError::into_inner).0.is_closed
+        let is_idle = |state: &mut State| !state.is_closed && !state.is_watcher_due;
+        let waited = self.changed.wait_timeout_while(self.lock(), pause, is_idle);
+        let mut state = waited.unwrap_or_else(PoisonError::into_inner).0;
+        state.is_watcher_due = false;
+        !state.is_closed
     }
 
     pub(super) fn send(&self, update: PathUpdate) {

@@ -1,4 +1,4 @@
-//! The thread that notices when a lost path recovers, or when the disk gets a new one.
+//! The thread that probes failed paths, and notices when the disk gets a new one.
 
 use super::lock::NexusLocks;
 use super::log_paths::{LogPaths, PathUpdate};
@@ -33,7 +33,7 @@ impl PathWatcher {
             while self.log_paths.sleep(interval) {
                 self.add_new_paths();
                 if let Some(lun) = &self.lun {
-                    lun.paths().probe_unregistered();
+                    lun.paths().repair();
                 }
             }
         };

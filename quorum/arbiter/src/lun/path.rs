@@ -160,6 +160,9 @@ impl LunPath {
             }
             Err(DeviceError::TimedOut | DeviceError::Transport(_)) if is_write => {
                 state.lost_write = LostWrite::Unreported;
+                if let Some(arbiter) = self.arbiter.get() {
+                    arbiter.wake_watcher();
+                }
             }
             Ok(_) | Err(_) => {}
         }

@@ -27,6 +27,8 @@ pub(crate) struct LunPaths {
     /// The paths, beginning with the one in use. Never empty.
     list: Mutex<Vec<Arc<LunPath>>>,
     arbiter: Arc<OnceLock<Arc<LogPaths>>>,
+    /// Held while a lost write is resolved, so that two threads do not probe its path in turn.
+    resolving: Mutex<()>,
     /// The time limit of a probe, and for how long its result is trusted.
     timeout: Duration,
 }
@@ -40,6 +42,7 @@ impl LunPaths {
         let paths = Self {
             list: Mutex::default(),
             arbiter: Arc::default(),
+            resolving: Mutex::default(),
             timeout,
         };
         for (id, name, device) in devices {
@@ -136,11 +139,20 @@ impl LunPaths {
         Err(no_path_error(&reasons.join("; ")))
     }
 
-    /// Probes the owner's paths that cannot write, so that each is registered as soon as it works.
-    pub(crate) fn probe_unregistered(&self) {
+    /// Resolves a lost write ahead of the next claim. Also probes the owner's paths that cannot
+    /// write, so that each is registered as soon as it works.
+    pub(crate) fn repair(&self) {
         let Some(arbiter) = self.arbiter.get().filter(|_| self.count() > 1) else {
             return;
         };
+        if self
+            .all()
+            .iter()
+            .any(|path| path.lost_write() == LostWrite::Unreported)
+        {
+            let _next_claim_reports_it = self.resolve_lost_write();
+            return;
+        }
         for path in self.all() {
             if arbiter
                 .writable()
@@ -158,6 +170,7 @@ impl LunPaths {
     /// Gives a path with a lost write one chance to drain, and then has it fenced. A fence is of no
     /// use unless another path works, so a disk that merely pauses keeps all its registrations.
     fn resolve_lost_write(&self) -> io::Result<()> {
+        let _resolving = lock(&self.resolving);
         let is_lost = |path: &Arc<LunPath>| path.lost_write() == LostWrite::Unreported;
         let (lost, others): (Vec<_>, Vec<_>) = self.all().into_iter().partition(is_lost);
         for path in lost {

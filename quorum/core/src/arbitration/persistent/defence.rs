@@ -47,6 +47,7 @@ use super::{
     Answer, Attentions, Event, Instant, Key, Persistent, PersistentState, Phase, Registration,
     Reply, Support, Verb, failure_text, normalize_instant,
 };
+use scsi::reservation::AttentionKind;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -695,6 +696,12 @@ impl Persistent {
             {
                 self.paths.accept_term_key(path, key);
                 self.dispatch.emit(Event::Path { path, usable: true });
+            }
+            // A fence of another path has left this attention, so the next attempt will succeed.
+            Answer::Attention(attention)
+                if attention.kind() == AttentionKind::RegistrationsPreempted =>
+            {
+                owning.round_pending = true;
             }
             Answer::Conflict { .. } | Answer::Attention(_) => {}
             // The key may take effect late. It is not sent on this path again.
