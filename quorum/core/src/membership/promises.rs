@@ -60,6 +60,12 @@ impl Membership {
         }
     }
 
+    /// Returns whether promises would keep the groups running if this owner had no more proofs.
+    pub(crate) fn has_all_promises(&self, now: Instant) -> bool {
+        self.promised_by_all()
+            .is_some_and(|since| now < since + self.times.lease / 2)
+    }
+
     /// Returns the latest time for which every other node has promised or is excused. A later
     /// promise implies all earlier ones, so the nodes may have replied to different requests.
     pub(super) fn promised_by_all(&self) -> Option<Instant> {

@@ -23,6 +23,10 @@ use crate::placement::Gap;
 use crate::views::{self, Group, Subset, Views};
 use std::time::Duration;
 
+/// How many leases an owner retries if its claims succeed but a promise is missing. A disk that
+/// stalls now and then would also delay a successor, and the groups would freeze meanwhile.
+const LEASES_WITH_PROGRESS: u32 = 5;
+
 /// The failures since the last successful test write.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct FailingWrites {
@@ -30,6 +34,8 @@ pub(super) struct FailingWrites {
     /// How long this node has held the disks since the first failure, up to `polled_at`.
     held_for: Duration,
     polled_at: Instant,
+    /// Whether a claim has succeeded since the first failure.
+    has_claimed: bool,
     /// The proof of ownership at `polled_at`.
     proof: Option<Instant>,
 }
@@ -52,10 +58,13 @@ impl Node {
             },
             held_for: Duration::ZERO,
             polled_at: now.at,
+            has_claimed: false,
             proof: None,
         });
         failing.report.disks = disks;
-        failing.report.stage = if failing.held_for < self.times.lease {
+        let is_patient = failing.has_claimed && !self.membership.has_all_promises(now.at);
+        let leases = if is_patient { LEASES_WITH_PROGRESS } else { 1 };
+        failing.report.stage = if failing.held_for < self.times.lease * leases {
             Stage::Retrying
         } else {
             self.reason_to_stay().unwrap_or(Stage::StoppingGroups)
@@ -64,10 +73,19 @@ impl Node {
         self.propagate_outputs(now);
     }
 
+    pub(super) const fn on_log_claimed(&mut self) {
+        if let Some(failing) = &mut self.failing_writes {
+            failing.has_claimed = true;
+        }
+    }
+
     /// Records that enough disks have accepted this owner's epoch and a test write.
     pub(crate) fn on_write_test_passed(&mut self, now: Now) {
         self.failing_writes = None;
-        self.membership.end_round();
+        // A node that got the disk back continues to back off, in case the fault is intermittent.
+        if !self.membership.has_given_way(self.me) {
+            self.membership.end_round();
+        }
         self.runner.resume_withheld(now.at);
         self.propagate_outputs(now);
     }
@@ -116,6 +134,7 @@ impl Node {
             failing.report.stage = stage;
             if stage == Stage::GaveWay {
                 (failing.held_for, failing.proof) = (Duration::ZERO, None);
+                failing.has_claimed = false;
                 self.end_term(now, "it cannot write the log, and gives way");
                 self.membership.give_way(now.at);
             }

@@ -120,6 +120,7 @@ impl Node {
         if let Some(term) = &mut self.term {
             (term.claim, term.above) = (claim, above);
         }
+        self.on_log_claimed();
         self.check_continuity(&log, replica.database());
         self.detect_failed_yield(now, log.position().epoch);
         match Claimed::new(
