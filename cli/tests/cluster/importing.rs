@@ -262,9 +262,9 @@ fn fencing_is_never_guessed_and_incomplete_groups_stay_stopped() {
     }
     assert_eq!(
         document["stopped"],
-        json!(["volume", "passing", "old", "client"])
+        json!(["volume", "passing", "db", "old", "client"])
     );
-    assert_eq!(tables.matches("wanted = false").count(), 4);
+    assert_eq!(tables.matches("wanted = false").count(), 5);
     assert!(!tables.contains("fence") && !document.to_string().contains("hunter2"));
 }
 
@@ -710,6 +710,43 @@ fn work_outside_a_group_never_gets_less_fencing_than_it_had() {
     assert_eq!(unfenced["stopped"], json!(["nfs", "lun"]));
     assert_table(&unfenced, "groups.guest", &[r#"proof = "lease""#]);
     assert!(unfenced["notes"].to_string().contains("can corrupt"));
+}
+
+#[test]
+fn groups_that_would_lose_their_fencing_are_stopped() {
+    let mount = agent_xml(
+        "share",
+        "Filesystem",
+        "device=server:/x directory=/x fstype=nfs",
+        "",
+    );
+    let resources = mount + &units_xml("db") + &clone_xml("proxy", "", &units_xml("haproxy"));
+    for (device, properties) in [
+        (fence_xml("sbd", "fence_sbd", ""), ""),
+        (fence_xml("vmware", "fence_vmware_rest", "ip=192.0.2.1"), ""),
+        (fence_xml("pdu", "fence_apc", "pcmk_host_map=a:1;b:2"), ""),
+        (String::new(), "stonith-watchdog-timeout=10s"),
+    ] {
+        let resources = device + &resources;
+        let (document, _) = import(&resources, "", &properties_xml(properties));
+        assert_eq!(document["stopped"], json!(["share", "db"]));
+        assert_listed(&document, "db", "no longer wait");
+        let disabled = properties_xml(&format!("{properties} stonith-enabled=false"));
+        assert_eq!(import(&resources, "", &disabled).0["stopped"], json!([]));
+    }
+}
+
+#[test]
+fn groups_keep_their_power_fencing_and_nodes_stay_off() {
+    for (option, property) in [("pcmk_reboot_action=off", ""), ("", "stonith-action=off")] {
+        let options = format!("pcmk_host_map=a:1;b:2;c:3 pcmk_off_timeout=300 {option}");
+        let resources = fence_xml("pdu", "fence_apc", &options) + &units_xml("db");
+        let (document, _) = import(&resources, "", &properties_xml(property));
+        assert_eq!(document["stopped"], json!([]));
+        assert_table(&document, "groups.db", &[r#"proof = "power""#]);
+        assert_table(&document, "nodes.b", &[r#"power_then = "off""#]);
+        assert_listed(&document, "pdu", "power_timeout");
+    }
 }
 
 #[test]

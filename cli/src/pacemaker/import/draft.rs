@@ -46,6 +46,8 @@ pub(super) struct Node {
     pub(super) capacity: BTreeMap<String, i64>,
     /// The node's power methods, as the setting `power` lists them.
     pub(super) power: Vec<String>,
+    /// Whether Pacemaker leaves the node off after it has fenced it.
+    pub(super) stays_off: bool,
 }
 
 /// A primitive translated to a resource.

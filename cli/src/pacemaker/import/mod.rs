@@ -11,7 +11,7 @@
 //! | [`locations`], [`rules`] | where each member may run |
 //! | [`constraints`], [`pairs`] | colocation and order |
 //! | [`inheritance`] | what a resource inherits from those that it depends on |
-//! | [`placement`], [`capacity`], [`storage`] | the settings of the merged groups |
+//! | [`placement`], [`capacity`], [`storage`], [`fencing`] | the settings of the merged groups |
 //! | [`validation`], [`report`] | what a cluster accepts of the draft; the result |
 //!
 //! Invariants:
@@ -30,6 +30,7 @@ mod cluster;
 mod constraints;
 mod credentials;
 mod draft;
+mod fencing;
 mod inheritance;
 mod locations;
 mod nodes;
@@ -126,6 +127,7 @@ fn import(cib: &Cib<'_>, drbd: Vec<(String, DrbdDevice)>) -> Result<Imported, St
     let mut offline = OfflineCluster::new(&draft.file).map_err(|errors| errors.to_string())?;
     validation::add_power_methods(&mut draft, &mut offline);
     storage::translate(&mut draft);
+    fencing::translate(cib, &mut draft);
     validation::add_groups(&mut draft, &mut offline);
     inheritance::inherit_holds(&mut draft);
     Ok(Imported::of(cib, draft))

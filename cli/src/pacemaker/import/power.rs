@@ -40,6 +40,9 @@ const DROPPED_OPTIONS: [&str; 7] = [
     "verbose",
 ];
 
+/// The options that give a device more time to switch.
+const TIMEOUT_OPTIONS: [&str; 3] = ["pcmk_off_timeout", "pcmk_reboot_timeout", "stonith-timeout"];
+
 /// The arguments of `node power add` for a device, by the index of each node that it switches.
 type Targets = BTreeMap<usize, Vec<String>>;
 
@@ -124,6 +127,17 @@ fn translate_device<'a>(
     options.retain(|_, value| !value.is_empty());
     let agent = translate_agent(cib.agent(device).name, &mut options)?;
     let outlets = take_outlets(draft, agent, &mut options)?;
+    let stays_off = leaves_off(&properties(cib)) || leaves_off(&options);
+    for node in outlets.keys() {
+        draft.nodes[*node].stays_off |= stays_off;
+    }
+    for name in TIMEOUT_OPTIONS
+        .iter()
+        .filter(|name| options.contains_key(*name))
+    {
+        let reason = format!("{name} is left out; give a slow device the option power_timeout");
+        draft.omit(id(device), reason);
+    }
     options.retain(|name, _| !name.starts_with("pcmk_") && !DROPPED_OPTIONS.contains(name));
     let mut words = vec![agent.to_owned()];
     for (name, value) in options {
@@ -153,6 +167,18 @@ fn translate_device<'a>(
     Ok(outlets
         .map(|(node, all)| (node, with_outlets(all)))
         .collect())
+}
+
+/// Returns whether these properties or device options replace the reboot by a power-off.
+fn leaves_off(settings: &Pairs<'_>) -> bool {
+    let names = [
+        "stonith-action",
+        "fencing-action",
+        "pcmk_reboot_action",
+        "action",
+    ];
+    let mut actions = names.iter().filter_map(|name| settings.get(name));
+    actions.any(|action| ["off", "poweroff"].contains(&action.to_ascii_lowercase().as_str()))
 }
 
 /// Returns whether an option must be stored as a secret: it looks like one, or a power method

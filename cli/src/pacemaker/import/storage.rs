@@ -196,7 +196,7 @@ fn translate_guest_storage(draft: &mut Draft, at: usize) {
     }
 }
 
-fn has_power(draft: &Draft, group: usize) -> bool {
+pub(super) fn has_power(draft: &Draft, group: usize) -> bool {
     let nodes = &draft.groups[group].allowed;
     !nodes.is_empty() && nodes.iter().all(|at| !draft.nodes[*at].power.is_empty())
 }

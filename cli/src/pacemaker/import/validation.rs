@@ -19,7 +19,10 @@ pub(super) fn add_power_methods(draft: &mut Draft, cluster: &mut OfflineCluster)
         if methods.is_empty() {
             continue;
         }
-        let values = vec![("power".to_owned(), methods.clone().into())];
+        let mut values = vec![("power".to_owned(), methods.clone().into())];
+        if draft.nodes[at].stays_off {
+            values.push(("power_then".to_owned(), "off".into()));
+        }
         match add(draft, cluster, &format!("nodes/{name}"), values) {
             Ok(()) => {
                 let text = format!("test its power device with: qctl node fence {name} --test");
