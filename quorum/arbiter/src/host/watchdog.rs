@@ -47,6 +47,9 @@ mod ioctl {
 /// WDIOF_MAGICCLOSE: the driver stops the timer only after a 'V'.
 const MAGIC_CLOSE: u32 = 0x0100;
 
+/// The setting nowayout of `ipmi_watchdog`, which has only the legacy device.
+const IPMI_NO_WAY_OUT: &str = "/sys/module/ipmi_watchdog/parameters/nowayout";
+
 /// The configuration of a watchdog.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchdogOptions {
@@ -130,10 +133,7 @@ impl Watchdog {
             timeout: Duration::ZERO,
             no_way_out,
         };
-        if let Err(error) = watchdog
-            .read_capability_flags()
-            .and_then(require_magic_close)
-        {
+        if let Err(error) = watchdog.read_magic_close().and_then(require_magic_close) {
             watchdog.disarm()?;
             return Err(error);
         }
@@ -190,14 +190,12 @@ impl Watchdog {
             .map_err(device_error("failed to disarm the device"))
     }
 
-    /// Returns the driver's capability flags.
-    fn read_capability_flags(&self) -> Result<u32, WatchdogError> {
-        let mut info = ioctl::Info::default();
-        // SAFETY: the descriptor is open, and the kernel writes one `Info` to this live address.
-        unsafe { ioctl::get_support(self.device.as_raw_fd(), &raw mut info) }.map_err(|errno| {
-            device_error("failed to query the device's capabilities")(errno.into())
-        })?;
-        Ok(info.options)
+    /// Returns whether the timer keeps running when the device is closed.
+    fn read_magic_close(&self) -> Result<bool, WatchdogError> {
+        let found = calls::identify(&self.device);
+        let (_, has_it) =
+            found.map_err(device_error("failed to query the device's capabilities"))?;
+        Ok(has_it)
     }
 
     fn set_timeout(&self, seconds: libc::c_int) -> Result<libc::c_int, WatchdogError> {
@@ -215,8 +213,13 @@ impl Watchdog {
     }
 }
 
-fn require_magic_close(options: u32) -> Result<(), WatchdogError> {
-    if options & MAGIC_CLOSE != 0 {
+/// Returns whether a driver has magic close. `ipmi_watchdog` has it, but advertises no flags.
+fn has_magic_close(identity: &str, options: u32) -> bool {
+    options & MAGIC_CLOSE != 0 || identity == "IPMI"
+}
+
+fn require_magic_close(has_it: bool) -> Result<(), WatchdogError> {
+    if has_it {
         return Ok(());
     }
     let why = "its driver stops the timer whenever the device is closed, even if qctl crashes \
@@ -298,17 +301,22 @@ fn has_no_way_out(path: &Path) -> bool {
     let settings = match (libc::major(number), libc::minor(number)) {
         // `/dev/watchdog`, the legacy alias of the first watchdog, is a misc device without its own
         // attributes.
+        (10, 130)
+            if Path::new(IPMI_NO_WAY_OUT).exists() && !Path::new("/dev/watchdog0").exists() =>
+        {
+            IPMI_NO_WAY_OUT.to_owned()
+        }
         (10, 130) => String::from("/sys/class/watchdog/watchdog0/nowayout"),
         (major, minor) => format!("/sys/dev/char/{major}:{minor}/nowayout"),
     };
-    std::fs::read_to_string(settings).is_ok_and(|text| text.trim() == "1")
+    std::fs::read_to_string(settings).is_ok_and(|text| ["1", "Y"].contains(&text.trim()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        Watchdog, WatchdogError, WatchdogOptions, longest_pet_interval, require_magic_close,
-        time_from_pet_to_stop, timeout_fits, timeout_seconds,
+        Watchdog, WatchdogError, WatchdogOptions, has_magic_close, longest_pet_interval,
+        require_magic_close, time_from_pet_to_stop, timeout_fits, timeout_seconds,
     };
     use crate::host::now;
     use quorum_core::times::Times;
@@ -361,12 +369,18 @@ mod tests {
     #[test]
     fn a_driver_that_a_crash_disarms_is_refused() {
         // The flags of softdog: settable timeout, keep-alive and magic close.
-        assert!(require_magic_close(0x8180).is_ok());
-        let refused = require_magic_close(0x8080).unwrap_err();
+        assert!(require_magic_close(has_magic_close("softdog", 0x8180)).is_ok());
+        let refused = require_magic_close(has_magic_close("other", 0x8080)).unwrap_err();
         assert!(
             refused.to_string().contains("WDIOF_MAGICCLOSE"),
             "{refused}"
         );
+    }
+
+    #[test]
+    fn only_the_ipmi_driver_needs_no_flag() {
+        assert!(has_magic_close("IPMI", 0));
+        assert!(!has_magic_close("iTCO_wdt", 0));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The system calls of a cluster node's watchdog keeper.
 
-use super::{MAGIC_CLOSE, ioctl};
+use super::{has_magic_close, ioctl};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd};
@@ -22,10 +22,9 @@ pub fn identify(device: &File) -> io::Result<(String, bool)> {
         .split(|byte| *byte == 0)
         .next()
         .unwrap_or_default();
-    Ok((
-        name.trim_ascii().escape_ascii().to_string(),
-        info.options & MAGIC_CLOSE != 0,
-    ))
+    let name = name.trim_ascii().escape_ascii().to_string();
+    let survives_close = has_magic_close(&name, info.options);
+    Ok((name, survives_close))
 }
 
 /// Returns the timeout in seconds.
