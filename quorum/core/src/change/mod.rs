@@ -38,6 +38,7 @@ mod roll;
 mod running_guest;
 mod secrets;
 mod topology;
+pub(crate) mod type_names;
 mod validator;
 mod verb;
 mod watchdog;
@@ -268,6 +269,7 @@ impl Change {
             return Err(refuse(problem.code, problem.text));
         }
         external_work::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
+        type_names::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         secrets::check_references(&effects, &after)?;
         if let Verb::AddResource { group, .. } | Verb::SetResource { group, .. } = &self.verb {
             validator.check_can_follow_disk(group, &after)?;

@@ -1,5 +1,6 @@
 //! Finds a group's unfenced storage: data that neither a reservation nor replication protects.
 
+use crate::change::type_names::without_stray_suffix;
 use crate::kinds::{Claim, Fencing, TypeFacts};
 use crate::views::{Group, Prefix, Resource};
 use std::fmt;
@@ -70,7 +71,7 @@ impl Group {
     }
 
     fn unfenced_storage_of(&self, resource: &Resource) -> Option<UnfencedStorage> {
-        let facts = TypeFacts::of(&resource.kind);
+        let facts = TypeFacts::of(without_stray_suffix(&resource.kind));
         if !facts.is_unfenced(&resource.parameters) && !resource.is_host_fenced {
             return None;
         }
@@ -150,6 +151,12 @@ mod tests {
             "ocf:heartbeat:Filesystem device=/data/../nfs directory=/outside options=bind",
         ]);
         assert_eq!(storage, ["/beside", "/outside"]);
+    }
+
+    #[test]
+    fn a_stored_suffix_of_the_type_hides_no_storage() {
+        let storage = storage_of(&["filesystem:x disk=/dev/plain at=/waived fence=none"]);
+        assert_eq!(storage, ["/waived"]);
     }
 
     #[test]
