@@ -147,12 +147,14 @@ impl Entry {
         let notify_path = notify_socket
             .as_ref()
             .map(|notify_socket| notify_socket.path().to_owned());
+        let hooks = worker_place
+            .as_ref()
+            .map(|place| HookSchedule::for_type(&place.kind));
         let hook_runner =
             worker_place.map(|place| HookRunner::start(place, notify_path, on_hook_done));
         let hook_runner = hook_runner
             .transpose()
             .map_err(|error| refusal_from_io_error(&error))?;
-        let hooks = hook_runner.as_ref().map(|_| HookSchedule::new());
         Ok(Self {
             group: SupervisedGroup::new(assignment, until, hooks),
             number,

@@ -5,6 +5,8 @@
 //! requested.
 
 use quorum_core::Instant;
+use quorum_core::fencing::FencingMethod;
+use quorum_core::kinds::TypeFacts;
 use std::time::Duration;
 
 /// The initial and maximum delay of the retry backoff.
@@ -32,6 +34,10 @@ pub(super) struct HookSchedule {
     /// Whether the resource is hidden from clients.
     pub(super) is_hidden: bool,
     retry_delay: Duration,
+    /// Whether the hooks call a hypervisor's tools, which are slow on a busy host.
+    is_slow: bool,
+    /// Whether the requested hook can still get more time.
+    may_overrun: bool,
 }
 
 impl HookSchedule {
@@ -42,12 +48,32 @@ impl HookSchedule {
             running: None,
             is_hidden: false,
             retry_delay: RETRY_DELAY,
+            is_slow: false,
+            may_overrun: false,
         }
+    }
+
+    /// Creates the state for a resource of this type.
+    pub(super) fn for_type(kind: &str) -> Self {
+        // Work outside the group is covered by a lease only if the node pauses it.
+        let is_slow = TypeFacts::of(kind).is_allowed_by(Some(FencingMethod::Lease));
+        Self {
+            is_slow,
+            ..Self::new()
+        }
+    }
+
+    /// Returns, once for each request, whether a slow `Silence` hook is still on its first attempt.
+    pub(super) fn take_overrun(&mut self) -> bool {
+        std::mem::take(&mut self.may_overrun)
+            && self.running == Some(Hook::Silence)
+            && self.retry_delay == RETRY_DELAY
     }
 
     /// Requests a hook, replacing any pending one.
     pub(super) fn request(&mut self, at: Instant, hook: Hook) {
         (self.pending, self.retry_delay) = (Some((hook, at)), RETRY_DELAY);
+        self.may_overrun = self.is_slow;
         if hook == Hook::Clear {
             // The `Clear` hook must not wait for another hook that hangs.
             self.running = None;

@@ -39,6 +39,9 @@ const FREEZE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Timeout for hiding a resource from clients or restoring it. Both normally take milliseconds.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The extra time for a guest's pause that is under way. Destroying the guest would be no faster.
+const PAUSE_OVERRUN_MAX: Duration = Duration::from_secs(4);
+
 /// How long cleanup may take after a resource's last process exits, before the resource counts as a
 /// leftover. Until then, other resources of its cluster group may still be using it.
 const CLEAR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -414,6 +417,10 @@ impl SupervisedGroup {
                 self.due = Some(at + HOOK_TIMEOUT);
                 None
             }
+            State::Freezing if self.hooks.as_mut().is_some_and(HookSchedule::take_overrun) => {
+                self.due = Some(at + PAUSE_OVERRUN_MAX);
+                None
+            }
             State::Running | State::Stopping | State::Freezing | State::Frozen => {
                 let _there = self.kill(at);
                 Some(DueAction::Kill)
@@ -581,6 +588,24 @@ mod tests {
         assert_eq!(group.thaw(at(300), at(900)), Ok(()));
         assert_eq!(run_hook(&mut group, 300, false), Some(Hook::Restore));
         assert_eq!(group.take_due_action(at(300)), Some(DueAction::Kill));
+    }
+
+    #[test]
+    fn only_a_pause_that_is_under_way_gets_more_time() {
+        for (kind, has_failed, killed_at) in [
+            ("ocf:heartbeat:Xen", false, 5100),
+            ("ocf:heartbeat:Xen", true, 1100),
+            ("address", false, 1100),
+        ] {
+            let mut group = running_with(Some(HookSchedule::for_type(kind)));
+            group.handle_frozen(at(100));
+            if has_failed {
+                run_hook(&mut group, 100, false);
+            }
+            group.hooks.as_mut().unwrap().mark_running();
+            let kills = |ms: &u64| group.take_due_action(at(*ms)) == Some(DueAction::Kill);
+            assert_eq!([1100, 5099, 5100].into_iter().find(kills), Some(killed_at));
+        }
     }
 
     #[test]
