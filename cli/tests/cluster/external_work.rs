@@ -18,7 +18,11 @@ fn kernel_server_is_accepted_only_with_power_fencing() {
     let refused = apply(&world, "a", file("watchdog"), &["--yes"]);
     assert_ne!(refused.code, 0);
     assert!(refused.document.to_string().contains("proof=power"));
-    apply(&world, "a", file("power"), &["--yes"]).done();
+    let applied = apply(&world, "a", file("power"), &["--yes"]).done();
+    assert!(
+        applied.to_string().contains("nfsserver is experimental"),
+        "{applied}"
+    );
     let run = |line: &str| world.run_line("a", line);
     run("group set files proof=auto").refused(107, "files.nfs works outside its group");
     run("group create more --ocf heartbeat:nfsserver").refused(107, "the kernel would run");
@@ -83,6 +87,20 @@ fn xen_domain_is_paused_without_a_lease_and_runs_again_with_one() {
     wait_for_pause(&world, "a");
     let _service = world.serve("a");
     wait_for_domain(&world, "a", "running");
+}
+
+#[test]
+fn adding_a_xen_domain_warns_that_it_is_experimental() {
+    let Some(world) = cluster_with_domain(&["a"]) else {
+        return;
+    };
+    let run = |line: &str| world.run_line("a", line).done();
+    run("group stop mail");
+    let added = run("resource add mail.second ocf:heartbeat:Xen xmfile=/etc/xen/second.cfg");
+    assert!(
+        added["remarks"].to_string().contains("Xen is experimental"),
+        "{added}"
+    );
 }
 
 #[test]

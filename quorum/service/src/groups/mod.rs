@@ -2,6 +2,7 @@
 
 pub(crate) mod adoption;
 pub(crate) mod copies;
+pub(crate) mod experimental;
 pub(crate) mod fitness;
 pub(crate) mod followed;
 pub(crate) mod guests;

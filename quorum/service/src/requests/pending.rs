@@ -297,6 +297,7 @@ impl PendingRequests {
         goal: Option<Goal>,
         mut remarks: Vec<String>,
     ) {
+        remarks.extend(crate::groups::experimental::remarks(&verb));
         remarks.extend(crate::groups::adoption::release_remarks(
             &verb,
             cx.node.views(),

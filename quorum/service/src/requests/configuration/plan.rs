@@ -5,6 +5,7 @@ use super::desired_state::DesiredState;
 use super::validation_errors::ValidationErrors;
 use super::{Configuration, actions, checks, differences, steps};
 use crate::groups::adoption::release_remarks_between;
+use crate::groups::experimental;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{ApplyStep, ChangePlan, ConfigPlan};
 use quorum_core::change::{Change, Verb, is_configuration};
@@ -59,10 +60,12 @@ impl<'a> PlanningState<'a> {
         let mut desired = DesiredState::of(file, self.database);
         checks::check(file, &desired, self.database)?;
         let (steps, effects) = steps::split_into_steps(self, &desired)?;
-        let released =
-            release_remarks_between(self.database.views(), self.database.with(&effects).views());
+        let (before, after) = (self.database.views(), self.database.with(&effects));
         let mut plan = self.plan(effects);
-        plan.remarks.extend(released);
+        plan.remarks
+            .extend(release_remarks_between(before, after.views()));
+        plan.remarks
+            .extend(experimental::remarks_between(before, after.views()));
         plan.remarks.append(&mut desired.remarks);
         Ok(ConfigPlan::from(Fields::<ConfigPlan> {
             plan,
