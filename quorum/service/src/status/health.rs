@@ -147,12 +147,15 @@ impl Facts<'_> {
         let lacks_successor = votes
             .quorum_loss_without(owner)
             .is_some_and(|loss| loss.unreached_by.is_some());
-        Some(
-            is_last_node
-                || lacks_target
-                || lacks_successor
-                || self.missing_last_votes().next().is_some(),
-        )
+        let is_at_risk = is_last_node
+            || lacks_target
+            || lacks_successor
+            || self.missing_last_votes().next().is_some();
+        // A group that is down lacks no failover target, but its risk has not ended.
+        let is_down = |one: &Problem| matches!(one.kind, Kind::GroupDown(_));
+        let is_outage =
+            self.problems.iter().any(is_down) && nodes.iter().any(|node| node.state == "offline");
+        (is_at_risk || !is_outage).then_some(is_at_risk)
     }
 
     fn summary(&self) -> Vec<String> {
