@@ -10,6 +10,7 @@
 //! * A wait is added to the lease. Nothing that ends a wait shortens the lease.
 
 pub mod capabilities;
+pub mod internal;
 mod storage;
 
 pub use storage::UnfencedStorage;
@@ -145,9 +146,18 @@ impl Group {
             _ if !views.cluster.has_level(Level::THREE) => Ok(None),
             Some(method @ FencingMethod::Watchdog) => watchdog().map(Some).ok_or(method),
             Some(method @ FencingMethod::Power) => power().map(Some).ok_or(method),
-            _ if self.unfenced_storage().is_empty() => Ok(None),
+            _ if !self.needs_fencing(views) => Ok(None),
             Some(FencingMethod::Lease) => Ok(lease),
             None => Ok(watchdog().or_else(power).or(lease)),
+        }
+    }
+
+    fn needs_fencing(&self, views: &Views) -> bool {
+        // An older node would install no gate for inherited storage.
+        if views.cluster.has_level(Level::FOUR) {
+            !internal::all_storage(views, self).is_empty()
+        } else {
+            !self.unfenced_storage().is_empty()
         }
     }
 

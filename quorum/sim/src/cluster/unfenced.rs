@@ -1,6 +1,7 @@
 //! Hosts that hang, and groups whose storage accepts writes from any host.
 
 use super::World;
+use quorum_core::fencing::internal::all_storage;
 use std::time::Duration;
 
 /// A stall that outlasts every simulation.
@@ -44,8 +45,9 @@ impl World {
 
     /// Returns whether the group writes to unfenced storage, whether or not the cluster knows it.
     pub(super) fn has_unfenced_storage(&self, group: &str) -> bool {
-        let view = self.truth.database.views().groups.get(group);
+        let views = self.truth.database.views();
+        let view = views.groups.get(group);
         self.checkers.unfenced_groups.contains(group)
-            || view.is_some_and(|group| !group.unfenced_storage().is_empty())
+            || view.is_some_and(|group| !all_storage(views, group).is_empty())
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::runtime::Context;
 use quorum_core::fencing::UnfencedStorage;
+use quorum_core::fencing::internal::{all_storage, is_implied};
 use quorum_core::views::Group;
 use quorum_net::hosted::DiskName;
 use quorum_resources::kinds::vm::unfenced_locations;
@@ -29,8 +30,9 @@ pub(super) fn of_ungated_groups(cx: &Context) -> Vec<(String, Locations)> {
 
 fn collect(cx: &Context, group: &Group) -> Option<Locations> {
     let mut found = Locations::default();
-    for storage in group.unfenced_storage() {
-        let is_implied = group.implies_storage(&storage);
+    let views = cx.node.views();
+    for storage in all_storage(views, group) {
+        let is_implied = is_implied(views, group, &storage);
         match storage {
             UnfencedStorage::Path(path) if is_implied => found.mount_points.push(path.into()),
             UnfencedStorage::Path(path) => found.paths.push(path.into()),
