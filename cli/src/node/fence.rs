@@ -12,6 +12,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
+use std::time::Duration;
+
+/// Long enough for the slowest agent, and for the minute during which its `off` is followed.
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(12);
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
@@ -30,7 +34,7 @@ pub(super) struct Fence {
     /// Drain the node first, and prove that its power device works
     #[arg(long)]
     test: bool,
-    /// The method to test, by its number (default: the first untrusted one, or else the first)
+    /// The method to test, by its number (default: the first failed one, or else the first)
     #[arg(long, value_name = "N", requires = "test")]
     method: Option<u32>,
     /// Switch nothing, and declare that the node is off; if it is not, data can be corrupted
@@ -44,7 +48,8 @@ pub(super) struct Fence {
 }
 
 impl Fence {
-    pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+    pub(super) fn run(mut self, context: &mut Context) -> Result<Exit, Failure> {
+        self.change = self.change.with_default_timeout(DEFAULT_TIMEOUT);
         let power = power_of(&self.change.host, &self.node)?;
         let status = self.change.host.status()?;
         if self.test {

@@ -174,8 +174,16 @@ impl Report for PowerList {
             .unwrap_or(0);
         for power in &self.nodes {
             let node = &power.node;
-            for (number, method) in (1..).zip(&power.methods) {
-                writeln!(page, "{node:width$}  {number}  {}", method_text(method))?;
+            for (number, method) in (1_usize..).zip(&power.methods) {
+                let test = power.tests.get(number - 1);
+                let test = test
+                    .map(|result| format!("  ({result})"))
+                    .unwrap_or_default();
+                writeln!(
+                    page,
+                    "{node:width$}  {number}  {}{test}",
+                    method_text(method)
+                )?;
             }
             if power.methods.is_empty() {
                 writeln!(page, "{node:width$}     has no power device")?;

@@ -120,3 +120,17 @@ fn power_fencing_replaces_the_waiver_of_a_guest_and_cannot_be_removed_from_it() 
     run("resource set web.vm fence=none").done();
     run("group set web proof=auto").done();
 }
+
+#[test]
+fn inherited_storage_is_reported_and_guarded() {
+    let world = World::cluster(&["a"]);
+    let run = |line: &str| world.run_line("a", line).done();
+    run("group create share --instances all --unfenced-storage /srv/nfs -- sleep 1000");
+    run("group create db --needs-here share -- sleep 1000");
+    assert_eq!(
+        run("why db")["fencing"]["db"]["unfenced_storage"],
+        json!(["/srv/nfs"])
+    );
+    let record = std::fs::read_to_string(world.file("a/run/unfenced/db.json")).unwrap();
+    assert!(record.contains("/srv/nfs"), "{record}");
+}

@@ -179,6 +179,43 @@ fn fencing_needs_a_yes_and_a_failed_test_resumes_the_node() {
     assert!(failed.document.to_string().contains("the relay is stuck"));
     assert_eq!(run("status").document["groups"][0]["node"], "a");
     world.wait_for_event("a", "resumed b");
+    wait_for_problem(&world, "a", "power method 1 of b has failed its test");
+    assert_eq!(
+        run("node power list b").done()["nodes"][0]["tests"],
+        json!(["failed"])
+    );
+}
+
+#[test]
+fn an_untested_method_is_used_with_a_warning() {
+    let world = cluster(&["a", "b"]);
+    let run = |line: &str| world.run_line("a", line);
+    add(&world, &device(&world, "plug")).done();
+    run("group create mail --prefer b --unfenced-storage 192.0.2.1 -- sleep 600").done();
+    wait_for_health(&world);
+    for command in ["status", "cluster check"] {
+        let text = run(command).document.to_string();
+        assert!(text.contains("power method 1 of b is untested"), "{text}");
+    }
+}
+
+#[test]
+fn a_feed_that_is_off_is_reported_until_it_is_on_again() {
+    let world = cluster(&["a", "b"]);
+    fs::write(world.file("second"), "on\n").unwrap();
+    let feeds = ["plug", "second"].map(|plug| device(&world, plug));
+    add(&world, &feeds.join(" --and ")).done();
+    // A new secret brings the next check forward.
+    let check_with = |state: &str| {
+        set_password(&world, "wrong-horse");
+        wait_for_problem(&world, "b", "cannot log in");
+        fs::write(world.file("second"), state).unwrap();
+        set_password(&world, "right-horse");
+    };
+    check_with("off\n");
+    wait_for_problem(&world, "b", "second is off while b is running");
+    check_with("on\n");
+    wait_for_health(&world);
 }
 
 /// Returns a cluster in which b has a power device and is lost, so that a is certainly the owner.

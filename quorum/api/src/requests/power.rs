@@ -48,6 +48,9 @@ extensible!(
         pub confirmed_off: bool,
         /// The problems that `status` reports about fencing this node.
         pub problems: Vec<String>,
+        /// For each method, `untested`, `passed` or `failed`. A distrusted one counts as failed.
+        #[serde(default)]
+        pub tests: Vec<String>,
     }
 );
 
@@ -119,7 +122,7 @@ pub struct FenceNode {
     pub node: String,
     /// What to do.
     pub mode: FenceMode,
-    /// The number of the method to test. The default is the first untrusted one, or else the first.
+    /// The number of the method to test. The default is the first failed one, or else the first.
     #[serde(default)]
     pub method: Option<u32>,
     /// Confirms the request. If false, the request is refused.

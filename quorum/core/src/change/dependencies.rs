@@ -101,6 +101,19 @@ impl Validator<'_> {
     fn restart_problem(&self, name: &str) -> Option<String> {
         let views = self.views();
         let group = views.configured_group(name).filter(|group| group.wanted)?;
+        let nodes = views.nodes.values();
+        let nodes = nodes.filter(|node| self.seen.is_member(&node.name));
+        let mut nodes =
+            nodes.filter(|node| group.only.is_empty() || group.only.contains(&node.name));
+        if let Some(method) = group.fencing_method.filter(|one| one.stops_hung_host())
+            && views.is_assigned(name)
+            && nodes.all(|node| group.fencing_wait_on(views, node).is_err())
+        {
+            return Some(format!(
+                "{name} could not start again, because none of its nodes can provide \
+                 proof={method}: qctl why {name}"
+            ));
+        }
         let down = views.down_requirement(group, |node| self.seen.is_member(node))?;
         Some(format!(
             "{name} could not start again, because it needs {down}, which is down: qctl why {down}"

@@ -5,6 +5,7 @@ use super::validator::{Validated, Validator, format_name_list, refuse};
 use crate::database::Value;
 use crate::fencing::FencingWait;
 use crate::level::Level;
+use crate::power::internal::TestResult;
 use crate::power::{Demand, Device, Method, Record};
 use crate::secret;
 use crate::views::{Edit, Form, Node, Views, key};
@@ -63,14 +64,14 @@ impl Validator<'_> {
         let node = self.node(name)?;
         self.check_can_be_fenced(node)?;
         let power = &node.power;
-        let distrusted = power
+        let failed = power
             .methods
             .iter()
-            .position(|one| !power.trusts_method(one));
+            .position(|one| power.test_result(one) == TestResult::Failed);
         let method = number
             .map(|number| method_index(node, number))
             .transpose()?;
-        let method = method.or(distrusted).unwrap_or(0);
+        let method = method.or(failed).unwrap_or(0);
         if power.demand.is_none() && (!self.seen.is_member(name) || power.request.is_some()) {
             let text = format!("{name} is offline, so a test would prove nothing. Start it first");
             return Err(refuse(code::REFUSED, text));
@@ -132,6 +133,10 @@ impl Validator<'_> {
             edit.set(key(&["nodes", name, "off_by_hand"]), true);
         }
         edit.set(key(&["nodes", name, "off_confirmed"]), "operator");
+        // A machine that an operator has switched off is not switched on again.
+        for field in ["off_sent", "off_then_on"] {
+            edit.delete(key(&["nodes", name, field]));
+        }
         Record::clear_demand(&mut edit, name);
         if matches!(power.demand, Some(Demand::Test { .. })) {
             let why = "an operator confirmed it as off before the test had finished";
@@ -144,7 +149,7 @@ impl Validator<'_> {
         let node = self.node(name)?;
         let mut edit = self.edit();
         if let Some(device) = devices_of(node).find(|device| device.id() == id) {
-            Record::Distrust(vec![device.clone()]).write(&mut edit, node);
+            Record::distrust(&mut edit, node, [device]);
         }
         Ok(edit.into_effects())
     }
@@ -242,9 +247,8 @@ fn check_devices_are_exclusive(node: &Node, views: &Views) -> Validated<()> {
 
 /// Distrusts the devices of a node that is being replaced: they may still switch the old machine.
 pub(super) fn distrust_inherited_devices(edit: &mut Edit<'_>, node: &Node) {
-    if !node.power.methods.is_empty() {
-        Record::Distrust(devices_of(node).cloned().collect()).write(edit, node);
-    }
+    Record::distrust(edit, node, devices_of(node));
+    edit.delete(key(&["nodes", &node.name, "power_passed"]));
 }
 
 /// Converts a method's number, counted from 1, to its index.

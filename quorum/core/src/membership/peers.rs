@@ -293,7 +293,7 @@ impl Membership {
 
     /// Returns whether the peer receives this node's heartbeats. Heartbeats arriving from the peer
     /// do not by themselves prove this.
-    pub(super) fn is_heard_by(&self, node: NodeNumber) -> bool {
+    pub(crate) fn is_heard_by(&self, node: NodeNumber) -> bool {
         let Some(peer) = self.peers.get(&node) else {
             return false;
         };

@@ -6,9 +6,11 @@ use crate::Instant;
 use crate::change::{Verb, code};
 use crate::database::{Database, Refusal};
 use crate::ids::{Epoch, NodeNumber};
+use crate::level::Level;
 use crate::placement;
 use crate::power::{
-    AUTHOR, AgentResult, Agents, Checks, Facts, Fencer, Guard, Guards, Record, Restriction,
+    AUTHOR, AgentResult, Agents, Attendance, Checks, Confirmation, Facts, Fencer, Guard, Guards,
+    Record, Restriction,
 };
 use crate::views::{self, Edit, Views};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const UPTIME_MIN: Duration = Duration::from_mins(5);
 /// How long a machine may keep running after its device has reported "off".
 const POWER_DOWN_MAX: Duration = Duration::from_secs(5);
+/// How long the fencing of a node waits for the outcome of an `off` during which it vanished.
+const VICTIM_WAIT_MAX: Duration = Duration::from_secs(90);
 
 /// A node's state for power fencing.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -154,10 +158,43 @@ impl Node {
         if !stranded.is_empty() {
             seen = self.planner_input_about(now.at, self.views(), &stranded);
         }
+        let attendance = self.attendance(&seen);
         for node in nodes {
-            self.advance_fencer(now, node, &seen);
+            self.advance_fencer(now, node, &seen, &attendance);
         }
         self.hand_over_if_fenced(&seen);
+    }
+
+    fn attendance(&self, seen: &placement::Facts<'_>) -> Attendance {
+        let mut attendance = Attendance::default();
+        for node in self.views().nodes.values().filter(|node| !node.evicted) {
+            let confirmed = node.power.request.and_then(|request| request.confirmed);
+            let is_switched =
+                !node.power.sent.is_empty() || confirmed == Some(Confirmation::Device);
+            if self.is_reachable(node.number) {
+                attendance
+                    .present
+                    .extend(seen.is_member(&node.name).then_some(node.number));
+            } else if !is_switched && !node.leaving {
+                attendance.missing.insert(node.number);
+            }
+        }
+        attendance
+    }
+
+    /// Returns whether `node` has recently vanished during an `off` that may have missed its target.
+    fn may_be_victim(&self, now: Instant, node: NodeNumber) -> bool {
+        let may_have_hit = |target: &views::Node| {
+            let power = &target.power;
+            !power.is_confirmed_off()
+                && power.unresolved().any(|(method, sent)| {
+                    sent.bystanders.contains(&node)
+                        && (self.is_reachable(target.number) || !power.is_proven(method))
+                })
+        };
+        self.peer(node)
+            .is_some_and(|peer| !peer.heard && now < peer.since + VICTIM_WAIT_MAX)
+            && self.views().nodes.values().any(may_have_hit)
     }
 
     fn advance_fencer(
@@ -165,6 +202,7 @@ impl Node {
         now: Now,
         durable: &views::Node,
         seen: &placement::Facts<'_>,
+        attendance: &Attendance,
     ) -> Option<()> {
         let newest = self.local_replica.ordering()?.newest().reader_snapshot();
         let node = newest.views().nodes.get(&durable.name)?;
@@ -183,6 +221,10 @@ impl Node {
             next: next_position(&newest),
             silence_within: self.silence_within(),
             node,
+            noticed_within: self.times.member_loss_timeout() * 2,
+            logs_each_off: newest.views().cluster.has_level(Level::FOUR),
+            attendance,
+            is_deaf: node.number != self.me && !self.membership.is_heard_by(node.number),
             is_owner: node.number == self.me,
             is_reachable: self.is_reachable(node.number),
             incarnation: self
@@ -215,7 +257,7 @@ impl Node {
         record: &Record,
     ) {
         let mut edit = Edit::new(newest);
-        let reason = record.write(&mut edit, node);
+        let reason = record.write(&mut edit, newest.views(), node);
         let effects = edit.into_effects();
         if let Some(ordering) = self
             .local_replica
@@ -242,6 +284,9 @@ impl Node {
         // The remaining rules limit the owner's own judgement, not an operator's.
         if node.power.demand.is_some() {
             return None;
+        }
+        if self.may_be_victim(now, node.number) {
+            return Some(Restriction::MayBeVictim);
         }
         let nodes = self.views().nodes.values().filter(|node| !node.evicted);
         let members = nodes.clone().filter(|node| seen.is_member(&node.name));

@@ -56,8 +56,11 @@ impl Node {
                 || node.power.is_busy()
                 || fencer.and_then(Fencer::busy_since).is_some()
                 || member.is_none() && owner != Some(self.me);
-            let devices = node.power.methods.iter().flat_map(|method| &method.devices);
-            targets.extend(devices.map(|device| CheckTarget {
+            let methods = node.power.methods.iter();
+            let devices =
+                methods.flat_map(|method| method.devices.iter().map(move |one| (method, one)));
+            targets.extend(devices.map(|(method, device)| CheckTarget {
+                method,
                 node: &node.name,
                 device,
                 rank,

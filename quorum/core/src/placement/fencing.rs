@@ -4,6 +4,7 @@ use super::board::{Board, OrderBuilder};
 use super::{Clock, Facts, Gap, Guards, NodeFacts, Obstacle, Seen, Wait};
 use crate::database::Database;
 use crate::fencing::{FencingWait, UnfencedStorage, capabilities};
+use crate::power::internal::TestResult;
 use crate::power::{Device, Method};
 use crate::views::{Group, Node, Views};
 use std::time::Duration;
@@ -87,7 +88,8 @@ impl Facts<'_> {
             let fails = |device: &Device| {
                 !from.faults.gaps.is_empty() && from.has_gap(&Gap::PowerDevice(device.id()))
             };
-            node.power.trusts_method(method) && !method.devices.iter().any(fails)
+            node.power.test_result(method) != TestResult::Failed
+                && !method.devices.iter().any(fails)
         };
         let methods = &node.power.methods;
         let (from, _) =

@@ -131,7 +131,7 @@ impl Agents {
         device: &Device,
         action: Action,
     ) -> Option<AgentResult> {
-        let limit = action.time_limit();
+        let limit = action.time_limit(device);
         if let Some(number) = *run {
             if self.running.get(&number).is_some_and(|end| now >= *end) {
                 self.kill(run.take());
@@ -196,11 +196,12 @@ impl Agents {
 }
 
 impl Action {
-    /// Returns how long the agent may run. Agents usually give up by themselves after 20 s.
-    const fn time_limit(self) -> Duration {
+    /// Returns how long the agent may run. It gets the time to give up by itself.
+    fn time_limit(self, device: &Device) -> Duration {
         match self {
             Self::Status => Duration::from_secs(30),
-            Self::Off | Self::On => Duration::from_mins(2),
+            Self::Off | Self::On => (device.switching_time() + Duration::from_mins(1))
+                .clamp(Duration::from_mins(2), Duration::from_mins(9)),
         }
     }
 }

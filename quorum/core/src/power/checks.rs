@@ -1,9 +1,9 @@
 //! Checks power devices when they are set and then hourly, one at a time.
 //!
-//! A device must report "on" for a member. One that reports "off" belongs to another machine or
-//! misreads the state, and would later confirm a fencing that never happened.
+//! A method whose devices all report "off" for a member belongs to another machine or misreads the
+//! state, and would later confirm a fencing that never happened. One of several feeds may be off.
 
-use super::{Action, AgentResult, Agents, Device, PowerEvent};
+use super::{Action, AgentResult, Agents, Device, Method, PowerEvent};
 use crate::Instant;
 use crate::ids::Incarnation;
 use std::collections::BTreeMap;
@@ -31,12 +31,15 @@ pub struct DeviceCheck {
     pub at: Instant,
     /// Why the check failed.
     pub fault: Option<String>,
+    /// The identifier of the device's method, if the fault is only that this feed is off.
+    pub(super) partly_off: Option<String>,
 }
 
 /// A device that this node is responsible for checking.
 pub(crate) struct CheckTarget<'a> {
     pub(crate) node: &'a str,
     pub(crate) device: &'a Device,
+    pub(crate) method: &'a Method,
     /// The number of nodes that check the device before this one.
     pub(crate) rank: u32,
     /// The node's incarnation, if it is a member.
@@ -63,7 +66,9 @@ struct RunningCheck {
     key: DeviceKey,
     run: Option<u64>,
     member: Option<Incarnation>,
-    /// When the device reported a member as off. The member may have just lost power.
+    /// The number of the method's devices that have reported "off" in this check.
+    off: usize,
+    /// When the whole method reported a member as off. The member may have just lost power.
     reported_off_at: Option<Instant>,
 }
 
@@ -92,8 +97,8 @@ impl Checks {
         agents.kill(self.running.take().and_then(|check| check.run));
     }
 
-    /// Does what is due. Returns a device that reported "off" for a node that was still a member
-    /// `silence_within` later.
+    /// Does what is due. Returns a device whose method reported "off" for a node that was still a
+    /// member `silence_within` later.
     pub(crate) fn advance<'t, 'a>(
         &mut self,
         now: Instant,
@@ -102,28 +107,44 @@ impl Checks {
         agents: &mut Agents,
     ) -> Option<&'t CheckTarget<'a>> {
         let keyed = |one: &'t CheckTarget<'a>| ((one.node.to_owned(), one.device.id()), one);
-        let targets: BTreeMap<DeviceKey, _> = targets.iter().map(keyed).collect();
+        // A device that is in several methods is checked as part of the smallest.
+        let mut targets = Vec::from_iter(targets);
+        targets.sort_by_key(|one| std::cmp::Reverse(one.method.devices.len()));
+        let targets: BTreeMap<DeviceKey, _> = targets.into_iter().map(keyed).collect();
         self.select(now, &targets, agents);
         let check = self.running.as_mut()?;
         let target = *targets.get(&check.key)?;
         let fault = match check.reported_off_at {
             Some(at) if now < at + silence_within => return None,
             Some(_) => Some("it reports \"off\", but the node is running".to_owned()),
-            None => {
-                let (node, device) = (target.node, target.device);
-                match agents.poll(now, &mut check.run, node, device, Action::Status)? {
-                    AgentResult::Off if check.member.is_some() => {
-                        check.reported_off_at = Some(now);
-                        return None;
+            None => loop {
+                // The other feeds are asked now, because their last results may be outdated.
+                let others = target
+                    .method
+                    .devices
+                    .iter()
+                    .filter(|one| *one != target.device);
+                let Some(device) = [target.device].into_iter().chain(others).nth(check.off) else {
+                    check.reported_off_at = Some(now);
+                    return None;
+                };
+                match agents.poll(now, &mut check.run, target.node, device, Action::Status)? {
+                    AgentResult::Off if check.member.is_some() => check.off += 1,
+                    AgentResult::Success if check.off > 0 => {
+                        break Some(format!("the feed {} is off", target.device.label()));
                     }
-                    AgentResult::Success | AgentResult::Off => None,
-                    AgentResult::Failed(why) => Some(why),
+                    AgentResult::Success | AgentResult::Off => break None,
+                    AgentResult::Failed(why) => {
+                        check.off = 0;
+                        break Some(why);
+                    }
                 }
-            }
+            },
         };
         let check = self.running.take()?;
         let schedule = self.schedules.get_mut(&check.key)?;
-        schedule.record(now, target, fault, agents);
+        let is_partly_off = check.off > 0 && check.reported_off_at.is_none();
+        schedule.record(now, target, fault, is_partly_off, agents);
         check.reported_off_at.map(|_| target)
     }
 
@@ -158,6 +179,7 @@ impl Checks {
                 key: key.clone(),
                 run: None,
                 member: targets[key].member,
+                off: 0,
                 reported_off_at: None,
             });
         }
@@ -170,9 +192,12 @@ impl Schedule {
         now: Instant,
         target: &CheckTarget<'_>,
         fault: Option<String>,
+        is_partly_off: bool,
         agents: &mut Agents,
     ) {
-        if fault.is_some() {
+        if is_partly_off {
+            (self.retry_after, self.due) = (RETRY_MIN, Some(now + RETRY_MIN));
+        } else if fault.is_some() {
             self.retry_after = (self.retry_after * 2).clamp(RETRY_MIN, RETRY_MAX);
             self.due = Some(now + self.retry_after);
         } else {
@@ -185,6 +210,7 @@ impl Schedule {
             device: device.clone(),
             at: now,
             fault: fault.clone(),
+            partly_off: is_partly_off.then(|| target.method.id()),
         });
         match (previous.and_then(|check| check.fault), fault) {
             (None, Some(why)) => agents.report(PowerEvent::CheckFailed { node, device, why }),

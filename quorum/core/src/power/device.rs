@@ -4,6 +4,7 @@ use crate::views::check_name;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 /// The word between two devices of one method.
 const AND: &str = "--and";
@@ -31,6 +32,12 @@ const AGENTS_WITHOUT_POWER: [&str; 14] = [
     "fence_scsi",
 ];
 
+/// The words in the names of options that say how an agent talks to a device, but not to which.
+const TUNING_WORDS: [&str; 15] = [
+    "cipher", "debug", "delay", "lanplus", "method", "notls", "privlvl", "quiet", "retry", "sleep",
+    "ssl", "timeout", "verbose", "version", "wait",
+];
+
 /// A management controller or a switched socket, with the agent that operates it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
@@ -56,13 +63,45 @@ impl Device {
         format!("{:08x}", crc32fast::hash(self.to_string().as_bytes()))
     }
 
-    /// Returns an identifier that ignores the account, because another login does not change which
-    /// machine the device switches.
-    pub(crate) fn target_id(&self) -> String {
+    /// Returns the identifiers under which the device is distrusted. Neither the account nor the
+    /// tuning changes which machine it switches. Version 0.1.3 knows only the first identifier.
+    pub(crate) fn target_ids(&self) -> [String; 2] {
         let is_account = |name: &str| is_credential(name) || ["username", "login"].contains(&name);
         let mut target = self.clone();
         target.parameters.retain(|name, _| !is_account(name));
-        target.id()
+        [target.id(), target.without_tuning().id()]
+    }
+
+    /// Returns the device without tuning, and with the current names of its other options.
+    fn without_tuning(&self) -> Self {
+        let parameters = self.parameters.iter().filter_map(|(name, value)| {
+            let name = match name.as_str() {
+                "ipaddr" => "ip".to_owned(),
+                "port" => "plug".to_owned(),
+                _ => name.replace('-', "_"),
+            };
+            let is_tuning = name.split('_').any(|word| TUNING_WORDS.contains(&word));
+            (!is_tuning).then(|| (name, value.clone()))
+        });
+        Self {
+            agent: self.agent.clone(),
+            parameters: parameters.collect(),
+        }
+    }
+
+    /// Returns how long the agent itself waits for the power to change.
+    pub(super) fn switching_time(&self) -> Duration {
+        let seconds = |wanted: &str| {
+            let mut options = self.parameters.iter();
+            let (_, value) = options.find(|(name, _)| name.replace('-', "_") == wanted)?;
+            value.parse::<u32>().ok().map(u64::from)
+        };
+        let timeout = seconds("power_timeout").unwrap_or(match self.agent.as_str() {
+            "fence_azure_arm" => 150,
+            "fence_ibmz" => 300,
+            _ => 20,
+        });
+        Duration::from_secs(timeout + seconds("power_wait").unwrap_or(0))
     }
 
     /// Returns the agent with only the parameters that locate the device, for messages.
@@ -179,6 +218,14 @@ impl Method {
             return Err(format!("{AND} joins a device with itself"));
         }
         Ok(Self { devices })
+    }
+
+    /// Returns an identifier that ignores tuning. It changes with the account, which may lack the
+    /// right to switch.
+    pub(crate) fn id(&self) -> String {
+        let mut ids = Vec::from_iter(self.devices.iter().map(|one| one.without_tuning().id()));
+        ids.sort();
+        ids.concat()
     }
 
     /// Returns the labels of the devices, for messages.

@@ -12,11 +12,13 @@
 //! * The only evidence is a `status` of "off" from every device of one method, asked under that
 //!   same request, or an operator's word.
 //! * A request outlasts its last `off` by a minute, so that a delayed command hits an idle node.
+//! * From level 4 on, each `off` is logged first, and followed until the node is confirmed as off
+//!   or `on` has undone it. An `off` that may have hit another machine proves nothing.
 //!
 //! | topic | module |
 //! |---|---|
 //! | devices and their syntax | `device` |
-//! | the state in the database, and the owner's changes to it | `view`, `record` |
+//! | the state in the database, and the owner's changes to it | `view`, `sent`, `record` |
 //! | running agents, and the interface to the driver | `agents` |
 //! | whether a node should be fenced, and when its request closes | `fencer` |
 //! | one pass over a node's methods | `attempt` |
@@ -29,7 +31,9 @@ mod device;
 mod facts;
 mod fencer;
 mod guards;
+pub mod internal;
 mod record;
+mod sent;
 mod view;
 
 pub(crate) use agents::Agents;
@@ -39,10 +43,11 @@ pub use checks::DeviceCheck;
 pub(crate) use checks::{CHECKERS, CheckTarget, Checks};
 pub(crate) use device::check_methods;
 pub use device::{Device, Method};
-pub(crate) use facts::{Facts, Restriction};
+pub(crate) use facts::{Attendance, Facts, Restriction};
 pub(crate) use fencer::Fencer;
 pub use guards::{Guard, Guards};
 pub(crate) use record::Record;
+pub(crate) use sent::SentOff;
 pub use view::{Confirmation, Demand, FencingRequest, Power};
 
 /// The author of the log entries that power fencing writes.

@@ -1,6 +1,7 @@
 //! A node's power devices and fencing state, as the database records them.
 
-use super::{Device, Method};
+use super::internal::TestResult;
+use super::{Device, Method, SentOff};
 use crate::ids::Position;
 
 /// A node's power devices and fencing state.
@@ -21,6 +22,14 @@ pub struct Power {
     pub failure: Option<String>,
     /// When the node was last switched off other than for a test, in milliseconds since 1970.
     pub switched_off_ms: Option<u64>,
+    /// The identifiers of the methods whose last test has passed.
+    pub(crate) passed: Vec<String>,
+    /// The identifiers of the methods whose last test has failed.
+    pub(crate) failed: Vec<String>,
+    /// The `off` commands of the open request whose outcome is not known yet.
+    pub(crate) sent: Vec<SentOff>,
+    /// Whether a test opened the request. The test itself may have ended.
+    pub(crate) is_test_request: bool,
 }
 
 /// What an operator has asked for.
@@ -62,7 +71,11 @@ impl Power {
     /// Returns whether the device's reports count as evidence.
     #[must_use]
     pub fn trusts(&self, device: &Device) -> bool {
-        self.distrusted.is_empty() || !self.distrusted.contains(&device.target_id())
+        self.distrusted.is_empty()
+            || !device
+                .target_ids()
+                .iter()
+                .any(|id| self.distrusted.contains(id))
     }
 
     /// Returns whether all devices of the method are trusted.
@@ -81,6 +94,35 @@ impl Power {
     #[must_use]
     pub fn is_confirmed_off(&self) -> bool {
         self.request.is_some_and(|open| open.confirmed.is_some())
+    }
+
+    pub(crate) fn test_result(&self, method: &Method) -> TestResult {
+        let is_in = |ids: &[String]| !ids.is_empty() && ids.contains(&method.id());
+        if is_in(&self.failed) || !self.trusts_method(method) {
+            TestResult::Failed
+        } else if is_in(&self.passed) {
+            TestResult::Passed
+        } else {
+            TestResult::Untested
+        }
+    }
+
+    /// Returns whether a test has shown that the method switches this node. A new test questions
+    /// the earlier one.
+    pub(crate) fn is_proven(&self, index: usize) -> bool {
+        !self.is_test_request && self.test_result(&self.methods[index]) == TestResult::Passed
+    }
+
+    /// Returns the `off` with an unknown outcome that went through the method with this index.
+    pub(crate) fn sent_through(&self, index: usize) -> Option<&SentOff> {
+        self.sent
+            .iter()
+            .find(|sent| sent.method == self.methods[index].id())
+    }
+
+    /// Returns each `off` with an unknown outcome, and the index of its method.
+    pub(crate) fn unresolved(&self) -> impl Iterator<Item = (usize, &SentOff)> {
+        (0..self.methods.len()).filter_map(|index| Some((index, self.sent_through(index)?)))
     }
 
     /// Returns whether fencing has been asked for or is under way.

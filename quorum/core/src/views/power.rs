@@ -16,6 +16,10 @@ pub(super) fn read(read: &Reader<'_>) -> Result<Power, Broken> {
         methods: read.parsed_list("power")?,
         stays_off: read.text("power_then")?.as_deref() == Some("off"),
         distrusted: read.list("power_distrusted")?,
+        passed: read.list("power_passed")?,
+        failed: read.list("power_failed")?,
+        sent: read.parsed_list("off_sent")?,
+        is_test_request: read.flag("off_for_test")?,
         demand: read.flag("off_demand")?.then_some(demand),
         request: read.position("off")?.map(|opened| FencingRequest {
             opened,

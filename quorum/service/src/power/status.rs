@@ -9,7 +9,9 @@ use crate::status::health::{Kind, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{NodePower, PowerDevice};
 use quorum_arbiter::host::now;
+use quorum_core::level::Level;
 use quorum_core::placement::{Gap, Seen};
+use quorum_core::power::internal::{TestResult, fault_subject, method_id, test_result};
 use quorum_core::power::{Device, Method};
 use quorum_core::views::{Node, Views};
 use std::collections::BTreeMap;
@@ -18,7 +20,7 @@ use std::collections::BTreeMap;
 pub(crate) fn gaps(cx: &Context) -> impl Iterator<Item = (Gap, String)> {
     let checks = cx.node.power_checks().into_iter();
     let faults =
-        checks.filter_map(|check| Some((Gap::PowerDevice(check.device.id()), check.fault?)));
+        checks.filter_map(|check| Some((Gap::PowerDevice(fault_subject(&check)), check.fault?)));
     faults.chain(cx.node.views().nodes.values().filter_map(|node| {
         let why = cx.node.fencing_obstacle(node.number)?;
         Some((Gap::Fencing(node.name.clone()), why.to_owned()))
@@ -31,6 +33,28 @@ pub(crate) fn problems(views: &Views, seen: &Seen) -> impl Iterator<Item = Probl
         .values()
         .flat_map(|node| problems_of(node, seen));
     texts.map(|text| Kind::Other.with(text))
+}
+
+/// Returns a warning and the next step for each method of `node` that has passed no test.
+pub(crate) fn test_warnings(views: &Views, node: &Node) -> Vec<(String, String)> {
+    let Node { name, power, .. } = node;
+    let upgrade = if views.cluster.has_level(Level::FOUR) {
+        ""
+    } else {
+        "qctl cluster upgrade, then "
+    };
+    let warnings = (1..).zip(&power.methods).filter_map(|(number, method)| {
+        let state = match test_result(power, method) {
+            TestResult::Untested => "is untested, and may switch another machine",
+            TestResult::Failed => "has failed, and needs a new test",
+            TestResult::Passed => return None,
+        };
+        Some((
+            format!("power method {number} of {name} {state}"),
+            format!("{upgrade}qctl node fence {name} --test --method {number}"),
+        ))
+    });
+    warnings.collect()
 }
 
 /// Returns the reason why a node is not yet off, if the owner has published one.
@@ -57,10 +81,21 @@ fn problems_of(node: &Node, seen: &Seen) -> Vec<String> {
         ));
     }
     for (number, method) in (1..).zip(&power.methods) {
+        if power.trusts_method(method) && test_result(power, method) == TestResult::Failed {
+            problems.push(format!(
+                "power method {number} of {name} has failed its test: correct it, then run qctl node fence {name} --test --method {number}"
+            ));
+        }
+        if method.devices.len() > 1 {
+            let feeds = reporters(seen, &Gap::PowerDevice(method_id(method))).into_keys();
+            problems.extend(feeds.map(|why| {
+                format!("{why} while {name} is running: switch it on, or check its wiring")
+            }));
+        }
         for device in &method.devices {
             if !power.trusts(device) {
                 problems.push(format!(
-                    "power method {number} of {name} is not trusted, because {} reported \"off\" while {name} was running, or the machine was replaced: correct it, or run qctl node fence {name} --test",
+                    "power method {number} of {name} is not trusted, because {} reported \"off\" while {name} was running, may switch another machine, or the machine was replaced: correct it, or run qctl node fence {name} --test",
                     device.label()
                 ));
                 continue;
@@ -98,6 +133,11 @@ pub(crate) fn show(cx: &Context, ask: Ask) {
 fn document(node: &Node, seen: &Seen) -> NodePower {
     let device = |one: &Device| PowerDevice::new(&one.agent, one.parameters.clone());
     let method = |one: &Method| one.devices.iter().map(device).collect();
+    let test = |one: &Method| match test_result(&node.power, one) {
+        TestResult::Untested => "untested".to_owned(),
+        TestResult::Passed => "passed".to_owned(),
+        TestResult::Failed => "failed".to_owned(),
+    };
     NodePower::from(Fields::<NodePower> {
         node: node.name.clone(),
         methods: node.power.methods.iter().map(method).collect(),
@@ -105,5 +145,6 @@ fn document(node: &Node, seen: &Seen) -> NodePower {
         request_open: node.power.request.is_some(),
         confirmed_off: node.power.is_confirmed_off(),
         problems: problems_of(node, seen),
+        tests: node.power.methods.iter().map(test).collect(),
     })
 }

@@ -1,7 +1,9 @@
 //! Describes each group's fencing method, for the status, for plans and for the cluster check.
 
+use crate::power::status::test_warnings;
 use quorum_api::documents::GroupFencing;
 use quorum_api::extensible::Fields;
+use quorum_core::fencing::internal::all_storage;
 use quorum_core::fencing::{FencingMethod, FencingWait, capabilities};
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::{Seen, State, Wait, power_off_obstacle};
@@ -30,6 +32,16 @@ pub(crate) fn documents<'a>(
     let obstacles: BTreeMap<&str, String> = members
         .filter_map(|name| Some((name.as_str(), power_off_obstacle(views, &seen, name)?)))
         .collect();
+    let unproven: BTreeMap<&str, _> = views
+        .nodes
+        .values()
+        .filter_map(|one| {
+            Some((
+                one.name.as_str(),
+                test_warnings(views, one).into_iter().next()?,
+            ))
+        })
+        .collect();
     groups.map(move |group| {
         let mut document = document(node, &seen, times, now, group);
         if group.fencing_wait == Some(FencingWait::Power)
@@ -38,6 +50,13 @@ pub(crate) fn documents<'a>(
             document
                 .warning
                 .get_or_insert(format!("may not fail over by itself, because {why}"));
+        }
+        if group.fencing_wait == Some(FencingWait::Power)
+            && let Some((what, next)) = group.node().and_then(|on| unproven.get(on))
+        {
+            document
+                .warning
+                .get_or_insert(format!("relies on power fencing, but {what}: {next}"));
         }
         (group.name.clone(), document)
     })
@@ -71,16 +90,15 @@ fn document(
         method: method.map(|method| method.to_string()),
         after_ms: method.map(|_| super::view::ms(after)),
         text,
-        unfenced_storage: storage_names(group),
+        unfenced_storage: storage_names(node.views(), group),
         warning: shortfall(node.views(), group).map(|(what, next)| format!("{what}: {next}")),
         awaits_power_off,
     }
     .into()
 }
 
-pub(crate) fn storage_names(group: &Group) -> Vec<String> {
-    group
-        .unfenced_storage()
+pub(crate) fn storage_names(views: &Views, group: &Group) -> Vec<String> {
+    all_storage(views, group)
         .iter()
         .map(ToString::to_string)
         .collect()

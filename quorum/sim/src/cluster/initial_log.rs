@@ -90,7 +90,7 @@ fn effects_of(database: &Database, verb: Verb) -> Vec<Effect> {
         .expect("a cluster can be made")
 }
 
-fn apply_effects(database: &mut Database, effects: Vec<Effect>) {
+pub(super) fn apply_effects(database: &mut Database, effects: Vec<Effect>) {
     let previous = database.position();
     let transaction = Transaction {
         cluster: CLUSTER,

@@ -1,23 +1,31 @@
-//! Warnings about unfenced storage that a hung host could still write.
+//! Warnings about unfenced storage that a hung host could still write, and about the power
+//! methods that should stop it.
 
 use super::Finding;
 use super::warnings::warning;
+use crate::power::status::test_warnings;
 use crate::status::fencing::{shortfall, storage_names};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Views};
 
 pub(super) fn warnings(views: &Views) -> impl Iterator<Item = Finding> {
-    views.groups.values().flat_map(|group| {
+    let methods = views
+        .nodes
+        .values()
+        .flat_map(|node| test_warnings(views, node));
+    let methods = methods.map(|(what, next)| warning("fencing", what, next));
+    let groups = views.groups.values().flat_map(|group| {
         let found = [exposure(views, group), shortfall(views, group)];
         let found = found.into_iter().flatten();
         found.map(|(what, next)| warning("fencing", format!("{} {what}", group.name), next))
-    })
+    });
+    groups.chain(methods)
 }
 
 /// Names the nodes on which only the lease would protect the group's storage, and the next step.
 fn exposure(views: &Views, group: &Group) -> Option<(String, String)> {
-    let storage = Some(storage_names(group)).filter(|names| !names.is_empty())?;
+    let storage = Some(storage_names(views, group)).filter(|names| !names.is_empty())?;
     let exposed = views.nodes.values().filter(|node| {
         let is_allowed = group.only.is_empty() || group.only.contains(&node.name);
         let wait = group.fencing_wait_on(views, node);
@@ -31,6 +39,11 @@ fn exposure(views: &Views, group: &Group) -> Option<(String, String)> {
     let mut resources = group.resources.values();
     let next = if !views.cluster.has_level(Level::THREE) {
         "qctl cluster upgrade, then add power devices".to_owned()
+    } else if !views.cluster.has_level(Level::FOUR) && group.unfenced_storage().is_empty() {
+        format!(
+            "qctl cluster upgrade, then qctl group restart {}",
+            group.name
+        )
     } else if resources.any(|one| TypeFacts::of(&one.kind).works_outside_group()) {
         format!(
             "add power devices, then qctl group set {} proof=power",

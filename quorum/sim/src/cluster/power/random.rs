@@ -1,15 +1,16 @@
 //! Random runs with hung hosts, groups that wait for power, and devices that fail.
 
 use super::{Behaviour, Defect};
-use crate::cluster::initial_log::{GROUPS, apply_verb, database, node_name};
+use crate::cluster::initial_log::{GROUPS, apply_effects, apply_verb, database, node_name};
 use crate::cluster::plan::{build_world_with, heal_and_check, pick};
 use crate::cluster::{Report, World};
 use crate::phases::run_fault_phase;
 use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
-use quorum_core::database::Database;
+use quorum_core::database::{Database, Effect};
 use quorum_core::level::Level;
 use quorum_core::node::Guards;
+use quorum_core::power::internal::method_id;
 use std::time::Duration;
 
 const FAULT_PHASE: Duration = Duration::from_mins(2);
@@ -21,7 +22,12 @@ const CLOSING_STEP: Duration = Duration::from_secs(5);
 #[must_use]
 pub fn run_with_power_devices(seed: u64) -> Report {
     let mut rng = Rng(seed);
-    let mut world = build_world_with(&mut rng, Guards::default(), initial_log);
+    let log = if seed.is_multiple_of(2) {
+        log_with_passed_tests
+    } else {
+        initial_log
+    };
+    let mut world = build_world_with(&mut rng, Guards::default(), log);
     // A quorum disk that loses a request also loses its protection.
     world.keeps_writes = true;
     world.timeline = Some(Vec::new());
@@ -58,6 +64,17 @@ fn initial_log(nodes: u8) -> Database {
         let settings = vec![storage, Setting::new("proof", "power")];
         apply_verb(&mut log, Verb::SetGroup { group, settings });
     }
+    log
+}
+
+fn log_with_passed_tests(nodes: u8) -> Database {
+    let mut log = initial_log(nodes);
+    let effects = Vec::from_iter(log.views().nodes.values().map(|node| {
+        let key = format!("nodes/{}/power_passed", node.name);
+        let ids = Vec::from_iter(node.power.methods.iter().map(method_id));
+        Effect::Set(key.parse().expect("a valid key"), ids.into())
+    }));
+    apply_effects(&mut log, effects);
     log
 }
 
@@ -146,6 +163,20 @@ impl World {
             return;
         }
         let lacks_devices = !node.power.can_fence();
+        // A second fault during an unproven `off` looks like a wrong plug, and needs an operator.
+        let database = &self.truth.database;
+        let has_failed = |name| {
+            database
+                .get(&format!("nodes/{name}/power_failed"))
+                .is_some()
+        };
+        let is_doubted =
+            !node.power.methods.is_empty() && database.views().nodes.keys().any(has_failed);
+        let replacement = is_doubted.then(|| Verb::AddPowerMethod {
+            node: node.name.clone(),
+            words: vec!["fence_new".into(), format!("plug={}", node.name)],
+            stays_off: None,
+        });
         if self.hosts[&host]
             .node
             .as_ref()
@@ -155,7 +186,7 @@ impl World {
             self.start_again(host);
         }
         if let Some(owner) = self.owner().filter(|_| lacks_devices) {
-            for verb in add_devices(host) {
+            for verb in add_devices(host).into_iter().chain(replacement) {
                 self.request_change(owner, verb);
             }
         }

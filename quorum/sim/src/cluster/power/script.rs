@@ -3,7 +3,9 @@
 //! * `bmc PLUG works|dead|stuck|reports-off|unwired [slow=D] [late=D] [result=D]`: sets a device's
 //!   defect, and delays its agents, the effect of `off`, or the delivery of results.
 //! * `bmc journal`: prints the commands that reached a device, and the nodes' events.
+//! * `bmc switches`: prints only the commands `off` and `on` among them.
 //! * `bmc forget`: discards those lines.
+//! * `bmc tests`: prints the test result of each method.
 //! * `bmc until ACTION PLUG`: runs until that command has reached the device.
 //! * `bmc running`: prints the number of running agents on the owner.
 //! * `bmc hosts-disk N…`: makes the running nodes believe that each N in turn hosts a quorum disk.
@@ -13,6 +15,8 @@ use super::{Behaviour, Defect, host_of};
 use crate::cluster::World;
 use crate::typed::{Words, span};
 use quorum_core::ids::NodeNumber;
+use quorum_core::power::internal::test_result;
+use quorum_core::views::Node;
 use std::time::Duration;
 
 /// How long `bmc until` waits.
@@ -25,6 +29,20 @@ impl World {
     ) -> Result<String, String> {
         match words.at(0)? {
             "journal" => return Ok(std::mem::take(&mut self.power.journal).concat()),
+            "switches" => {
+                let lines = self.power.journal.drain(..);
+                return Ok(lines
+                    .filter(|line| line.contains(": off ") || line.contains(": on "))
+                    .collect());
+            }
+            "tests" => {
+                let nodes = self.truth.database.views().nodes.values();
+                let lines = nodes.flat_map(|Node { name, power, .. }| {
+                    let results = power.methods.iter().map(|one| test_result(power, one));
+                    results.map(move |result| format!("{name}: {result:?}\n"))
+                });
+                return Ok(lines.collect());
+            }
             "forget" => self.power.journal.clear(),
             "expect-late-off" => self.power.expects_late_off = true,
             "until" => self.run_until_command(&format!(": {} {}", words.at(1)?, words.at(2)?))?,
