@@ -16,16 +16,21 @@ pub(crate) enum Attribution {
     Unknown,
 }
 
-/// Attributes each registration to a nexus, in the disk's order.
+/// Attributes each registration to a nexus, in the disk's order. Paths can look alike, such as two
+/// kernel iSCSI sessions to one target port. Their registrations are then matched one to one.
 pub(crate) fn attribute_registrations(state: &PersistentState, paths: &[Path]) -> Vec<Attribution> {
-    state
-        .registrations
-        .iter()
-        .map(|entry| attribute_registration(entry, paths))
-        .collect()
+    let mut attributed = Vec::new();
+    for entry in &state.registrations {
+        attributed.push(attribute_registration(entry, paths, &attributed));
+    }
+    attributed
 }
 
-fn attribute_registration(entry: &Registration, paths: &[Path]) -> Attribution {
+fn attribute_registration(
+    entry: &Registration,
+    paths: &[Path],
+    earlier: &[Attribution],
+) -> Attribution {
     let Some(theirs) = &entry.nexus else {
         return Attribution::Unknown;
     };
@@ -34,7 +39,11 @@ fn attribute_registration(entry: &Registration, paths: &[Path]) -> Attribution {
             .as_ref()
             .is_some_and(|ours| same_nexus(ours, theirs))
     };
-    match paths.iter().position(same) {
+    let matching = (0..paths.len()).filter(|index| same(&paths[*index]));
+    // A disk may list a registration that several paths share more than once.
+    let is_shared = is_shared_with(entry, theirs);
+    let is_taken = |index: &usize| !is_shared && earlier.contains(&Attribution::Path(*index));
+    match matching.min_by_key(is_taken) {
         Some(index) => Attribution::Path(index),
         None if paths.iter().any(|path| path.nexus.is_none()) => Attribution::Unknown,
         None => Attribution::Other,
@@ -226,6 +235,21 @@ mod tests {
         assert_eq!(
             attribute_registrations(&state(7, A, None), &paths),
             [Attribution::Path(0)]
+        );
+    }
+
+    #[test]
+    fn sessions_to_one_target_port_get_one_registration_each() {
+        let port = |isid| TransportId::Iscsi {
+            name: "iqn.a".to_owned(),
+            isid,
+        };
+        let paths = [(); 2].map(|()| path(Some(port(None)), Some(1)));
+        let [mut both, second] = [1, 2].map(|isid| state(7, port(Some([isid; 6])), Some(1)));
+        both.registrations.extend(second.registrations);
+        assert_eq!(
+            attribute_registrations(&both, &paths),
+            [Attribution::Path(0), Attribution::Path(1)]
         );
     }
 
