@@ -121,6 +121,11 @@ impl Plan {
         &self.token
     }
 
+    /// Returns the state from which the plan was made.
+    pub(crate) const fn condition(&self) -> &Condition {
+        &self.condition
+    }
+
     /// Returns the unit attentions that were drained while reading the disk.
     pub(crate) fn attentions(&self) -> &[PathAttention] {
         &self.condition.attentions

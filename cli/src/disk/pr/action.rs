@@ -38,6 +38,12 @@ pub(super) trait Operation: Sync {
         None
     }
 
+    /// Returns whether the operation can use a nexus that no other command uses. Over iSCSI, it then
+    /// need not wait for the target's other logical units.
+    fn accepts_any_nexus(&self, _reading: &Reading) -> bool {
+        false
+    }
+
     /// Decides which commands to send. This method may read from the disk, but changes nothing.
     fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<PreparedChange, Failure>;
 

@@ -61,6 +61,11 @@ impl Operation for Args {
         Some(&self.consent)
     }
 
+    fn accepts_any_nexus(&self, reading: &Reading) -> bool {
+        let is_own = |own: &Attribution| matches!(own, Attribution::Path(_));
+        self.unregistered && !reading.own.iter().any(is_own)
+    }
+
     fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<PreparedChange, Failure> {
         let disk = session.name().to_owned();
         let mut prepared = PreparedChange {

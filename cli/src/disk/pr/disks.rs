@@ -4,7 +4,7 @@
 //! subcommand makes two passes. The first pass builds a plan for every disk, and the second reopens
 //! and changes each disk. No disk stays open in between, because two logins to one iSCSI target as
 //! the same nexus would terminate each other. For the same reason, the subcommand changes the
-//! logical units of one target one at a time.
+//! logical units of one target one at a time, unless it can use a new nexus for each.
 
 use super::action::{Action, LoginLifetime, Operation, ReportAndExit, Runner};
 use super::results::{DiskResult, Results};
@@ -14,6 +14,7 @@ use crate::disk::session::{DiskArg, PathAttention, Session, Via};
 use crate::disk::{nexus_lock, parallel};
 use crate::exit::{Exit, Failure};
 use crate::interrupt::Interrupts;
+use scsi::disk::Purpose;
 use scsi::iscsi::initiator::Url;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -83,6 +84,16 @@ struct PlannedDisk<'a> {
     /// The token of the disk's own plan, or `None` if the subcommand cannot run on this disk.
     token: Option<String>,
     attentions: Vec<PathAttention>,
+    login: Login,
+}
+
+/// The iSCSI nexus on which a change is made.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Login {
+    /// This host's nexus for changes, which has one session at a time.
+    Fixed,
+    /// A new nexus.
+    Unique,
 }
 
 impl<'a> MultiDisk<'a> {
@@ -116,7 +127,7 @@ impl<'a> MultiDisk<'a> {
         job: impl Fn(&mut Session) -> Result<ReportAndExit, Failure> + Sync,
     ) -> Result<ReportAndExit, Failure> {
         Results::new(parallel::map(self.disks, |disk| {
-            self.run_on_disk(disk, &job)
+            self.run_on_disk(disk, Login::Fixed, &job)
         }))
         .finish()
     }
@@ -147,7 +158,7 @@ impl<'a> MultiDisk<'a> {
             let Some(token) = &one.token else {
                 return one.result.clone();
             };
-            self.run_on_disk(one.disk, |session| {
+            self.run_on_disk(one.disk, one.login, |session| {
                 session.carry_over_attentions(one.attentions.clone());
                 self.runner
                     .run_operation(operation, session, |session, plan| {
@@ -170,7 +181,8 @@ impl<'a> MultiDisk<'a> {
         disk: &'d DiskArg,
     ) -> PlannedDisk<'d> {
         let (mut wwid, mut token, mut attentions) = (None, None, Vec::new());
-        let result = self.run_on_disk(disk, |session| {
+        let mut login = Login::Fixed;
+        let result = self.run_on_disk(disk, Login::Fixed, |session| {
             wwid.clone_from(&session.disk.identity.wwid);
             self.runner
                 .run_operation(operation, session, |session, plan| {
@@ -178,6 +190,11 @@ impl<'a> MultiDisk<'a> {
                     let plan = plan.into_multi_disk_part().ensure_permitted()?;
                     token = Some(plan.compute_state_token().to_owned());
                     attentions = plan.attentions().to_vec();
+                    let reading = plan.condition().reading();
+                    let is_free = reading.is_some_and(|read| operation.accepts_any_nexus(read));
+                    if is_free && target_of(disk).is_some() {
+                        login = Login::Unique;
+                    }
                     Ok(Some(plan.into_dry_run()))
                 })
         });
@@ -187,6 +204,7 @@ impl<'a> MultiDisk<'a> {
             wwid,
             token,
             attentions,
+            login,
         }
     }
 
@@ -219,10 +237,11 @@ impl<'a> MultiDisk<'a> {
     fn run_on_disk(
         &self,
         disk: &DiskArg,
+        login: Login,
         job: impl FnOnce(&mut Session) -> Result<ReportAndExit, Failure>,
     ) -> DiskResult {
         let changes = matches!(self.action, Action::Operation(_));
-        let lock = target_of(disk).filter(|_| changes);
+        let lock = target_of(disk).filter(|_| changes && login == Login::Fixed);
         let lock = lock.and_then(|target| self.targets.get(&target));
         let _login = lock.map(|lock| lock.lock().unwrap_or_else(PoisonError::into_inner));
         let result = if self.runner.interrupts.is_interrupted() {
@@ -232,7 +251,10 @@ impl<'a> MultiDisk<'a> {
                 "run the command again for this disk",
             ))
         } else {
-            let session = self.action.open(disk, self.runner.global);
+            let session = match login {
+                Login::Fixed => self.action.open(disk, self.runner.global),
+                Login::Unique => Session::open_for(Purpose::Verb, None, disk, self.runner.global),
+            };
             session.and_then(|mut session| job(&mut session))
         };
         DiskResult::new(&disk.disk, result)
