@@ -11,6 +11,7 @@ mod instances;
 mod large;
 mod lost_write_model;
 mod migrations;
+mod no_aptpl;
 mod ordering;
 mod power;
 mod random;

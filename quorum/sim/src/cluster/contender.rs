@@ -115,6 +115,7 @@ impl World {
         config.policy.has_log = true;
         slots.terms += 1;
         let (term, serials) = (slots.terms, slots.allocate_serials());
+        config.policy.accept_no_aptpl = self.disks[disk].lacks_aptpl;
         let mut machine = Arbitration::new(config);
         if in_line {
             machine.stand_in_line();

@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 pub(super) struct QuorumDisk {
     pub(super) wwid: String,
     pub(super) unit: Disk,
+    /// Whether the unit lacks APTPL, which the operator has accepted.
+    pub(super) lacks_aptpl: bool,
     pub(super) log: RegionHandle,
     /// Whether the cluster was recovered onto another disk. If so, writes to this disk no longer
     /// count.
@@ -45,6 +47,7 @@ impl QuorumDisk {
         Self {
             wwid,
             unit,
+            lacks_aptpl: false,
             log,
             is_former: false,
             silent: BTreeSet::new(),

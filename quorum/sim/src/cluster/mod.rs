@@ -28,6 +28,7 @@
 //! | labels, spread and references | `topology` |
 //! | groups with dependencies and priorities | `ordered_runs` |
 //! | nodes that are marked absent | `absence_runs` |
+//! | disks without APTPL | `no_aptpl_runs` |
 //! | watchdogs | `watchdog` |
 //! | power devices and fence agents | `power` |
 //! | the commands and reboots of a roll | `roll` |
@@ -74,6 +75,7 @@ mod large;
 mod log;
 mod lost_majority;
 mod monitors;
+mod no_aptpl_runs;
 mod one_fault;
 mod operators;
 mod ordered_runs;
@@ -103,6 +105,7 @@ mod writer;
 
 /// Items for this project's tests. They may change in any release.
 pub mod internal {
+    pub use super::no_aptpl_runs::run_without_aptpl;
     pub use super::write_faults::run_with_write_faults;
 }
 
