@@ -338,6 +338,7 @@ pub mod service {
         pub use quorum_api::requests::GetHealth;
         #[doc(inline)]
         pub use quorum_api::requests::openapi;
+        pub use quorum_api::requests::{AcceptNoAptpl, AccessDetails, GetAccessDetails};
         pub use quorum_api::requests::{
             Access, AccessRequirement, Act, Action, AddNetwork, AddResource, AlertTest, ApplyStep,
             Caller, ChangePlan, CheckStep, Checked, ClearNode, ClearResource, CloseAccess,
@@ -359,7 +360,6 @@ pub mod service {
             UnholdGroup, UpgradeCluster, Waits, WantDisk, WantDisks, WatchConfig, WentAlone,
             WhoAmI,
         };
-        pub use quorum_api::requests::{AccessDetails, GetAccessDetails};
         pub use quorum_api::requests::{
             AddPower, FenceMode, FenceNode, GetPower, NodePower, PowerDevice, RemovePower,
         };

@@ -51,6 +51,7 @@ impl Args {
         let disks: Vec<String> = self.disk.clone().into_iter().collect();
         let site = TestDisk::open(&disks, 1, context)?;
         let mut session = site.open_session(context)?;
+        session.start_with_working_path();
         let conditions = Conditions::now(site.name(), site.way.name(), &site.identity, None);
         context.output.event(&BenchStarted {
             bench: "disk",
@@ -80,7 +81,9 @@ impl Args {
         outcome: &mut Outcome,
     ) {
         let timeout = session.timeout();
-        let Some(device) = session.disk.paths[0].device.as_mut() else {
+        let speaks_scsi = session.speaks_scsi();
+        let device = session.disk.paths[0].device.as_mut();
+        let Some(device) = device.filter(|_| speaks_scsi) else {
             let why =
                 "individual commands were not measured: this transport cannot send raw commands";
             outcome.remarks.push(why.to_owned());

@@ -135,6 +135,10 @@ impl Contended {
         }
     }
 
+    fn writes_log_on_disk(&self) -> bool {
+        self.log.as_deref() == Some("disk")
+    }
+
     fn times(&self) -> Result<Times, Failure> {
         Ok(self.profile.0.times(self.mode()?))
     }

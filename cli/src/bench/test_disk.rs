@@ -1,7 +1,7 @@
 //! The disk under test: a locally served disk, an emulated disk or, after confirmation, a real
 //! disk.
 //!
-//! A benchmark registers, reserves, preempts and resets, but does not write to the medium. On a
+//! A benchmark registers, reserves, preempts and resets, but writes only to a quorum log. On a
 //! real disk, it therefore makes the same safety checks as other dangerous commands. It refuses a
 //! disk that this host uses or that has registrations. Without `--yes`, it only prints its plan.
 
@@ -9,6 +9,7 @@ use super::Contended;
 use crate::Context;
 use crate::contest::served::{EMULATED_DISK_NOTE, ServedTarget};
 use crate::contest::temp_dir::TempDir;
+use crate::disk::admission::{Depth, Requirements};
 use crate::disk::change::{Change, Step};
 use crate::disk::condition::{Admission, Condition};
 use crate::disk::guard;
@@ -65,10 +66,16 @@ impl TestDisk {
         let count = usize::from(args.contenders);
         let site = Self::open(&args.disks, count, context)?;
         let mut session = site.open_session(context)?;
-        if site.is_emulated_here() || ask_consent(args, &mut session, context)? {
-            return Ok(Some(site));
+        if !site.is_emulated_here() && !ask_consent(args, &mut session, context)? {
+            return Ok(None);
         }
-        Ok(None)
+        let requirements = Requirements {
+            mode: args.mode()?,
+            accept_no_aptpl: args.accept_no_aptpl,
+            holds_log: args.writes_log_on_disk(),
+        };
+        requirements.admit(session.disk, Depth::RegisterKey)?;
+        Ok(Some(site))
     }
 
     /// Opens a disk for `count` contenders, each with its own nexus.
@@ -211,6 +218,11 @@ fn ask_consent(
         }
         None => {}
     }
+    let writes = if args.writes_log_on_disk() {
+        "each owner writes a new epoch to the log on the disk"
+    } else {
+        "nothing is written to the medium"
+    };
     let change = Change {
         name: "BENCH",
         steps: vec![Step {
@@ -224,7 +236,7 @@ fn ask_consent(
         spc2: true,
         remarks: vec![format!(
             "{} contenders repeatedly register, reserve, preempt, reset the LUN and release; \
-             nothing is written to the medium, and no keys or reservations remain afterwards",
+             {writes}, and no keys or reservations remain afterwards",
             args.contenders
         )],
     };

@@ -6,9 +6,10 @@ use super::start;
 use crate::Context;
 use crate::arbitrate::setup::ProfileArg;
 use crate::client::host::Host;
+use crate::disk::admission::Requirements;
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::exit::{Exit, Failure};
-use crate::log::cluster::{RemainingSpace, make_log};
+use crate::log::cluster::{RemainingSpace, approve_new_disk, make_log};
 use crate::node::listen::ListenArgs;
 use crate::node::local_seat::{
     self, LEAVE_HINT, MembershipState, already_member_error, disk_has_wwid,
@@ -23,6 +24,7 @@ use quorum::service::node::{Seat, Status, has_left_cluster};
 use quorum::service::requests::NewDisk;
 use quorum_core::arbitration::Mode;
 use quorum_core::level::Level;
+use quorum_service::membership::founding::internal::found_without_aptpl;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -53,6 +55,9 @@ pub(crate) struct Args {
     /// The arbitration protocol: pr, or scsi2 for a disk without persistent reservations
     #[arg(long, default_value = "pr", value_parser = crate::args::parse_mode)]
     mode: Mode,
+    /// Accept a new quorum disk that forgets its reservation in a power loss
+    #[arg(long, requires = "disks")]
+    accept_no_aptpl: bool,
     /// Start at this protocol level instead of the newest, so that an older qctl can join
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(Level::NEWEST.number())))]
     level: Option<u32>,
@@ -174,6 +179,29 @@ impl Args {
         Ok(Exit::Done)
     }
 
+    /// Tests all disks before any of them is written. Returns `false` after a dry run.
+    fn approve_disks(
+        &self,
+        founding: &mut Founding,
+        context: &mut Context,
+    ) -> Result<bool, Failure> {
+        let needs = Requirements {
+            mode: self.mode,
+            accept_no_aptpl: self.accept_no_aptpl,
+            holds_log: true,
+        };
+        let mut approved = true;
+        for disk in &self.disks {
+            let admitted = approve_new_disk("cluster create", disk, needs, &self.consent, context)?;
+            approved &= admitted.is_some();
+            if let Some(disk) = admitted.filter(|disk| disk.lacks_aptpl) {
+                let accepted = found_without_aptpl(founding, disk.wwid);
+                accepted.map_err(|why| Failure::usage(why.to_string(), "omit --level"))?;
+            }
+        }
+        Ok(approved)
+    }
+
     fn create(self, context: &mut Context) -> Result<Exit, Failure> {
         let node = local_node(
             context,
@@ -190,8 +218,10 @@ impl Args {
         let places = self.host.places();
         let founding = Founding::new(&places, &self.name, self.mode, self.profile.0, node);
         let level = self.level.map_or(Level::NEWEST, Level::new);
-        let founding = founding.map_err(failed)?.at_level(level);
-        let label = founding.label();
+        let mut founding = founding.map_err(failed)?.at_level(level);
+        if !self.approve_disks(&mut founding, context)? {
+            return Ok(Exit::Done);
+        }
         let mut logs = Vec::new();
         if self.disks.is_empty() {
             logs.push(witness::prepare_first_disk(
@@ -201,19 +231,14 @@ impl Args {
             )?);
         }
         for disk in &self.disks {
-            logs.extend(make_log(
-                "cluster create",
+            logs.push(make_log(
                 disk,
-                (&label.cluster, label.id),
-                &label.times,
-                &self.consent,
+                founding.label(),
                 RemainingSpace::Erase,
                 context,
             )?);
         }
-        let Some(log) = logs.first().cloned() else {
-            return Ok(Exit::Done);
-        };
+        let log = logs[0].clone();
         let seat = founding.finish(&log).map_err(failed)?;
         start::ensure_service_running(&self.host)?;
         wait_for_owner(context, &self.host)?;

@@ -8,13 +8,14 @@
 use super::disk_set::{self, DesiredSet, Terms};
 use crate::Context;
 use crate::client::host::Host;
-use crate::disk::plan::Consent;
+use crate::disk::admission::Requirements;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::log::cluster::{RemainingSpace, make_log};
+use crate::log::cluster::{RemainingSpace, approve_new_disk, make_log};
 use crate::output::{HEALTHY_STYLE, Report};
 use crate::words::quoted;
+use quorum::service::founding::LogLabel;
 use quorum::service::node::{Seat, Status};
-use quorum::service::requests::{GetCheck, NewDisk, SeeDisk, WantDisk};
+use quorum::service::requests::{AcceptNoAptpl, GetCheck, NewDisk, SeeDisk, WantDisk};
 use quorum_core::times::ClusterTimes;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -152,20 +153,17 @@ impl Move {
         if is_current || !is_next {
             // Send the request even if the cluster already uses this disk, because the request
             // cancels any pending move to another disk.
-            let log_bytes = if is_current {
-                None
-            } else {
-                match create_empty_log(context, &self.terms.host, &self.disk, &self.terms.consent)?
-                {
-                    Some(bytes) => bytes,
-                    None => return Ok(Exit::Done),
-                }
-            };
-            let disk = NewDisk {
+            let mut disk = NewDisk {
                 wwid: wwid.clone(),
                 name: self.disk.clone(),
-                log_bytes,
+                log_bytes: None,
             };
+            if !is_current {
+                create_empty_logs(context, &self.terms, &mut [&mut disk])?;
+            }
+            if self.terms.consent.dry_run {
+                return Ok(Exit::Done);
+            }
             let reason = self.terms.reason.as_deref().unwrap_or("quorum disk change");
             let asked = self
                 .terms
@@ -234,29 +232,52 @@ pub(super) fn ensure_visible_to_members(
     ))
 }
 
-/// Creates an empty log on `disk`. Returns the log's byte range, or `None` after a dry run.
-pub(super) fn create_empty_log(
+/// Tests all the disks, then creates an empty log on each and fills in its byte range. A dry run
+/// only prints the plans.
+pub(super) fn create_empty_logs(
     context: &mut Context,
-    host: &Host,
-    disk: &str,
-    consent: &Consent,
-) -> Result<Option<Option<(u64, u64)>>, Failure> {
+    terms: &Terms,
+    disks: &mut [&mut NewDisk],
+) -> Result<(), Failure> {
+    if disks.is_empty() {
+        return Ok(());
+    }
+    let Terms { host, consent, .. } = terms;
     let seat = read_membership_record(host)?;
     let (Some(id), Some(mode), Some(profile)) = (seat.id(), seat.mode(), seat.profile()) else {
         unreachable!("a seat is checked when it is read")
     };
-    let times = ClusterTimes::of(profile, mode).arbitration;
-    let cluster = (seat.name.as_str(), id);
-    let made = make_log(
-        "cluster disk",
-        disk,
-        cluster,
-        &times,
-        consent,
-        RemainingSpace::Erase,
-        context,
-    )?;
-    Ok(made.map(|log| log.bytes))
+    let needs = Requirements {
+        mode,
+        accept_no_aptpl: terms.accept_no_aptpl,
+        holds_log: true,
+    };
+    let mut admitted = Vec::new();
+    for NewDisk { name, .. } in disks.iter() {
+        admitted.extend(approve_new_disk(
+            "cluster disk",
+            name,
+            needs,
+            consent,
+            context,
+        )?);
+    }
+    if consent.dry_run {
+        return Ok(());
+    }
+    for disk in admitted.into_iter().filter(|disk| disk.lacks_aptpl) {
+        let reason = terms.reason.as_deref().unwrap_or("--accept-no-aptpl");
+        host.change(&AcceptNoAptpl::new(disk.wwid), reason, terms.wait)?;
+    }
+    let label = LogLabel {
+        cluster: seat.name,
+        id,
+        times: ClusterTimes::of(profile, mode).arbitration,
+    };
+    for disk in disks {
+        disk.log_bytes = make_log(&disk.name, &label, RemainingSpace::Erase, context)?.bytes;
+    }
+    Ok(())
 }
 
 pub(super) fn read_membership_record(host: &Host) -> Result<Seat, Failure> {

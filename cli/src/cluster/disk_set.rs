@@ -6,7 +6,7 @@
 //! and changes the set, even if the command has exited by then.
 
 use super::disk::{
-    PEER_QUERY_TIMEOUT, create_empty_log, ensure_visible_to_members, read_membership_record,
+    PEER_QUERY_TIMEOUT, create_empty_logs, ensure_visible_to_members, read_membership_record,
     wwid_of,
 };
 use crate::Context;
@@ -78,6 +78,9 @@ pub(crate) struct Terms {
     /// How long to wait for the change to complete
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::args::parse_positive_duration)]
     pub(crate) wait: Duration,
+    /// Accept a new quorum disk that forgets its reservation in a power loss
+    #[arg(long)]
+    pub(crate) accept_no_aptpl: bool,
     /// A reason to record in the log
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
@@ -276,10 +279,7 @@ pub(crate) fn change(
         for disk in &new {
             ensure_visible_to_members(context, host, &disk.name, &disk.wwid)?;
         }
-        for disk in &mut new {
-            let made = create_empty_log(context, host, &disk.name, &terms.consent)?;
-            disk.log_bytes = made.flatten();
-        }
+        create_empty_logs(context, terms, &mut new)?;
         if terms.consent.dry_run {
             if new.is_empty() {
                 let names: Vec<&str> = desired.disks.iter().map(|one| one.name.as_str()).collect();

@@ -4,15 +4,19 @@ use super::create::{founding_failure, wait_for_owner};
 use super::start;
 use crate::Context;
 use crate::client::host::{Host, QUERY_TIMEOUT};
+use crate::disk::admission::Requirements;
 use crate::disk::plan::Consent;
 use crate::exit::{Exit, Failure};
-use crate::log::cluster::{RemainingSpace, make_log};
+use crate::log::cluster::{RemainingSpace, approve_new_disk, approve_overwrite, make_log};
+use crate::node::local_seat::disk_has_wwid;
 use crate::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::witness;
 use quorum::service::founding::Recovery;
 use quorum::service::hosted::DiskName;
 use quorum::service::requests::{GiveUpDisks, GoAlone, ReturnToCluster};
+use quorum_core::arbitration::Mode;
 use quorum_core::ids::Position;
+use quorum_service::membership::founding::internal::{recover_without_aptpl, recovered_cluster};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -45,6 +49,9 @@ pub(super) struct Args {
     /// The disk for the new log (default: the current quorum disk)
     #[arg(long, value_name = "DISK")]
     disk: Option<String>,
+    /// Accept a new quorum disk that forgets its reservation in a power loss
+    #[arg(long, requires = "disk")]
+    accept_no_aptpl: bool,
     /// The copy to recover from: the file `database` of any node (default: this node's)
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
@@ -138,6 +145,42 @@ impl Args {
         ))
     }
 
+    /// Checks the disk for the new log, and returns `false` after a dry run. The admission test
+    /// never keeps a cluster from a disk that it already has.
+    fn approve_disk(
+        &self,
+        disk: &str,
+        recovery: &mut Recovery,
+        consent: &Consent,
+        context: &mut Context,
+    ) -> Result<bool, Failure> {
+        const VERB: &str = "cluster recover";
+        let cluster = recovered_cluster(recovery);
+        let set = cluster.disks.iter().flat_map(|set| &set.present);
+        let mut wwids = cluster.disk.iter().chain(set.map(|place| &place.wwid));
+        let is_own = self.disk.is_none() || wwids.any(|wwid| disk_has_wwid(context, disk, wwid));
+        if is_own && !self.accept_no_aptpl {
+            return approve_overwrite(VERB, disk, consent, context);
+        }
+        let is_scsi2 = cluster.mode.as_deref() == Some(Mode::Spc2.name());
+        let needs = Requirements {
+            mode: if is_scsi2 {
+                Mode::Spc2
+            } else {
+                Mode::Persistent
+            },
+            accept_no_aptpl: self.accept_no_aptpl,
+            holds_log: true,
+        };
+        let Some(admitted) = approve_new_disk(VERB, disk, needs, consent, context)? else {
+            return Ok(false);
+        };
+        if admitted.lacks_aptpl {
+            recover_without_aptpl(recovery, admitted.wwid).map_err(|why| founding_failure(&why))?;
+        }
+        Ok(true)
+    }
+
     /// Creates a new quorum log and starts this machine's service with that log.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.no_disk {
@@ -152,7 +195,7 @@ impl Args {
             Ok(status) => status.disks.is_some(),
             Err(_) => read()?.has_set(),
         };
-        let recovery = if has_set {
+        let mut recovery = if has_set {
             let Some(agreed) = self.give_up_disks(context)? else {
                 return Ok(Exit::Done);
             };
@@ -167,22 +210,17 @@ impl Args {
         consent.vouches = Some(format!(
             "a new log will be created from this copy of the database, which is at position {last}. If another node is still running, the same services would run twice: only you can confirm that every other node is off or has stopped its service. Switch off any node that hangs: this copy may not know which groups it runs"
         ));
-        let label = recovery.label();
         let disk = self.disk.clone().unwrap_or_else(|| recovery.disk());
-        let made = if DiskName::parse(&disk).is_some() {
-            Some(witness::prepare_recovery_disk(&recovery, &consent)?)
-        } else {
+        let log = if DiskName::parse(&disk).is_some() {
+            witness::prepare_recovery_disk(&recovery, &consent)?
+        } else if self.approve_disk(&disk, &mut recovery, &consent, context)? {
             make_log(
-                "cluster recover",
                 &disk,
-                (&label.cluster, label.id),
-                &label.times,
-                &consent,
+                recovery.label(),
                 RemainingSpace::Keep(&recovery),
                 context,
             )?
-        };
-        let Some(log) = made else {
+        } else {
             return Ok(Exit::Done);
         };
         let seat = recovery

@@ -7,10 +7,12 @@
 //! * [`recorded`]: information from a log on the disk.
 //! * [`guard`], [`plan`], [`change`]: safety guards, confirmation, and executing a change.
 //! * [`aptpl`], [`temporary_key`]: the APTPL bit of a REGISTER; keys that last for one command.
+//! * [`admission`]: the test that a new quorum disk must pass.
 //! * [`parallel`]: runs a job on many disks at once.
 //!
 //! Every other file or directory in this module implements one subcommand.
 
+pub(crate) mod admission;
 pub(crate) mod aptpl;
 pub(crate) mod capabilities;
 mod capacity;

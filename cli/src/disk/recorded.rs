@@ -43,23 +43,16 @@ pub(super) enum LogProbe {
 }
 
 impl LogProbe {
-    /// Looks for a quorum log through the disk's first path. The session cannot read blocks
-    /// afterwards.
+    /// Looks for a quorum log through any path. The session cannot read blocks afterwards.
     pub(super) fn read(session: &mut Session) -> Self {
         let timeout = session.timeout();
-        let first = session.disk.paths.first_mut();
-        match first.and_then(|path| path.device.take()) {
-            Some(device) => match Lun::open(device, timeout) {
-                Ok(lun) => Self::of(&lun.reader()),
-                Err(error) => Self::Unknown(error.to_string()),
-            },
-            // This transport supports only reservation operations, so read the blocks through the
-            // kernel.
-            None => match FileStorage::open(Path::new(&session.disk.name)) {
-                Ok(storage) => Self::of(&storage),
-                Err(error) => Self::Unknown(error.to_string()),
-            },
-        }
+        let found = if session.speaks_scsi() {
+            Lun::on_disk(&mut session.disk, timeout).map(|lun| Self::of(&lun.reader()))
+        } else {
+            // The kernel reads even those disks on which no owner could write a log safely.
+            FileStorage::open(Path::new(&session.disk.name)).map(|storage| Self::of(&storage))
+        };
+        found.unwrap_or_else(|error| Self::Unknown(error.to_string()))
     }
 
     fn of(storage: &impl Storage) -> Self {

@@ -82,6 +82,8 @@ pub(crate) struct Session {
     timeout: Duration,
     /// Number of working paths, which come first in the list.
     working: usize,
+    /// Whether the paths have been probed. Until then, all count as working.
+    is_probed: bool,
     /// Unit attentions that were drained while probing the paths. The next read of the disk's state
     /// reports them.
     pending_attentions: Vec<PathAttention>,
@@ -220,13 +222,14 @@ impl Session {
         let may_try = purpose == Purpose::Change || disk.paths[0].way == AccessMethod::Iscsi;
         let mut session = Self {
             working: disk.paths.len(),
+            is_probed: false,
             pending_attentions: Vec::new(),
             disk,
             _nexus_lock: lock,
             timeout: arg.timeout,
             trace: global.trace,
         };
-        if may_try && session.disk.paths.len() > 1 {
+        if may_try {
             session.probe_paths();
         }
         session
@@ -234,17 +237,15 @@ impl Session {
 
     /// Probes each path and moves the failed paths to the end of the list. Probing also drains unit
     /// attentions that would make a change fail.
-    fn probe_paths(&mut self) {
+    pub(super) fn probe_paths(&mut self) {
+        if std::mem::replace(&mut self.is_probed, true) || self.disk.paths.len() == 1 {
+            return;
+        }
         let mut failures = Vec::new();
         for path in 0..self.disk.paths.len() {
-            let exchange = self.perform(path, &Verb::TestUnitReady);
-            let mut attentions = std::mem::take(&mut self.pending_attentions);
-            self.collect_attentions(path, &exchange, &mut attentions);
-            self.pending_attentions = attentions;
-            let failed = is_path_failure(&exchange.answer);
-            failures.push(failed.then(|| {
-                let failure =
-                    Failure::from_answer(&Verb::TestUnitReady, &exchange.answer, self.name());
+            let answer = self.probe(path);
+            failures.push(is_path_failure(&answer).then(|| {
+                let failure = Failure::from_answer(&Verb::TestUnitReady, &answer, self.name());
                 failure.map_or_else(String::new, |failure| failure.message)
             }));
         }
@@ -270,6 +271,31 @@ impl Session {
         self.disk.paths = working;
     }
 
+    /// Makes sure that the first path can read blocks, if any can. Leaves the unit attentions of the
+    /// other paths alone unless the first has failed.
+    pub(crate) fn start_with_working_path(&mut self) {
+        if !self.is_probed && self.disk.paths.len() > 1 && is_path_failure(&self.probe(0)) {
+            self.probe_paths();
+        }
+    }
+
+    /// Sends TEST UNIT READY, and keeps the drained unit attentions for the next read.
+    fn probe(&mut self, path: usize) -> Answer {
+        let exchange = self.perform(path, &Verb::TestUnitReady);
+        let mut attentions = std::mem::take(&mut self.pending_attentions);
+        self.collect_attentions(path, &exchange, &mut attentions);
+        self.pending_attentions = attentions;
+        exchange.answer
+    }
+
+    /// Returns whether the paths pass on any SCSI command, not only those that a log needs.
+    pub(crate) fn speaks_scsi(&self) -> bool {
+        match self.disk.paths[0].way {
+            AccessMethod::SgIo | AccessMethod::Emulated | AccessMethod::Iscsi => true,
+            AccessMethod::IocPr | AccessMethod::Nvme => false,
+        }
+    }
+
     /// Returns the indices of the working paths.
     pub(crate) fn working_paths(&self) -> std::ops::Range<usize> {
         0..self.working
@@ -277,9 +303,7 @@ impl Session {
 
     /// Returns whether this host has a path that does not work or could not be opened.
     pub(crate) fn lacks_paths(&self) -> bool {
-        // A path that could not be opened appears only in the remarks, so look for it there.
-        let is_left_out = |remark: &String| remark.starts_with("a path was left out");
-        self.working < self.disk.paths.len() || self.disk.remarks.iter().any(is_left_out)
+        self.working < self.disk.paths.len() || unopened_paths(&self.disk).next().is_some()
     }
 
     /// Returns whether `path` may be unregistered even though a registration matches it. The
@@ -404,6 +428,12 @@ impl Session {
     }
 }
 
+/// Returns a remark for each path that could not be opened. Such a path appears nowhere else.
+pub(super) fn unopened_paths(disk: &Disk) -> impl Iterator<Item = &String> {
+    let remarks = disk.remarks.iter();
+    remarks.filter(|remark| remark.starts_with("a path was left out"))
+}
+
 fn no_paths_error(name: &str) -> Failure {
     Failure::new(
         crate::exit::Exit::Transport,
@@ -436,6 +466,7 @@ pub(super) mod sessions {
         disk.paths.extend(disks.flat_map(|disk| disk.paths));
         Session {
             working: disk.paths.len(),
+            is_probed: false,
             pending_attentions: Vec::new(),
             disk,
             _nexus_lock: None,

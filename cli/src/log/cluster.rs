@@ -4,14 +4,15 @@ use super::destination::{Destination, Wish};
 use super::failure;
 use super::progress::Bar;
 use crate::Context;
+use crate::disk::admission::{Admitted, Depth, Requirements};
+use crate::disk::opening;
 use crate::disk::plan::Consent;
 use crate::exit::{Exit, Failure};
 use crate::words::quoted;
 use quorum::service::founding::{
     DiskError, LogLabel, LogOnDisk, Overwrite, Recovery, prepare_disk,
 };
-use quorum_core::ids::ClusterId;
-use quorum_core::times::Times;
+use scsi::disk::{Disk, Options};
 use std::path::Path;
 
 /// What to do with the disk space after the log.
@@ -23,45 +24,59 @@ pub(crate) enum RemainingSpace<'a> {
     Keep(&'a Recovery),
 }
 
-/// Creates the log at the start of the disk, and a partition for the remaining space. Returns
-/// `None` after a dry run.
-pub(crate) fn make_log(
+/// Checks that the disk may be overwritten. Returns `false` after a dry run.
+pub(crate) fn approve_overwrite(
     verb: &'static str,
     disk: &str,
-    (name, id): (&str, ClusterId),
-    times: &Times,
     consent: &Consent,
-    rest: RemainingSpace<'_>,
     context: &mut Context,
-) -> Result<Option<LogOnDisk>, Failure> {
-    crate::disk::opening::refuse_file(disk)?;
-    let path = Path::new(disk);
+) -> Result<bool, Failure> {
+    opening::refuse_file(disk)?;
     let sizing = Wish {
         size: None,
         segments: None,
         segment_size: None,
     };
-    let prepared = Destination::prepare(verb, path, &sizing, consent, context)?;
-    if prepared.is_none() {
+    Ok(Destination::prepare(verb, Path::new(disk), &sizing, consent, context)?.is_some())
+}
+
+/// Checks that a new quorum disk may be overwritten, and that it passes the admission test. Returns
+/// `None` after a dry run.
+pub(crate) fn approve_new_disk(
+    verb: &'static str,
+    disk: &str,
+    requirements: Requirements,
+    consent: &Consent,
+    context: &mut Context,
+) -> Result<Option<Admitted>, Failure> {
+    if consent.dry_run {
+        opening::refuse_file(disk)?;
+        requirements.admit(open(disk, context)?, Depth::ReadOnly)?;
+    }
+    if !approve_overwrite(verb, disk, consent, context)? {
         return Ok(None);
     }
-    drop(prepared);
-    let options = scsi::disk::Options::default();
-    let opened = crate::disk::opening::open(disk, &context.global, &options)?;
-    let label = LogLabel {
-        cluster: name.to_owned(),
-        id,
-        times: *times,
-    };
+    let admitted = requirements.admit(open(disk, context)?, Depth::RegisterKey)?;
+    Ok(Some(admitted))
+}
+
+/// Creates the log at the start of an approved disk, and a partition for the remaining space.
+pub(crate) fn make_log(
+    disk: &str,
+    label: &LogLabel,
+    rest: RemainingSpace<'_>,
+    context: &mut Context,
+) -> Result<LogOnDisk, Failure> {
+    let opened = open(disk, context)?;
     let bar = Bar::new(context, "writing", 0);
     let progress = &mut |done, all| bar.set_progress(done, all);
     let made = match rest {
-        RemainingSpace::Erase => prepare_disk(opened, &label, Overwrite::Everything, progress),
+        RemainingSpace::Erase => prepare_disk(opened, label, Overwrite::Everything, progress),
         RemainingSpace::Keep(recovery) => recovery.prepare_shared_disk(opened, progress),
     };
-    made.map(Some).map_err(|why| {
+    made.map_err(|why| {
         if let DiskError::Log(error) = &why {
-            return failure::from_create(path, error);
+            return failure::from_create(Path::new(disk), error);
         }
         if matches!(why, DiskError::LogTooSmall) {
             let next =
@@ -71,4 +86,8 @@ pub(crate) fn make_log(
         let next = format!("qctl disk show {}", quoted(disk));
         Failure::new(Exit::Transport, format!("{disk}: {why}"), next)
     })
+}
+
+fn open(disk: &str, context: &Context) -> Result<Disk, Failure> {
+    opening::open(disk, &context.global, &Options::default())
 }

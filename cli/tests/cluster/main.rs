@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod access;
+mod admission;
 mod alarms;
 mod alerting;
 mod another_disk;

@@ -119,6 +119,7 @@ const RIGHTS: [(Need, &[&str]); 4] = [
             "POST /cluster/upgrade",
             "POST /cluster/disk",
             "POST /cluster/disks",
+            "POST /cluster/accept-no-aptpl",
             "POST /cluster/give-up",
             "POST /cluster/invite",
             "POST /cluster/invite-witness",

@@ -169,7 +169,7 @@ fn a_unit_without_aptpl_is_unfit() {
     passed      wwid
     passed      reservations
     passed      types
-    failed      aptpl-declared  PTPL_C is 0: after a power loss the disk is open to all hosts; `arbitrate` refuses it without --accept-no-aptpl
+    failed      aptpl-declared  PTPL_C is 0: after a power loss the disk is open to all hosts; `arbitrate` and clusters refuse it without --accept-no-aptpl
     passed      register
     passed      reserve
     passed      holder-writes
@@ -183,9 +183,9 @@ fn a_unit_without_aptpl_is_unfit() {
     passed      preempt-takes
     passed      preempted-refused
     passed      old-key-refused
+    not-proven  abort-takes
     passed      unregister
     not-proven  aptpl-active
-    not-proven  abort-takes
     passed      spc2-reserve
     passed      spc2-excludes
     passed      spc2-reset-opens
@@ -210,6 +210,26 @@ fn disk_that_silently_ignores_aptpl_is_unfit() {
         "{points}"
     );
     assert_verdict(&document, output.status.code().unwrap(), "unfit");
+}
+
+#[test]
+fn disk_without_preempt_and_abort_is_unfit_only_without_resets() {
+    for (faults, answer, verdict) in [
+        ("ABORT: sense 05/24/00", "not-proven", "not-proven"),
+        ("ABORT: sense 05/26/00", "not-proven", "not-proven"),
+        (
+            "ABORT: sense 05/24/00; after 1 RESET: drop",
+            "failed",
+            "unfit",
+        ),
+    ] {
+        let world = World::new();
+        let line = "--json disk check emu:q?nexus=a --destructive --second emu:q?nexus=b --fault";
+        let output = world.qctl(line).arg(faults).output().unwrap();
+        let document: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(check_answer_named(&document, "abort-takes"), Some(answer));
+        assert_verdict(&document, output.status.code().unwrap(), verdict);
+    }
 }
 
 #[test]

@@ -112,3 +112,11 @@ fn an_interrupted_check_does_not_end_with_0() {
     assert_eq!(code, 11, "{document:#}");
     assert_eq!(world.state("q"), "none:");
 }
+
+#[test]
+fn takeovers_do_without_preempt_and_abort_if_the_disk_rejects_it() {
+    let agent = r#""$0" --fault "ABORT: sense 05/24/00" disk check-agent"#;
+    let (document, _) = World::new().check_with(agent, "--second emu:q?nexus=b");
+    assert_eq!(check_answer_named(&document, "takeover"), "passed");
+    assert_eq!(document["validation"]["abort"], false);
+}

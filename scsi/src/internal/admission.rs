@@ -86,7 +86,8 @@ pub fn declared_defects(can: &Capabilities, kind: ReservationType) -> Vec<Defect
 }
 
 /// A path that was left out of a test.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the path {name} was not tested ({answer})")]
 pub struct UntestedPath {
     /// The name of the path.
     pub name: String,

@@ -133,8 +133,7 @@ pub(super) fn flush(session: &mut Session, path: usize) -> IoOutcome {
 
 /// Returns the block device to use if the path does not support SCSI passthrough.
 fn fallback_block_device(session: &Session, path: usize) -> Option<String> {
-    let path = &session.disk.paths[path];
-    path.device.is_none().then(|| path.name.clone())
+    (!session.speaks_scsi()).then(|| session.disk.paths[path].name.clone())
 }
 
 fn offset(lba: u64, block_bytes: usize) -> u64 {

@@ -12,6 +12,7 @@ use crate::disk::temporary_key;
 use crate::exit::Failure;
 use schemars::JsonSchema;
 use scsi::disk::AccessMethod;
+use scsi::internal::is_rejected_request;
 use scsi::reservation::{Answer, Attention, Key, ReservationType, ResetScope, Verb};
 use serde::{Deserialize, Serialize};
 
@@ -334,9 +335,11 @@ impl<'a> LocalHost<'a> {
         else {
             return Ok(());
         };
+        let lacks_abort = matches!(verb, Verb::Preempt { abort: true, .. })
+            && is_rejected_request(&exchange.answer);
         Err(if matches!(exchange.answer, Answer::Conflict { .. }) {
             Status::Conflict(failure.message)
-        } else if exchange.answer == Answer::Unsupported {
+        } else if exchange.answer == Answer::Unsupported || lacks_abort {
             Status::Unsupported(failure.message)
         } else {
             Status::Failed(failure.message)

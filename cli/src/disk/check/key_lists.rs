@@ -23,7 +23,9 @@ const ROUNDS: usize = 3;
 /// Compares the key lists from READ KEYS and READ FULL STATUS. Returns `None` if the disk has no
 /// registration or supports only one of the two commands.
 pub(super) fn compare(session: &mut Session) -> Option<Point> {
-    session.disk.paths[0].device.as_ref()?;
+    if !session.speaks_scsi() {
+        return None;
+    }
     let mut point = None;
     for _ in 0..ROUNDS {
         let mut reading = session.read().ok()?;

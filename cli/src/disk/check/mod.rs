@@ -5,6 +5,7 @@
 //! reservation rules. Anything untested is *not proven*, and a disk is *fit* only if everything was
 //! tested.
 
+mod admission;
 mod block_device;
 mod blocks;
 mod boot;
@@ -114,6 +115,11 @@ impl Args {
         } else {
             Session::open_existing(&self.disk, context)?
         };
+        if self.destructive {
+            session.probe_paths();
+        } else {
+            session.start_with_working_path();
+        }
         let mut second = self.open_second_nexus(&session, context)?;
         // Ask the disk for its size if the kernel does not provide it.
         super::capacity::fill_in_size(&mut session);
@@ -161,6 +167,7 @@ impl Args {
         if self.destructive || self.after_power_cycle {
             check.audit = Some(record_audit_event(&mut session, "CHECK", &before));
         }
+        check.points.extend(admission::log_point(&mut session));
         let verdict = Verdict::from_points(&check.points);
         context.output.report(&check)?;
         Ok(match verdict {
@@ -195,6 +202,7 @@ impl Args {
                 .map(|second| LocalHost::new(second, lba))
                 .transpose()?;
             let second = local.as_mut().map(|host| SecondSide {
+                paths: second::other_nexuses(first.session, host.session),
                 host,
                 machine: None,
                 one_initiator,
@@ -212,6 +220,7 @@ impl Args {
         let (mut remote, description) =
             Remote::open(destination, self.second.as_deref(), &first, context)?;
         let second = SecondSide {
+            paths: (0..description.paths.len()).collect(),
             host: &mut remote,
             machine: Some(description),
             one_initiator,
@@ -260,7 +269,8 @@ impl Args {
             disk: name.clone(),
             ..self.disk.clone()
         };
-        let second = Session::open(&arg, context)?;
+        let mut second = Session::open(&arg, context)?;
+        second.probe_paths();
         second::validate_pair(first, &second)?;
         Ok(Some(second))
     }

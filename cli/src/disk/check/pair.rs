@@ -7,7 +7,7 @@
 //!   local takes the disk back        and the other host is refused on every path
 //! ```
 
-use super::host::{Command, Description, Host, Request, Status};
+use super::host::{Command, Description, Host, Request, Response, Status};
 use super::point::{Answer, Point};
 use crate::disk::json;
 use crate::disk::session::PathAttention;
@@ -128,11 +128,13 @@ impl Pair<'_> {
             if self.interrupts.is_interrupted() {
                 return Err("interrupted".to_owned());
             }
-            let response = self.hosts[host].ask(&Request::TakeOver {
-                key: key.get(),
-                aptpl: self.aptpl,
-                preempt: Command::preempt(key, victim, RESERVATION_TYPE, self.abort),
-            });
+            let mut response = self.take_over(host, key, victim);
+            if self.abort && matches!(response.status, Status::Unsupported(_)) {
+                // The disk lacks PREEMPT AND ABORT without declaring that.
+                (self.abort, validation.abort) = (false, false);
+                self.expect_success(host, &Request::Unregister { aptpl: self.aptpl })?;
+                response = self.take_over(host, key, victim);
+            }
             let took_us = response.took_us;
             let status = response.into_status(self.attentions);
             let error = (status != Status::Done).then(|| status.describe());
@@ -145,6 +147,14 @@ impl Pair<'_> {
             self.try_writes(host, validation);
         }
         Ok(())
+    }
+
+    fn take_over(&mut self, host: usize, key: Key, victim: Key) -> Response {
+        self.hosts[host].ask(&Request::TakeOver {
+            key: key.get(),
+            aptpl: self.aptpl,
+            preempt: Command::preempt(key, victim, RESERVATION_TYPE, self.abort),
+        })
     }
 
     fn expect_success(&mut self, host: usize, request: &Request) -> Result<(), String> {

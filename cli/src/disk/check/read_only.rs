@@ -3,6 +3,7 @@
 use super::point::{Answer, Point};
 use crate::disk::session::Session;
 use schemars::JsonSchema;
+use scsi::internal::admission::{Defect, arbitration_type, declared_defects};
 use scsi::reservation::{Capabilities, ReservationType, Support};
 use serde::Serialize;
 
@@ -65,23 +66,26 @@ pub(super) fn check_reported_support(session: &Session, can: &Capabilities) -> V
         ),
     ];
     if can.persistent == Support::Yes {
-        points.push(check_reservation_type(session, can));
-        points.push(check_aptpl(can));
+        let needed = arbitration_type(can, session.disk.paths.len());
+        let defects = declared_defects(can, needed);
+        points.push(check_reservation_type(can, needed, &defects));
+        points.push(check_aptpl(can, &defects));
+        if defects.contains(&Defect::NoBarrier) {
+            let claim = "PREEMPT AND ABORT or a LUN reset can end a deposed owner's writes";
+            points.push(Point::new("barrier", claim, Answer::Failed));
+        }
     }
     points
 }
 
-/// Checks for the reservation type that an arbiter would use: holder-only with one path, and
-/// registrants-only with several.
-fn check_reservation_type(session: &Session, can: &Capabilities) -> Point {
-    let needed = if session.disk.paths.len() > 1 {
-        ReservationType::WriteExclusiveRegistrantsOnly
-    } else {
-        ReservationType::WriteExclusive
-    };
+fn check_reservation_type(
+    can: &Capabilities,
+    needed: ReservationType,
+    defects: &[Defect],
+) -> Point {
     let answer = match can.types {
-        Some(types) if types.contains(needed) => Answer::Passed,
-        Some(_) => Answer::Failed,
+        _ if defects.contains(&Defect::MissingType(needed)) => Answer::Failed,
+        Some(_) => Answer::Passed,
         None => Answer::NotProven,
     };
     Point::new(
@@ -92,15 +96,18 @@ fn check_reservation_type(session: &Session, can: &Capabilities) -> Point {
     .because(format!("{} ({needed})", needed.full_name()))
 }
 
-fn check_aptpl(can: &Capabilities) -> Point {
+fn check_aptpl(can: &Capabilities, defects: &[Defect]) -> Point {
     let claim = "registrations can survive a power loss of the target (APTPL)";
-    match Aptpl::from_capabilities(can) {
-        Aptpl::Absent => Point::new("aptpl-declared", claim, Answer::Failed).because(
-            "PTPL_C is 0: after a power loss the disk is open to all hosts; `arbitrate` \
-             refuses it without --accept-no-aptpl",
-        ),
-        Aptpl::Unknown => Point::new("aptpl-declared", claim, Answer::NotProven),
-        Aptpl::Declared | Aptpl::Proven => Point::new("aptpl-declared", claim, Answer::Passed),
+    let point = |answer| Point::new("aptpl-declared", claim, answer);
+    if defects.contains(&Defect::NoAptpl) {
+        point(Answer::Failed).because(
+            "PTPL_C is 0: after a power loss the disk is open to all hosts; `arbitrate` and \
+             clusters refuse it without --accept-no-aptpl",
+        )
+    } else if can.aptpl_capable == Support::Yes {
+        point(Answer::Passed)
+    } else {
+        point(Answer::NotProven)
     }
 }
 
@@ -118,7 +125,7 @@ pub(super) fn quirks(can: &Capabilities) -> Vec<String> {
     );
     quirk(
         can.preempt_and_abort,
-        "no PREEMPT AND ABORT: arbitrate with --no-abort (a LUN reset then aborts the previous owner's queued I/O)",
+        "no PREEMPT AND ABORT: a LUN reset aborts the previous owner's queued I/O instead",
     );
     quirk(
         can.attentions,

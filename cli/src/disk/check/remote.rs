@@ -273,6 +273,7 @@ fn open_disk(open: &Open, context: &mut Context) -> Result<(Session, Description
     let arg: DiskArg = Session::disk_arg(names.remove(0), open.timeout);
     opening::reject_missing_disk(&arg.disk)?;
     let mut session = Session::open(&arg, context)?;
+    session.probe_paths();
     capacity::fill_in_size(&mut session);
     let wwid = session.disk.identity.wwid.as_deref().unwrap_or("none");
     if wwid != open.wwid {

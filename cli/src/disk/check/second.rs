@@ -72,3 +72,10 @@ pub(super) fn is_one_initiator(first: &Session, second: &Session) -> bool {
     };
     name(first).is_some_and(|own| name(second) == Some(own))
 }
+
+/// Returns the working paths of `second`, except the one on which `first` runs the tests.
+pub(super) fn other_nexuses(first: &Session, second: &Session) -> Vec<usize> {
+    let own = &first.disk.paths[0].nexus;
+    let is_other = |path: &usize| own.is_none() || second.disk.paths[*path].nexus != *own;
+    second.working_paths().filter(is_other).collect()
+}

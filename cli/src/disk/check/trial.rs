@@ -9,11 +9,13 @@
 use super::host::{Command, Description, Host, LocalHost, Request, Status};
 use super::pair::{self, Pair, Validation};
 use super::point::{Answer as Verdict, Point};
-use super::{blocks, key_lists, keys};
+use super::{admission, blocks, key_lists, keys};
 use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
 use crate::exit::Failure;
 use crate::interrupt::Interrupts;
+use scsi::internal::admission::{Defect, PathFindings, find_blind_path, test_paths};
+use scsi::internal::fence::Fencing;
 use scsi::reservation::{
     AttentionKind, Capabilities, Key, PersistentState, Registration, ReservationType, Support, Verb,
 };
@@ -139,6 +141,8 @@ enum Side {
 /// The other side of a trial.
 pub(super) struct SecondSide<'a> {
     pub(super) host: &'a mut dyn Host,
+    /// The indices of the paths on which this side must be refused.
+    pub(super) paths: Vec<usize>,
     /// A description of the second nexus's host, if that host is another machine.
     pub(super) machine: Option<Description>,
     /// Whether both nexuses are sessions of one initiator. Separate hosts never share an initiator,
@@ -282,21 +286,26 @@ impl<'a> Trial<'a> {
         use Side::{First, Second};
         let key = temporary_key::unused_key(&self.state()?);
         let aptpl = self.uses_aptpl();
+        let mut found = self.test_admission(key)?;
         self.expect_success("register", First, Command::register(None, Some(key), aptpl))?;
         let registered = self.state()?.has_key(key);
         self.points.extend(key_lists::compare(self.first.session));
         self.record_result("register", registered, "the key was missing on read-back")?;
-        if aptpl {
-            self.test_aptpl_active();
-        }
+        self.record_aptpl_active(&found);
         let reserve = Command::reserve;
         self.expect_success("reserve", First, reserve(key, WriteExclusive))?;
         let held = self.key_holds_reservation(key, WriteExclusive)?;
+        let timeout = self.first.session.timeout();
+        let paths = &mut self.first.session.disk.paths;
+        let is_held = |state: &PersistentState| state.is_held_by(key);
+        if let Some(defect) = find_blind_path(paths, is_held, &mut found.untested, timeout) {
+            return self.record_result("reserve", false, &format!("the disk {defect}"));
+        }
         self.record_result("reserve", held, "the reservation was missing on read-back")?;
         self.types.push(WriteExclusive);
         self.test_write("holder-writes", First, true)?;
         let other = if self.second.is_some() {
-            self.test_write("stranger-refused", Second, false)?;
+            self.test_stranger_refused()?;
             self.test_read("stranger-reads");
             let other = temporary_key::unused_key(&self.state()?);
             let verb = Command::register(None, Some(other), aptpl);
@@ -376,7 +385,7 @@ impl<'a> Trial<'a> {
             refused,
             "REGISTER with the old key was not refused",
         )?;
-        if !self.uses_abort() {
+        if !self.abort {
             return Ok(());
         }
         let again = temporary_key::unused_key(&self.state()?);
@@ -385,13 +394,32 @@ impl<'a> Trial<'a> {
             First,
             Command::register(None, Some(again), self.uses_aptpl()),
         )?;
-        self.expect_success("abort-takes", First, preempt(again, other, true))?;
+        let abort = preempt(again, other, true);
+        match self.uses_abort().then(|| self.send_command(First, abort)) {
+            Some(Status::Done) => {}
+            None | Some(Status::Unsupported(_)) => return self.test_fallback(again, other, kind),
+            Some(Status::Conflict(why) | Status::Failed(why)) => {
+                return self.record_result("abort-takes", false, &why);
+            }
+        }
         let took = self.key_holds_reservation(again, kind)?;
         self.record_result(
             "abort-takes",
             took,
             "the first nexus does not hold the reservation",
         )
+    }
+
+    /// Tests that a key can be fenced on a disk without PREEMPT AND ABORT.
+    fn test_fallback(&mut self, key: Key, victim: Key, kind: ReservationType) -> Result<(), Halt> {
+        let timeout = self.first.session.timeout();
+        let fencing = Fencing { key, victim, kind };
+        if let Err(why) = fencing.run(&mut self.first.session.disk.paths[..1], timeout) {
+            return self.record_result("abort-takes", false, &why.to_string());
+        }
+        let why = "the disk lacks it; qctl uses PREEMPT and a LUN reset instead, which worked";
+        self.add_point("abort-takes", Verdict::NotProven, Some(why.to_owned()));
+        Ok(())
     }
 
     fn test_unregister(&mut self) -> Result<(), Halt> {
@@ -497,19 +525,45 @@ impl<'a> Trial<'a> {
         errors
     }
 
-    fn test_aptpl_active(&mut self) {
-        let active = self
-            .first
-            .session
-            .capabilities()
-            .map(|(can, _)| can.aptpl_active);
-        let (answer, why) = match active {
-            Ok(Support::Yes) => (Verdict::Passed, None),
-            Ok(Support::No) => (Verdict::Failed, Some("PTPL_A reads 0".to_owned())),
-            Ok(Support::Unknown) => (Verdict::NotProven, None),
-            Err(failure) => (Verdict::Failed, Some(failure.message)),
+    /// Runs the test that every new quorum disk must pass.
+    fn test_admission(&mut self, key: Key) -> Result<PathFindings, Halt> {
+        if self.interrupts.is_interrupted() {
+            return Err(Halt);
+        }
+        let session = &mut *self.first.session;
+        let timeout = session.timeout();
+        let found = test_paths(&mut session.disk.paths, &self.capabilities, key, timeout);
+        self.points.extend(admission::paths_point(session, &found));
+        Ok(found)
+    }
+
+    fn record_aptpl_active(&mut self, found: &PathFindings) {
+        let is_tested = found.untested.len() < self.first.session.disk.paths.len();
+        let why = match self.capabilities.aptpl_capable {
+            Support::No => return,
+            Support::Yes => "PTPL_A reads 0",
+            Support::Unknown => "the disk does not report PTPL_A, so it needs --accept-no-aptpl",
         };
-        self.add_point("aptpl-active", answer, why);
+        if found.defects.contains(&Defect::NoAptpl) {
+            self.add_point("aptpl-active", Verdict::Failed, Some(why.to_owned()));
+        } else if is_tested && found.defects.is_empty() {
+            self.add_point("aptpl-active", Verdict::Passed, None);
+        }
+    }
+
+    /// Tests that the unregistered second side cannot write through any of its paths.
+    fn test_stranger_refused(&mut self) -> Result<(), Halt> {
+        const NAME: &str = "stranger-refused";
+        let paths = self.second.as_ref().map(|second| second.paths.clone());
+        let paths = paths.filter(|paths| !paths.is_empty()).ok_or(Halt)?;
+        for path in paths {
+            let status = self.send_request(Side::Second, &Request::Write { path });
+            if !matches!(status, Status::Conflict(_)) {
+                let why = format!("on path {}, {}", path + 1, status.describe());
+                return self.record_result(NAME, false, &why);
+            }
+        }
+        self.record_result(NAME, true, "")
     }
 
     /// Tests that rewriting the test block succeeds if `allowed`, and otherwise fails with a

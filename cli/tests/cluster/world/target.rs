@@ -14,10 +14,16 @@ pub(crate) struct Target {
 impl Target {
     /// Serves this file at this address.
     pub(crate) fn serve(file: &Path, address: &str) -> Self {
+        Self::serve_with(file, address, &[])
+    }
+
+    /// Like [`Self::serve`], with further options for `qctl target serve`.
+    pub(crate) fn serve_with(file: &Path, address: &str, options: &[&str]) -> Self {
         let mut process = Command::new(env!("CARGO_BIN_EXE_qctl"))
             .args(["--json", "target", "serve", "--size=64MiB"])
             .arg(format!("--file={}", file.display()))
             .arg(format!("--listen={address}"))
+            .args(options)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()

@@ -22,6 +22,23 @@ pub struct HoldCluster {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct UnholdCluster {}
 
+/// Allows the nodes to use a quorum disk that forgets its reservation in a power loss. Send it
+/// before the disk is added.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AcceptNoAptpl {
+    /// The disk's world-wide name.
+    pub wwid: String,
+}
+
+impl AcceptNoAptpl {
+    /// Creates the request for the disk with this world-wide name.
+    #[must_use]
+    pub const fn new(wwid: String) -> Self {
+        Self { wwid }
+    }
+}
+
 /// Moves the cluster to another quorum disk, which must already have an empty log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WantDisk {

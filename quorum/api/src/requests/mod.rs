@@ -41,9 +41,9 @@ pub use access::{
     GrantAccess, Listening, LogIn, LogOut, May, OpenAccess, RevokeAccess, WhoAmI,
 };
 pub use cluster::{
-    ForgetCluster, Forgotten, GiveUpDisks, GivenUp, GoAlone, HoldCluster, Invitation, Invite,
-    NewDisk, ReturnToCluster, Returned, StartCluster, StopCluster, UnholdCluster, WantDisk,
-    WantDisks, WentAlone,
+    AcceptNoAptpl, ForgetCluster, Forgotten, GiveUpDisks, GivenUp, GoAlone, HoldCluster,
+    Invitation, Invite, NewDisk, ReturnToCluster, Returned, StartCluster, StopCluster,
+    UnholdCluster, WantDisk, WantDisks, WentAlone,
 };
 pub use config::{DeleteConfig, GetConfig, SetConfig, WatchConfig};
 pub use copies::{DataCopy, GetCopies, RefillCopy, RestoreGroup, StartGroupFrom};
@@ -282,6 +282,7 @@ requests! {
     Post   "/cluster/upgrade"                       Administer   UpgradeCluster   => Changed;
     Post   "/cluster/disk"                          Administer   WantDisk         => Changed;
     Post   "/cluster/disks"                         Administer   WantDisks        => Changed;
+    Post   "/cluster/accept-no-aptpl"               Administer   AcceptNoAptpl    => Changed;
     Post   "/cluster/give-up"                       Administer   GiveUpDisks      => GivenUp;
     Post   "/cluster/invite"                        Administer   Invite           => Invitation;
     Post   "/cluster/invite-witness"                Administer   InviteWitness    => Invitation;

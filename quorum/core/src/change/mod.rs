@@ -29,6 +29,7 @@ mod history;
 mod instances;
 mod level;
 mod moves;
+mod no_aptpl;
 mod nodes;
 mod power;
 mod problems;

@@ -44,6 +44,7 @@ impl<'a> Validator<'a> {
             } => self.create_cluster([name, disk, mode, profile], node, fingerprint, addresses),
             Verb::StopCluster => Ok(self.stop_cluster(true)),
             Verb::StartCluster => Ok(self.stop_cluster(false)),
+            Verb::AcceptNoAptpl { wwid } => self.accept_no_aptpl(wwid),
             Verb::WantDisk { disk } => self.request_disk_move(disk),
             Verb::WantDisks {
                 disks,

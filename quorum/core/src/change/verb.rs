@@ -50,6 +50,13 @@ pub enum Verb {
         #[n(0)]
         disk: DiskPlace,
     },
+    /// Allows the nodes to use a quorum disk that forgets its reservation in a power loss.
+    #[n(258)]
+    AcceptNoAptpl {
+        /// The disk's world-wide name.
+        #[n(0)]
+        wwid: String,
+    },
     /// Cancels a requested move and keeps the current quorum disk.
     #[n(4)]
     KeepDisk,

@@ -22,6 +22,8 @@ pub struct Cluster {
     pub disk: Option<String>,
     /// The set of quorum disks, once more than one disk has been used or requested.
     pub disks: Option<DiskSet>,
+    /// The WWIDs of the quorum disks that may be used although they lack APTPL.
+    pub no_aptpl_disks: Vec<String>,
     /// The format and protocol level that all nodes support.
     pub level: u32,
     /// Whether an operator has stopped the cluster. The groups keep their desired state but do not
@@ -255,6 +257,7 @@ impl Cluster {
             mode: read.text("mode")?,
             disk: first.map(|disk| disk.wwid.clone()).or(read.text("disk")?),
             disks,
+            no_aptpl_disks: read.list("no_aptpl_disks")?,
             level: read.number("level", 1)?,
             promise_s: read.optional_number("promise_s")?,
             stopped: read.flag("stopped")?,

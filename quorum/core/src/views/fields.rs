@@ -139,6 +139,7 @@ pub(super) const CLUSTER_FIELDS: &[Field] = &[
     cluster_set_field("wanted_disks", Form::Texts),
     cluster_set_field("spare_disks", Form::Texts),
     cluster_set_field("silent_disks", Form::Texts),
+    cluster_set_field("no_aptpl_disks", Form::Texts),
     cluster_set_field("level", Form::Number(1, 1_000_000)),
     setting_field("promise_s", Form::Number(0, PROMISE_MAX_S)),
     cluster_set_field("stopped", Form::Flag),

@@ -176,7 +176,9 @@ impl Disks {
                     // This command may start an arbiter, whose first reservation key must include
                     // the node's current flags.
                     let marks = cx.node.key_marks(now());
+                    let no_aptpl = &cx.node.views().cluster.no_aptpl_disks;
                     self.with_slot(slot, |one| {
+                        one.contender.accept_no_aptpl(no_aptpl);
                         one.contender.feed_with(marks);
                         one.contender.send_arbiter_order(order);
                     });

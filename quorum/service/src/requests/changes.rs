@@ -6,13 +6,14 @@ use crate::requests::configuration::verb_of;
 use crate::runtime::clock;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{
-    AddNetwork, AddResource, ApplyStep, CheckStep, ClearNode, ClearResource, CreateGroup,
-    DeleteConfig, DeleteGroup, EvictNode, FollowFiles, HoldCluster, HoldGroup, LeaveNode,
-    MoveDisplacing, MoveGroup, NewDisk, NewResource, PauseDisplacing, PauseNode, RedefineGuest,
-    RefillCopy, ReleaseGroup, RemoveNetwork, RemoveResource, RenameGroup, RestartGroup,
-    RestoreGroup, ResumeNode, SetConfig, SetGroup, SetNetwork, SetNode, SetResource, Settings,
-    StartCluster, StartGroup, StartGroupFrom, StartResource, StopCluster, StopGroup, StopResource,
-    StopWithDependents, UnfollowFiles, UnholdCluster, UnholdGroup, WantDisk, WantDisks,
+    AcceptNoAptpl, AddNetwork, AddResource, ApplyStep, CheckStep, ClearNode, ClearResource,
+    CreateGroup, DeleteConfig, DeleteGroup, EvictNode, FollowFiles, HoldCluster, HoldGroup,
+    LeaveNode, MoveDisplacing, MoveGroup, NewDisk, NewResource, PauseDisplacing, PauseNode,
+    RedefineGuest, RefillCopy, ReleaseGroup, RemoveNetwork, RemoveResource, RenameGroup,
+    RestartGroup, RestoreGroup, ResumeNode, SetConfig, SetGroup, SetNetwork, SetNode, SetResource,
+    Settings, StartCluster, StartGroup, StartGroupFrom, StartResource, StopCluster, StopGroup,
+    StopResource, StopWithDependents, UnfollowFiles, UnholdCluster, UnholdGroup, WantDisk,
+    WantDisks,
 };
 use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
@@ -259,6 +260,10 @@ pub(crate) fn want_disk(request: WantDisk) -> ParsedChange {
         disk: to_disk_place(request.disk),
     };
     Ok((verb, None))
+}
+
+pub(crate) fn accept_no_aptpl(AcceptNoAptpl { wwid, .. }: AcceptNoAptpl) -> ParsedChange {
+    Ok((Verb::AcceptNoAptpl { wwid }, None))
 }
 
 pub(crate) fn want_disks(request: WantDisks) -> ParsedChange {

@@ -218,6 +218,7 @@ impl Service {
             Kind::StopCluster => Change(|_, ask| changes::stop_cluster(ask.read()?)),
             Kind::HoldCluster => Change(|_, ask| changes::hold_cluster(ask.read()?)),
             Kind::UnholdCluster => Change(|_, ask| changes::unhold_cluster(ask.read()?)),
+            Kind::AcceptNoAptpl => Change(|_, ask| changes::accept_no_aptpl(ask.read()?)),
             Kind::WantDisk => Change(|_, ask| changes::want_disk(ask.read()?)),
             Kind::WantDisks => Change(|_, ask| changes::want_disks(ask.read()?)),
             Kind::UpgradeCluster => {

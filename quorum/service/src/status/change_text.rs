@@ -149,6 +149,8 @@ impl Changes<'_> {
             "started the cluster".to_owned()
         } else if let Some(seconds) = self.new_value_of("promise_s") {
             format!("set promise_s={seconds} for the cluster")
+        } else if let Some(disks) = self.new_value_of("no_aptpl_disks") {
+            format!("accepted quorum disks without APTPL: {disks}")
         } else if let Some(node) = self.new_value_of("disk_to") {
             format!("handed the quorum disk to {node}")
         } else if let Some(disk) = self.new_value_of("next_disk_name") {

@@ -1,6 +1,7 @@
 //! Contends for a quorum disk on the node's behalf. Starts a new arbiter for each term of disk
 //! ownership.
 
+use super::aptpl_consent::AptplConsent;
 use super::{DiskUpdate, Seat};
 use qlog::{Cluster, Format, Storage};
 use quorum_arbiter::arbiter::internal::start_on_disk;
@@ -30,6 +31,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 enum ContenderOrder {
     Arbiter(ArbiterOrder),
+    /// The WWIDs of the disks that may lack APTPL.
+    AcceptNoAptpl(Vec<String>),
     /// Reads the log. Carries the node's replica of the database.
     ReadLog(Box<Database>),
     /// The state of the log, or `None` if it could not be read.
@@ -72,6 +75,7 @@ impl std::fmt::Debug for ContenderOrder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Arbiter(_) => "for the arbiter",
+            Self::AcceptNoAptpl(_) => "accept no APTPL",
             Self::ReadLog(_) => "look",
             Self::LogRead(_) => "looked",
             Self::Notice(_) => "notice",
@@ -119,6 +123,7 @@ impl Contender {
             contention: Contention::default(),
             current_term: Arc::clone(&current_term),
             is_reading_log: false,
+            aptpl_consent: AptplConsent::default(),
             orders: orders.clone(),
         };
         std::thread::Builder::new()
@@ -167,6 +172,11 @@ impl Contender {
     /// node's copy of the database.
     pub(crate) fn read_log_with(&self, replica: Database) {
         self.send(ContenderOrder::ReadLog(Box::new(replica)));
+    }
+
+    /// Lets later terms use the disks with these WWIDs although they lack APTPL.
+    pub(crate) fn accept_no_aptpl(&self, wwids: &[String]) {
+        self.send(ContenderOrder::AcceptNoAptpl(wwids.to_vec()));
     }
 
     pub(crate) fn send_arbiter_order(&self, order: ArbiterOrder) {
@@ -244,6 +254,7 @@ struct Worker {
     marks: Arc<AtomicU8>,
     /// Whether a separate thread is reading the log.
     is_reading_log: bool,
+    aptpl_consent: AptplConsent,
     orders: Sender<ContenderOrder>,
 }
 
@@ -266,6 +277,7 @@ impl Worker {
     fn handle(&mut self, order: ContenderOrder) {
         match order {
             ContenderOrder::Arbiter(order) => self.contention.handle_order(order),
+            ContenderOrder::AcceptNoAptpl(wwids) => self.aptpl_consent.add(&wwids),
             ContenderOrder::ReadLog(replica) => self.spawn_log_read(*replica),
             ContenderOrder::LogRead(found) => {
                 self.is_reading_log = false;
@@ -273,6 +285,7 @@ impl Worker {
             }
             ContenderOrder::Notice(notice) => {
                 if let ArbiterEvent::Arbitration(event) = notice.what {
+                    self.aptpl_consent.on_arbiter_event(&event);
                     self.contention.on_arbiter_event(&event);
                     self.run_steps();
                     (self.report)(SlotEvent::Event(event), None);
@@ -378,11 +391,13 @@ impl Worker {
         });
     }
 
-    fn start(&self, mut manner: ContendOptions) -> Result<Term, String> {
+    fn start(&mut self, mut manner: ContendOptions) -> Result<Term, String> {
         let bound = self.seat.times.command_bound;
         let (disk, lun) = open(&self.seat, Purpose::Arbitrate, OPEN_TIMEOUT, bound)?;
         check_wwid(&disk, self.wwid.as_deref())?;
-        let settings = self.settings(&disk);
+        let mut settings = self.settings(&disk);
+        let read_log = || read_log_state(&self.seat, &lun, &Database::new());
+        settings.config.policy.accept_no_aptpl = self.aptpl_consent.covers(&disk, read_log);
         let wwid = disk.identity.wwid.clone();
         let log: Box<dyn QuorumLog> = if lun.is_hosted() {
             Box::new(NoReadAheadLog(lun.reader()))

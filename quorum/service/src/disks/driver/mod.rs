@@ -13,6 +13,7 @@
 //! * a log is claimed only under an ownership, which every write checks;
 //! * a term never resumes: the next one reopens the disk and reads the log again.
 
+mod aptpl_consent;
 mod contender;
 mod rehearsal;
 mod writer;

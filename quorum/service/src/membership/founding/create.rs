@@ -28,6 +28,8 @@ pub struct Founding {
     node: LocalNode,
     fingerprint: String,
     level: Level,
+    /// The WWIDs of the disks that are accepted although they lack APTPL.
+    no_aptpl_disks: Vec<String>,
 }
 
 impl Founding {
@@ -57,6 +59,7 @@ impl Founding {
             node,
             fingerprint: identity.fingerprint().to_string(),
             level: Level::NEWEST,
+            no_aptpl_disks: Vec::new(),
         };
         founding.first_transaction("unknown", Vec::new())?;
         Ok(founding)
@@ -68,6 +71,11 @@ impl Founding {
     pub fn at_level(self, level: Level) -> Self {
         let level = level.min(Level::NEWEST);
         Self { level, ..self }
+    }
+
+    pub(super) fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {
+        self.no_aptpl_disks.push(wwid);
+        self.first_transaction("unknown", Vec::new()).map(drop)
     }
 
     /// Returns the label that [`prepare_disk`](super::prepare_disk) writes into the log.
@@ -134,7 +142,10 @@ impl Founding {
             place: 1,
         };
         let mut effects = Vec::new();
-        for verb in [verb, Verb::RaiseLevel { level: self.level }] {
+        let mut verbs = vec![verb, Verb::RaiseLevel { level: self.level }];
+        let accepted = self.no_aptpl_disks.iter().cloned();
+        verbs.extend(accepted.map(|wwid| Verb::AcceptNoAptpl { wwid }));
+        for verb in verbs {
             let so_far = Database::new().with(&effects);
             let validated = Change::from(verb).validate(&so_far, &Seen::default(), position);
             effects.extend(validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?);

@@ -11,7 +11,7 @@ use quorum_core::ids::ClusterId;
 use quorum_core::times::Times;
 use quorum_core::views::DiskPlace;
 use scsi::disk::Disk;
-use scsi::reservation::{Answer, Reply, Verb};
+use scsi::reservation::Answer;
 use std::fmt::Display;
 use std::io;
 use std::path::Path;
@@ -110,10 +110,7 @@ pub(super) fn write_log(
     is_large_enough: impl FnOnce(Option<(u64, u64)>) -> bool,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<LogOnDisk, DiskError> {
-    let device = disk.paths.iter_mut().find_map(|path| path.device.take());
-    let device =
-        device.ok_or_else(|| unusable_disk_error("no path to the disk supports block I/O"))?;
-    let whole = Lun::open(device, COMMAND_TIMEOUT).map_err(unusable_disk_error)?;
+    let whole = Lun::on_disk(&mut disk, COMMAND_TIMEOUT).map_err(unusable_disk_error)?;
     let unit = whole.unfenced();
     if overwrite == Overwrite::Nothing {
         let found = signs_of_use(&mut disk, &unit).map_err(unusable_disk_error)?;
@@ -182,17 +179,13 @@ fn signs_of_use(disk: &mut Disk, unit: &dyn Storage) -> io::Result<Vec<String>> 
     let mut found: Vec<String> = usages
         .map(|usage| format!("it is in use on this host: {usage}"))
         .collect();
-    if let Some(path) = disk.paths.first_mut() {
-        let answer = path
-            .reservations
-            .perform(&Verb::ReadState, COMMAND_TIMEOUT)
-            .answer;
-        if let Answer::Done(Reply::State(state)) = &answer {
+    match scsi::internal::read_state(&mut disk.paths, COMMAND_TIMEOUT) {
+        Ok(state) => {
             let keys = state.registrations.iter();
             found.extend(keys.map(|entry| format!("key {} is registered on it", entry.key)));
-        } else if !matches!(answer, Answer::Unsupported) {
-            found.push(format!("its reservations cannot be read ({answer})"));
         }
+        Err(Answer::Unsupported) => {}
+        Err(answer) => found.push(format!("its reservations cannot be read ({answer})")),
     }
     if !found.is_empty() {
         return Ok(found);

@@ -24,6 +24,7 @@
 mod create;
 mod disk;
 mod hosted;
+pub mod internal;
 mod join;
 mod recover;
 

@@ -9,10 +9,12 @@ use crate::runtime::store::{self, Store};
 use quorum_api::admin::AdminClient;
 use quorum_api::requests::GetStatus;
 use quorum_arbiter::host::node_files::Places;
+use quorum_core::change::{Change, Verb};
 use quorum_core::database::limits::STANDARD_LOG_BYTES;
 use quorum_core::database::{Database, Effect};
 use quorum_core::disks::recovery::history;
 use quorum_core::ids::{ClusterId, Position};
+use quorum_core::placement::Seen;
 use quorum_core::views::{Cluster, DiskPlace};
 use quorum_net::seat::Seat;
 use scsi::disk::Disk;
@@ -33,6 +35,8 @@ pub struct Recovery {
     label: LogLabel,
     replica: Database,
     position: Position,
+    /// The changes that the recovery makes to the replica's values.
+    changes: Vec<Effect>,
 }
 
 impl Recovery {
@@ -67,6 +71,7 @@ impl Recovery {
             seat,
             replica,
             position,
+            changes: Vec::new(),
         })
     }
 
@@ -109,6 +114,17 @@ impl Recovery {
         let moved_to = cluster.and_then(|cluster| cluster.came_to);
         let moved_to = moved_to.filter(|place| self.seat.wwid.as_ref() != Some(&place.wwid));
         moved_to.map_or_else(|| self.seat.disk.clone(), |place| place.name)
+    }
+
+    pub(super) fn cluster(&self) -> &Cluster {
+        &self.replica.views().cluster
+    }
+
+    pub(super) fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {
+        let change = Change::from(Verb::AcceptNoAptpl { wwid });
+        let validated = change.validate(&self.replica, &Seen::default(), self.position);
+        self.changes = validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?;
+        Ok(())
     }
 
     /// Returns the label that [`prepare_disk`](super::prepare_disk) writes into the new log.
@@ -187,8 +203,8 @@ impl Recovery {
         if !self.replica.fits_on(&place) {
             return Err(FoundingError::CopyTooLarge);
         }
-        let values = self
-            .replica
+        let changed = self.replica.with(&self.changes);
+        let values = changed
             .below("")
             .map(|(key, value)| Effect::Set(key.clone(), value.clone()));
         let node = self.seat.number();

@@ -1,0 +1,132 @@
+//! Refuses a new quorum disk that fails the library's admission test, before anything is written.
+//! `disk check` reports the results of the same test.
+
+use super::session::unopened_paths;
+use super::temporary_key;
+use crate::exit::{Exit, Failure};
+use crate::output;
+use crate::words::quoted;
+use quorum::lun::Lun;
+use quorum_core::arbitration::Mode;
+use scsi::disk::Disk;
+use scsi::internal::admission::{Defect, arbitration_type, declared_defects, test_paths};
+use scsi::internal::{read_capabilities, read_state};
+use scsi::reservation::{Answer, Verb};
+use std::io;
+use std::time::Duration;
+
+/// Timeout for each command.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a command requires of a quorum disk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Requirements {
+    pub(crate) mode: Mode,
+    pub(crate) accept_no_aptpl: bool,
+    pub(crate) holds_log: bool,
+}
+
+/// How far the test goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Depth {
+    /// Only reads what the disk reports, as for a dry run.
+    ReadOnly,
+    /// Also registers a temporary key on every path.
+    RegisterKey,
+}
+
+/// A disk that has passed the test.
+#[derive(Debug)]
+pub(crate) struct Admitted {
+    /// The disk's world-wide name, or its ordinary name if it has none.
+    pub(crate) wwid: String,
+    /// Whether it passed only because of `--accept-no-aptpl`.
+    pub(crate) lacks_aptpl: bool,
+}
+
+impl Requirements {
+    /// Tests the disk and closes it. Warns about each path that could not be tested.
+    pub(crate) fn admit(self, mut disk: Disk, depth: Depth) -> Result<Admitted, Failure> {
+        if self.holds_log {
+            Lun::on_disk(&mut disk, TIMEOUT).map_err(|why| no_log_error(&disk.name, &why))?;
+        }
+        let lacks_aptpl = match self.mode {
+            Mode::Persistent => self.test_reservations(&mut disk, depth)?,
+            Mode::Spc2 => false,
+        };
+        let wwid = disk.identity.wwid.unwrap_or(disk.name);
+        Ok(Admitted { wwid, lacks_aptpl })
+    }
+
+    /// Returns whether the disk lacks APTPL.
+    fn test_reservations(self, disk: &mut Disk, depth: Depth) -> Result<bool, Failure> {
+        let Disk { name, paths, .. } = disk;
+        let can = read_capabilities(paths, TIMEOUT);
+        let can = can.map_err(|answer| read_error(name, &Verb::ReadCapabilities, &answer))?;
+        let mut defects = declared_defects(&can, arbitration_type(&can, paths.len()));
+        self.refuse_defects(name, &defects)?;
+        if depth == Depth::RegisterKey {
+            let state = read_state(paths, TIMEOUT);
+            let state = state.map_err(|answer| read_error(name, &Verb::ReadState, &answer))?;
+            let found = test_paths(paths, &can, temporary_key::unused_key(&state), TIMEOUT);
+            defects.extend(found.defects);
+            self.refuse_defects(name, &defects)?;
+            for path in found.untested {
+                output::print_warning(&format!("{name}: {path}"));
+            }
+            for remark in unopened_paths(disk) {
+                output::print_warning(&format!("{}: {remark}", disk.name));
+            }
+        }
+        Ok(defects.contains(&Defect::NoAptpl))
+    }
+
+    fn refuse_defects(self, disk: &str, defects: &[Defect]) -> Result<(), Failure> {
+        let is_accepted = |defect: &Defect| *defect == Defect::NoAptpl && self.accept_no_aptpl;
+        let refused = defects.iter().find(|defect| !is_accepted(defect));
+        refused.map_or(Ok(()), |defect| Err(refusal(disk, defect)))
+    }
+}
+
+fn refusal(disk: &str, defect: &Defect) -> Failure {
+    let cleanup = format!(
+        "make sure that no other host uses the disk; `qctl disk check {} --cleanup` removes a \
+         test key that is left",
+        quoted(disk)
+    );
+    let (exit, next) = match defect {
+        Defect::NoReservations => (
+            Exit::Unsupported,
+            "choose another disk; this one needs --mode scsi2, if it has SCSI-2 reservations",
+        ),
+        Defect::MissingType(_) | Defect::NoBarrier => (Exit::Unsupported, "choose another disk"),
+        Defect::NoAptpl => (
+            Exit::Unsupported,
+            "enable APTPL on the target, or pass --accept-no-aptpl; a power loss of the target \
+             then opens the disk to every host until a node has reserved it again",
+        ),
+        Defect::KeyMishandled { .. } => (Exit::Unsafe, cleanup.as_str()),
+        Defect::SeparateReservations { .. } => (
+            Exit::Unsafe,
+            "two nodes could own this disk at once; choose another disk, or connect all nodes \
+             through the same single gateway",
+        ),
+    };
+    Failure::new(exit, format!("{disk} {defect}. Nothing was written"), next)
+}
+
+fn read_error(disk: &str, verb: &Verb, answer: &Answer) -> Failure {
+    let failure = Failure::from_answer(verb, answer, disk);
+    let failure = failure.filter(|_| *answer != Answer::Unsupported);
+    failure.unwrap_or_else(|| refusal(disk, &Defect::NoReservations))
+}
+
+fn no_log_error(disk: &str, why: &io::Error) -> Failure {
+    let exit = if why.kind() == io::ErrorKind::Unsupported {
+        Exit::Unsupported
+    } else {
+        Exit::Transport
+    };
+    let next = format!("qctl disk check {}", quoted(disk));
+    Failure::new(exit, format!("{disk} cannot hold a log: {why}"), next)
+}

@@ -1,0 +1,30 @@
+//! Records the operator's consent to a quorum disk that forgets its reservation in a power loss.
+//!
+//! The consent names one disk, so arbiters keep enforcing APTPL on all others.
+
+use super::code;
+use super::validator::{Validated, Validator, refuse};
+use crate::level::Level;
+use crate::views::key;
+
+/// Maximum length of a world-wide name, in bytes.
+const WWID_BYTES_MAX: usize = 256;
+
+impl Validator<'_> {
+    pub(super) fn accept_no_aptpl(&self, wwid: &str) -> Validated {
+        let cluster = &self.views().cluster;
+        // An older program would never take such a disk, so it could not replace a dead owner.
+        cluster.require_level(Level::FOUR, "--accept-no-aptpl")?;
+        if wwid.is_empty() || wwid.len() > WWID_BYTES_MAX {
+            let text = "the disk's world-wide name is not valid. qctl disk list shows it";
+            return Err(refuse(code::USAGE, text));
+        }
+        let mut disks = cluster.no_aptpl_disks.clone();
+        let mut edit = self.edit();
+        if disks.iter().all(|disk| disk != wwid) {
+            disks.push(wwid.to_owned());
+            edit.set(key(&["cluster", "no_aptpl_disks"]), disks);
+        }
+        Ok(edit.into_effects())
+    }
+}

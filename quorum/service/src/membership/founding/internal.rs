@@ -1,0 +1,26 @@
+//! Options of founding and recovery that only `qctl` uses. They may change in any release.
+
+use super::{Founding, FoundingError, Recovery};
+use quorum_core::views::Cluster;
+
+/// Lets the new cluster use the disk `wwid` although it lacks APTPL.
+///
+/// # Errors
+/// When the cluster's level is too low.
+pub fn found_without_aptpl(founding: &mut Founding, wwid: String) -> Result<(), FoundingError> {
+    founding.accept_no_aptpl(wwid)
+}
+
+/// Lets the recovered cluster use the disk `wwid` although it lacks APTPL.
+///
+/// # Errors
+/// When the cluster's level is too low.
+pub fn recover_without_aptpl(recovery: &mut Recovery, wwid: String) -> Result<(), FoundingError> {
+    recovery.accept_no_aptpl(wwid)
+}
+
+/// Returns the cluster's settings in the replica that is being recovered.
+#[must_use]
+pub fn recovered_cluster(recovery: &Recovery) -> &Cluster {
+    recovery.cluster()
+}
