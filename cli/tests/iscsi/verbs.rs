@@ -1,7 +1,7 @@
 //! Persistent reservation commands over `iscsi://`. Each runs as a separate process, and sees the
 //! state that the previous one left.
 
-use super::world::Disk;
+use super::world::{Disk, RunningProcess, until};
 use serde_json::Value;
 
 impl Disk {
@@ -77,4 +77,27 @@ fn concurrent_commands_on_one_host_are_serialized() {
         status["state"]["registrations"].as_array().unwrap().len(),
         1
     );
+}
+
+#[test]
+fn stale_units_of_one_target_are_challenged_at_the_same_time() {
+    // Both servers have the default target name.
+    let disks = ["--serial=ONE", "--serial=TWO"].map(|serial| Disk::serve_with_qctl(&[serial]));
+    let hosts = &disks[0].hosts;
+    let urls = disks.each_ref().map(|disk| disk.url.as_str());
+    for url in urls {
+        for (verb, option) in [("register", "--key=0xa"), ("reserve", "--type=we")] {
+            let (code, _, stderr) = hosts.run(2, &["disk", "pr", verb, url, option]);
+            assert_eq!(code, Some(0), "{stderr}");
+        }
+    }
+    let mut clear = hosts.qctl(1, &["disk", "pr", "clear", "--unregistered", "--yes"]);
+    clear.arg("--wait=10m").args(urls);
+    let _waiting = RunningProcess::spawn(clear);
+    for url in urls {
+        until("the temporary key to be registered", || {
+            let (_, document, _) = hosts.run(3, &["disk", "pr", "keys", url]);
+            (document["keys"].as_array()?.len() == 2).then_some(())
+        });
+    }
 }
