@@ -552,6 +552,7 @@ fn passwords_inside_values_are_not_copied() {
         agent_xml("web", "NoSuchAgent", "url=http://me:hunter2@web/", ""),
         agent_xml("db", "NoSuchAgent", "db_pwd=hunter2", ""),
         agent_xml("safe", "NoSuchAgent", "options=credentials=/etc/smb", ""),
+        fence_xml("pdu", "fence_apc", "pcmk_host_map=a:1;b:2;c:3"),
         fence_xml(
             "bmc",
             "fence_ipmilan",
