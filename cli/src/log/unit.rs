@@ -1,5 +1,5 @@
 //! A log that is reached through the block layer: on `iscsi://…`, an emulated unit, or the paths of
-//! a multipath map.
+//! a multipath map or an NVMe namespace.
 
 use crate::Context;
 use crate::disk::opening;
@@ -7,7 +7,7 @@ use crate::exit::{Exit, Failure};
 use crate::words::quoted;
 use quorum::lun::Lun;
 use scsi::disk::internal::open_promptly;
-use scsi::disk::{Disk, Options};
+use scsi::disk::{AccessMethod, Disk, Options};
 use scsi::reservation::{Answer, Reply, Unsent, Verb};
 use std::path::Path;
 use std::time::Duration;
@@ -28,15 +28,17 @@ pub(super) fn is_unit_name(path: &Path) -> bool {
     name.starts_with("emu:") || name.starts_with("iscsi:")
 }
 
-/// Opens the paths of a whole multipath map, because the map itself may queue a command for ever,
-/// or repeat a write. Returns `None` for anything else, or if this user may not open the paths.
+/// Opens the paths of a whole multipath map or NVMe namespace, because its block device may queue a
+/// command for ever, or repeat a write. Returns `None` for anything else, or if the paths cannot be
+/// used directly, for example without privileges.
 pub(super) fn open_paths_of_map(path: &Path, context: &Context) -> Option<Lun> {
     let options = Options {
         bound: TIMEOUT,
         ..Options::default()
     };
     let mut disk = opening::open_without_usages(path.to_str()?, &context.global, &options).ok()?;
-    (disk.paths.len() > 1).then(|| Lun::on_disk(&mut disk, TIMEOUT).ok())?
+    let is_nvme = disk.paths.iter().any(|path| path.way == AccessMethod::Nvme);
+    (is_nvme || disk.paths.len() > 1).then(|| Lun::on_disk(&mut disk, TIMEOUT).ok())?
 }
 
 /// Opens the unit and reads its registrations.

@@ -174,6 +174,30 @@ fn the_disk_stays_reserved_while_a_fenced_write_may_arrive() {
 }
 
 #[test]
+fn an_unfenced_write_holds_back_the_release_and_the_next_term() {
+    let san = San::new();
+    san.set(1, Link::Standby);
+    let (mut owner, lun, ownership) = san.own();
+    let log = continue_log(&lun, &ownership, 0);
+    san.set(0, Link::CutAtNextWrite);
+    log.append_durable(b"lost").unwrap_err();
+    let arbiter = owner.stop_feeding();
+    arbiter.release();
+    assert_eq!(arbiter.join(), Some(Stopped::Released { confirmed: false }));
+    drop((log, lun));
+
+    let (disk, lun) = san.open();
+    let refusal = Arbiter::start_on_disk(disk, Some(&lun), san.world.settings(1)).unwrap_err();
+    assert!(
+        refusal.to_string().contains("may still arrive"),
+        "{refusal}"
+    );
+    san.set(0, Link::Up);
+    let (_owner, lun, ownership) = san.own();
+    continue_log(&lun, &ownership, 1);
+}
+
+#[test]
 fn the_log_follows_the_active_port() {
     let san = San::new();
     san.set(0, Link::Standby);

@@ -260,11 +260,12 @@ fn nodes_with_names(identity: &Identity, roots: &Roots) -> BTreeSet<String> {
         .collect()
 }
 
-/// Every block device but partitions.
+/// Every block device but partitions and the hidden paths of NVMe, which have no node.
 fn whole_disks(roots: &Roots) -> impl Iterator<Item = String> {
     sysfs::list_dir(&roots.sys.join("class/block"))
         .into_iter()
         .filter(|name| !roots.block(name).join("partition").exists())
+        .filter(|name| sysfs::read_text(&roots.block(name).join("hidden")).as_deref() != Some("1"))
 }
 
 /// Reads the WWID, which SCSI exposes on the device and NVMe on the block device.

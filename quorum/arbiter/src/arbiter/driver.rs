@@ -32,7 +32,7 @@ use super::serials::Block;
 use super::stall::StallWatch;
 use super::watchdog_feeder::{NotArmed, WatchdogFeeder};
 use crate::host::now;
-use quorum_core::arbitration::internal::{add_path, report_path, writable_paths};
+use quorum_core::arbitration::internal::{PathReport, add_path, report_path, writable_paths};
 use quorum_core::arbitration::{
     Arbitration, Event, Input, KeyMarks, Output, PathId, Status, Stopped,
 };
@@ -297,6 +297,12 @@ impl Driver {
         // was made.
         if matches!(input, Input::Release | Input::Park) {
             self.with_ownership(Ownership::revoke);
+        }
+        // The machine must know of a lost write before it decides whether to open the disk.
+        if input == Input::Release
+            && let Some(path) = self.log_paths.unresolved_write()
+        {
+            self.handle_path_update(PathUpdate::Report(path, PathReport::WriteLost));
         }
         self.drive(|machine| machine.handle(now(), input));
     }

@@ -1,12 +1,14 @@
 //! Starts an arbiter on all paths of a disk, with the options that only `qctl` needs. This module
 //! is not part of the supported API.
 
+use super::lost_write_file::LostWriteFile;
 use super::path_watcher::PathWatcher;
 use super::{Arbiter, ContendOptions, QuorumLog, Settings, StartError};
 use crate::lun::Lun;
 use quorum_core::arbitration::Mode;
-use scsi::disk::Disk;
+use quorum_core::arbitration::internal::PathTraits;
 use scsi::disk::internal::NewPaths;
+use scsi::disk::{Disk, Identity};
 use std::io;
 use std::sync::Arc;
 
@@ -25,6 +27,10 @@ pub fn start_on_disk(
     config.paths = u16::try_from(disk.paths.len()).map_err(io::Error::other)?;
     let interval = config.times.defend_interval;
     let new_paths = NewPaths::watch(&disk).filter(|_| config.mode == Mode::Persistent);
+    let traits = PathTraits {
+        may_grow: new_paths.is_some(),
+        confuses_sessions: is_lio(&disk.identity),
+    };
     let path_count = config.paths;
     let (mut names, mut handles) = (Vec::new(), Vec::new());
     for path in disk.paths {
@@ -36,12 +42,15 @@ pub fn start_on_disk(
         let why = "the log's unit was not made from this disk by `Lun::on_disk`";
         return Err(io::Error::new(io::ErrorKind::InvalidInput, why).into());
     }
-    let arbiter = Arbiter::launch(handles, log, settings, contend, new_paths.is_some())?;
+    let file = LostWriteFile::of(&settings);
+    let check = || lun.map_or(Ok(()), |lun| file.check_drained(lun));
+    let arbiter = Arbiter::launch(handles, log, settings, contend, traits, check)?;
     if let Some(lun) = lun {
         lun.attach_companion(arbiter.companion());
         lun.paths().connect(Arc::clone(&arbiter.log_paths));
     }
     if new_paths.is_some() || lun.is_some_and(|lun| lun.paths().count() > 1) {
+        arbiter.log_paths.remember_lost_writes_in(file);
         let watcher = PathWatcher {
             log_paths: Arc::clone(&arbiter.log_paths),
             lun: lun.cloned(),
@@ -53,4 +62,10 @@ pub fn start_on_disk(
         watcher.start(interval)?;
     }
     Ok(arbiter)
+}
+
+/// Recognises Linux's target by its vendor or its IEEE company ID. Appliances change the former.
+fn is_lio(identity: &Identity) -> bool {
+    let has_company_id = |wwid: &String| wwid.starts_with("naa.6001405");
+    identity.vendor.as_deref() == Some("LIO-ORG") || identity.wwid.iter().any(has_company_id)
 }

@@ -6,11 +6,12 @@
 //! Invariant: from the report of a lost write until the machine has handled it, no path is writable.
 
 use super::alarm::Alarm;
+use super::lost_write_file::LostWriteFile;
 use quorum_core::arbitration::PathId;
 use quorum_core::arbitration::internal::PathReport;
 use scsi::reservations::Reservations;
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// A message for the driver.
@@ -25,6 +26,8 @@ pub(crate) struct LogPaths {
     state: Mutex<State>,
     changed: Condvar,
     alarm: Arc<Alarm>,
+    /// Set if the log has, or may get, several paths.
+    file: OnceLock<LostWriteFile>,
 }
 
 #[derive(Default)]
@@ -32,6 +35,8 @@ struct State {
     updates: VecDeque<PathUpdate>,
     /// `None` unless this node holds the disk.
     writable: Option<Vec<PathId>>,
+    /// The path whose lost write is not known to be fenced or drained.
+    unresolved: Option<PathId>,
     is_watcher_due: bool,
     is_closed: bool,
 }
@@ -48,6 +53,7 @@ impl LogPaths {
             state: Mutex::default(),
             changed: Condvar::new(),
             alarm,
+            file: OnceLock::new(),
         }
     }
 
@@ -60,10 +66,30 @@ impl LogPaths {
         self.lock().writable.clone()
     }
 
-    /// Makes the path watcher run now.
-    pub(crate) fn wake_watcher(&self) {
-        self.lock().is_watcher_due = true;
-        self.changed.notify_all();
+    pub(super) fn remember_lost_writes_in(&self, file: LostWriteFile) {
+        self.file.get_or_init(|| file);
+    }
+
+    /// Records a write that has had no response, and wakes the path watcher to resolve it.
+    pub(crate) fn on_write_lost(&self, path: PathId, name: &str) {
+        if let Some(file) = self.file.get() {
+            file.record(name);
+            let mut state = self.lock();
+            (state.unresolved, state.is_watcher_due) = (Some(path), true);
+            self.changed.notify_all();
+        }
+    }
+
+    /// Records that the write that was lost on `path` is fenced or drained.
+    pub(crate) fn on_write_resolved(&self, path: PathId) {
+        let resolved = self.lock().unresolved.take_if(|lost| *lost == path);
+        if let (Some(_), Some(file)) = (resolved, self.file.get()) {
+            file.clear();
+        }
+    }
+
+    pub(crate) fn unresolved_write(&self) -> Option<PathId> {
+        self.lock().unresolved
     }
 
     /// Lets the path watcher sleep for at most `pause`. Returns whether the arbiter still runs.

@@ -47,6 +47,7 @@ pub mod internal;
 mod lock;
 mod log_paths;
 mod log_reader;
+mod lost_write_file;
 mod names;
 mod notice;
 mod ownership;
@@ -82,7 +83,7 @@ use driver::{Driver, Inbox, Requests, State};
 use lock::NexusLocks;
 use log_reader::{ClaimedIncarnation, LogReader};
 use path::Path;
-use quorum_core::arbitration::internal::expect_more_paths;
+use quorum_core::arbitration::internal::{PathTraits, set_path_traits};
 use quorum_core::arbitration::{Arbitration, Config, KeyMarks, PathId, Stopped};
 use scsi::disk::Disk;
 use scsi::reservations::{Companion, Reservations};
@@ -238,15 +239,19 @@ impl Arbiter {
         settings: Settings,
         contend: ContendOptions,
     ) -> Result<Self, StartError> {
-        Self::launch(paths, log, settings, contend, false)
+        Self::launch(paths, log, settings, contend, PathTraits::default(), || {
+            Ok(())
+        })
     }
 
+    /// Starts the arbiter, unless `check` fails. That runs once the nexuses are locked.
     fn launch(
         paths: Vec<Box<dyn Reservations>>,
         log: Option<Box<dyn QuorumLog>>,
         settings: Settings,
         contend: ContendOptions,
-        may_gain_paths: bool,
+        traits: PathTraits,
+        check: impl FnOnce() -> std::io::Result<()>,
     ) -> Result<Self, StartError> {
         let mut config = settings.config;
         config.policy.has_log = log.is_some();
@@ -271,6 +276,7 @@ impl Arbiter {
             &settings.nexuses,
             now() + times.command_bound + times.lateness,
         )?;
+        check()?;
 
         let notices = Notices::new();
         let alarm = Arc::new(Alarm::new()?);
@@ -316,9 +322,7 @@ impl Arbiter {
             .transpose()?;
         let timer = self_stop::start(Arc::clone(&term), notices.clone(), Arc::clone(&alarm))?;
         let mut machine = Arbitration::new(config);
-        if may_gain_paths {
-            expect_more_paths(&mut machine);
-        }
+        set_path_traits(&mut machine, traits);
         if contend.in_line {
             machine.stand_in_line();
         }

@@ -26,6 +26,7 @@ pub(super) struct LunPath {
 #[derive(Default)]
 struct State {
     lost_write: LostWrite,
+    has_responded: bool,
     /// When the path was last found to accept I/O, unless a command has failed since.
     ready_at: Option<Instant>,
 }
@@ -123,6 +124,13 @@ impl LunPath {
         ready_at.is_some_and(|at| at.elapsed() < age)
     }
 
+    /// Returns whether the unit responds on this path now, even with a refusal.
+    pub(super) fn responds(&self, timeout: Duration) -> bool {
+        lock(&self.state).has_responded = false;
+        let _any_response_counts = self.probe(timeout);
+        lock(&self.state).has_responded
+    }
+
     pub(super) fn lost_write(&self) -> LostWrite {
         lock(&self.state).lost_write
     }
@@ -154,14 +162,19 @@ impl LunPath {
         match status {
             // A host adapter may make up other statuses, such as BUSY.
             Ok(Status::GOOD | Status::CHECK_CONDITION | Status::RESERVATION_CONFLICT) => {
-                if std::mem::take(&mut state.lost_write) == LostWrite::Reported {
+                state.has_responded = true;
+                let lost = std::mem::take(&mut state.lost_write);
+                if let Some(arbiter) = self.arbiter.get().filter(|_| lost != LostWrite::None) {
+                    arbiter.on_write_resolved(self.id);
+                }
+                if lost == LostWrite::Reported {
                     report(PathReport::Drained);
                 }
             }
             Err(DeviceError::TimedOut | DeviceError::Transport(_)) if is_write => {
                 state.lost_write = LostWrite::Unreported;
                 if let Some(arbiter) = self.arbiter.get() {
-                    arbiter.wake_watcher();
+                    arbiter.on_write_lost(self.id, &self.name);
                 }
             }
             Ok(_) | Err(_) => {}

@@ -70,6 +70,13 @@ impl LunPaths {
         lock(&self.list).len()
     }
 
+    /// Returns whether the unit responds on the path with this name.
+    pub(crate) fn responds(&self, name: &str) -> bool {
+        self.all()
+            .iter()
+            .any(|path| path.name == name && path.responds(self.timeout))
+    }
+
     pub(super) fn all(&self) -> Vec<Arc<LunPath>> {
         lock(&self.list).clone()
     }
@@ -125,6 +132,12 @@ impl LunPaths {
             match self.check_ready(&path) {
                 Ok(()) => {
                     lock(&self.list).sort_by_key(|other| other.id != path.id);
+                    // The arbiter allows a write only once the lost one is fenced.
+                    if let Some(arbiter) = self.arbiter.get()
+                        && let Some(lost) = arbiter.unresolved_write()
+                    {
+                        arbiter.on_write_resolved(lost);
+                    }
                     return Ok(path);
                 }
                 Err(failure) => reasons.push(format!("{}: {failure}", path.name)),
@@ -174,8 +187,7 @@ impl LunPaths {
         let is_lost = |path: &Arc<LunPath>| path.lost_write() == LostWrite::Unreported;
         let (lost, others): (Vec<_>, Vec<_>) = self.all().into_iter().partition(is_lost);
         for path in lost {
-            let _any_response_drains = path.probe(self.timeout);
-            if !is_lost(&path) {
+            if path.responds(self.timeout) || !is_lost(&path) {
                 continue;
             }
             let works = |other: &Arc<LunPath>| self.check_ready(other).is_ok();

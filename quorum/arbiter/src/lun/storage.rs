@@ -132,7 +132,11 @@ impl LunStorage {
         if failure.cause.may_be_the_path() {
             self.lun.paths().avoid(path);
         }
-        failure.into()
+        let error = io::Error::from(failure);
+        if self.lun.paths().count() == 1 {
+            return error;
+        }
+        io::Error::new(error.kind(), format!("{}: {error}", path.name))
     }
 
     fn flush_all(&self) -> io::Result<()> {

@@ -36,16 +36,25 @@ pub fn writable_paths(machine: &Arbitration) -> Vec<PathId> {
     }
 }
 
-/// Makes the machine choose a reservation type that admits further paths, even if it has only one.
-/// Call this before starting.
-pub const fn expect_more_paths(machine: &mut Arbitration) {
+/// What the driver knows about a disk's paths before the start.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct PathTraits {
+    /// Whether paths may be added. The reservation type must then admit them from the start.
+    pub may_grow: bool,
+    /// Whether the target takes any session of the holder's iSCSI name and portal group for the
+    /// holder, registered or not. LIO does, because it compares only four bytes of the ISID.
+    pub confuses_sessions: bool,
+}
+
+/// Describes the disk's paths to the machine. Call this before starting.
+pub const fn set_path_traits(machine: &mut Arbitration, traits: PathTraits) {
     match &mut machine.0 {
-        Machine::Persistent(machine) => machine.expect_more_paths(),
+        Machine::Persistent(machine) => machine.set_path_traits(traits),
         Machine::Spc2(_) => {}
     }
 }
 
-/// Adds a path, which gets the next free id. The machine must [expect it](expect_more_paths).
+/// Adds a path, which gets the next free id. Needs [`PathTraits::may_grow`].
 pub fn add_path(machine: &mut Arbitration, now: Instant) {
     match &mut machine.0 {
         Machine::Persistent(machine) => machine.add_path(now),

@@ -15,6 +15,7 @@
 //! mark K|none    epoch ours|other    park    release    path N up|down    serials N    feed
 //! handed-over    stalled
 //! write-lost N   drained N   write-conflict N   add-path    reports from the block layer
+//! confuses-sessions   the target is LIO; a key's PORT may be `tpgN`, an iSCSI portal group
 //! writable       prints the paths on which the log may be written
 //! was-reset      the kernel reports a reset
 //! may-take       a machine that is waiting in line starts to contend
@@ -25,7 +26,9 @@
 //! ```
 
 use goldenscript::{Argument, Command};
-use quorum_core::arbitration::internal::{PathReport, add_path, report_path, writable_paths};
+use quorum_core::arbitration::internal::{
+    PathReport, PathTraits, add_path, report_path, set_path_traits, writable_paths,
+};
 use quorum_core::arbitration::{
     Arbitration, CommandId, Guards, Input, Output, ParkedMark, PathId, Status,
 };
@@ -185,6 +188,14 @@ impl SingleMachine {
                 let path = PathId(word()?.parse().map_err(|_| "not a path")?);
                 report_path(&mut self.machine, self.now, path, report);
                 return Ok(self.drain());
+            }
+            "confuses-sessions" => {
+                let traits = PathTraits {
+                    confuses_sessions: true,
+                    ..PathTraits::default()
+                };
+                set_path_traits(&mut self.machine, traits);
+                return Ok(String::new());
             }
             "add-path" => {
                 add_path(&mut self.machine, self.now);
@@ -424,6 +435,14 @@ fn key_and_port(word: &str) -> Result<(Key, Option<NexusId>), String> {
     let Some((word, port)) = word.split_once('@') else {
         return Ok((key(word)?, None));
     };
+    if let Some(group) = port.strip_prefix("tpg") {
+        let (name, isid) = ("iqn.2026-01.test:a".into(), None);
+        let nexus = NexusId::Scsi {
+            initiator: TransportId::Iscsi { name, isid },
+            relative_target_port: group.parse().ok(),
+        };
+        return Ok((key(word)?, Some(nexus)));
+    }
     let port: u64 = port.parse().map_err(|_| format!("not a port: {port}"))?;
     let nexus = NexusId::Scsi {
         initiator: TransportId::Sas(port.to_be_bytes()),

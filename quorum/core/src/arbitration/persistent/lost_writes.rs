@@ -15,7 +15,8 @@
 //! * An abort covers only the registrations that the same command removes. A reset follows if the
 //!   lost path's registration may have been gone already, or if the disk cannot abort.
 //! * Until a fenced path has drained, it is not registered and the reservation is not released.
-//! * Paths that share a registration, as on NVMe, cannot fence each other. The log then waits.
+//! * Paths cannot fence each other if one registration admits both, as on NVMe or within one portal
+//!   group of LIO. The log then waits.
 
 use super::super::internal::PathReport;
 use super::verdict::{Verdict, count_registrations, evaluate};
@@ -23,8 +24,10 @@ use super::{
     Answer, CommandId, Event, Instant, PathId, Persistent, PersistentState, Phase, Refusal, Reply,
     ReservationType, Verb,
 };
-use scsi::reservation::ResetScope;
+use scsi::reservation::{Key, NexusId, ResetScope};
 use scsi::wire::sense;
+use scsi::wire::transport_id::TransportId;
+use std::collections::BTreeSet;
 
 /// Maximum number of attempts for one lost write. Each may reset the disk.
 const ATTEMPTS_MAX: u32 = 8;
@@ -78,7 +81,10 @@ impl Persistent {
         };
         let key = owning.key;
         let lists_every_path = self.paths.compare_with_registrations(state, key);
+        self.has_confusable_paths |=
+            self.path_traits.confuses_sessions && shares_a_portal_group(state, key);
         let is_possible = self.paths.has_unfenced_write()
+            && !self.has_confusable_paths
             && kind == ReservationType::WriteExclusiveRegistrantsOnly
             && !self.capabilities.registers_several
             && self.paths.can_fence_from(path, key)
@@ -140,6 +146,21 @@ impl Persistent {
             _ => {}
         }
     }
+}
+
+/// Returns whether two registrations of `key` may be sessions with one iSCSI portal group.
+fn shares_a_portal_group(state: &PersistentState, key: Key) -> bool {
+    let mut groups = BTreeSet::new();
+    let mut own = state.registrations.iter().filter(|one| one.key == key);
+    own.any(|one| match &one.nexus {
+        Some(NexusId::Scsi {
+            initiator,
+            relative_target_port,
+        }) => {
+            matches!(initiator, TransportId::Iscsi { .. }) && !groups.insert(*relative_target_port)
+        }
+        Some(NexusId::Nvme { .. }) | None => !groups.insert(None),
+    })
 }
 
 fn is_unsupported(answer: &Answer) -> bool {

@@ -58,6 +58,7 @@ mod win;
 
 use super::dispatch::{CommandSequence, Dispatch, NORMALIZED_NOW, failure_text, normalize_instant};
 use super::guards::Guard;
+use super::internal::PathTraits;
 use super::keys::{KeyOwner, Serials};
 use super::term::Term;
 use super::{
@@ -132,8 +133,9 @@ pub(crate) struct Persistent {
     foreign_removed: VecDeque<Instant>,
     /// When a path last became usable, if ever.
     path_up_at: Option<Instant>,
-    /// Whether paths may be added after the start.
-    expects_more_paths: bool,
+    path_traits: PathTraits,
+    /// Whether two paths have been seen that the target cannot tell apart.
+    has_confusable_paths: bool,
 }
 
 /// The machine's current phase.
@@ -189,7 +191,8 @@ impl Persistent {
             rivals: BTreeSet::new(),
             foreign_removed: VecDeque::new(),
             path_up_at: None,
-            expects_more_paths: false,
+            path_traits: PathTraits::default(),
+            has_confusable_paths: false,
         }
     }
 
@@ -241,8 +244,8 @@ impl Persistent {
         self.needs_permit = true;
     }
 
-    pub(crate) const fn expect_more_paths(&mut self) {
-        self.expects_more_paths = true;
+    pub(crate) const fn set_path_traits(&mut self, traits: PathTraits) {
+        self.path_traits = traits;
     }
 
     pub(crate) fn add_path(&mut self, now: Instant) {
@@ -363,7 +366,7 @@ impl Persistent {
             state.registrations.iter().filter(own).count()
         });
         let shared = ReservationType::WriteExclusiveRegistrantsOnly;
-        let may_grow = self.expects_more_paths && probe::has_type(&self.capabilities, shared);
+        let may_grow = self.path_traits.may_grow && probe::has_type(&self.capabilities, shared);
         let several = self.dispatch.config.paths > 1 || nexuses > 1 || may_grow;
         if several && !self.capabilities.host_registration {
             shared
@@ -591,9 +594,9 @@ impl Persistent {
             Phase::Stopped(_) => {}
             Phase::Idle | Phase::Resting { .. } => self.stop(Stopped::Withdrawn),
             Phase::Leaving(leaving) => leaving.request_stop(),
-            // An unreserved disk would admit the fenced write.
+            // An unreserved disk would admit the lost write.
             Phase::Owning(_) | Phase::Registering(_) | Phase::Win(_)
-                if self.paths.has_fenced_write() =>
+                if self.paths.has_lost_write() =>
             {
                 self.stop(Stopped::Released { confirmed: false });
             }

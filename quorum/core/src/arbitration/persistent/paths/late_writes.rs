@@ -47,8 +47,8 @@ impl Paths {
         self.with(LateWrite::MayLand).next().is_some()
     }
 
-    pub(crate) fn has_fenced_write(&self) -> bool {
-        self.with(LateWrite::Fenced).next().is_some()
+    pub(crate) fn has_lost_write(&self) -> bool {
+        self.with(LateWrite::None).count() < self.list.len()
     }
 
     /// Returns whether every path with an unfenced write is known to have `key`.
