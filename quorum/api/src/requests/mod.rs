@@ -153,7 +153,7 @@ macro_rules! described {
     };
 }
 
-macro_rules! requests {
+macro_rules! routes {
     ($($(#[$only:meta])? $method:ident $path:literal $need:ident $request:ident => $answer:ty $(as $sent:ty)?;)*) => {
         $($(#[$only])? impl Request for $request {
             const METHOD: Method = Method::$method;
@@ -161,12 +161,14 @@ macro_rules! requests {
             type Answer = $answer;
         })*
 
-        /// One variant for each type of request. This enum can be exhaustive because the facade
-        /// crate does not export it. When a request is added, the service does not compile until it
-        /// handles that request.
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        pub enum RequestKind {
-            $($(#[$only])? #[doc = concat!("`", $path, "`")] $request,)*
+        /// What only the service needs. This module is not part of the supported API.
+        pub mod internal {
+            /// One variant for each type of request. When a request is added, the service does not
+            /// compile until it handles that request.
+            #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+            pub enum Kind {
+                $($(#[$only])? #[doc = concat!("`", $path, "`")] $request,)*
+            }
         }
 
         /// Every request of the interface.
@@ -175,15 +177,42 @@ macro_rules! requests {
             path: $path,
             name: stringify!($request),
             need: Need::$need,
-            kind: RequestKind::$request,
+            kind: internal::Kind::$request,
             request: SchemaOf::<$request>::inline,
             answer: SchemaOf::<described!($answer $(, $sent)?)>::reference,
         },)*];
     };
 }
 
+macro_rules! released_kinds {
+    ($($(#[$only:meta])? $method:ident $path:literal $need:ident $request:ident => $answer:ty $(as $sent:ty)?;)*) => {
+        /// One variant for each type of request in version 0.1.3. [`ROUTES`] has the later ones too.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum RequestKind {
+            $($(#[$only])? #[doc = concat!("`", $path, "`")] $request,)*
+        }
+
+        impl RequestKind {
+            /// Looks up the request for a `GET` or `POST` of this path.
+            #[must_use]
+            pub fn of(is_post: bool, path: &str) -> Option<Self> {
+                let kind = internal::Kind::of(is_post, path)?;
+                let all = [$($(#[$only])? (internal::Kind::$request, Self::$request),)*];
+                all.into_iter().find_map(|(one, released)| (one == kind).then_some(released))
+            }
+        }
+    };
+}
+
+macro_rules! requests {
+    ({ $($released:tt)* } { $($later:tt)* }) => {
+        released_kinds! { $($released)* }
+        routes! { $($released)* $($later)* }
+    };
+}
+
 // The columns are: method, path, required permission, request type and response type.
-requests! {
+requests! {{
     Get    "/status"                                Look         GetStatus        => Status as StatusWithHealth;
     Get    "/pulse"                                 Look         GetPulse         => Pulse;
     Get    "/networks"                              Look         GetNetworks      => Vec<Network>;
@@ -282,7 +311,6 @@ requests! {
     Post   "/cluster/upgrade"                       Administer   UpgradeCluster   => Changed;
     Post   "/cluster/disk"                          Administer   WantDisk         => Changed;
     Post   "/cluster/disks"                         Administer   WantDisks        => Changed;
-    Post   "/cluster/accept-no-aptpl"               Administer   AcceptNoAptpl    => Changed;
     Post   "/cluster/give-up"                       Administer   GiveUpDisks      => GivenUp;
     Post   "/cluster/invite"                        Administer   Invite           => Invitation;
     Post   "/cluster/invite-witness"                Administer   InviteWitness    => Invitation;
@@ -301,4 +329,7 @@ requests! {
     Post   "/access/close"                          Administer   CloseAccess      => Changed;
     Post   "/tokens/{name}/grant"                   Administer   GrantAccess      => Changed;
     Post   "/tokens/{name}/revoke"                  Administer   RevokeAccess     => Changed;
-}
+} {
+    // New requests go here, because `RequestKind` was released as an exhaustive enum.
+    Post   "/cluster/accept-no-aptpl"               Administer   AcceptNoAptpl    => Changed;
+}}

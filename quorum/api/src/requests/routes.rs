@@ -1,7 +1,8 @@
 //! Requests represented as data, used to describe the interface and to look up a request by its
 //! path.
 
-use super::{AccessRequirement, Method, ROUTES, RequestKind};
+use super::internal::Kind;
+use super::{AccessRequirement, Method, ROUTES};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use std::marker::PhantomData;
 
@@ -15,12 +16,12 @@ pub struct Route {
     /// The name of the request's type.
     pub name: &'static str,
     pub(super) need: AccessRequirement,
-    pub(super) kind: RequestKind,
+    pub(super) kind: Kind,
     pub(super) request: fn(&mut SchemaGenerator) -> Schema,
     pub(super) answer: fn(&mut SchemaGenerator) -> Schema,
 }
 
-impl RequestKind {
+impl Kind {
     /// Looks up the request for a `GET` or `POST` of this path.
     #[must_use]
     pub fn of(is_post: bool, path: &str) -> Option<Self> {
