@@ -12,6 +12,7 @@ pub(crate) fn describe_event(event: &MembershipEvent) -> String {
                 Suspicion::OldProof => "its proof is old",
                 Suspicion::Parked => "it has parked",
                 Suspicion::DiskSilent => "the disk is silent",
+                Suspicion::CannotWrite => "it cannot write",
                 _ => "?",
             };
             format!("suspects {owner}: {why}")

@@ -4,16 +4,15 @@ mod rounds;
 mod waits;
 
 use quorum_sim::cluster::internal::run_with_write_faults;
-use std::collections::HashSet;
-use std::hash::Hash;
+use std::collections::BTreeSet;
 
 /// Visits every reachable state of a model. `next` returns a state's successors, or the property
 /// that the state violates.
-fn explore<S: Copy + Eq + Hash>(
+fn explore<S: Copy + Ord>(
     initial: impl IntoIterator<Item = S>,
     next: impl Fn(S) -> Result<Vec<S>, &'static str>,
 ) -> Result<(), &'static str> {
-    let (mut open, mut seen) = (Vec::from_iter(initial), HashSet::new());
+    let (mut open, mut seen) = (Vec::from_iter(initial), BTreeSet::new());
     while let Some(state) = open.pop() {
         open.extend(next(state)?.into_iter().filter(|one| seen.insert(*one)));
     }

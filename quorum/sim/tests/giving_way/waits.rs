@@ -16,17 +16,17 @@ enum Rule {
     LostAttemptBeginsTerm,
     /// The lease of a node that has not reached the term counts from the term's start.
     GrantsCountFromTerm,
-    WaitCountsFromTerm,
+    WaitIgnoresLaterEpochs,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Move {
     Attempted,
     Acknowledged,
 }
 
 /// All times are the remaining ticks.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct State {
     term: u8,
     logged: Option<Move>,
@@ -103,7 +103,7 @@ fn begin_epoch(mut state: State, begins_term: bool, on: impl Fn(Rule) -> bool) -
     if begins_term || !on(Rule::GrantsCountFromTerm) {
         state.outdated_grant = LEASE;
     }
-    if !begins_term && !on(Rule::WaitCountsFromTerm) {
+    if !begins_term && !on(Rule::WaitIgnoresLaterEpochs) {
         state.x_wait = LEASE;
     }
     state
@@ -127,7 +127,7 @@ fn each_rule_is_needed() {
         (Rule::LostRecordBeginsTerm, "the group runs twice"),
         (Rule::LostAttemptBeginsTerm, "the group runs twice"),
         (Rule::GrantsCountFromTerm, "the group runs twice"),
-        (Rule::WaitCountsFromTerm, "the wait exceeds one lease"),
+        (Rule::WaitIgnoresLaterEpochs, "the wait exceeds one lease"),
     ] {
         assert_eq!(check(Some(rule)), Err(damage), "{rule:?}");
     }

@@ -220,7 +220,7 @@ fn an_unfit_namespace_is_refused_with_the_reason() {
     refuses("zoned", |host| host.set("queue/zoned", "host-managed"));
     refuses("metadata", |host| host.script().metadata_bytes = 8);
     refuses("reformatted", |host| {
-        host.set("queue/logical_block_size", "4096")
+        host.set("queue/logical_block_size", "4096");
     });
     refuses("no usable controller", |host| {
         host.set("device/nvme0/state", "connecting");
