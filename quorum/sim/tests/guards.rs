@@ -78,7 +78,7 @@ const DETECTORS: &[(Guard, Detector)] = &[
     ),
     (Guard::ProofIsSendTime, Seed(Persistent, 5, 156)),
     (Guard::StaleReplyIsVoid, Seed(Spc2, 5, 8)),
-    (Guard::SweepIsReadBack, Seed(Persistent, 3, 24)),
+    (Guard::SweepIsReadBack, Seed(Persistent, 3, 333)),
     (
         Guard::OtherHolderDeposes,
         Script("another_holder_beside_ones_own_key_ends_the_term"),
