@@ -10,7 +10,7 @@ const SECOND: Duration = Duration::from_secs(1);
 fn session_and_connection_limits_are_enforced() {
     let mut world = World::new();
     let mut sessions: Vec<Client> = (0..SESSIONS_MAX)
-        .map(|isid| world.fresh_session("a", u8::try_from(isid).unwrap()))
+        .map(|number| world.fresh_session(&format!("a{number}"), 1))
         .collect();
     let mut one_more = world.connect();
     let text = format!("InitiatorName=iqn.test:b TargetName={NAME}");
