@@ -316,7 +316,9 @@ fn is_map_over(holder: &str, disks: &BTreeSet<String>, roots: &Roots) -> bool {
     let slaves = sysfs::list_dir(&dir.join("slaves"));
     let is_multipath = sysfs::read_text(&dir.join("dm/uuid"))
         .map_or(slaves.len() > 1, |uuid| uuid.starts_with("mpath-"));
-    is_multipath && dir.join("dm").is_dir() && slaves.iter().all(|slave| disks.contains(slave))
+    // A deleted path stays listed until the map is reloaded.
+    let is_own_or_gone = |slave: &String| disks.contains(slave) || !roots.block(slave).exists();
+    is_multipath && dir.join("dm").is_dir() && slaves.iter().all(is_own_or_gone)
 }
 
 fn describe_holder(holder: &str, roots: &Roots) -> String {
