@@ -10,6 +10,7 @@ mod locations;
 mod membership;
 mod node;
 mod placement;
+mod reservation_model;
 mod resource;
 mod roll_runner;
 mod secrets;
