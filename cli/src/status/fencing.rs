@@ -26,6 +26,7 @@ pub(crate) fn configured_method(
 fn is_lease_enough(fencing: &GroupFencing) -> bool {
     fencing.unfenced_storage.is_empty()
         && fencing.setting == "auto"
+        && fencing.warning.is_none()
         && fencing
             .method
             .as_deref()

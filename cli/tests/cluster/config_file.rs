@@ -515,6 +515,11 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
     ),
     ("groups/description", "what the group is for", "none"),
     ("groups/moves_max", "automatic moves in six hours", "10"),
+    (
+        "groups/lost_disk_s",
+        "how long a node without a path to a data disk keeps the group",
+        "30",
+    ),
     ("groups/strict", "commits always wait for a standby", "no"),
     (
         "groups/acks",

@@ -20,6 +20,7 @@ mod config_file;
 mod configuring;
 mod console;
 mod curl;
+mod data_disks;
 mod destroying;
 mod disk_sets;
 mod external_work;

@@ -15,7 +15,7 @@ fn run(program: &str, arguments: &[&str]) -> Option<String> {
 
 /// Moves this test into a private mount namespace. Otherwise the namespaces that concurrent tests
 /// create would keep this test's mounts alive.
-fn unshare_mounts() {
+pub(crate) fn unshare_mounts() {
     let nothing = None::<&str>;
     if unshare(CloneFlags::CLONE_NEWNS).is_ok() {
         let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
@@ -28,7 +28,7 @@ fn mounts() -> String {
 }
 
 /// A loop device that is detached once it is unmounted, even if the test fails.
-struct LoopDevice(String);
+pub(crate) struct LoopDevice(pub(crate) String);
 
 impl Drop for LoopDevice {
     fn drop(&mut self) {
@@ -36,9 +36,7 @@ impl Drop for LoopDevice {
     }
 }
 
-/// Creates the group `files` on node `a`, with an unfenced file system. Returns `None` if this
-/// machine does not allow mounting.
-fn create_files_group(world: &World, stop_s: u32) -> Option<LoopDevice> {
+pub(crate) fn loop_device(world: &World) -> Option<LoopDevice> {
     let image = world.file("image");
     File::create(&image).unwrap().set_len(16 << 20).unwrap();
     let device = run("mkfs.ext4", &["-V"])
@@ -47,6 +45,13 @@ fn create_files_group(world: &World, stop_s: u32) -> Option<LoopDevice> {
         test_support::skip("it needs root, a loop device and mkfs.ext4");
         return None;
     };
+    Some(device)
+}
+
+/// Creates the group `files` on node `a`, with an unfenced file system. Returns `None` if this
+/// machine does not allow mounting.
+fn create_files_group(world: &World, stop_s: u32) -> Option<LoopDevice> {
+    let device = loop_device(world)?;
     let create = ["group", "create", "files", "--prefer", "a", "--"];
     world
         .run("a", &[&create[..], &["sleep", "1000"]].concat())

@@ -196,6 +196,17 @@ pub const FILESYSTEM: TypeFacts = TypeFacts {
     claims: &[Claim::MountPoint("at")],
 };
 
+/// An LVM volume group on shared disks.
+pub(crate) const VOLUME_GROUP: TypeFacts = TypeFacts {
+    name: "volume-group",
+    runtime: Runtime::Worker,
+    role: Role::Infrastructure,
+    fencing: Fencing::NotNeeded,
+    replication: Replication::Never,
+    address_parameter: None,
+    claims: &[],
+};
+
 /// A DRBD volume.
 pub const MIRROR: TypeFacts = TypeFacts {
     name: "mirror",
@@ -267,8 +278,62 @@ const UNKNOWN_TYPE_FACTS: TypeFacts = TypeFacts {
 
 /// All built-in types.
 pub const ALL: &[TypeFacts] = &[
-    COMMAND, ADDRESS, PROBE, OCF, PROGRAM, FILESYSTEM, MIRROR, POSTGRESQL, UNIT, TIMER, VM,
+    COMMAND,
+    ADDRESS,
+    PROBE,
+    OCF,
+    PROGRAM,
+    FILESYSTEM,
+    MIRROR,
+    POSTGRESQL,
+    UNIT,
+    TIMER,
+    VM,
+    VOLUME_GROUP,
 ];
+
+/// What a resource makes out of disks. Each field is the name of a parameter.
+pub(crate) enum Volume {
+    Group {
+        name: &'static str,
+    },
+    Crypt {
+        device: &'static str,
+        name: &'static str,
+    },
+    Array {
+        config: &'static str,
+        device: &'static str,
+    },
+    Pool {
+        name: &'static str,
+    },
+}
+
+/// Returns what a type activates on the group's disks.
+pub(crate) fn volume_of(kind: &str) -> Option<Volume> {
+    if kind == VOLUME_GROUP.name {
+        return Some(Volume::Group { name: "name" });
+    }
+    Some(match kind.strip_prefix("ocf:heartbeat:")? {
+        "LVM" => Volume::Group { name: "volgrpname" },
+        "LVM-activate" => Volume::Group { name: "vgname" },
+        "crypt" => Volume::Crypt {
+            device: "encrypted_dev",
+            name: "crypt_dev",
+        },
+        "Raid1" => Volume::Array {
+            config: "raidconf",
+            device: "raiddev",
+        },
+        "mdraid" => Volume::Array {
+            config: "mdadm_conf",
+            device: "md_dev",
+        },
+        "ZFS" => Volume::Pool { name: "pool" },
+        _ => return None,
+    })
+}
 
 /// Returns the facts about an OCF agent, which is named `PROVIDER:AGENT`.
 fn ocf_agent_facts(agent: &str) -> TypeFacts {

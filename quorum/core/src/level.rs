@@ -93,9 +93,18 @@ impl Cluster {
         let newer = LAUNCH_PARAMETERS
             .into_iter()
             .find(|name| parameters.contains_key(*name));
+        let has_fence_list = parameters
+            .get("fence")
+            .is_some_and(|text| crate::data_disks::fence_list(text).count() > 1);
         match newer.filter(|_| facts.is_command()) {
             Some(name) => self.require_level(Level::THREE, &format!("a command's {name}")),
             None if facts.is_timer() => self.require_level(Level::THREE, "a timer"),
+            None if facts == crate::kinds::FILESYSTEM && has_fence_list => {
+                self.require_level(Level::FOUR, "a list in fence")
+            }
+            None if facts == crate::kinds::VOLUME_GROUP => {
+                self.require_level(Level::FOUR, "a volume group")
+            }
             None => Ok(()),
         }
     }

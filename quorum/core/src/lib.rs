@@ -24,6 +24,7 @@ pub mod completion;
 #[doc(hidden)]
 pub mod coordination;
 pub mod copies;
+mod data_disks;
 pub mod database;
 pub mod disks;
 #[doc(hidden)]

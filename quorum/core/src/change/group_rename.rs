@@ -79,6 +79,10 @@ impl Validator<'_> {
                 edit.delete(old_history);
             }
         }
+        for mut record in crate::data_disks::records_of(self.views(), old).cloned() {
+            record.pass_to(new);
+            record.write(&mut edit);
+        }
         edit.delete(key(&["groups", old]));
         Ok(edit.into_effects())
     }

@@ -16,6 +16,7 @@ mod absence;
 mod config;
 mod configure;
 mod copies;
+mod data_disks;
 mod dependencies;
 mod disk;
 mod disk_set;
@@ -289,6 +290,7 @@ impl Change {
         }
         effects.extend(validator.validate_copy_records(&effects, after.views())?);
         effects.extend(validator.mark_new_guests(&effects));
+        effects.extend(validator.mark_new_disk_users(&self.verb, &scope.groups, after.views()));
         validator.apply_order(&mut effects, after.views());
         if !matches!(
             self.verb,

@@ -96,7 +96,11 @@ impl Scope {
                         .extend(in_network.map(|(address, _)| address));
                 }
             }
-            Object::Cluster | Object::Type(_) | Object::Roll | Object::Other => {}
+            Object::Cluster
+            | Object::Type(_)
+            | Object::Roll
+            | Object::DataDisk(_)
+            | Object::Other => {}
         }
     }
 }
@@ -243,6 +247,11 @@ impl Findings<'_> {
 
     fn check_group(&mut self, views: &Views, group: &Group) {
         if let Err(refusal) = super::instances::check_group(views, group) {
+            self.report(refusal.code, refusal.text);
+        }
+        if group.disks.lost_disk_s.is_some()
+            && let Err(refusal) = views.cluster.require_level(Level::FOUR, "lost_disk_s")
+        {
             self.report(refusal.code, refusal.text);
         }
         if (group.fencing_method.is_some() || !group.declared_storage.is_empty())

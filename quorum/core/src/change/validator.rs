@@ -130,7 +130,9 @@ impl<'a> Validator<'a> {
             Verb::MoveGroup { group, to } => self.move_group(group, to.as_deref()),
             Verb::HoldGroup { group } => self.hold_group(group),
             Verb::UnholdGroup { group } => self.unhold_group(group),
-            Verb::ReleaseGroup { group, node, yes } => self.confirm_released(group, node, *yes),
+            Verb::ReleaseGroup { group, node, yes } => self
+                .release_holder(group, node, *yes)
+                .unwrap_or_else(|| self.confirm_released(group, node, *yes)),
             Verb::AddResource { group, resource } => self.add_resource(group, resource),
             Verb::SetResource {
                 group,
@@ -191,6 +193,7 @@ impl<'a> Validator<'a> {
             Verb::AddNetwork { network, prefix } => self.add_network(network, prefix),
             Verb::SetNetwork { network, settings } => self.set_network(network, settings),
             Verb::RemoveNetwork { network } => self.remove_network(network),
+            Verb::RecordDataDisks { update } => self.record_data_disks(update),
             Verb::RecordHistory { updates } => self.record_history(updates),
             Verb::SetSecret { id } => self.set_secret(id),
             Verb::RemoveSecret { name } => self.remove_secret(name),

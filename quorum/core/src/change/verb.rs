@@ -701,6 +701,15 @@ pub enum Verb {
         updates: Vec<(String, crate::history::Update)>,
     },
 
+    /// Changes the records of data disks. Only a node's service requests this.
+    #[doc(hidden)]
+    #[n(259)]
+    RecordDataDisks {
+        /// The change, in an internal encoding.
+        #[cbor(n(0), with = "minicbor::bytes")]
+        update: Vec<u8>,
+    },
+
     /// Gives a node a watchdog, or changes it.
     #[doc(hidden)]
     #[n(200)]

@@ -3,7 +3,7 @@
 use super::{Node, Now};
 use crate::Instant;
 use crate::ids::Position;
-use crate::resource::{StorageAccess, Undrained};
+use crate::resource::{State, StorageAccess, Undrained};
 
 #[doc(hidden)]
 impl Node {
@@ -25,4 +25,18 @@ impl Node {
         self.propagate_outputs(now);
         was_running
     }
+}
+
+/// Sets whether the report that `group` has stopped waits for the release of its data disks.
+pub fn set_reserving(node: &mut Node, now: Now, group: &str, is_reserving: bool) {
+    node.runner.set_reserving(group, is_reserving);
+    node.propagate_outputs(now);
+}
+
+/// Returns the states of the group's resources on this node, under its current assignment.
+pub fn resource_states<'a>(
+    node: &'a Node,
+    group: &str,
+) -> impl Iterator<Item = (&'a String, &'a State)> + use<'a> {
+    node.runner.resource_states(group)
 }

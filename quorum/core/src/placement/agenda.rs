@@ -81,6 +81,7 @@ pub(super) fn is_disturbed(views: &Views, seen: &Facts<'_>, name: &str) -> bool 
         || node.is_withdrawn()
         || node.leaving
         || node.evicted
+        || super::data_disks::lacks_any(views, node)
         || views.cluster.stopped
         || views.priorities.has_reservation_on(name)
         || views

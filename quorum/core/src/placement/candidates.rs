@@ -231,7 +231,8 @@ impl<'a> Board<'a> {
         let unable = unable.filter(|_| self.is_enabled(Guard::UnableGetsNone));
         let unable = unable.map(|why| Obstacle::Unable(why.clone()));
         let why = self.network_obstacle(group, name).or(unable);
-        why.or_else(|| self.capacity_obstacle(group, node))
+        why.or_else(|| self.data_disk_obstacle(group, node))
+            .or_else(|| self.capacity_obstacle(group, node))
     }
 
     /// Finds a network where the group has an address but the node is unreachable. The group's

@@ -298,7 +298,9 @@ impl<'a> Board<'a> {
                 .or_else(|| self.fail_back(group, present))
                 .or_else(|| self.plan_dependent_restart(group, present));
         };
-        if group.live_guest().is_some() && !node.evicted {
+        // A migration would wait for the writes that a lost disk blocks.
+        let may_migrate = !node.evicted && self.data_disk_obstacle(group, node).is_none();
+        if group.live_guest().is_some() && may_migrate {
             if let Some(to) = self.migration_target(group) {
                 let order = self.start_migration(group, present, &to.name)?;
                 return Some(self.count_move_for_reach(group, node, order));

@@ -24,6 +24,7 @@ mod capacity;
 mod colocation;
 mod conversion;
 mod copies;
+mod data_disks;
 mod dependencies;
 mod disk;
 mod displacement;

@@ -24,6 +24,7 @@
 
 mod health_checks;
 mod instances;
+pub mod internal;
 mod reports;
 mod restarts;
 mod run;
@@ -102,6 +103,8 @@ pub struct Runner {
     leftovers: BTreeMap<(String, Position), Leftover>,
     /// The groups that may have cached writes for unfenced storage on this host.
     undrained: BTreeMap<String, Undrained>,
+    /// The groups whose stop is not reported yet, because the driver has disks to give back.
+    reserving: BTreeSet<String>,
     /// The groups that this node cannot run because it lacks something, each with the reason.
     unfit: BTreeMap<String, String>,
     /// The groups that are waiting for another group to start first.
@@ -142,6 +145,7 @@ impl Runner {
             runs: BTreeMap::new(),
             leftovers: BTreeMap::new(),
             undrained: BTreeMap::new(),
+            reserving: BTreeSet::new(),
             unfit: BTreeMap::new(),
             held_back: BTreeSet::new(),
             barred: BTreeSet::new(),

@@ -140,6 +140,9 @@ impl Runner {
                 GroupStage::Unable,
                 Some(self.blocked_message(group, &left.what)),
             ),
+            None if named.released && self.reserving.contains(group) => {
+                (GroupStage::Stopping, None)
+            }
             left if named.released => (GroupStage::Stopped, left.map(|left| left.what.clone())),
             Some(Leftover { what, .. }) => (GroupStage::Unable, Some(leftover_message(what))),
             None => return None,

@@ -3,7 +3,7 @@
 //! Those writes outlive the group's processes. Until the driver has drained them, the group does
 //! not start here again, and is reported as stopped only if they can no longer leave the host.
 
-use super::{Assigned, GroupStage, Report, Runner};
+use super::{Assigned, GroupRun, GroupStage, Report, Runner, State};
 use crate::Instant;
 use crate::ids::Position;
 use std::collections::BTreeSet;
@@ -78,6 +78,27 @@ impl Runner {
 }
 
 impl Runner {
+    pub(crate) fn resource_states<'a>(
+        &'a self,
+        group: &str,
+    ) -> impl Iterator<Item = (&'a String, &'a State)> + use<'a> {
+        let assignment = self.named.groups.get(group).map(|named| named.assignment);
+        let run = self
+            .runs
+            .get(group)
+            .filter(|run| Some(run.assignment) == assignment);
+        run.into_iter().flat_map(GroupRun::states)
+    }
+
+    pub(crate) fn set_reserving(&mut self, group: &str, is_reserving: bool) {
+        if is_reserving {
+            self.reserving.insert(group.to_owned());
+        } else {
+            self.reserving.remove(group);
+        }
+        self.dirty.insert(group.to_owned());
+    }
+
     /// Builds the report that replaces "stopped" while a released group's writes can still arrive.
     pub(super) fn draining_report(&self, group: &str, named: &Assigned) -> Option<Report> {
         let storage = self.undrained.get(group);

@@ -3,6 +3,7 @@
 use super::guest::{self, Size};
 use super::instances::{self, InstanceUpdate, Instances, configured_name};
 use super::{Cluster, Days, RESOURCES_MAX, ReadResult, Resource, check_name};
+use crate::data_disks::GroupDisks;
 use crate::database::Database;
 use crate::fencing::{FencingMethod, FencingWait, UnfencedStorage};
 use crate::ids::Position;
@@ -70,6 +71,7 @@ pub struct Group {
     pub fencing_method: Option<FencingMethod>,
     /// The unfenced storage that the operator has declared.
     pub(crate) declared_storage: Vec<UnfencedStorage>,
+    pub(crate) disks: GroupDisks,
 
     /// The group's assignment. Only the assigned node may run the group.
     pub assignment: Option<Assignment>,
@@ -226,6 +228,13 @@ impl Group {
                 .text("proof")?
                 .and_then(|name| FencingMethod::named(&name)),
             declared_storage: read.parsed_list("unfenced_storage")?,
+            disks: GroupDisks {
+                is_strict: read.flag("strict_disks")?,
+                lost_disk_s: read.optional_number("lost_disk_s")?,
+                fault: read
+                    .position("disk_fault_in")?
+                    .zip(read.text("disk_fault")?),
+            },
             // A wait that this version cannot parse must not end by time.
             fencing_wait: read
                 .text("waits")?

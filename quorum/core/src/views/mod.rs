@@ -120,6 +120,8 @@ pub struct Views {
     pub(crate) index: Index,
     /// The effective priorities of the groups.
     pub(crate) priorities: Priorities,
+    /// The records of the data disks.
+    pub(crate) data_disks: crate::data_disks::Records,
 }
 
 impl Views {
@@ -147,6 +149,7 @@ impl Views {
         let networks = named("networks", Object::Network);
         let types = named("types", Object::Type);
         let objects = nodes.chain(groups).chain(networks).chain(types);
+        let objects = objects.chain(named(crate::data_disks::ROOT, Object::DataDisk));
         let objects = objects.chain([Object::Cluster, Object::Roll]).collect();
         Self::default().with_reloaded(&objects, database)
     }
@@ -225,6 +228,7 @@ impl Views {
                 replace_object(&mut self.types, name, read, |_, _| {});
             }
             Object::Roll => self.roll = ok_or_record(roll::read(database), broken),
+            Object::DataDisk(name) => broken.extend(self.data_disks.reload(database, name).err()),
             Object::Other => {}
         }
     }

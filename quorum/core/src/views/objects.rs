@@ -15,6 +15,8 @@ pub(crate) enum Object {
     Network(String),
     /// A user-defined resource type.
     Type(String),
+    /// The record of a data disk.
+    DataDisk(String),
     /// The roll.
     Roll,
     /// An object without a view, such as an alert.
@@ -34,6 +36,7 @@ impl Object {
             "groups" => Self::Group,
             "networks" => Self::Network,
             "types" => Self::Type,
+            crate::data_disks::ROOT => Self::DataDisk,
             _ => return Some(Self::Other),
         };
         name.map(|name| variant(name.to_owned()))
@@ -47,6 +50,7 @@ impl Object {
             Self::Group(name) => ("groups", name),
             Self::Network(name) => ("networks", name),
             Self::Type(name) => ("types", name),
+            Self::DataDisk(name) => (crate::data_disks::ROOT, name),
             Self::Roll => return Some(crate::roll::ROOT.to_owned()),
             Self::Other => return None,
         };

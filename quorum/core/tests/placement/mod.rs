@@ -1,6 +1,7 @@
 //! Tests of placement and operator requests: one script per rule, a run with each guard disabled,
 //! and property tests.
 
+mod data_disks;
 mod guards;
 mod probes;
 mod property;

@@ -124,6 +124,7 @@ impl Script {
                 let node = world.seen.nodes.entry(node()?.to_owned()).or_default();
                 node.faults.remove(words.at(1)?);
             }
+            "data" => return super::data_disks::run(world, words),
             "probe" => world.probe(words)?,
             "power-fault" => self.report_power_fault(words)?,
             "earlier" => {

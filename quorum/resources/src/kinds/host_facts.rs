@@ -41,6 +41,7 @@ pub(crate) enum ShutdownStage {
     Programs,
     Addresses,
     Disks,
+    Volumes,
 }
 
 /// What a node must have to run a resource.

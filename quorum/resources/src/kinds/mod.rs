@@ -22,11 +22,14 @@
 //! * after `silence`, no client can reach the resource on this node;
 //! * after `clear`, nothing of the resource is left on this node, or the error names what is.
 
+mod data_disks;
 pub mod filesystem;
 mod host_facts;
+pub mod internal;
 mod table;
 pub mod unit;
 pub mod vm;
+mod volume_group;
 pub mod worker;
 
 #[doc(hidden)]

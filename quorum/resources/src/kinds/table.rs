@@ -4,6 +4,7 @@ use super::host_facts::{HostFacts, Prerequisite, PrerequisiteDirs, RestoreStage,
 use super::standby::{gate::GatedResource, is_replicated};
 use super::{Kind, Outcome, Place, Trouble, address, filesystem, ocf, probe, program, unit};
 use quorum_core::kinds::{self as facts, TypeFacts};
+use quorum_core::resource::internal::VOLUME_GROUP;
 use std::collections::BTreeMap;
 
 /// A resource type.
@@ -407,6 +408,22 @@ static KINDS: [ResourceTypeInfo; facts::ALL.len()] = [
             ),
         ],
         new: Some(super::vm::new),
+    },
+    ResourceTypeInfo {
+        name: VOLUME_GROUP.name,
+        facts: VOLUME_GROUP,
+        host: HostFacts {
+            restore_stage: RestoreStage::Disks,
+            shutdown_stage: ShutdownStage::Volumes,
+            prerequisite: Prerequisite::Other,
+            watches: &[PrerequisiteDirs::PROGRAMS],
+            may_use_group_files: false,
+            may_provide_files: true,
+            is_checked_by_table: true,
+        },
+        what: "an LVM volume group on shared disks, active on one node at a time",
+        parameters: &[required_parameter("name", "the volume group's name")],
+        new: Some(super::volume_group::new),
     },
 ];
 

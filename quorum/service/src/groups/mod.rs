@@ -2,6 +2,7 @@
 
 pub(crate) mod adoption;
 pub(crate) mod copies;
+pub(crate) mod data_disks;
 pub(crate) mod experimental;
 pub(crate) mod fitness;
 pub(crate) mod followed;
@@ -13,6 +14,7 @@ pub(crate) mod rights;
 pub(crate) mod unfenced;
 
 use crate::membership::versions::Reports;
+use crate::requests::pending::PendingRequests;
 use crate::runtime::Context;
 use crate::runtime::clock;
 use crate::status::event_text;
@@ -25,13 +27,14 @@ use held::HeldGroupFiles;
 use monitors::MonitorEvent;
 use monitors::Monitors;
 use quorum_core::Instant;
-use quorum_core::resource::News;
+use quorum_core::resource::{News, Order};
 use rights::Rights;
 use std::collections::BTreeMap;
 
 /// Everything that runs and watches this node's resources.
 pub(crate) struct Resources {
     pub(crate) monitors: Monitors,
+    pub(crate) data_disks: data_disks::DataDisks,
     pub(crate) storage: unfenced::StorageGuard,
     pub(crate) health_checks: HealthChecks,
     pub(crate) held: HeldGroupFiles,
@@ -50,6 +53,7 @@ impl Resources {
     /// Applies a change of the groups or their settings.
     pub(crate) fn on_database_change(&mut self, cx: &Context) {
         self.rights.invalidate();
+        self.data_disks.invalidate();
         self.storage.on_database_change(cx);
         if let Some(name) = cx.node.name_of(cx.me) {
             let views = cx.node.views();
@@ -64,6 +68,42 @@ impl Resources {
             cx.journal
                 .log_event(event_text::trouble_event("monitor", why));
         }
+    }
+
+    /// Passes an order to the monitors once the storage of its group is ready for it.
+    pub(crate) fn execute(&mut self, cx: &Context, order: Order) {
+        if let Some(order) = self.data_disks.intercept(cx, order) {
+            self.execute_on_reserved_disks(cx, order);
+        }
+    }
+
+    fn execute_on_reserved_disks(&mut self, cx: &Context, order: Order) {
+        if let Some(order) = self.storage.intercept(cx, order) {
+            self.send_monitor_order(cx, order);
+        }
+    }
+
+    /// Starts the resources whose disks are reserved. Returns whether the node may have new outputs.
+    pub(crate) fn poll_data_disks(
+        &mut self,
+        cx: &mut Context,
+        pending: &mut PendingRequests,
+        versions: &mut Reports,
+    ) -> bool {
+        let progress = self.data_disks.poll(cx);
+        let has_changed =
+            progress.has_changed || !progress.failures.is_empty() || !progress.updates.is_empty();
+        for order in progress.orders {
+            self.execute_on_reserved_disks(cx, order);
+        }
+        for failure in progress.failures {
+            self.on_monitor_event(cx, versions, MonitorEvent::News(failure));
+        }
+        for update in progress.updates {
+            let (who, reason) = (cx.name_of(cx.me), update.describe(cx.node.views()));
+            pending.propose(cx, update.to_verb(), who, reason);
+        }
+        has_changed
     }
 
     /// Starts the resources whose unfenced storage is ready, and reports drains to the node.
@@ -90,6 +130,7 @@ impl Resources {
         versions: &mut Reports,
         event: MonitorEvent,
     ) {
+        self.data_disks.on_monitor_event(&event);
         match event {
             MonitorEvent::Freezer(has_freezer) => {
                 cx.node.set_has_freezer(clock(), has_freezer);

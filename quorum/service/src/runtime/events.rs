@@ -62,6 +62,7 @@ pub(crate) enum Event {
     Unfit(BTreeMap<String, String>),
     /// A thread that prepares or drains unfenced storage has a result for the next poll.
     StorageProgress,
+    DataDisks(Box<crate::groups::data_disks::DiskEvent>),
     Files(ScanEvent),
     Secrets(Box<crate::secrets::StoreEvent>),
     Guests(Box<guests::Report>),
@@ -126,6 +127,7 @@ impl Service {
                     .on_check_verdict(clock(), &unit, serial, verdict);
             }
             Event::StorageProgress => {}
+            Event::DataDisks(event) => self.resources.data_disks.on_event(&self.cx, *event),
             Event::Unfit(groups) => self.guests.report_unfit(&mut self.cx, groups),
             Event::Guests(report) => {
                 self.guests

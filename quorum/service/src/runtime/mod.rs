@@ -349,11 +349,7 @@ impl Service {
                 }
                 Output::Power(output) => self.fence_agents.execute(&self.cx, *output),
                 Output::Monitor(order) if !self.secrets.prepare_order(&self.cx, &order) => {}
-                Output::Monitor(order) => {
-                    if let Some(order) = self.resources.storage.intercept(&self.cx, order) {
-                        self.resources.send_monitor_order(&self.cx, order);
-                    }
-                }
+                Output::Monitor(order) => self.resources.execute(&self.cx, order),
                 Output::Answer { ticket, answer } if copies::Replication::owns_ticket(ticket) => {
                     self.copies.on_reply(ticket, &answer);
                 }
@@ -386,7 +382,11 @@ impl Service {
         self.links.send_datagrams(datagrams);
         self.persist_replica();
         self.resources.publish_rights(&self.cx);
-        if self.resources.poll_storage(&mut self.cx) {
+        if self
+            .resources
+            .poll_data_disks(&mut self.cx, &mut self.pending, &mut self.versions)
+            || self.resources.poll_storage(&mut self.cx)
+        {
             self.execute_outputs();
         }
     }

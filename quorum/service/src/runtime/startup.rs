@@ -174,6 +174,8 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         secrets: places.delivered_secrets(),
         unreachable: Vec::new(),
     };
+    let data_disks =
+        crate::groups::data_disks::DataDisks::open(&seat.name, &name, inbox_tx.clone())?;
     let held = HeldGroupFiles::open(places.maintenance_holds_dir())?;
     let health_checks = HealthChecks::start(program.clone(), places, &mut node, inbox_tx.clone())?;
     let watchdog = crate::watchdog::KeeperLink::start(program.clone(), &places.run)?;
@@ -262,6 +264,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         history,
         resources: Resources {
             monitors,
+            data_disks,
             storage: crate::groups::unfenced::StorageGuard::open(&places.run)?,
             health_checks,
             held,

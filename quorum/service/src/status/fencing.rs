@@ -91,7 +91,9 @@ fn document(
         after_ms: method.map(|_| super::view::ms(after)),
         text,
         unfenced_storage: storage_names(node.views(), group),
-        warning: shortfall(node.views(), group).map(|(what, next)| format!("{what}: {next}")),
+        warning: shortfall(node.views(), group)
+            .map(|(what, next)| format!("{what}: {next}"))
+            .or_else(|| quorum_core::resource::internal::warning(node.views(), group)),
         awaits_power_off,
     }
     .into()

@@ -114,6 +114,9 @@ pub(crate) fn status(
     others.extend(node.copy().database().low_space_warning());
     others.extend(super::certificate::problems(&seen));
     others.extend(crate::groups::unfenced::problems(&seen));
+    others.extend(resource::internal::problems(node.views(), |name| {
+        seen.is_member(name)
+    }));
     problems.extend(others.into_iter().map(|text| Kind::Other.with(text)));
     problems.extend(crate::power::status::problems(node.views(), &seen));
     problems.extend(super::missing_mounts::problems(&seen));

@@ -17,6 +17,7 @@
 //!   flight;
 //! * after a command with an unknown outcome, the state is read again.
 
+pub(in crate::kinds) mod group;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ use scsi::reservation::{
     Answer, Key, PersistentState, RegisterOptions, Reservation, ReservationType, Support, Unsent,
     Verb,
 };
+use std::sync::Arc;
 use std::time::Duration;
 
 const RESERVATION_TYPE: ReservationType = ReservationType::WriteExclusiveRegistrantsOnly;
@@ -43,10 +45,13 @@ const STEPS_MAX: u32 = 64;
 const ATTENTIONS_MAX: u32 = 8;
 
 /// The fence that reserves one disk for one assignment.
-#[derive(Clone, Debug)]
 pub(super) struct Fence {
     disk: String,
     assignment: Assignment,
+    /// The last assignments of other group names that had the disk.
+    former: Vec<Assignment>,
+    /// Returns whether this node may still register.
+    permit: Arc<dyn Fn() -> bool + Send + Sync>,
     timeout: Duration,
 }
 
@@ -75,6 +80,8 @@ impl Fence {
         Self {
             disk,
             assignment,
+            former: Vec::new(),
+            permit: Arc::new(|| true),
             timeout,
         }
     }
@@ -186,12 +193,11 @@ impl Fence {
         if one_for_all {
             return true;
         }
-        let timeout = self.timeout;
         let may_write = |path: &mut Path| {
             let Some(own) = &path.nexus else {
                 // We do not know this path's nexus, so test it by registering our key again. If the
                 // nexus already has the key, this changes nothing.
-                let answer = register(path, key, &[Some(key)], aptpl, timeout);
+                let answer = self.register_path(path, &[Some(key)], aptpl);
                 return !matches!(answer, Answer::Conflict { .. });
             };
             let mut theirs = state.registrations.iter().map(|entry| entry.nexus.as_ref());
@@ -233,6 +239,18 @@ impl Fence {
             "failed to unregister this node's key {key} from {}; remove it with `qctl disk pr clear`",
             self.disk
         )))
+    }
+
+    fn relation(&self, key: Key) -> Relation {
+        let had_it =
+            |one: &Assignment| matches!(one.relation(key), Relation::Same | Relation::Earlier);
+        match self.assignment.relation(key) {
+            Relation::Foreign if self.former.iter().any(had_it) => Relation::Earlier,
+            relation @ (Relation::Same
+            | Relation::Earlier
+            | Relation::Later
+            | Relation::Foreign) => relation,
+        }
     }
 
     fn open(&self) -> Result<OpenDisk, Trouble> {
@@ -316,7 +334,7 @@ impl Fence {
         let key = self.assignment.key();
         let holds = state.is_held_by(key);
         for entry in &state.registrations {
-            match self.assignment.relation(entry.key) {
+            match self.relation(entry.key) {
                 Relation::Same | Relation::Earlier => {}
                 // As the holder, we remove foreign keys that were registered later.
                 Relation::Foreign if holds => {}
@@ -359,13 +377,13 @@ impl Fence {
         let mut guesses = vec![None, Some(key)];
         guesses.extend(
             known
-                .filter(|other| self.assignment.relation(*other) == Relation::Earlier)
+                .filter(|other| self.relation(*other) == Relation::Earlier)
                 .map(Some),
         );
         guesses.dedup();
         let (mut failed, mut skipped) = (Vec::new(), Vec::new());
         for path in &mut opened.disk.paths {
-            let answer = register(path, key, &guesses, aptpl, self.timeout);
+            let answer = self.register_path(path, &guesses, aptpl);
             if !matches!(answer, Answer::Done(_)) {
                 failed.push(format!("{}: {}", path.name, describe_answer(&answer)));
                 let name = path.name.clone();
@@ -384,39 +402,37 @@ impl Fence {
         }
         Ok(skipped)
     }
+
+    fn register_path(&self, path: &mut Path, guesses: &[Option<Key>], aptpl: bool) -> Answer {
+        let mut answer = Answer::Conflict { holder: None };
+        for existing in guesses {
+            let verb = Verb::Register {
+                existing: *existing,
+                new: Some(self.assignment.key()),
+                options: RegisterOptions {
+                    aptpl,
+                    ..RegisterOptions::default()
+                },
+            };
+            for _ in 0..ATTENTIONS_MAX {
+                if !(self.permit)() {
+                    let why = "this node has no lease for the group".to_owned();
+                    return Answer::NotSent(Unsent::NotPermitted(why));
+                }
+                answer = path.reservations.perform(&verb, self.timeout).answer;
+                if !matches!(answer, Answer::Attention(_)) {
+                    break;
+                }
+            }
+            if !matches!(answer, Answer::Conflict { .. }) {
+                break;
+            }
+        }
+        answer
+    }
 }
 
 fn is_mounted(opened: &OpenDisk) -> bool {
     let mut usages = opened.disk.usages.iter();
     usages.any(|usage| matches!(usage.kind, UsageKind::Mounted { .. }))
-}
-
-fn register(
-    path: &mut Path,
-    key: Key,
-    guesses: &[Option<Key>],
-    aptpl: bool,
-    timeout: Duration,
-) -> Answer {
-    let mut answer = Answer::Conflict { holder: None };
-    for existing in guesses {
-        let verb = Verb::Register {
-            existing: *existing,
-            new: Some(key),
-            options: RegisterOptions {
-                aptpl,
-                ..RegisterOptions::default()
-            },
-        };
-        for _ in 0..ATTENTIONS_MAX {
-            answer = path.reservations.perform(&verb, timeout).answer;
-            if !matches!(answer, Answer::Attention(_)) {
-                break;
-            }
-        }
-        if !matches!(answer, Answer::Conflict { .. }) {
-            break;
-        }
-    }
-    answer
 }

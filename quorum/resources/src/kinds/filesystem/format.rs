@@ -167,7 +167,8 @@ pub(super) fn ensure_formatted(
     }
     let content = driver::first_supported_type(&found).ok_or_else(|| {
         Trouble(format!(
-            "{name} contains {} but no mountable file system; nothing was changed",
+            "{name} contains {} but no mountable file system; nothing was changed. A new encrypted \
+             volume reads as noise, so run mkfs on it yourself",
             found.join(" and ")
         ))
     })?;

@@ -6,9 +6,13 @@ use super::fence::Fence;
 use super::key::Assignment;
 use super::quorum_disk::QuorumDisk;
 use super::settings::{Location, Settings};
+use crate::kinds::data_disks::{GroupFence, in_parallel};
 use std::time::Duration;
 
 pub(super) enum Guard {
+    /// The service has taken these disks, and releases them.
+    Group(Vec<GroupFence>),
+    /// The group started before level 4.
     Fence(Fence),
     Owner(QuorumDisk),
     /// The operator set `fence=none`.
@@ -29,6 +33,9 @@ impl Guard {
         let Some(disk) = &settings.fence else {
             return Ok(Self::Unfenced);
         };
+        if let Some(fences) = GroupFence::all_at(place, command_max).filter(|all| !all.is_empty()) {
+            return Ok(Self::Group(fences));
+        }
         let Place {
             cluster,
             group,
@@ -49,6 +56,7 @@ impl Guard {
     /// Takes the disk for this assignment.
     pub(super) fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
         match self {
+            Self::Group(_) => self.verify(),
             Self::Fence(fence) => fence.take(report),
             Self::Owner(disk) => disk.verify(),
             Self::Unfenced => Ok(()),
@@ -58,6 +66,9 @@ impl Guard {
     /// Checks that we still hold the disk. Succeeds if the disk does not respond.
     pub(super) fn check_and_repair(&self) -> Outcome {
         match self {
+            Self::Group(all) => in_parallel(all, GroupFence::check_and_repair)
+                .into_iter()
+                .collect(),
             Self::Fence(fence) => fence.check_and_repair(),
             Self::Owner(disk) => disk.verify_if_responsive(),
             Self::Unfenced => Ok(()),
@@ -67,6 +78,7 @@ impl Guard {
     /// Checks that we still hold the disk, without changing anything.
     pub(super) fn verify(&self) -> Outcome {
         match self {
+            Self::Group(all) => in_parallel(all, GroupFence::verify).into_iter().collect(),
             Self::Fence(fence) => fence.verify(),
             Self::Owner(disk) => disk.verify(),
             Self::Unfenced => Ok(()),
@@ -77,7 +89,7 @@ impl Guard {
     pub(super) fn release(&self) -> Outcome {
         match self {
             Self::Fence(fence) => fence.release(),
-            Self::Owner(_) | Self::Unfenced => Ok(()),
+            Self::Group(_) | Self::Owner(_) | Self::Unfenced => Ok(()),
         }
     }
 }

@@ -6,10 +6,13 @@
 //!   clear:  the same, but kill processes that block the unmount
 //! ```
 //!
+//! From level 4 on, the service takes and releases the disks, and this resource only checks them.
+//!
 //! | file | purpose |
 //! |---|---|
 //! | `settings`, `options` | the parameters |
 //! | `guard` | how the disk is protected from other nodes |
+//! | `precheck` | what must hold before any disk is reserved |
 //! | `key`, `fence`, `opened` | the group's own fence: its key and its reservation |
 //! | `quorum_disk` | the space after the log on the quorum disk |
 //! | `format`, `driver` | detecting contents, formatting an empty disk, choosing a driver |
@@ -25,7 +28,7 @@
 //! * a disk with any content is never formatted.
 
 mod driver;
-mod fence;
+pub(super) mod fence;
 mod format;
 mod guard;
 mod key;
@@ -33,6 +36,7 @@ mod managed;
 mod mount;
 mod opened;
 mod options;
+pub(super) mod precheck;
 mod quorum_disk;
 mod reserved;
 mod settings;
@@ -78,17 +82,21 @@ struct FileSystem {
 /// # Errors
 /// Fails if the parameters are invalid.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
-    let settings = Settings::new(&place)?;
-    let note = Note::exclusive(NOTES_DIRECTORY, &settings.at.to_string_lossy(), &place);
-    Ok(Box::new(FileSystem {
-        place,
-        settings,
-        note,
-        errors: Vec::new(),
-    }))
+    Ok(Box::new(FileSystem::new(place)?))
 }
 
 impl FileSystem {
+    fn new(place: Place) -> Result<Self, Trouble> {
+        let settings = Settings::new(&place)?;
+        let note = Note::exclusive(NOTES_DIRECTORY, &settings.at.to_string_lossy(), &place);
+        Ok(Self {
+            place,
+            settings,
+            note,
+            errors: Vec::new(),
+        })
+    }
+
     /// Returns the guard that fences the disk, and a copy of the settings with the device path
     /// resolved.
     fn resolve_disk(&self, command_max: Duration) -> Result<(Guard, Settings), Trouble> {
@@ -189,21 +197,8 @@ impl Kind for FileSystem {
         if let Guard::Owner(disk) = &guard {
             disk.partition()?;
         }
-        let (disk, at) = (settings.disk.display(), settings.at.display());
-        match mount::state(&mount::read_mount_table()?, &settings, &self.note) {
-            State::Nothing => {}
-            State::Another(source) => {
-                return Err(Trouble(format!("{source} is already mounted on {at}")));
-            }
-            State::Mounted(_) if self.note.may_have_added_object() => {
-                return guard.check_and_repair();
-            }
-            State::Mounted(_) => {
-                return Err(Trouble(format!(
-                    "{disk} is already mounted on {at}, but not by this group; unmount it and remove \
-                     it from /etc/fstab"
-                )));
-            }
+        if self.is_mounted(&settings)? {
+            return guard.check_and_repair();
         }
         // Without this lock, two resources could both find the disk empty and format it.
         let _lock = lock_device(&settings)?;

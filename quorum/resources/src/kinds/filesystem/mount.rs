@@ -5,6 +5,7 @@ use super::super::subprocess::{Subprocess, TimeoutAction};
 use super::super::{Outcome, Place, Trouble};
 use super::driver::Driver;
 use super::settings::Settings;
+use crate::kinds::data_disks::stack::Block;
 use nix::errno::Errno;
 use quorum_arbiter::block::in_use;
 use quorum_arbiter::block::mounts::{Mount, Table};
@@ -92,12 +93,8 @@ pub(super) fn is_writable(at: &Path) -> bool {
 pub(super) fn read_error_counters(disk: &Path) -> Vec<String> {
     let node = disk.canonicalize().unwrap_or_default();
     let name = node.file_name().unwrap_or_default();
-    let block = Path::new("/sys/class/block").join(name);
-    let below = fs::read_dir(block.join("slaves")).into_iter().flatten();
-    let below = below.flatten().map(|entry| entry.path());
-    // A partition's sysfs directory is inside its disk's directory.
-    let disks = below.chain([block.clone(), block.join("..")]);
-    let counts = disks.map(|disk| disk.join("device/ioerr_cnt"));
+    let block = Block::named(&node.to_string_lossy());
+    let counts = block.iter().flat_map(Block::error_counters);
     let of_ext4 = Path::new("/sys/fs/ext4").join(name).join("errors_count");
     let counts = counts.chain([of_ext4]).map(fs::read_to_string);
     counts.flatten().collect()

@@ -5,6 +5,7 @@ use super::super::{Outcome, Place, Trouble};
 use super::fence::Fence;
 use super::key::Assignment;
 use super::opened::OpenDisk;
+use crate::kinds::data_disks::store::holdings_at;
 use scsi::disk::{OpenError, Options};
 use std::time::Duration;
 
@@ -20,7 +21,11 @@ pub(in crate::kinds) enum ReservationSupport {
 }
 
 /// A reserved disk. It rejects all nodes except the node that runs the group under this assignment.
-pub(in crate::kinds) struct ReservedDisk(Fence);
+pub(in crate::kinds) struct ReservedDisk {
+    fence: Fence,
+    /// Whether the service decides when the disk is released.
+    is_groups: bool,
+}
 
 impl ReservedDisk {
     /// Creates the fence. `command_max` is the timeout of each disk command.
@@ -34,7 +39,10 @@ impl ReservedDisk {
             .parse()
             .map_err(|_| Trouble(format!("invalid group assignment {text:?}")))?;
         let assignment = Assignment::new(&place.cluster, &place.group, position);
-        Ok(Self(Fence::new(disk.to_owned(), assignment, command_max)))
+        Ok(Self {
+            fence: Fence::new(disk.to_owned(), assignment, command_max),
+            is_groups: holdings_at(place).is_some(),
+        })
     }
 
     /// Queries whether the device can be reserved. Fails if it does not respond.
@@ -65,22 +73,25 @@ impl ReservedDisk {
 
     /// Reserves the disk, and aborts outstanding writes from the group's earlier assignments.
     pub(in crate::kinds) fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
-        self.0.take(report)
+        self.fence.take(report)
     }
 
     /// If the disk responds, checks that this node still holds it. Also registers new paths to the
     /// disk.
     pub(in crate::kinds) fn check_and_repair(&self) -> Outcome {
-        self.0.check_and_repair()
+        self.fence.check_and_repair()
     }
 
     /// Checks that we still hold the disk, without changing anything.
     pub(in crate::kinds) fn verify(&self) -> Outcome {
-        self.0.verify()
+        self.fence.verify()
     }
 
-    /// Removes the reservation and the key.
+    /// Removes the reservation and the key, if the group started before level 4.
     pub(in crate::kinds) fn release(&self) -> Outcome {
-        self.0.release()
+        if self.is_groups {
+            return Ok(());
+        }
+        self.fence.release()
     }
 }

@@ -10,6 +10,9 @@
 
 use super::Machine;
 use super::storage::{Access, Medium, Storage};
+use crate::kinds::data_disks::Phase;
+use crate::kinds::data_disks::stack::Block;
+use crate::kinds::data_disks::store::holdings_at;
 use crate::kinds::filesystem::{ReservationSupport, ReservedDisk};
 use crate::kinds::{Outcome, Trouble};
 use std::fs::{canonicalize, metadata, read_dir, read_to_string};
@@ -98,7 +101,21 @@ impl Machine {
         let is_named = settings.fence_disks.iter().any(|one| one == device)
             || sysfs_directory(device)
                 .is_some_and(|device| is_entirely_on_disks(&device, &named, DEPTH_MAX));
-        if is_named {
+        // The service reserves the further disks of a volume that has outgrown the list.
+        let has_grown = || {
+            let listed = Vec::from_iter(
+                settings
+                    .fence_disks
+                    .iter()
+                    .filter_map(|one| Block::named(one))
+                    .flat_map(|one| one.disks()),
+            );
+            let volume = Block::named(device).filter(Block::is_volume);
+            !settings.is_waived
+                && volume.is_some_and(|one| one.disks().iter().any(|disk| listed.contains(disk)))
+                && holdings_at(&self.place).is_some()
+        };
+        if is_named || has_grown() {
             return Ok(Protection::Named);
         }
         if settings.fence_disks.is_empty() && !settings.is_waived {
@@ -128,6 +145,34 @@ impl Machine {
                 ReservationSupport::Partition | ReservationSupport::None => Protection::Own,
             },
         )
+    }
+
+    /// Returns the disks of the running guest, including those that were plugged in.
+    pub(in crate::kinds) fn reserved_devices(&self) -> Option<Vec<String>> {
+        self.notes.reserved_disks(&self.place.assignment)
+    }
+
+    /// Returns the reserved disks, and the volumes that rely on them.
+    pub(in crate::kinds) fn fenced_devices(&self, phase: Phase) -> Result<Vec<String>, Trouble> {
+        let running = self.reserved_devices().filter(|_| phase == Phase::Running);
+        let mut devices = running.map_or_else(|| self.disks_to_reserve(), Ok)?;
+        if self
+            .settings
+            .fence_disks
+            .iter()
+            .any(|one| !one.starts_with('/'))
+        {
+            return Ok(devices);
+        }
+        for storage in &self.settings.definition.storage {
+            if let Some(device) = self.device_of(storage)?
+                && Block::named(&device).is_some_and(|one| one.is_volume())
+                && self.protection(&device)? == Protection::Named
+            {
+                devices.push(device);
+            }
+        }
+        Ok(devices)
     }
 
     /// The disks that a start reserves.

@@ -1,0 +1,142 @@
+//! Tests of when a group's disks are reserved. The file system is on a loop device, and `fence`
+//! names an emulated disk. `tests/labs/volume-lab` has real LUNs.
+
+use crate::mount::{LoopDevice, loop_device, unshare_mounts};
+use crate::world::{Target, World, until};
+use quorum_core::resource::internal::Disk;
+use quorum_resources::kinds::internal::{GroupFence, in_parallel};
+use scsi::reservation::{Answer, Reply, Verb};
+use std::time::{Duration, Instant};
+
+fn lun(world: &World) -> String {
+    format!("emu:{}?nexus=hosts&size=1M", world.file("lun").display())
+}
+
+fn is_reserved(world: &World) -> bool {
+    let mut disk = scsi::disk::open(&lun(world), &scsi::disk::Options::default()).unwrap();
+    until("the state of the disk", || {
+        let read = disk.paths[0]
+            .reservations
+            .perform(&Verb::ReadState, Duration::from_secs(30));
+        let Answer::Done(Reply::State(state)) = read.answer else {
+            return None;
+        };
+        Some(state.reservation.is_some())
+    })
+}
+
+/// Creates the group `files` on node `b`.
+fn create(world: &World) -> Option<LoopDevice> {
+    let device = loop_device(world)?;
+    let disk = format!("--disk={}:{}", device.0, world.file("srv").display());
+    let fence = format!("--fence={}", lun(world));
+    world
+        .run(
+            "a",
+            &[
+                "group",
+                "create",
+                "files",
+                "--prefer=b",
+                "--format=ext4",
+                &disk,
+                &fence,
+            ],
+        )
+        .done();
+    Some(device)
+}
+
+#[test]
+fn the_disk_is_reserved_until_the_group_stops() {
+    unshare_mounts();
+    let world = World::cluster(&["a", "b"]);
+    let Some(_device) = create(&world) else {
+        return;
+    };
+    world.kill_service("b");
+    let _service = world.serve("b");
+    world.run("a", &["resource", "stop", "files.disk"]).done();
+    assert!(is_reserved(&world));
+    world.run("a", &["group", "stop", "files"]).done();
+    until("a free disk", || (!is_reserved(&world)).then_some(()));
+}
+
+#[test]
+fn a_lost_holder_keeps_the_disk_reserved_over_a_rename_and_a_delete() {
+    unshare_mounts();
+    let world = World::cluster(&["a", "b"]);
+    let Some(_device) = create(&world) else {
+        return;
+    };
+    // Both nodes share a kernel, so the lost one must not leave its mount behind.
+    world.run("a", &["resource", "stop", "files.disk"]).done();
+    world.kill_host("b");
+    for command in [
+        "group stop files",
+        "group rename files docs",
+        "resource start docs.disk --wait=0",
+        "group start docs",
+        "group delete docs --yes",
+    ] {
+        world.run("a", &Vec::from_iter(command.split(' '))).done();
+        assert!(is_reserved(&world), "{command}");
+    }
+    world
+        .run("a", &["group", "release", "docs", "--node=b", "--yes"])
+        .done();
+    until("a free disk", || (!is_reserved(&world)).then_some(()));
+}
+
+fn fence(name: String, assignment: &str) -> GroupFence {
+    let disk = Disk {
+        wwid: name.clone(),
+        name,
+        is_in_sysfs: false,
+    };
+    GroupFence::new("alpha", ("files", assignment.parse().unwrap()), &disk, None)
+}
+
+#[test]
+fn any_node_can_release_a_disk_but_not_from_a_later_assignment() {
+    let world = World::new();
+    let on = |node, at| fence(lun(&world).replace("=hosts", &format!("={node}")), at);
+    assert!(
+        on("a", "1.7")
+            .only_while(|| false)
+            .take(&mut |_| {})
+            .is_err()
+    );
+    on("a", "1.7").take(&mut |_| {}).unwrap();
+    on("b", "1.6").release().unwrap();
+    on("a", "1.7").verify().unwrap();
+    on("b", "1.8").release().unwrap();
+    assert!(!is_reserved(&world));
+}
+
+#[test]
+#[ignore = "prints a measurement"]
+#[expect(clippy::print_stdout, reason = "the times are its result")]
+fn time_to_take_many_disks() {
+    let world = World::new();
+    let serve = |number| {
+        Target::serve_with(
+            &world.file(&format!("lun{number}")),
+            "127.0.0.1:0",
+            &["--fault=any:delay 5ms"],
+        )
+    };
+    let targets = Vec::from_iter((0..32).map(serve));
+    for (round, count) in [32, 1, 32, 1, 32, 1, 32].into_iter().enumerate() {
+        let at = format!("1.{}", round + 1);
+        let fences = Vec::from_iter(
+            targets[..count]
+                .iter()
+                .map(|one| fence(one.disk.clone(), &at)),
+        );
+        let began = Instant::now();
+        in_parallel(&fences, |one| one.inspect().unwrap());
+        in_parallel(&fences, |one| one.take(&mut |_| {}).unwrap());
+        println!("{count} disks: {:?}", began.elapsed());
+    }
+}

@@ -1,0 +1,36 @@
+//! Decides when the disks that hold a group's data are reserved, and when they are free.
+//!
+//! ```text
+//!   log "holds" ─► take ─► run ─► tear down ─► log "left" ─► no holder is left ─► release
+//! ```
+//!
+//! A lost node can have writes queued for any length of time. They land as soon as the disk has no
+//! reservation, so the log has a [`Record`] for each disk, which names these nodes.
+//!
+//! Invariants:
+//! * A node is recorded as a holder before it takes the disk.
+//! * It stays one until it has torn the group down, has rebooted, or is confirmed off. Until then
+//!   it does not take the disk for another run, which would admit the old writes.
+//! * A disk is released only while it has no holder, and a release spares later keys.
+
+mod chores;
+mod holdings;
+mod record;
+mod source;
+mod status;
+mod update;
+
+pub use crate::node::storage::{resource_states, set_reserving};
+pub use chores::{Chore, chores, is_release_due, watches};
+pub use holdings::{HeldDisk, Holdings};
+pub use record::{Disk, Holder, NodeId, Reach, Record, records, records_of};
+pub(crate) use record::{ROOT, Records};
+pub(crate) use source::{GroupDisks, fence_list};
+pub use source::{
+    Policy, Source, activates_volumes, attaches_disks, lost_disk_wait, sources_before, sources_of,
+};
+pub use status::{fault, problems, warning};
+pub use update::{Update, check_claim};
+
+/// The facts about the resource type `volume-group`.
+pub const VOLUME_GROUP: crate::kinds::TypeFacts = crate::kinds::VOLUME_GROUP;

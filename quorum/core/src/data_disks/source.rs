@@ -1,0 +1,218 @@
+//! Finds the settings of a group that lead to disks. Only a node can resolve them.
+
+use crate::fencing::FencingMethod;
+use crate::ids::Position;
+use crate::kinds::{Fencing, Role, TypeFacts, Volume, volume_of};
+use crate::views::{Group, Resource, Views};
+use minicbor::{Decode, Encode};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The mount options that name a further device of a file system.
+const DEVICE_OPTIONS: [&str; 4] = ["device", "journal_path", "logdev", "rtdev"];
+
+/// Something that is stored on one or more disks.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
+pub enum Source {
+    /// A block device of a file system.
+    #[n(0)]
+    Device(#[n(0)] String),
+    /// An entry of a file system's `fence`.
+    #[n(1)]
+    Listed(#[n(0)] String),
+    /// The block devices of the guest with this resource name.
+    #[n(2)]
+    Guest(#[n(0)] String),
+    /// An LVM volume group.
+    #[n(3)]
+    VolumeGroup(#[n(0)] String),
+    /// An encrypted device, and the name of its mapping.
+    #[n(4)]
+    Crypt(#[n(0)] String, #[n(1)] String),
+    /// The configuration file of an md array, and its device.
+    #[n(5)]
+    Array(#[n(0)] String, #[n(1)] String),
+    /// A ZFS pool.
+    #[n(6)]
+    Pool(#[n(0)] String),
+}
+
+impl Source {
+    /// Returns whether the group sets it up in the kernel.
+    #[must_use]
+    pub const fn is_activated(&self) -> bool {
+        !matches!(self, Self::Device(_) | Self::Listed(_) | Self::Guest(_))
+    }
+
+    /// Returns whether it would start on a part of its disks, which may be an outdated part.
+    #[must_use]
+    pub const fn is_redundant(&self) -> bool {
+        matches!(self, Self::Array(..) | Self::Pool(_))
+    }
+}
+
+/// A group's settings and state that concern its data disks.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct GroupDisks {
+    /// Whether the group got its first source at level 4 or later.
+    pub(crate) is_strict: bool,
+    pub(crate) lost_disk_s: Option<u32>,
+    /// A gap in the protection, with the assignment that has it.
+    pub(crate) fault: Option<(Position, String)>,
+}
+
+/// What a start does about a disk that it cannot reserve.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Policy {
+    /// It fails.
+    Refuse,
+    /// It continues if version 0.1.3 would have, and the cluster is degraded.
+    Degrade,
+    /// It continues, because `proof` covers or accepts the risk.
+    Accept,
+}
+
+impl Policy {
+    /// Returns the policy for the disks of `source`.
+    #[must_use]
+    pub const fn of(group: &Group, source: &Source) -> Self {
+        match group.fencing_method {
+            Some(FencingMethod::Power | FencingMethod::Lease) if source.is_activated() => {
+                Self::Accept
+            }
+            _ if group.disks.is_strict => Self::Refuse,
+            _ => Self::Degrade,
+        }
+    }
+}
+
+/// Returns how long a node without a path to a disk keeps the group.
+#[must_use]
+pub fn lost_disk_wait(group: &Group) -> Duration {
+    Duration::from_secs(group.disks.lost_disk_s.unwrap_or(30).into())
+}
+
+/// Returns whether resources of this type make block devices out of disks.
+#[must_use]
+pub fn activates_volumes(kind: &str) -> bool {
+    volume_of(kind).is_some()
+}
+
+/// Returns whether resources of this type connect the node to disks.
+#[must_use]
+pub fn attaches_disks(kind: &str) -> bool {
+    TypeFacts::of(kind).role == Role::Connection
+}
+
+/// Returns the sources whose disks `resource` writes.
+#[must_use]
+pub fn sources_of(views: &Views, group: &Group, resource: &Resource) -> BTreeSet<Source> {
+    let facts = TypeFacts::of(&resource.kind);
+    if facts.is_guest() {
+        return [Source::Guest(resource.name.clone())].into();
+    }
+    if facts.fencing != Fencing::Reservation {
+        let volume = volume_source(resource);
+        return BTreeSet::from_iter(volume.filter(|_| owns_volume(views, group, resource)));
+    }
+    if is_waived(resource) || resource.is_on_quorum_disk() {
+        return BTreeSet::new();
+    }
+    let options = value(resource, "options")
+        .split(',')
+        .filter_map(|option| option.split_once('='));
+    let further = options.filter_map(|(name, path)| DEVICE_OPTIONS.contains(&name).then_some(path));
+    let devices = further.chain([value(resource, "disk")]);
+    let listed = fence_list(value(resource, "fence"));
+    devices
+        .map(|name| Source::Device(name.to_owned()))
+        .chain(listed.map(|name| Source::Listed(name.to_owned())))
+        .collect()
+}
+
+/// Returns the disks to take, if they exist, before a third-party resource without sources starts.
+/// It may activate a volume on the disks that a file system above it lists.
+#[must_use]
+pub fn sources_before(views: &Views, group: &Group, resource: &Resource) -> BTreeSet<Source> {
+    if !TypeFacts::of(&resource.kind).is_third_party() {
+        return BTreeSet::new();
+    }
+    dependents(group, resource)
+        .flat_map(|one| sources_of(views, group, one))
+        .filter(|source| matches!(source, Source::Listed(_)))
+        .collect()
+}
+
+/// Returns whether the group's disks may be visible only on the node that runs it.
+pub(super) fn has_private_disks(views: &Views, group: &Group) -> bool {
+    let may_attach = |one: &Resource| {
+        TypeFacts::of(&one.kind).is_third_party()
+            && !activates_volumes(&one.kind)
+            && one.address().is_none()
+            && dependents(group, one).any(|above| !sources_of(views, group, above).is_empty())
+    };
+    let mut leaders = group.with.iter().filter_map(|name| views.groups.get(name));
+    group.replicated().next().is_some()
+        || group.resources.values().any(may_attach)
+        || leaders.any(|leader| {
+            leader
+                .resources
+                .values()
+                .any(|one| attaches_disks(&one.kind))
+        })
+}
+
+/// Splits a file system's `fence`. Only devices form a list, because a URL can contain commas.
+pub(crate) fn fence_list(text: &str) -> impl Iterator<Item = &str> {
+    let names = text.split(|c| c == ',' && text.starts_with('/'));
+    names.map(str::trim).filter(|name| !name.is_empty())
+}
+
+fn value<'a>(resource: &'a Resource, name: &str) -> &'a str {
+    resource.parameters.get(name).map_or("", |text| text.trim())
+}
+
+fn is_waived(resource: &Resource) -> bool {
+    let facts = TypeFacts::of(&resource.kind);
+    facts.fencing == Fencing::Reservation && facts.is_unfenced(&resource.parameters)
+}
+
+fn volume_source(resource: &Resource) -> Option<Source> {
+    let value = |name| value(resource, name).to_owned();
+    Some(match volume_of(&resource.kind)? {
+        Volume::Group { name } => Source::VolumeGroup(value(name)),
+        Volume::Crypt { device, name } => Source::Crypt(value(device), value(name)),
+        Volume::Array { config, device } => Source::Array(value(config), value(device)),
+        Volume::Pool { name } => Source::Pool(value(name)),
+    })
+}
+
+/// Returns whether the disks below a volume are the group's to reserve.
+fn owns_volume(views: &Views, group: &Group, resource: &Resource) -> bool {
+    let is_below = |mirror: &Resource| {
+        TypeFacts::of(&mirror.kind).is_mirrored()
+            && dependents(group, mirror).any(|one| one.name == resource.name)
+    };
+    let is_shared_with = |other: &Group| {
+        let mut sources = other.resources.values().map(volume_source);
+        other.name != group.name && sources.any(|one| one == volume_source(resource))
+    };
+    let is_shared = ["lvmlockd", "clvmd"].contains(&value(resource, "vg_access_mode"))
+        || !value(resource, "lvname").is_empty() && views.groups.values().any(is_shared_with);
+    let mut above = dependents(group, resource);
+    let is_unfenced = above.any(|one| is_waived(one) && !TypeFacts::of(&one.kind).is_guest());
+    !is_shared && !is_unfenced && !group.resources.values().any(is_below)
+}
+
+/// Returns the resources that need `resource`, directly or not.
+fn dependents<'a>(group: &'a Group, resource: &'a Resource) -> impl Iterator<Item = &'a Resource> {
+    let (mut open, mut found) = (vec![&resource.name], BTreeMap::new());
+    while let Some(needed) = open.pop() {
+        for (name, one) in &group.resources {
+            if one.needs.contains(needed) && found.insert(name, one).is_none() {
+                open.push(name);
+            }
+        }
+    }
+    found.into_values()
+}

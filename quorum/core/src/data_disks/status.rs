@@ -1,0 +1,121 @@
+//! Describes the state of data disks for the operator.
+
+use super::{Reach, Record, Source, Update, records, records_of, sources_of};
+use crate::level::Level;
+use crate::views::{Group, Views};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Returns the gap in the protection of the group's current assignment.
+#[must_use]
+pub fn fault(group: &Group) -> Option<&str> {
+    let (of, text) = group.disks.fault.as_ref()?;
+    (group.assignment.as_ref()?.at == *of).then_some(text)
+}
+
+/// Returns what makes the cluster degraded.
+pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut lost: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for record in records(views).filter(|record| !record.lost.is_empty()) {
+        let is_needed = record.user(views).is_some_and(|group| group.wanted);
+        for (name, node) in &views.nodes {
+            if is_needed && is_member(name) && record.reach(node) != Reach::Present {
+                lost.entry((name, &record.group))
+                    .or_default()
+                    .push(&record.disk.wwid);
+            }
+        }
+    }
+    let lost = lost.into_iter().map(|((node, group), disks)| {
+        let disks = disks.join(", ");
+        format!("{node} has no path to {disks}, which {group} needs: check its cables and the LUN mapping")
+    });
+    let groups = views.groups.values();
+    let faults = groups.filter_map(|one| Some(format!("{}: {}", one.name, fault(one)?)));
+    let names = records(views).map(|record| &record.group);
+    let deleted = BTreeSet::from_iter(names.filter(|name| !views.groups.contains_key(*name)));
+    let kept = deleted.into_iter().filter_map(|name| {
+        Some(format!(
+            "the deleted group {name} {}",
+            kept_reservation(views, name)?
+        ))
+    });
+    lost.chain(faults).chain(kept).collect()
+}
+
+/// Returns a remark that follows the group's name, and does not make the cluster degraded.
+#[must_use]
+pub fn warning(views: &Views, group: &Group) -> Option<String> {
+    let name = &group.name;
+    let next = if views.cluster.has_level(Level::FOUR) {
+        let mut records = records_of(views, name);
+        let is_legacy = |record: &Record| {
+            record
+                .holders
+                .iter()
+                .any(|one| one.is_legacy && record.is_current(views, one))
+        };
+        if !records.any(is_legacy) {
+            return kept_reservation(views, name);
+        }
+        format!("qctl group restart {name}, or move it")
+    } else {
+        let resources = group.resources.values();
+        let mut sources = resources.flat_map(|one| sources_of(views, group, one));
+        // Only a node can find out whether a guest has block devices.
+        sources.find(|source| !matches!(source, Source::Guest(_)))?;
+        "qctl cluster upgrade".to_owned()
+    };
+    Some(format!(
+        "reserves only the disks that it names, and a stop opens them to a lost node: {next}"
+    ))
+}
+
+fn kept_reservation(views: &Views, group: &str) -> Option<String> {
+    let node = records_of(views, group).find_map(|record| {
+        let earlier = record
+            .holders
+            .iter()
+            .find(|one| !record.is_current(views, one));
+        Some(earlier?.name(views))
+    })?;
+    Some(format!(
+        "keeps its disks reserved until {node} has cleaned up or rebooted, because {node} may have \
+         writes queued. If it is off: qctl group release {group} --node {node} --yes"
+    ))
+}
+
+impl Update {
+    /// Returns the sentence for the events.
+    #[must_use]
+    pub fn describe(&self, views: &Views) -> String {
+        match self {
+            Self::Hold { group, disks, .. } => match &disks[..] {
+                [one] => format!("{group} uses the disk {}", one.disk.wwid),
+                _ => format!("{group} uses {} disks", disks.len()),
+            },
+            Self::Retire(wwid, _) => format!("the disk {wwid} has left its group"),
+            Self::Leave(tokens) => {
+                let first = records(views).find_map(|record| {
+                    let holder = record
+                        .holders
+                        .iter()
+                        .find(|one| tokens.contains(&one.token))?;
+                    Some((holder.name(views), record.group.as_str()))
+                });
+                let (node, group) = first.unwrap_or(("a node", "a group"));
+                format!("{node} has no more writes for disks of {group}")
+            }
+            Self::Released(wwid, _) => format!("the disk {wwid} is free"),
+            Self::Reach(wwid, node, reach) => {
+                let node = node.find(views).map_or("a node", |node| &node.name);
+                match reach {
+                    Reach::Present => format!("{node} no longer lacks the disk {wwid}"),
+                    Reach::Lost => format!("{node} has no path to the disk {wwid}"),
+                    Reach::Overdue => format!("{node} still has no path to the disk {wwid}"),
+                }
+            }
+            Self::Fault(group, _, Some(text)) => format!("{group}: {text}"),
+            Self::Fault(group, _, None) => format!("the disks of {group} are fenced again"),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The script commands for data disks.
+//!
+//! ```text
+//! data hold G WWID               the node of G asks to take the disk
+//! data retire WWID               the disk leaves its group's stack
+//! data reach N WWID HOW          N reports its paths: present, lost or overdue
+//! data chores N [dirty]          N does what is due; with `dirty` it has torn nothing down
+//! data status                    prints warnings, problems and records
+//! ```
+
+use super::world::World;
+use quorum_core::resource::internal::{
+    Chore, Disk, HeldDisk, Holdings, NodeId, Reach, Record, Update, chores, problems, records,
+    sources_of, warning,
+};
+use quorum_sim::typed::{Words, format_refusal};
+
+pub(crate) fn run(world: &mut World, words: &Words) -> Result<String, String> {
+    let views = &world.database.views().clone();
+    let update = match words.at(0)? {
+        "hold" => {
+            let group = views.groups.get(words.at(1)?).ok_or("which group?")?;
+            let holdings = Holdings {
+                group: group.name.clone(),
+                assignment: group.assignment.as_ref().ok_or("it has no node")?.at,
+                is_legacy: words.has("legacy"),
+                ..Holdings::default()
+            };
+            let (wwid, resources) = (words.at(2)?, group.resources.values());
+            holdings.hold(vec![HeldDisk {
+                disk: Disk {
+                    wwid: wwid.into(),
+                    name: wwid.into(),
+                    is_in_sysfs: true,
+                },
+                token: world.next_position().place,
+                sources: resources
+                    .flat_map(|one| sources_of(views, group, one))
+                    .collect(),
+            }])
+        }
+        "retire" => {
+            let record = Record::of(views, words.at(1)?).ok_or("which disk?")?;
+            Update::Retire(record.disk.wwid.clone(), record.assignment)
+        }
+        "reach" => {
+            let node = views.nodes.get(words.at(1)?).ok_or("which node?")?;
+            let reach = match words.at(3)? {
+                "present" => Reach::Present,
+                "lost" => Reach::Lost,
+                "overdue" => Reach::Overdue,
+                other => return Err(format!("unknown state {other}")),
+            };
+            Update::Reach(words.at(2)?.into(), NodeId::of(node), reach)
+        }
+        "chores" => return do_chores(world, words.at(1)?, words.has("dirty")),
+        "status" => return Ok(status(world)),
+        other => return Err(format!("unknown command {other}")),
+    };
+    Ok(request(world, &update))
+}
+
+fn request(world: &mut World, update: &Update) -> String {
+    let text = update.describe(world.database.views());
+    let answer = world.ask(&update.to_verb().into());
+    answer.map_or_else(|refusal| format_refusal(&refusal), |_| text + "\n")
+}
+
+fn do_chores(world: &mut World, node: &str, is_dirty: bool) -> Result<String, String> {
+    let mut text = String::new();
+    for _ in 0..16 {
+        let views = world.database.views();
+        let me = views.nodes.get(node).ok_or("which node?")?;
+        let update = match chores(
+            views,
+            me,
+            |one| world.seen.is_member(&one.name),
+            |_, _| is_dirty,
+        )
+        .pop()
+        {
+            Some(Chore::Log(update)) => update,
+            Some(Chore::Release(record)) => {
+                Update::Released(record.disk.wwid.clone(), record.assignment)
+            }
+            None => return Ok(text),
+        };
+        text += &request(world, &update);
+    }
+    Err("the chores never end".into())
+}
+
+fn status(world: &World) -> String {
+    let views = world.database.views();
+    let mut lines = problems(views, |name| world.seen.is_member(name));
+    for (name, group) in &views.groups {
+        lines.extend(warning(views, group).map(|text| format!("warning: {name} {text}")));
+    }
+    for record in records(views) {
+        let state = record.taken_by.as_ref().map_or("free", |_| "reserved");
+        let former = String::from_iter(record.former.keys().map(|name| format!(", was of {name}")));
+        let (wwid, holders) = (&record.disk.wwid, record.holders.len());
+        lines.push(format!(
+            "{wwid} of {}: {state}, holders: {holders}{former}",
+            record.group
+        ));
+    }
+    lines.join("\n")
+}

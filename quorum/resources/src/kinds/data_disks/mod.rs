@@ -1,0 +1,56 @@
+//! Finds, reserves and watches a group's data disks on this host, for the node's service.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | `stack` | the kernel's stack of block devices |
+//! | `members` | the disks below a device, volume group, array or pool |
+//! | `mappings` | removing what a group has activated, without its disks |
+//! | `multipath` | which disks have a path, and failing queued writes |
+//! | `store` | the holdings of each group, which its workers read |
+
+pub(super) mod mappings;
+mod members;
+mod multipath;
+pub(super) mod stack;
+pub(super) mod store;
+
+pub use super::filesystem::fence::group::GroupFence;
+pub use super::filesystem::precheck::check_mountable;
+pub use super::volume_group::volume_group_of;
+pub use mappings::remove_mappings;
+pub use members::{Members, Phase, foreign_use, guest_fingerprint, members};
+pub use multipath::{fail_queued_writes, failed_maps, reachable_disks};
+pub use stack::is_unused;
+pub use store::Store;
+
+use super::Trouble;
+use super::standby::tool;
+use std::thread::{Builder, scope};
+
+/// Maximum number of disks that are handled at once.
+const THREADS_MAX: usize = 64;
+
+/// Applies `act` to all items at once, and returns the results in their order.
+pub fn in_parallel<T: Sync, R: Send>(items: &[T], act: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let act = &act;
+    let batches = items.chunks(THREADS_MAX).flat_map(|batch| {
+        scope(|scope| {
+            let start = |item| (item, Builder::new().spawn_scoped(scope, move || act(item)));
+            let threads = Vec::from_iter(batch.iter().map(start));
+            Vec::from_iter(threads.into_iter().map(|(item, thread)| {
+                match thread {
+                    Ok(thread) => thread
+                        .join()
+                        .unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+                    Err(_) => act(item),
+                }
+            }))
+        })
+    });
+    batches.collect()
+}
+
+/// Runs a tool, and returns its standard output mixed with its warnings.
+pub(super) fn run(program: &str, arguments: &[&str]) -> Result<String, Trouble> {
+    tool::run_short(tool::command(program).args(arguments))
+}

@@ -1,0 +1,200 @@
+//! Walks the kernel's stack of block devices. Reads only sysfs, so a lost disk cannot block it.
+
+use quorum_core::resource::internal::Disk;
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+/// A block device, as its directory in sysfs.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(in crate::kinds) struct Block(pub(super) PathBuf);
+
+impl Block {
+    /// Looks up a device node.
+    pub(in crate::kinds) fn named(name: &str) -> Option<Self> {
+        let found = fs::metadata(name).ok();
+        let number = found
+            .filter(|one| one.file_type().is_block_device())?
+            .rdev();
+        let (major, minor) = (libc::major(number), libc::minor(number));
+        Some(Self::at(format!("/sys/dev/block/{major}:{minor}").into()))
+    }
+
+    pub(super) fn at(link: PathBuf) -> Self {
+        Self(fs::canonicalize(&link).unwrap_or(link))
+    }
+
+    /// Returns the devices that a directory links to.
+    pub(super) fn listed_in(directory: &Path) -> Vec<Self> {
+        entries(directory).map(Self::at).collect()
+    }
+
+    /// Returns all devices except partitions.
+    pub(super) fn all() -> Vec<Self> {
+        Self::listed_in(Path::new("/sys/block"))
+    }
+
+    /// Finds a disk, whose name may be outdated or another node's.
+    pub(in crate::kinds) fn of(disk: &Disk) -> Option<Self> {
+        let is_it = |block: &Self| block.wwid().as_ref() == Some(&disk.wwid);
+        let named = Self::named(&disk.name).filter(is_it);
+        named
+            .or_else(|| Self::all().into_iter().find(is_it))
+            .map(Self::with_all_paths)
+    }
+
+    /// Returns an attribute, or an empty text if there is none.
+    pub(super) fn read(&self, attribute: &str) -> String {
+        let bytes = fs::read(self.0.join(attribute)).unwrap_or_default();
+        let is_padding = |c: char| c.is_whitespace() || c == '\0';
+        String::from_utf8_lossy(&bytes)
+            .trim_matches(is_padding)
+            .to_owned()
+    }
+
+    pub(super) fn kernel_name(&self) -> String {
+        self.0.file_name().unwrap_or_default().display().to_string()
+    }
+
+    /// Returns the device node.
+    pub(in crate::kinds) fn node(&self) -> String {
+        let mapped = format!("/dev/mapper/{}", self.read("dm/name"));
+        if Self::named(&mapped).is_some() {
+            return mapped;
+        }
+        format!("/dev/{}", self.kernel_name())
+    }
+
+    pub(super) fn is_multipath(&self) -> bool {
+        self.read("dm/uuid").starts_with("mpath-")
+    }
+
+    fn is_partition(&self) -> bool {
+        self.0.join("partition").exists()
+    }
+
+    /// Returns whether the device is neither a disk nor a partition.
+    pub(in crate::kinds) fn is_volume(&self) -> bool {
+        !self.slaves().is_empty()
+            && !self.is_multipath()
+            && !self.read("dm/uuid").starts_with("part")
+    }
+
+    pub(super) fn slaves(&self) -> Vec<Self> {
+        Self::listed_in(&self.0.join("slaves"))
+    }
+
+    pub(super) fn wwid(&self) -> Option<String> {
+        if self.is_multipath() {
+            return self.slaves().iter().find_map(Self::wwid);
+        }
+        // The paths of a native NVMe multipath device are hidden, and have no node.
+        let mut names = ["device/wwid", "wwid"]
+            .into_iter()
+            .map(|name| self.read(name));
+        names.find(|name| !name.is_empty() && self.read("hidden") != "1")
+    }
+
+    /// Returns the multipath device of which this is a path, or else this device.
+    pub(super) fn with_all_paths(self) -> Self {
+        let mut holders = Self::listed_in(&self.0.join("holders")).into_iter();
+        holders.find(Self::is_multipath).unwrap_or(self)
+    }
+
+    /// Returns the whole disks at the bottom of the stack. A DRBD device counts as one, since the
+    /// disk below it is local.
+    pub(in crate::kinds) fn disks(&self) -> BTreeSet<Self> {
+        let below = |one: &Self| match one.0.parent() {
+            Some(disk) if one.is_partition() => vec![Self(disk.to_owned())],
+            _ if one.is_multipath() || one.kernel_name().starts_with("drbd") => Vec::new(),
+            _ => one.slaves(),
+        };
+        let all = self.closure(below).into_iter();
+        all.filter(|one| below(one).is_empty())
+            .map(Self::with_all_paths)
+            .collect()
+    }
+
+    /// Returns the files that count the errors of each path below the device.
+    pub(in crate::kinds) fn error_counters(&self) -> Vec<PathBuf> {
+        let paths = self
+            .disks()
+            .into_iter()
+            .flat_map(|disk| disk.closure(Self::slaves));
+        paths.map(|path| path.0.join("device/ioerr_cnt")).collect()
+    }
+
+    /// Returns this device and all that are stored on it.
+    pub(super) fn and_above(&self) -> BTreeSet<Self> {
+        self.closure(|one| {
+            let partitions = entries(&one.0).map(Self).filter(Self::is_partition);
+            partitions
+                .chain(Self::listed_in(&one.0.join("holders")))
+                .collect()
+        })
+    }
+
+    fn closure(&self, next: impl Fn(&Self) -> Vec<Self>) -> BTreeSet<Self> {
+        let (mut open, mut found) = (vec![self.clone()], BTreeSet::new());
+        while let Some(one) = open.pop() {
+            if found.insert(one.clone()) {
+                open.extend(next(&one));
+            }
+        }
+        found
+    }
+}
+
+pub(super) fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path())
+}
+
+/// Returns whether no volume on this host maps the disk.
+#[must_use]
+pub fn is_unused(disk: &Disk) -> bool {
+    Block::of(disk).is_none_or(|block| !block.and_above().iter().any(Block::is_volume))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Block;
+    use std::fs::{create_dir_all, remove_dir_all, write};
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn every_lun_below_an_encrypted_volume_is_found_once() {
+        let top = std::env::temp_dir().join(format!("quorum-stack-{}", std::process::id()));
+        for (file, text) in [
+            ("sda/device/wwid", "naa.1\n"),
+            ("sdb/device/wwid", "naa.1\n"),
+            ("map/dm/uuid", "mpath-31\n"),
+            ("sdc/device/wwid", "naa.2\n"),
+            ("sdc/sdc1/partition", "1\n"),
+        ] {
+            create_dir_all(top.join(file).parent().unwrap()).unwrap();
+            write(top.join(file), text).unwrap();
+        }
+        let layers = [
+            ("map", "sda"),
+            ("map", "sdb"),
+            ("lv", "map"),
+            ("lv", "sdc/sdc1"),
+            ("luks", "lv"),
+        ];
+        for (above, below) in layers {
+            for (from, links, to) in [(above, "slaves", below), (below, "holders", above)] {
+                let links = top.join(from).join(links);
+                create_dir_all(&links).unwrap();
+                symlink(top.join(to), links.join(to.replace('/', "-"))).unwrap();
+            }
+        }
+        let block = |name| Block::at(top.join(name));
+        assert_eq!(block("luks").disks(), ["map", "sdc"].map(block).into());
+        assert_eq!(block("sdb").disks(), [block("map")].into());
+        assert_eq!(block("map").wwid().as_deref(), Some("naa.1"));
+        assert!(block("sdc").and_above().contains(&block("luks")));
+        remove_dir_all(&top).unwrap();
+    }
+}

@@ -1,0 +1,83 @@
+//! Stores each group's holdings until the next boot, for a restarted service and for workers.
+
+use super::stack::entries;
+use crate::kinds::{Outcome, Place, Trouble};
+use quorum_arbiter::host::confined_runtime_dir;
+use quorum_core::resource::internal::Holdings;
+use std::collections::BTreeSet;
+use std::fs::{create_dir_all, read, remove_file, rename, write};
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+
+const GROUPS: &str = "groups";
+const UNQUEUED: &str = "unqueued";
+
+/// The directory of one node.
+#[derive(Clone, Debug)]
+pub struct Store(PathBuf);
+
+impl Store {
+    /// Returns the store of a node, without creating it.
+    #[must_use]
+    pub fn of(cluster: &str, node: &str) -> Self {
+        Self(confined_runtime_dir().join(format!("data-disks/{cluster}@{node}")))
+    }
+
+    /// Reads the holdings of all groups.
+    pub fn list(&self) -> impl Iterator<Item = Holdings> + use<> {
+        entries(&self.0.join(GROUPS)).filter_map(|path| Holdings::from_bytes(&read(path).ok()?))
+    }
+
+    /// Replaces a group's holdings atomically.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be written.
+    pub fn save(&self, holdings: &Holdings) -> Outcome {
+        self.put(GROUPS, &holdings.group, Some(&holdings.to_bytes()))
+    }
+
+    /// Removes a group's holdings.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be written.
+    pub fn remove(&self, group: &str) -> Outcome {
+        self.put(GROUPS, group, None)
+    }
+
+    pub(super) fn unqueued_maps(&self) -> BTreeSet<String> {
+        let files = entries(&self.0.join(UNQUEUED));
+        files
+            .filter_map(|path| Some(path.file_name()?.display().to_string()))
+            .collect()
+    }
+
+    pub(super) fn set_unqueued(&self, map: &str, is_unqueued: bool) -> Outcome {
+        self.put(UNQUEUED, map, is_unqueued.then_some(&[]))
+    }
+
+    fn put(&self, kind: &str, name: &str, bytes: Option<&[u8]>) -> Outcome {
+        let (path, new) = (
+            self.0.join(kind).join(name),
+            self.0.join(format!("{kind}-{name}")),
+        );
+        let unless_gone =
+            |why: io::Error| (why.kind() == ErrorKind::NotFound).then_some(()).ok_or(why);
+        let done = match bytes {
+            Some(bytes) => create_dir_all(self.0.join(kind))
+                .and_then(|()| write(&new, bytes))
+                .and_then(|()| rename(&new, &path)),
+            None => remove_file(&path).or_else(unless_gone),
+        };
+        done.map_err(|why| Trouble(format!("{}: {why}", path.display())))
+    }
+}
+
+/// Returns the holdings of a resource's group, if the service takes and releases its disks.
+pub(in crate::kinds) fn holdings_at(place: &Place) -> Option<Holdings> {
+    let path = Store::of(&place.cluster, &place.node)
+        .0
+        .join(GROUPS)
+        .join(&place.group);
+    Holdings::from_bytes(&read(path).ok()?)
+        .filter(|held| !held.is_legacy && held.assignment.to_string() == place.assignment)
+}

@@ -1,0 +1,38 @@
+//! The checks that precede any reservation, so that a refused start changes nothing.
+
+use super::mount::{self, State};
+use super::{FileSystem, Settings, TYPE, lock_device};
+use crate::kinds::{Kind, Outcome, Place, Trouble};
+
+/// Checks that nothing on this host is in the way of a file system. Other types always pass.
+///
+/// # Errors
+/// Returns the error with which the start would fail.
+pub fn check_mountable(place: Place) -> Outcome {
+    if place.kind != TYPE {
+        return Ok(());
+    }
+    let mut resource = FileSystem::new(place)?;
+    if resource.is_mounted(&resource.settings)? {
+        return Ok(());
+    }
+    resource.fits()?;
+    let _lock = lock_device(&resource.settings)?;
+    resource.check_free(&resource.settings)
+}
+
+impl FileSystem {
+    /// Returns whether this resource has made its mount. Fails if something else has made one.
+    pub(super) fn is_mounted(&self, settings: &Settings) -> Result<bool, Trouble> {
+        let (disk, at) = (settings.disk.display(), settings.at.display());
+        match mount::state(&mount::read_mount_table()?, settings, &self.note) {
+            State::Nothing => Ok(false),
+            State::Another(source) => Err(Trouble(format!("{source} is already mounted on {at}"))),
+            State::Mounted(_) if self.note.may_have_added_object() => Ok(true),
+            State::Mounted(_) => Err(Trouble(format!(
+                "{disk} is already mounted on {at}, but not by this group; unmount it and remove \
+                 it from /etc/fstab"
+            ))),
+        }
+    }
+}
