@@ -9,7 +9,10 @@ use crate::exit::Failure;
 use crate::resource::validate_parameters;
 use quorum::service::requests::{NewResource, Settings};
 use quorum_core::kinds::TypeFacts;
+use quorum_core::resource::internal::{VOLUME_GROUP, activates_volumes, attaches_disks};
+use quorum_resources::kinds::internal::volume_group_of;
 use quorum_resources::kinds::{COMMAND, address, filesystem, mirror, ocf, postgresql, unit, vm};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The options of `qctl group create` that define resources.
@@ -40,7 +43,7 @@ pub(super) struct Parts {
     /// Create this file system if the disk is empty
     #[arg(long, value_name = "TYPE", requires = "mounts")]
     format: Option<String>,
-    /// For a volume: the underlying disk, which is reserved to fence other nodes; `none` turns
+    /// The disks below a volume, separated by commas, where they cannot be derived; `none` turns
     /// fencing off, and for a virtual machine accepts storage that cannot be reserved
     #[arg(long, value_name = "DISK")]
     fence: Option<String>,
@@ -312,7 +315,17 @@ impl Parts {
 
     fn plan_resources(&self) -> Result<Vec<PlannedResource>, Failure> {
         let guest = self.guest()?;
-        let mut disks = self.disks(guest.as_ref());
+        let provides_disks = |part: &PlannedResource| {
+            !self.disks.is_empty() && (activates_volumes(&part.kind) || attaches_disks(&part.kind))
+        };
+        let (agents, services): (Vec<_>, Vec<_>) =
+            self.services()?.into_iter().partition(provides_disks);
+        let mut disks = self.layers_below_disks(agents);
+        let top = disks.last().map(|part| part.name.clone());
+        disks.extend(self.disks(guest.as_ref()).into_iter().map(|mut part| {
+            part.needs.extend(top.clone());
+            part
+        }));
         disks.extend(self.mirror_parts());
         let names =
             |parts: &[PlannedResource]| parts.iter().map(|part| part.name.clone()).collect();
@@ -325,13 +338,36 @@ impl Parts {
         });
         disks.extend(addresses);
         let below: Vec<String> = names(&disks);
-        let services = self.services()?.into_iter().map(|mut part| {
+        let services = services.into_iter().map(|mut part| {
             part.needs.clone_from(&below);
             part
         });
         disks.extend(services);
         disks.extend(guest);
         Ok(disks)
+    }
+
+    /// Returns the resources that provide the devices of the file systems. Each needs the one before.
+    fn layers_below_disks(&self, mut layers: Vec<PlannedResource>) -> Vec<PlannedResource> {
+        // With `--fence`, version 0.1.3 accepted a volume that the hosts activate themselves.
+        if layers.is_empty() && self.fence.is_none() {
+            let groups = self
+                .disks
+                .iter()
+                .filter_map(|one| volume_group_of(&one.disk));
+            for (index, group) in BTreeSet::from_iter(groups).into_iter().enumerate() {
+                layers.push(PlannedResource::new(
+                    numbered_name("volumes", index),
+                    VOLUME_GROUP.name,
+                    &[("name", group)],
+                ));
+            }
+        }
+        let mut below = None;
+        for layer in &mut layers {
+            layer.needs.extend(below.replace(layer.name.clone()));
+        }
+        layers
     }
 
     /// Returns the storage resources, each with its mount point or device.
