@@ -241,6 +241,8 @@ fn main() -> ExitCode {
     if let Some(role) = keeper::Role::from_arguments(&arguments) {
         return Output::new(false, output::Colour::Auto).end(role.run());
     }
+    // Agents and tools are child processes, whose status an inherited SIG_IGN would discard.
+    let _cannot_fail = quorum::keeper::default_sigchld();
     if let Some(commit) = version::COMMIT {
         quorum::service::version::set_commit(commit);
     }
