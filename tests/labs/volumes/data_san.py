@@ -1,0 +1,102 @@
+"""A cluster with one group for each storage stack, and the record of what their writers synced."""
+
+from pathlib import Path
+
+from debian import Kernel
+from guests import Host
+from lab import expect, run, say, until
+from luns import DataLuns, unit
+from san import San
+from stacks import STACKS
+
+PATIENCE_S = 300
+
+
+class DataSan(San):
+    def __init__(self, names: list[str], kernel: Kernel, packages: Path, program: Path) -> None:
+        self.stacks = {name: STACKS[name] for name in names}
+        self.luns = {lun for stack in self.stacks.values() for lun in stack.luns}
+        spares = {stack.growth[0] for stack in self.stacks.values() if stack.growth}
+        self.all_luns = sorted(self.luns | spares)
+        self.synced = dict.fromkeys(names, 0)
+        self.writers: dict[str, str] = {}
+        self.losses: list[str] = []
+        super().__init__(DataLuns(self.all_luns, packages), kernel, packages, program)
+        self.active = self.nodes[1]
+
+    def record_tick(self, line: str) -> None:
+        match line.split():
+            case ["synced", group, node, number]:
+                self.synced[group] = max(self.synced[group], int(number))
+                self.writers[group] = node
+            case ["found", group, node, number]:
+                if int(number) < self.synced[group]:
+                    self.losses.append(f"{group} on {node} has {number} of {self.synced[group]}")
+            case _:
+                super().record_tick(line)
+
+    def create_groups(self) -> None:
+        self.active.sh("qctl group delete app --yes")
+        for name, stack in self.stacks.items():
+            agent = f"--ocf heartbeat:{stack.agent}" if stack.agent else ""
+            output = self.active.sh(f"""
+                cd /dev/mapper
+                {stack.setup}
+                mke2fs -q -t ext4 -E nodiscard {stack.device}
+                qctl group create {name} --wait 3m --prefer $host {agent} \
+                    --disk {stack.device}:/srv/{name} -- /bin/writer
+                sync
+            """)
+            say(f"  {output.splitlines()[-1]}")
+        self.check()
+
+    @property
+    def standby(self) -> Host:
+        return self.other(self.active)
+
+    def command(self, verb: str, **body: str) -> None:
+        """Requests the same change for all groups."""
+        for name in self.stacks:
+            expect(self.active.client.request(f"/groups/{name}/{verb}", body), f"{verb} {name}")
+
+    def stop_groups(self) -> None:
+        def states() -> set[str]:
+            return {group["state"] for group in self.active.client.status().get("groups", [])}
+
+        self.command("stop")
+        until("the groups to stop", lambda: states() == {"stopped"}, PATIENCE_S, 2)
+
+    def set_lan(self, node: Host, is_plugged: bool) -> None:
+        run("ip", "link", "set", f"to-{node.name}", *(["master", "lan"] if is_plugged else ["nomaster"]))
+
+    def holders(self) -> dict[int, str]:
+        """Returns the node that has each reserved LUN, according to the array."""
+        files = " ".join(f"{unit(lun)}/pr/res_holder" for lun in self.all_luns)
+        lines = zip(self.all_luns, self.array.sh(f"cat {files}").splitlines(), strict=True)
+        return {lun: line.split("test:")[1][0] for lun, line in lines if "test:" in line}
+
+    def is_reserved(self) -> bool:
+        return self.holders() == dict.fromkeys(self.luns, self.active.name)
+
+    def until_writing_on(self, node: Host) -> None:
+        self.active = node
+        self.writers.clear()
+        everywhere = dict.fromkeys(self.stacks, node.name)
+        until(f"all writers on {node.name}", lambda: self.writers == everywhere, PATIENCE_S)
+        expect(not self.losses, f"synced writes were lost: {self.losses}")
+        expect(self.is_reserved(), f"{node.name} writes, and the holders are {self.holders()}")
+
+    def until_clean(self, node: Host) -> None:
+        left = "grep /srv/ /proc/mounts; grep ^md /proc/mdstat; grep -E '^(LVM|CRYPT)' /sys/block/*/dm/uuid"
+        until(f"{node.name} to clean up", lambda: not node.run(left, check=False), PATIENCE_S, 3)
+
+    def check(self) -> None:
+        """Checks that the cluster is ready for the next fault."""
+        self.until_writing_on(self.active)
+        self.until_clean(self.standby)
+        self.until_connected()
+        for node in self.nodes:
+            self.active.client.request(f"/nodes/{node.name}/clear", {})
+        self.until_healthy()
+        tables = self.standby.sh("dmsetup table --target multipath").splitlines()
+        expect(all("queue_if_no_path" in line for line in tables), f"queueing is off: {tables}")
