@@ -40,9 +40,9 @@ pub(crate) enum Question {
     },
     /// A notification with the groups that the sender knows to be down. Sent from level 3 on.
     Outages { snapshot: String },
-    /// A notification with the sender's faults in using the quorum disks.
-    DiskHealth {
-        report: crate::status::disk_health::Report,
+    /// A notification with the faults that the sender has found on its host.
+    NodeFaults {
+        report: crate::status::node_faults::Report,
     },
     /// A notification about secrets. Sent from level 3 on.
     Secrets {

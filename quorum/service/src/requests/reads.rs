@@ -115,7 +115,7 @@ pub(crate) fn assessment_builder(
         .into_iter()
         .map(|text| Kind::Other.with(text))
         .collect();
-    problems.extend(crate::status::disk_health::problems(cx));
+    problems.extend(crate::status::node_faults::problems(cx));
     problems.extend(hosting.hosted_disk_problems(cx));
     problems.extend(copies.copy_problems(cx));
     problems.extend(crate::secrets::problems(cx));

@@ -29,6 +29,8 @@ pub(crate) struct Context {
     pub(crate) exit: Exit,
     pub(crate) secrets: crate::secrets::Holdings,
     pub(crate) disk_health: crate::status::disk_health::DiskHealth,
+    pub(crate) host_rules: crate::status::host_rules::HostRules,
+    pub(crate) node_faults: crate::status::node_faults::NodeFaults,
 
     pub(crate) seat: Seat,
     pub(crate) me: NodeNumber,

@@ -23,8 +23,8 @@ use crate::queries::report;
 use crate::queries::visibility;
 use crate::requests::access;
 use crate::status::alerts;
-use crate::status::disk_health;
 use crate::status::event_text;
+use crate::status::node_faults;
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -199,7 +199,7 @@ impl Service {
                 self.secrets.on_reconnected(&mut self.cx, to);
                 self.copies.on_reconnected(to);
                 self.history.on_reconnected(to);
-                self.cx.disk_health.on_reconnected(to);
+                self.cx.node_faults.on_reconnected(to);
                 self.cx.node.link(clock(), to, true);
                 for bytes in self.cx.unsent.take(now(), to) {
                     self.cx.send_bytes(to, bytes);
@@ -303,8 +303,8 @@ impl Service {
                 self.secrets
                     .on_message(&mut self.cx, reply_to.node, message);
             }
-            Question::DiskHealth { report } => {
-                disk_health::on_report(&mut self.cx, reply_to.node, report);
+            Question::NodeFaults { report } => {
+                node_faults::on_report(&mut self.cx, reply_to.node, report);
             }
             Question::Version { report } => self.versions.receive(reply_to.node, report),
             Question::TestAlerts { alert, by } => {

@@ -244,6 +244,8 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             unsent: UnsentMessages::default(),
             exit: Exit::default(),
             disk_health: crate::status::disk_health::DiskHealth::default(),
+            host_rules: crate::status::host_rules::HostRules::default(),
+            node_faults: crate::status::node_faults::NodeFaults::default(),
             secrets: crate::secrets::Holdings::load(places, &cluster.to_string()),
             seat,
             me,

@@ -6,8 +6,10 @@
 //! | `members` | the disks below a device, volume group, array or pool |
 //! | `mappings` | removing what a group has activated, without its disks |
 //! | `multipath` | which disks have a path, and failing queued writes |
+//! | `host_rules` | the settings with which a host would activate a volume itself |
 //! | `store` | the holdings of each group, which its workers read |
 
+mod host_rules;
 pub(super) mod mappings;
 mod members;
 mod multipath;
@@ -17,6 +19,7 @@ pub(super) mod store;
 pub use super::filesystem::fence::group::GroupFence;
 pub use super::filesystem::precheck::check_mountable;
 pub use super::volume_group::volume_group_of;
+pub use host_rules::{BrokenRule, broken_rules};
 pub use mappings::remove_mappings;
 pub use members::{Members, Phase, foreign_use, guest_fingerprint, members};
 pub use multipath::{fail_queued_writes, failed_maps, reachable_disks};

@@ -201,7 +201,7 @@ fn compare_self_checks(
     let online = members.map(|one| cx.name_of(one)).collect();
     let (views, versions) = (cx.node.views().clone(), versions.document(cx, hosting));
     let (cluster, seen_by) = (cx.seat.name.clone(), cx.name_of(cx.me));
-    let disk_faults = crate::status::disk_health::findings(cx);
+    let node_faults = crate::status::node_faults::findings(cx);
     move || {
         let compared = Comparison {
             views: &views,
@@ -212,7 +212,7 @@ fn compare_self_checks(
             programs: self_check::groups_by_program(&views),
         };
         let mut findings = compared.findings();
-        findings.extend(disk_faults);
+        findings.extend(node_faults);
         Check {
             cluster,
             seen_by,

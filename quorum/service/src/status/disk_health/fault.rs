@@ -2,12 +2,13 @@
 
 use crate::runtime::journal::NewJournalEvent;
 use crate::status::event_text::new_event;
+use crate::status::node_faults::Describe;
 use quorum_core::disks::internal::WriteFailure;
 use serde::{Deserialize, Serialize};
 use std::mem::discriminant;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Fault {
+pub(crate) struct Fault {
     /// The disk's world-wide name, if the fault concerns a particular disk.
     pub(super) disk: Option<String>,
     pub(super) condition: Condition,
@@ -55,10 +56,12 @@ impl Condition {
 }
 
 impl Fault {
-    pub(super) fn is_among(&self, faults: &[Self]) -> bool {
-        faults
-            .iter()
-            .any(|one| one.disk == self.disk && one.condition.is_same(&self.condition))
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.disk == other.disk && self.condition.is_same(&other.condition)
+    }
+
+    pub(crate) fn is_stall(&self) -> bool {
+        self.condition == Condition::ProbeStalled
     }
 
     fn disk_phrase(&self) -> String {
@@ -67,8 +70,22 @@ impl Fault {
             None => "the quorum disk".to_owned(),
         }
     }
+}
 
-    pub(super) fn describe(&self, node: &str) -> String {
+impl Describe for Fault {
+    fn topic(&self) -> &str {
+        "disk"
+    }
+
+    fn problem(&self, node: &str) -> String {
+        self.describe(node)
+    }
+
+    fn is_minor(&self) -> bool {
+        self.condition.path().is_some()
+    }
+
+    fn describe(&self, node: &str) -> String {
         let disk = self.disk_phrase();
         match &self.condition {
             Condition::PathLost { path, why } => {
@@ -87,7 +104,7 @@ impl Fault {
         }
     }
 
-    pub(super) fn next_step(&self, node: &str) -> String {
+    fn next_step(&self, node: &str) -> String {
         match &self.condition {
             Condition::PathLost { .. } => {
                 "check that path's cables, switch and array port".to_owned()
@@ -103,11 +120,11 @@ impl Fault {
         }
     }
 
-    pub(super) fn event(&self, node: &str) -> NewJournalEvent {
+    fn event(&self, node: &str) -> NewJournalEvent {
         new_event("quorum-disk", &["disk", node], self.describe(node))
     }
 
-    pub(super) fn end_event(&self, node: &str) -> NewJournalEvent {
+    fn end_event(&self, node: &str) -> NewJournalEvent {
         let disk = self.disk_phrase();
         let what = match &self.condition {
             Condition::PathLost { path, .. } | Condition::PathMissing { path, .. } => {
