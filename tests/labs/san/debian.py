@@ -24,7 +24,8 @@ class Suite:
         query = ["apt-get", "indextargets", "--format=$(REPO_URI)", "Label: Debian"]
         mirrors = subprocess.check_output(query, text=True).split()
         mirror = mirrors[0] if mirrors else "http://deb.debian.org/debian"
-        (directory / "sources.list").write_text(f"deb [signed-by={KEYRING}] {mirror} {name} main\n")
+        source = f"deb [signed-by={KEYRING}] {mirror} {name} main contrib\n"
+        (directory / "sources.list").write_text(source)
         self.apt("apt-get", "--error-on=any", "update")
 
     def apt(self, *words: str) -> str:

@@ -37,18 +37,18 @@ class DataSan(San):
 
     def create_groups(self) -> None:
         self.active.sh("qctl group delete app --yes")
-        for name, stack in self.stacks.items():
-            agent = f"--ocf heartbeat:{stack.agent}" if stack.agent else ""
-            output = self.active.sh(f"""
-                cd /dev/mapper
-                {stack.setup}
-                mke2fs -q -t ext4 -E nodiscard {stack.device}
-                qctl group create {name} --wait 3m --prefer $host {agent} \
-                    --disk {stack.device}:/srv/{name} -- /bin/writer
-                sync
-            """)
-            say(f"  {output.splitlines()[-1]}")
+        for name in self.stacks:
+            self.create_group(name)
         self.check()
+
+    def create_group(self, name: str) -> None:
+        stack = self.stacks[name]
+        output = self.active.sh(f"""
+            cd /dev/mapper
+            {stack.setup}
+            qctl group create {name} --wait 3m --prefer $host {stack.options} -- /bin/writer
+        """)
+        say(f"  {output.splitlines()[-1]}")
 
     @property
     def standby(self) -> Host:

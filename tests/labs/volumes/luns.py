@@ -9,9 +9,17 @@ from guests import PORTALS, Host
 from transports import Iscsi
 
 PACKAGES = """lvm2 libdevmapper-event1.02.1 libedit2 mdadm cryptsetup-bin libcryptsetup12
-    libargon2-1 libjson-c5 libpopt0 e2fsprogs libext2fs2 resource-agents""".split()
-HOST_PROGRAMS = ["sbin/blkid", "usr/bin/pgrep"]
-PROGRAMS = "sbin/lvm sbin/mdadm sbin/cryptsetup sbin/mke2fs sbin/resize2fs".split()
+    libargon2-1 libjson-c5 libpopt0 e2fsprogs libext2fs2 resource-agents btrfs-progs liblzo2-2
+    zfsutils-linux libzfs4linux libnvpair3linux libuutil3linux libcurl4 kpartx""".split()
+HOST_PROGRAMS = ["sbin/blkid", "usr/bin/pgrep", "bin/bash"]
+PROGRAMS = """sbin/lvm sbin/mdadm sbin/cryptsetup sbin/mke2fs sbin/resize2fs sbin/mkfs.btrfs
+    bin/btrfs sbin/zpool sbin/zfs""".split()
+LUN_BYTES = 80 << 20
+# This LUN has a target of its own and one path. Only its group logs in.
+ATTACHED_LUN = 17
+ATTACHED_TARGET = "iqn.2026-01.test:attached"
+ATTACHED_DEVICE = f"/dev/disk/by-path/ip-{PORTALS[1]}:3260-iscsi-{ATTACHED_TARGET}-lun-0"
+TARGETS = "/sys/kernel/config/target/iscsi"
 # Overwrites one file in place, which spans all stripes. A start reports what it finds there.
 WRITER = """#!/bin/sh -e
 cd /srv/$QCTL_GROUP
@@ -51,47 +59,74 @@ def serial(lun: int) -> str:
     return f"da{lun:02}".ljust(25, "0")
 
 
+def wwid(lun: int) -> str:
+    return f"36001405{serial(lun)}"
+
+
 class DataLuns(Iscsi):
     """Adds LUNs that appear as /dev/mapper/lunN."""
 
     array_modules = [*Iscsi.array_modules, "target_core_file"]
-    node_modules = Iscsi.node_modules + "dm_mirror dm_crypt ecb xts algif_skcipher raid1".split()
+    node_modules = [
+        *Iscsi.node_modules,
+        *"dm_mirror dm_crypt ecb xts algif_skcipher raid1 btrfs zfs".split(),
+    ]
 
     def __init__(self, luns: list[int], packages: Path) -> None:
         self.luns = luns
-        aliases = "".join(f"multipath {{\nwwid 36001405{serial(n)}\nalias lun{n}\n}}\n" for n in luns)
-        waits = "".join(f"until [ -e /dev/mapper/lun{n} ]; do sleep 1; done\n" for n in luns)
+        shared = [lun for lun in luns if lun != ATTACHED_LUN]
+        aliases = "".join(f"multipath {{\nwwid {wwid(n)}\nalias lun{n}\n}}\n" for n in shared)
+        maps = f"blacklist {{\nwwid {wwid(ATTACHED_LUN)}\n}}\nmultipaths {{\n{aliases}}}\n"
         # Only one process can open the port to the lab.
-        relay = "mkfifo /run/writers; cat <>/run/writers >/dev/acknowledged &\n"
+        boot = f"""
+            for lun in {" ".join(map(str, shared))}; do
+                until [ -e /dev/mapper/lun$lun ]; do sleep 1; done
+            done
+            printf 000$host >/etc/hostid
+            mkdir /run/resource-agents
+            mkfifo /run/writers; cat <>/run/writers >/dev/acknowledged &
+        """
+        link = ATTACHED_DEVICE.removeprefix("/dev/")
         rules = "lib/udev/rules.d/56-lvm.rules"
         self.files = Iscsi.files | {
-            "etc/multipath.conf": f"{Iscsi.files['etc/multipath.conf']}multipaths {{\n{aliases}}}\n",
-            "bin/attach": Iscsi.files["bin/attach"] + waits + relay,
+            "etc/multipath.conf": Iscsi.files["etc/multipath.conf"] + maps,
+            "bin/attach": Iscsi.files["bin/attach"] + boot,
             "bin/app": guests.APP.replace("/dev/acknowledged", "/run/writers"),
             "bin/writer": WRITER,
             "etc/lvm/lvm.conf": LVM_CONF,
             "etc/luks.key": "the key of the lab",
-            "etc/md.conf": "DEVICE /dev/mapper/lun*\nAUTO -all\n"
+            "etc/mdadm/mdadm.conf": "AUTO -all\n",
+            "etc/md.conf": "DEVICE /dev/mapper/lun*\n"
             "ARRAY /dev/md0 UUID=00000001:00000002:00000003:00000004\n",
             rules: (packages / rules).read_text(),
+            "lib/udev/rules.d/61-attached.rules": f'ENV{{ID_SERIAL}}=="{wwid(ATTACHED_LUN)}", '
+            f'SYMLINK+="{link}"\n',
         }
 
     def export(self, array: Host, nodes: list[Host]) -> None:
         super().export(array, nodes)
+        array.sh(f"""
+            mkdir -p {TARGETS}/{ATTACHED_TARGET}/tpgt_1/np/{PORTALS[1]}:3260
+            cd {TARGETS}/{ATTACHED_TARGET}/tpgt_1
+            mkdir {" ".join(f"acls/iqn.2026-01.test:{node.name}" for node in nodes)}
+            echo 0 >attrib/authentication
+            echo 1 >enable
+        """)
         for lun in self.luns:
             array.sh(f"""
                 mkdir -p {unit(lun)}
                 cd {unit(lun)}
-                truncate -s 32M /run/lun{lun}
-                echo fd_dev_name=/run/lun{lun},fd_dev_size={32 << 20} >control
+                truncate -s {LUN_BYTES} /run/lun{lun}
+                echo fd_dev_name=/run/lun{lun},fd_dev_size={LUN_BYTES} >control
                 echo {serial(lun)} >wwn/vpd_unit_serial
                 echo 1 >enable
             """)
-            for path in PORTALS:
-                array.sh(f"""
-                    cd /sys/kernel/config/target/iscsi/{self.TARGET}/tpgt_{path}
-                    lun=lun_{lun}
+            target, number = (ATTACHED_TARGET, 0) if lun == ATTACHED_LUN else (self.TARGET, lun)
+            array.sh(f"""
+                for port in {TARGETS}/{target}/tpgt_*; do cd $port
+                    lun=lun_{number}
                     mkdir lun/$lun
                     ln -s {unit(lun)} lun/$lun/unit
                     for acl in acls/*; do mkdir $acl/$lun; ln -s $PWD/lun/$lun $acl/$lun/lun; done
-                """)
+                done
+            """)

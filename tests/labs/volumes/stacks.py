@@ -2,49 +2,96 @@
 
 from dataclasses import dataclass
 
+from guests import PORTALS
+from luns import ATTACHED_DEVICE, ATTACHED_LUN, ATTACHED_TARGET
+
+MKFS = "/sbin/mkfs.ext4 -q -E nodiscard"
+LUKS_FORMAT = "cryptsetup -q luksFormat --pbkdf pbkdf2 --pbkdf-force-iterations 1000 --offset 2048"
+CRYPT = "--ocf heartbeat:crypt crypt_type=luks2 key_file=/etc/luks.key"
+
 
 @dataclass
 class Stack:
     luns: list[int]
-    device: str
-    setup: str = "true"
-    agent: str = ""
-    # A further LUN, and the commands that add it while the group runs.
+    setup: str
+    # The options of `qctl group create`.
+    options: str
+    # A LUN, and the commands that add or remove it while the group runs.
     growth: tuple[int, str] | None = None
+    removal: tuple[int, str] | None = None
+    # A LUN without which the stack continues, and the commands that bring it up to date.
+    leg: tuple[int, str] | None = None
 
 
 STACKS = {
-    "plain": Stack([1], "/dev/mapper/lun1"),
-    "lvm": Stack(
-        [2, 3],
-        "/dev/vg/data",
-        "vgcreate vg $PWD/lun2 $PWD/lun3; lvcreate -n data -L 16M -i 2 -I 4k vg",
-        growth=(
-            4,
-            "vgextend vg $PWD/lun4; lvextend -i 1 -L +8M vg/data $PWD/lun4; resize2fs vg-data",
-        ),
+    "plain": Stack(
+        [1],
+        f"{MKFS} lun1",
+        "--disk $PWD/lun1:/srv/plain",
+        growth=(2, "qctl resource add plain.more filesystem disk=$PWD/lun2 at=/srv/2 format=ext4"),
+        removal=(2, "qctl resource remove plain.more"),
     ),
-    "agent": Stack(
-        [5],
-        "/dev/old/data",
-        "vgcreate old $PWD/lun5; lvcreate -n data -L 16M old",
-        "LVM-activate vgname=old vg_access_mode=system_id",
+    "lvm": Stack(
+        [3, 4],
+        f"vgcreate vg $PWD/lun3 $PWD/lun4; lvcreate -n data -L 16M -i 2 -I 4k vg; {MKFS} vg-data",
+        "--disk /dev/vg/data:/srv/lvm",
+        growth=(
+            5,
+            "vgextend vg $PWD/lun5; lvextend -i 1 -L +8M vg/data $PWD/lun5; resize2fs vg-data",
+        ),
+        removal=(3, "pvmove -i 1 $PWD/lun3 $PWD/lun5; vgreduce vg $PWD/lun3"),
     ),
     "luks": Stack(
         [6],
-        "/dev/mapper/secret",
-        """cryptsetup -q luksFormat --pbkdf pbkdf2 --pbkdf-force-iterations 1000 --offset 2048 \
-            $PWD/lun6 /etc/luks.key
-        cryptsetup open --key-file /etc/luks.key $PWD/lun6 secret""",
-        "crypt encrypted_dev=/dev/mapper/lun6 crypt_dev=secret crypt_type=luks2 "
-        "key_file=/etc/luks.key",
+        f"""{LUKS_FORMAT} $PWD/lun6 /etc/luks.key
+        cryptsetup open --key-file /etc/luks.key $PWD/lun6 secret
+        {MKFS} secret 16M""",
+        f"{CRYPT} encrypted_dev=$PWD/lun6 crypt_dev=secret --disk $PWD/secret:/srv/luks",
     ),
     "md": Stack(
         [7, 8],
-        "/dev/md0",
-        "mdadm --create /dev/md0 --run --level 1 -n 2 --assume-clean --bitmap internal "
-        "--homehost any --uuid 00000001:00000002:00000003:00000004 $PWD/lun7 $PWD/lun8",
-        "mdraid mdadm_conf=/etc/md.conf md_dev=/dev/md0",
-        growth=(9, "mdadm /dev/md0 --add $PWD/lun9"),
+        f"""mdadm --create /dev/md0 --run --level 1 -n 2 --size 16M --bitmap internal \
+            --homehost any --uuid 00000001:00000002:00000003:00000004 $PWD/lun7 $PWD/lun8
+        {MKFS} /dev/md0""",
+        "--ocf heartbeat:mdraid mdadm_conf=/etc/md.conf md_dev=/dev/md0 --disk /dev/md0:/srv/md",
+        growth=(9, "mdadm --grow /dev/md0 -n 3 --add $PWD/lun9"),
+        removal=(9, "mdadm /dev/md0 -f $PWD/lun9 -r $PWD/lun9; mdadm --grow /dev/md0 -n 2"),
+        leg=(8, "mdadm /dev/md0 --re-add $PWD/lun8"),
+    ),
+    "zfs": Stack(
+        [10, 11],
+        """zpool create -o cachefile=none -m /srv/zfs tank mirror $PWD/lun10 $PWD/lun11
+        zpool export tank""",
+        "--ocf heartbeat:ZFS pool=tank 'importargs=-d /dev/mapper'",
+        growth=(12, "zpool add tank log $PWD/lun12"),
+        removal=(12, "zpool remove tank $PWD/lun12"),
+        leg=(11, "zpool online tank $PWD/lun11"),
+    ),
+    "btrfs": Stack(
+        [13],
+        "mkfs.btrfs -q --mixed --nodiscard $PWD/lun13",
+        "--disk $PWD/lun13:/srv/btrfs",
+        growth=(14, "btrfs device add --nodiscard $PWD/lun14 /srv/btrfs"),
+        removal=(14, "btrfs device remove $PWD/lun14 /srv/btrfs"),
+    ),
+    "luks-on-lvm": Stack(
+        [15],
+        f"""vgcreate old $PWD/lun15; lvcreate -n data -L 16M old
+        {LUKS_FORMAT} /dev/old/data /etc/luks.key
+        cryptsetup open --key-file /etc/luks.key /dev/old/data inner
+        {MKFS} inner; cryptsetup close inner""",
+        "--ocf heartbeat:LVM-activate vgname=old vg_access_mode=system_id "
+        f"{CRYPT} encrypted_dev=/dev/old/data crypt_dev=inner --disk $PWD/inner:/srv/luks-on-lvm",
+        growth=(
+            16,
+            """vgextend old $PWD/lun16; lvextend -L +8M old/data $PWD/lun16
+            cryptsetup resize --key-file /etc/luks.key inner; resize2fs inner""",
+        ),
+    ),
+    "attached": Stack(
+        [ATTACHED_LUN],
+        "true",
+        f"--ocf heartbeat:iscsi portal={PORTALS[1]}:3260 target={ATTACHED_TARGET} "
+        f"--disk {ATTACHED_DEVICE}:/srv/attached --format ext4",
     ),
 }
