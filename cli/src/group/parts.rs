@@ -355,11 +355,11 @@ impl Parts {
                 .disks
                 .iter()
                 .filter_map(|one| volume_group_of(&one.disk));
-            for (index, group) in BTreeSet::from_iter(groups).into_iter().enumerate() {
+            for (index, (name, uuid)) in BTreeSet::from_iter(groups).into_iter().enumerate() {
                 layers.push(PlannedResource::new(
                     numbered_name("volumes", index),
                     VOLUME_GROUP.name,
-                    &[("name", group)],
+                    &[("name", name.as_str()), ("uuid", uuid.as_str())],
                 ));
             }
         }

@@ -422,7 +422,13 @@ static KINDS: [ResourceTypeInfo; facts::ALL.len()] = [
             is_checked_by_table: true,
         },
         what: "an LVM volume group on shared disks, active on one node at a time",
-        parameters: &[required_parameter("name", "the volume group's name")],
+        parameters: &[
+            required_parameter("name", "the volume group's name"),
+            optional_parameter(
+                "uuid",
+                "its UUID; another volume group of that name is then refused",
+            ),
+        ],
         new: Some(super::volume_group::new),
     },
 ];

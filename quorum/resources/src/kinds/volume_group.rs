@@ -4,6 +4,9 @@
 //! system ID only guards against mistakes, and is never the fence.
 
 use super::data_disks::mappings::mappings_of;
+use super::data_disks::scan::Devices;
+use super::data_disks::stack::Block;
+use super::data_disks::store::holdings_at;
 use super::data_disks::{remove_mappings, run};
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
@@ -14,22 +17,25 @@ const SEPARATOR: &str = "|";
 
 struct VolumeGroup {
     name: String,
+    place: Place,
     note: Note,
     has_volumes: bool,
     /// What the start has changed in the metadata.
     changes: Vec<String>,
 }
 
-/// Creates the resource from the parameter `name`.
+/// Creates the resource from the parameters `name` and `uuid`.
 pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let name = place.parameters.get("name").cloned().unwrap_or_default();
-    if !is_name(&name) || place.parameters.len() > 1 {
-        let text = "a volume group has one parameter, its name as `vgs` lists it: name=vg";
+    let is_known = |key: &String| ["name", "uuid"].contains(&key.as_str());
+    if !is_name(&name) || !place.parameters.keys().all(is_known) {
+        let text = "a volume group has the parameters name, as `vgs` lists it, and optionally uuid";
         return Err(Trouble(text.to_owned()));
     }
     Ok(Box::new(VolumeGroup {
         note: Note::exclusive("volume-groups", &name, &place),
         name,
+        place,
         has_volumes: false,
         changes: Vec::new(),
     }))
@@ -40,12 +46,23 @@ impl VolumeGroup {
         Source::VolumeGroup(self.name.clone())
     }
 
+    /// Returns the devices on the reserved disks. There are none if fencing is turned off.
+    fn held_devices(&self) -> Vec<String> {
+        let held = holdings_at(&self.place).unwrap_or_default();
+        let disks = held.disks_of(&self.place.resource);
+        let blocks = disks.filter_map(|disk| match disk.is_in_sysfs {
+            true => Block::of(disk),
+            false => Block::named(&disk.name),
+        });
+        blocks
+            .flat_map(|disk| disk.and_above())
+            .map(|one| one.node())
+            .collect()
+    }
+
     fn change(&self, options: &[&str]) -> Outcome {
-        run(
-            "lvm",
-            &[&["vgchange", "--yes"], options, &[&self.name]].concat(),
-        )
-        .map(drop)
+        let arguments = [&["vgchange", "--yes"], options, &[&self.name]].concat();
+        lvm(&arguments, &self.held_devices()).map(drop)
     }
 
     fn take_system_id(&mut self, present: &str) -> Outcome {
@@ -77,9 +94,10 @@ impl Kind for VolumeGroup {
     }
 
     fn start(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
-        let name = &self.name;
-        let found = query("vgs", ["vg_systemid", "vg_autoactivation"], name)?;
-        let [system_id, autoactivation] = &found[0];
+        let columns = ["vg_systemid", "vg_autoactivation", "vg_uuid"];
+        let found = query("vgs", columns, &self.name, &self.held_devices())?;
+        let [system_id, autoactivation, uuid] = &found[0];
+        check_uuid(&self.name, uuid, &self.place)?;
         if !system_id.is_empty() {
             self.take_system_id(system_id)?;
         }
@@ -121,8 +139,32 @@ impl Kind for VolumeGroup {
 }
 
 /// Returns the physical volumes of a volume group. A missing one has a name that is no device.
-pub(super) fn physical_volumes(name: &str) -> Result<Vec<String>, Trouble> {
-    let rows = query("pvs", ["pv_name", "vg_uuid", "vg_lock_type"], name)?;
+pub(super) fn physical_volumes(name: &str, place: &Place) -> Result<Vec<String>, Trouble> {
+    let (uuid, devices) = find(name)?;
+    check_uuid(name, &uuid, place).map(|()| devices)
+}
+
+fn check_uuid(name: &str, found: &str, place: &Place) -> Outcome {
+    match place.parameters.get("uuid").filter(|uuid| *uuid != found) {
+        Some(uuid) => Err(Trouble(format!(
+            "the volume group {name} on this node has the UUID {found} instead of {uuid}; check \
+             the LUN mapping, or set uuid= if you have replaced it"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the UUID and the physical volumes of a volume group.
+fn find(name: &str) -> Result<(String, Vec<String>), Trouble> {
+    // A list overrides the host's filter, so it is given only when a scan would block.
+    let devices = Some(Devices::list()).filter(|all| all.has_blocking);
+    let devices = devices.map(|all| all.readable).unwrap_or_default();
+    let rows = query(
+        "pvs",
+        ["pv_name", "vg_uuid", "vg_lock_type"],
+        name,
+        &devices,
+    )?;
     let [_, uuid, lock_type] = &rows[0];
     if rows.iter().any(|[_, other, _]| other != uuid) {
         return Err(Trouble(format!(
@@ -134,14 +176,36 @@ pub(super) fn physical_volumes(name: &str) -> Result<Vec<String>, Trouble> {
             "{name} is shared through lvmlockd; change its lock type to none"
         )));
     }
-    Ok(rows.into_iter().map(|[device, ..]| device).collect())
+    Ok((
+        uuid.clone(),
+        rows.iter().map(|[device, ..]| device.clone()).collect(),
+    ))
 }
 
-/// Returns the volume group of a device named `/dev/GROUP/VOLUME`, if this host can see it.
+/// Returns the name and UUID of a logical volume's group, if this host can see it.
 #[must_use]
-pub fn volume_group_of(device: &str) -> Option<&str> {
-    let (group, volume) = device.strip_prefix("/dev/")?.split_once('/')?;
-    (group != "mapper" && is_name(volume) && physical_volumes(group).is_ok()).then_some(group)
+pub fn volume_group_of(device: &str) -> Option<(String, String)> {
+    let is_other = Block::named(device).is_some_and(|one| !one.read("dm/uuid").starts_with("LVM-"));
+    let name = group_in_path(device).filter(|_| !is_other)?;
+    let (uuid, _) = find(&name).ok()?;
+    Some((name, uuid))
+}
+
+/// Parses `/dev/GROUP/VOLUME`, or `/dev/mapper/GROUP-VOLUME` with the names' own hyphens doubled.
+fn group_in_path(device: &str) -> Option<String> {
+    match device.strip_prefix("/dev/")?.split_once('/')? {
+        ("mapper", both) => Some(both.replace("--", "/").split_once('-')?.0.replace('/', "-")),
+        (group, volume) => is_name(volume).then(|| group.to_owned()),
+    }
+}
+
+/// Runs a command that sees only `devices`, unless there are none.
+fn lvm(arguments: &[&str], devices: &[String]) -> Result<String, Trouble> {
+    let limits = devices.iter().flat_map(|one| ["--devices", one.as_str()]);
+    run(
+        "lvm",
+        &Vec::from_iter(arguments.iter().copied().chain(limits)),
+    )
 }
 
 /// Returns at least one row of a report about a volume group, whichever node has it.
@@ -149,6 +213,7 @@ fn query<const N: usize>(
     report: &str,
     columns: [&str; N],
     name: &str,
+    devices: &[String],
 ) -> Result<Vec<[String; N]>, Trouble> {
     let missing = || {
         Trouble(format!(
@@ -174,7 +239,7 @@ fn query<const N: usize>(
         "--options",
         &columns,
     ];
-    let output = run("lvm", &[&scope[..], &form].concat())?;
+    let output = lvm(&[&scope[..], &form].concat(), devices)?;
     let row = |line: &str| {
         Vec::from_iter(line.trim().split(SEPARATOR).map(str::to_owned))
             .try_into()
@@ -189,4 +254,19 @@ fn query<const N: usize>(
 fn is_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "+_.-".contains(c);
     !name.is_empty() && !name.starts_with('-') && name.chars().all(is_allowed)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn both_names_of_a_volume_lead_to_its_group() {
+        for (device, group) in [
+            ("/dev/my-vg/web", Some("my-vg")),
+            ("/dev/mapper/my--vg-web--1", Some("my-vg")),
+            ("/dev/mapper/mpatha", None),
+            ("/dev/disk/by-id/wwn-1", None),
+        ] {
+            assert_eq!(super::group_in_path(device).as_deref(), group);
+        }
+    }
 }

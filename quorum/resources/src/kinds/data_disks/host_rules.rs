@@ -1,6 +1,6 @@
 //! Checks that a host leaves a group's volumes alone. This reads its settings, and never a data disk.
 
-use super::members::arrays;
+use super::md::arrays;
 use super::stack::entries;
 use quorum_core::resource::internal::Source;
 use serde::{Deserialize, Serialize};

@@ -1,12 +1,11 @@
 //! Removes what a group has set up in the kernel. Unlike the tools that activate volumes, this
 //! reads no metadata, so it works without any path. It never removes a device that is open.
 
-use super::members::arrays;
-use super::run;
+use super::md::arrays;
 use super::stack::Block;
+use super::{run, zfs};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::resource::internal::Source;
-use std::path::Path;
 
 /// Removes the mappings of `sources`, from the top down.
 ///
@@ -30,10 +29,7 @@ pub fn remove_mappings<'a>(sources: impl IntoIterator<Item = &'a Source> + Copy)
     }
     for source in sources {
         if let Source::Pool(name) = source
-            && Path::new("/proc/spl/kstat/zfs")
-                .join(name)
-                .join("state")
-                .exists()
+            && zfs::state(name).is_some()
         {
             return Err(Trouble(format!(
                 "the pool {name} is imported on this node; export it, or reboot if it is suspended"

@@ -4,26 +4,33 @@
 //! |---|---|
 //! | `stack` | the kernel's stack of block devices |
 //! | `members` | the disks below a device, volume group, array or pool |
+//! | `btrfs`, `luks`, `md`, `zfs` | what is particular to each |
+//! | `scan` | the devices that can be searched for signatures |
 //! | `mappings` | removing what a group has activated, without its disks |
 //! | `multipath` | which disks have a path, and failing queued writes |
 //! | `host_rules` | the settings with which a host would activate a volume itself |
 //! | `store` | the holdings of each group, which its workers read |
 
+pub(super) mod btrfs;
 mod host_rules;
+mod luks;
 pub(super) mod mappings;
+mod md;
 mod members;
 mod multipath;
+pub(super) mod scan;
 pub(super) mod stack;
 pub(super) mod store;
+mod zfs;
 
-pub use super::filesystem::fence::group::GroupFence;
+pub use super::filesystem::fence::group::{DiskUsers, GroupFence};
 pub use super::filesystem::precheck::check_mountable;
 pub use super::volume_group::volume_group_of;
 pub use host_rules::{BrokenRule, broken_rules};
 pub use mappings::remove_mappings;
-pub use members::{Members, Phase, foreign_use, guest_fingerprint, members};
-pub use multipath::{fail_queued_writes, failed_maps, reachable_disks};
-pub use stack::is_unused;
+pub use members::{Members, Phase, foreign_use, guest_fingerprint, members, source_fingerprint};
+pub use multipath::{PathTable, fail_queued_writes};
+pub use stack::{device_events, is_unused};
 pub use store::Store;
 
 use super::Trouble;
@@ -55,5 +62,5 @@ pub fn in_parallel<T: Sync, R: Send>(items: &[T], act: impl Fn(&T) -> R + Sync) 
 
 /// Runs a tool, and returns its standard output mixed with its warnings.
 pub(super) fn run(program: &str, arguments: &[&str]) -> Result<String, Trouble> {
-    tool::run_short(tool::command(program).args(arguments))
+    tool::run_for_output(tool::command(program).args(arguments))
 }

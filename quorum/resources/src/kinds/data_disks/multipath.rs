@@ -4,20 +4,41 @@ use super::stack::{Block, entries};
 use super::{Store, run};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::resource::internal::Disk;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns the WWIDs of the disks that have a working path. `failed` is from [`failed_maps`].
-#[must_use]
-pub fn reachable_disks(failed: &BTreeSet<String>) -> BTreeSet<String> {
-    let works = |block: &Block| {
-        let is_path = block.clone().with_all_paths() != *block;
-        !is_path && has_path(block) && !failed.contains(&block.read("dm/name"))
-    };
-    Block::all()
-        .into_iter()
-        .filter(works)
-        .filter_map(|block| block.wwid())
-        .collect()
+/// The paths of each disk, by WWID. It is valid until the next device event.
+#[derive(Debug, Default)]
+pub struct PathTable(BTreeMap<String, Vec<Block>>);
+
+impl PathTable {
+    /// Lists all disks of this host.
+    #[must_use]
+    pub fn read() -> Self {
+        let (mut table, failed) = (Self::default(), failed_maps());
+        for path in Block::all().into_iter().filter(|one| !one.is_multipath()) {
+            if let Some(wwid) = path.wwid()
+                && (failed.is_empty()
+                    || !failed.contains(&path.clone().with_all_paths().read("dm/name")))
+            {
+                table.0.entry(wwid).or_default().push(path);
+            }
+        }
+        table
+    }
+
+    /// Returns whether one of the disk's paths works now.
+    #[must_use]
+    pub fn reaches(&self, wwid: &str) -> bool {
+        self.0
+            .get(wwid)
+            .is_some_and(|paths| paths.iter().any(has_path))
+    }
+}
+
+/// Returns whether this is a disk without a working path. `failed` is from [`failed_maps`].
+pub(super) fn is_cut_off(block: &Block, failed: &BTreeSet<String>) -> bool {
+    (block.is_multipath() || block.wwid().is_some())
+        && (!has_path(block) || failed.contains(&block.read("dm/name")))
 }
 
 fn has_path(block: &Block) -> bool {
@@ -33,8 +54,7 @@ fn has_path(block: &Block) -> bool {
 
 /// Returns the multipath maps whose paths have all failed. Only this shows the loss of a LUN that
 /// the array has unmapped, since its paths stay connected.
-#[must_use]
-pub fn failed_maps() -> BTreeSet<String> {
+pub(super) fn failed_maps() -> BTreeSet<String> {
     if !Block::all().iter().any(Block::is_multipath) {
         return BTreeSet::new();
     }

@@ -45,7 +45,7 @@ impl Block {
     }
 
     /// Returns an attribute, or an empty text if there is none.
-    pub(super) fn read(&self, attribute: &str) -> String {
+    pub(in crate::kinds) fn read(&self, attribute: &str) -> String {
         let bytes = fs::read(self.0.join(attribute)).unwrap_or_default();
         let is_padding = |c: char| c.is_whitespace() || c == '\0';
         String::from_utf8_lossy(&bytes)
@@ -126,7 +126,7 @@ impl Block {
     }
 
     /// Returns this device and all that are stored on it.
-    pub(super) fn and_above(&self) -> BTreeSet<Self> {
+    pub(in crate::kinds) fn and_above(&self) -> BTreeSet<Self> {
         self.closure(|one| {
             let partitions = entries(&one.0).map(Self).filter(Self::is_partition);
             partitions
@@ -149,6 +149,12 @@ impl Block {
 pub(super) fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.map(|entry| entry.path())
+}
+
+/// Returns a value that changes with each device event.
+#[must_use]
+pub fn device_events() -> Option<Vec<u8>> {
+    fs::read("/sys/kernel/uevent_seqnum").ok()
 }
 
 /// Returns whether no volume on this host maps the disk.

@@ -5,6 +5,7 @@ use super::super::subprocess::{Subprocess, TimeoutAction};
 use super::super::{Outcome, Place, Trouble};
 use super::driver::Driver;
 use super::settings::Settings;
+use crate::kinds::data_disks::btrfs;
 use crate::kinds::data_disks::stack::Block;
 use nix::errno::Errno;
 use quorum_arbiter::block::in_use;
@@ -64,6 +65,8 @@ fn is_ours(found: &Mount, settings: &Settings, note: &Note) -> bool {
         ["", "-"].contains(&noted) || noted == found.id.to_string()
     };
     found.is_of(&settings.disk).unwrap_or_else(is_noted)
+        || found.driver == "btrfs"
+            && btrfs::are_mounted_together(&found.source, &settings.disk.to_string_lossy())
 }
 
 /// Resolves a path to its form in the mount table. The last component is not followed, because it
@@ -119,6 +122,10 @@ pub(super) fn mount(settings: &Settings, driver: Driver, place: &Place) -> Outco
         return Err(Trouble(format!(
             "{at_name} is a symbolic link; set at= to its target directory"
         )));
+    }
+    if driver.name == "btrfs" {
+        // The kernel may know the devices already, and otherwise the mount fails.
+        let _checked_next = btrfs::register_devices(&disk.to_string_lossy());
     }
     let options = settings.options.text();
     let mut arguments = vec!["-t".as_ref(), driver.name.as_ref()];

@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 
 /// Number of trailing output bytes that are read.
 const OUTPUT_MAX: u64 = 8 << 10;
+/// Maximum size of an output that is read in full.
+const LISTING_MAX: usize = 16 << 20;
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 /// Timeout of a short-running tool.
 const SHORT_RUN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,9 +39,31 @@ pub(in crate::kinds) fn command(program: impl AsRef<OsStr>) -> Command {
 
 /// Runs a short-running tool, and returns its output.
 pub(in crate::kinds) fn run_short(command: &mut Command) -> Result<String, Trouble> {
+    run_short_to_file(command).map(|output| tail(&output))
+}
+
+/// Like [`run_short`], for a listing of which no line may be lost.
+pub(in crate::kinds) fn run_for_output(command: &mut Command) -> Result<String, Trouble> {
+    let output = run_short_to_file(command)?;
+    let read = || {
+        let length = usize::try_from(output.metadata()?.len()).ok();
+        let length = length.filter(|length| *length <= LISTING_MAX);
+        let mut bytes = vec![0; length.ok_or(io::ErrorKind::FileTooLarge)?];
+        output.read_exact_at(&mut bytes, 0)?;
+        io::Result::Ok(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    read().map_err(|why| {
+        Trouble(format!(
+            "cannot read the output of {}: {why}",
+            name(command)
+        ))
+    })
+}
+
+fn run_short_to_file(command: &mut Command) -> Result<File, Trouble> {
     let began = Instant::now();
     let name = name(command);
-    run(
+    run_to_file(
         command,
         &mut |_| match began.elapsed() < SHORT_RUN_TIMEOUT {
             true => Ok(()),
@@ -56,6 +80,13 @@ pub(in crate::kinds) fn run(
     command: &mut Command,
     watch: &mut dyn FnMut(&str) -> Outcome,
 ) -> Result<String, Trouble> {
+    run_to_file(command, watch).map(|output| tail(&output))
+}
+
+fn run_to_file(
+    command: &mut Command,
+    watch: &mut dyn FnMut(&str) -> Outcome,
+) -> Result<File, Trouble> {
     let name = name(command);
     let cannot = |error: io::Error| Trouble(format!("cannot run {name}: {error}"));
     let output = memfd_create(c"output", MFdFlags::MFD_CLOEXEC);
@@ -79,10 +110,10 @@ pub(in crate::kinds) fn run(
             return Err(why);
         }
     };
-    let text = tail(&output);
     if status.success() {
-        return Ok(text);
+        return Ok(output);
     }
+    let text = tail(&output);
     let mut lines = text.lines().map(str::trim);
     let error = lines.find(|line| line.contains("error") || line.contains("ail"));
     let why = error.or_else(|| last_line(&text)).map(str::to_owned);

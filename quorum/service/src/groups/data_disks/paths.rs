@@ -6,16 +6,16 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::{Disk, Reach, lost_disk_wait, records};
-use quorum_resources::kinds::internal::{fail_queued_writes, failed_maps, reachable_disks};
-use std::collections::{BTreeMap, BTreeSet};
+use quorum_resources::kinds::internal::{PathTable, device_events, fail_queued_writes};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::{Builder, sleep};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Interval between queries of the device mapper. multipathd checks no more often by default.
-const MAP_INTERVAL: Duration = Duration::from_secs(5);
+/// Longest time for which the list of paths is trusted without a device event.
+const TABLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Starts the thread.
 pub(super) fn watch(shared: Arc<Shared>) -> std::io::Result<()> {
@@ -27,16 +27,17 @@ pub(super) fn watch(shared: Arc<Shared>) -> std::io::Result<()> {
 
 fn run(shared: &Shared) {
     let mut lost_at: BTreeMap<String, Instant> = BTreeMap::new();
-    let (mut failed, mut next_query, mut last_outcome) = (BTreeSet::new(), now(), Ok(()));
+    let (mut table, mut events, mut read_by) = (PathTable::default(), None, now());
+    let mut last_outcome = Ok(());
     while !shared.state().is_closed {
-        if now() >= next_query {
-            (failed, next_query) = (failed_maps(), now() + MAP_INTERVAL);
+        let (views, seen) = (shared.views(), device_events());
+        if seen != events || now() >= read_by {
+            (table, events, read_by) = (PathTable::read(), seen, now() + TABLE_INTERVAL);
         }
-        let (views, reachable) = (shared.views(), reachable_disks(&failed));
         let mut lost = BTreeMap::new();
         for record in records(&views) {
             let wwid = &record.disk.wwid;
-            if record.disk.is_in_sysfs && !reachable.contains(wwid) {
+            if record.disk.is_in_sysfs && !table.reaches(wwid) {
                 let since = *lost_at.entry(wwid.clone()).or_insert_with(now);
                 let wait = views.groups.get(&record.group).map(lost_disk_wait);
                 let is_overdue = now() >= since + wait.unwrap_or_default();

@@ -12,7 +12,8 @@ use quorum_core::resource::{State, StorageAccess};
 use quorum_core::views::{Group, Resource, Views};
 use quorum_resources::kinds::Place;
 use quorum_resources::kinds::internal::{
-    Members, Phase, guest_fingerprint, in_parallel, is_unused, remove_mappings,
+    Members, Phase, device_events, guest_fingerprint, in_parallel, is_unused, remove_mappings,
+    source_fingerprint,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -95,6 +96,7 @@ impl RunHandle {
 #[derive(PartialEq, Eq)]
 struct Fingerprint {
     device_events: Option<Vec<u8>>,
+    sources: Vec<Vec<String>>,
     guest_disks: Vec<Vec<String>>,
     resources: BTreeMap<String, State>,
 }
@@ -159,7 +161,12 @@ impl Run {
             return;
         }
         let found = self.inspect(&views, group, &seen.resources);
-        let is_settled = !has_changed && found.is_none() && fault(group).is_none();
+        // Nothing announces a `zpool add`.
+        let has_pool = self
+            .members
+            .keys()
+            .any(|one| matches!(one, Source::Pool(_)));
+        let is_settled = !has_changed && !has_pool && found.is_none() && fault(group).is_none();
         if found.as_deref() != fault(group) {
             self.log(Update::Fault(
                 group.name.clone(),
@@ -187,7 +194,14 @@ impl Run {
             .map(|run| run.resources.clone());
         let guests = group.guests().map(|guest| self.place(guest));
         Fingerprint {
-            device_events: std::fs::read("/sys/kernel/uevent_seqnum").ok(),
+            device_events: device_events(),
+            sources: self
+                .holdings
+                .started
+                .values()
+                .flatten()
+                .map(source_fingerprint)
+                .collect(),
             guest_disks: guests
                 .filter_map(|place| guest_fingerprint(&place))
                 .collect(),
@@ -227,6 +241,7 @@ impl Run {
             faults.extend(self.retire_disks().err());
             faults.extend(self.stray_list_entry());
         }
+        faults.extend(self.members.values().filter_map(|one| one.defect.clone()));
         let in_use = self.holdings.disks.values().filter(|held| {
             !held.sources.is_empty() && self.holdings.taken.contains(&held.disk.wwid)
         });

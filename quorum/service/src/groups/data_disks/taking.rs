@@ -48,6 +48,14 @@ struct Candidate {
     is_required: bool,
 }
 
+/// Why a disk is not taken.
+enum Rejection {
+    /// It cannot be reserved, which `proof` can make up for.
+    Unable(String),
+    /// Using it could damage data, whatever `proof` says.
+    Unsafe(String),
+}
+
 impl Pass<'_> {
     fn add_gap(&mut self, source: &Source, is_required: bool, text: &str) {
         let policy = Policy::of(self.group, source);
@@ -61,9 +69,20 @@ impl Pass<'_> {
         }
     }
 
-    fn reject(&mut self, candidate: &Candidate, text: &str) {
+    fn reject(&mut self, candidate: &Candidate, why: &Rejection) {
         for source in &candidate.sources {
-            self.add_gap(source, candidate.is_required, text);
+            match why {
+                Rejection::Unable(text) => self.add_gap(source, candidate.is_required, text),
+                Rejection::Unsafe(text) => {
+                    let device = Source::Device(candidate.disk.name.clone());
+                    self.gaps.push(Gap {
+                        source: source.clone(),
+                        is_fatal: candidate.is_required
+                            || Policy::of(self.group, &device) == Policy::Refuse,
+                        text: text.clone(),
+                    });
+                }
+            }
         }
     }
 
@@ -185,6 +204,9 @@ impl Run {
                     ..Members::default()
                 }
             });
+            if let Some(advice) = members.advice.take() {
+                self.warn(advice);
+            }
             for why in members.unreservable.iter().filter(|_| !is_vouched) {
                 if source.is_activated() {
                     let text =
@@ -220,32 +242,7 @@ impl Run {
     /// Returns the candidates that the group may reserve.
     fn admit(&self, pass: &mut Pass<'_>, found: Vec<Candidate>) -> Vec<Candidate> {
         let own = self.own_devices(pass);
-        let verdicts = in_parallel(
-            &found,
-            |Candidate {
-                 disk,
-                 sources,
-                 is_named,
-                 ..
-             }| {
-                check_claim(pass.views, pass.group, disk)?;
-                if self.holdings.taken.contains(&disk.wwid) {
-                    return Ok(());
-                }
-                let usages = self
-                    .fence(pass.views, disk)
-                    .inspect()
-                    .map_err(|why| why.0)?;
-                let is_old = |source| Policy::of(pass.group, source) == Policy::Degrade;
-                match foreign_use(&usages, &own) {
-                    Some(usage) if !(*is_named && sources.iter().any(is_old)) => Err(format!(
-                        "{} cannot be reserved, because this node uses it outside the group: {usage}",
-                        disk.name
-                    )),
-                    Some(_) | None => Ok(()),
-                }
-            },
-        );
+        let verdicts = in_parallel(&found, |one| self.check_candidate(pass, one, &own));
         let admitted = found
             .into_iter()
             .zip(verdicts)
@@ -254,6 +251,37 @@ impl Run {
                 Some(candidate)
             });
         admitted.collect()
+    }
+
+    fn check_candidate(
+        &self,
+        pass: &Pass<'_>,
+        candidate: &Candidate,
+        own: &[String],
+    ) -> Result<(), Rejection> {
+        let disk = &candidate.disk;
+        check_claim(pass.views, pass.group, disk).map_err(Rejection::Unsafe)?;
+        if self.holdings.taken.contains(&disk.wwid) {
+            return Ok(());
+        }
+        let users = self.fence(pass.views, disk).inspect().map_err(|why| {
+            match Record::of(pass.views, &disk.wwid) {
+                Some(_) => Rejection::Unsafe(why.0),
+                None => Rejection::Unable(why.0),
+            }
+        })?;
+        if let Some(why) = users.foreign_key {
+            return Err(Rejection::Unsafe(why.0));
+        }
+        let is_old = |source| Policy::of(pass.group, source) == Policy::Degrade;
+        let was_reserved = candidate.is_named && candidate.sources.iter().any(is_old);
+        match foreign_use(&users.on_this_host, own).filter(|_| !was_reserved) {
+            Some(usage) => Err(Rejection::Unsafe(format!(
+                "{} cannot be reserved, because this node uses it outside the group: {usage}",
+                disk.name
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Returns the devices on which every mount is the group's.

@@ -18,6 +18,15 @@ pub struct GroupFence {
     is_present: bool,
 }
 
+/// The result of [`GroupFence::inspect`].
+#[derive(Debug)]
+pub struct DiskUsers {
+    /// Describes a key that the fence must not remove.
+    pub foreign_key: Option<Trouble>,
+    /// The mounts, swap areas and mappings.
+    pub on_this_host: Vec<Usage>,
+}
+
 impl GroupFence {
     /// Creates the fence. It may also remove the keys of the other groups in `record`.
     #[must_use]
@@ -86,15 +95,17 @@ impl GroupFence {
         self.is_present.then_some(&self.fence).ok_or_else(missing)
     }
 
-    /// Returns how this host uses the disk, and changes nothing.
+    /// Finds out who uses the disk, and changes nothing.
     ///
     /// # Errors
-    /// Fails if the disk cannot be reserved, or has a key that this fence must not remove.
-    pub fn inspect(&self) -> Result<Vec<Usage>, Trouble> {
+    /// Fails if the disk does not respond, or has no reservations.
+    pub fn inspect(&self) -> Result<DiskUsers, Trouble> {
         let mut opened = self.present()?.open()?;
         opened.capabilities()?;
-        self.fence.next_step(&opened.state()?)?;
-        Ok(opened.disk.usages)
+        Ok(DiskUsers {
+            foreign_key: self.fence.next_step(&opened.state()?).err(),
+            on_this_host: opened.disk.usages,
+        })
     }
 
     /// Reserves the disk, and aborts the writes of earlier holders. `report` receives warnings.

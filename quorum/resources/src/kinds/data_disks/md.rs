@@ -1,0 +1,61 @@
+//! Finds the legs of md arrays.
+
+use super::Phase;
+use super::scan::devices_with_uuid;
+use super::stack::Block;
+use crate::kinds::Trouble;
+use std::fs::read_to_string;
+
+/// Returns the device and the UUID of each array that an agent's parameters select.
+pub(super) fn arrays(config: &str, devices: &str) -> Result<Vec<(String, String)>, Trouble> {
+    let text = read_to_string(config).map_err(|why| Trouble(format!("{config}: {why}")))?;
+    let joined = text.replace("\n ", " ").replace("\n\t", " ");
+    let arrays = Vec::from_iter(joined.lines().filter_map(|line| {
+        let mut words = line.strip_prefix("ARRAY")?.split_whitespace();
+        let device = words.next()?;
+        let uuid =
+            words.find_map(|word| word.strip_prefix("UUID=").or(word.strip_prefix("uuid=")))?;
+        let is_selected = devices.split(' ').any(|one| one == device || one == "auto");
+        is_selected.then(|| (device.to_owned(), uuid.to_owned()))
+    }));
+    if arrays.is_empty() {
+        return Err(Trouble(format!(
+            "{config} has no UUID for {devices}; add the output of `mdadm --detail --scan`"
+        )));
+    }
+    Ok(arrays)
+}
+
+/// Returns the legs of arrays. A leg that the kernel has failed is stale, and no member any more.
+pub(super) fn legs(config: &str, devices: &str, phase: Phase) -> Result<Vec<String>, Trouble> {
+    let mut found = Vec::new();
+    for (device, uuid) in arrays(config, devices)? {
+        if phase == Phase::Starting {
+            found.extend(devices_with_uuid(&uuid)?);
+            continue;
+        }
+        let legs = Block::named(&device).map(|array| {
+            let state = |leg: &Block| array.read(&format!("md/dev-{}/state", leg.kernel_name()));
+            Vec::from_iter(array.slaves().into_iter().map(|leg| (state(&leg), leg)))
+        });
+        let mut legs = legs.unwrap_or_default();
+        legs.retain(|(state, _)| !state.contains("faulty"));
+        if !legs.iter().any(|(state, _)| state.contains("in_sync")) {
+            return Err(Trouble(format!("{device} has no working disk")));
+        }
+        found.extend(legs.iter().map(|(_, leg)| leg.node()));
+    }
+    Ok(found)
+}
+
+/// Describes a running array that lacks a leg.
+pub(super) fn defect(config: &str, devices: &str) -> Option<String> {
+    arrays(config, devices)
+        .ok()?
+        .into_iter()
+        .find_map(|(device, _)| {
+            let missing: u32 = Block::named(&device)?.read("md/degraded").parse().ok()?;
+            (missing > 0)
+                .then(|| format!("{device} lacks a current leg; see `mdadm --detail {device}`"))
+        })
+}
