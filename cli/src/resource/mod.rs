@@ -368,7 +368,8 @@ fn resources(host: &Host) -> Result<Vec<Resource>, Failure> {
             let prefix = format!("groups/{}/resources/{name}/", configured_name(&group));
             let own = values.iter().filter_map(|(key, value)| {
                 let key = key.strip_prefix(&prefix)?;
-                let is_setting = !key.contains('/') && !["kind", "files"].contains(&key);
+                let is_setting =
+                    !key.contains('/') && !["kind", "files", "unstored"].contains(&key);
                 is_setting.then(|| (key.to_owned(), value.clone()))
             });
             let mut settings: BTreeMap<String, String> = own.collect();

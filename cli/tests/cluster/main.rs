@@ -28,6 +28,7 @@ mod failing;
 mod fencing_methods;
 #[path = "../common/folder.rs"]
 mod folder;
+mod followed;
 mod giving_way;
 mod guests;
 mod health;

@@ -29,6 +29,7 @@ pub mod database;
 pub mod disks;
 #[doc(hidden)]
 pub mod fencing;
+mod followed;
 mod guards;
 pub mod guest;
 #[doc(hidden)]

@@ -190,6 +190,7 @@ impl Validator<'_> {
                         && field.name == "follows"
                     {
                         edit.delete(parse_key(&format!("{resource}/files"))?);
+                        edit.delete(parse_key(&format!("{resource}/unstored"))?);
                     }
                     edit.delete(key);
                 }

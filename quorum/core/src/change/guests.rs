@@ -87,7 +87,7 @@ impl Validator<'_> {
                 ] if is_set => {
                     self.require_guest_support(&format!("the setting {field}"))?;
                 }
-                ["groups", _, "resources", _, "files"] => {}
+                ["groups", _, "resources", _, "files" | "unstored"] => {}
                 ["groups", group, "resources", resource, ref rest @ ..] => {
                     self.check_not_migrating(group)?;
                     if is_set && matches!(rest, ["kind"] | ["parameters", "name"]) {

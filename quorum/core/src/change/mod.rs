@@ -23,6 +23,7 @@ mod disk_set;
 mod displacement;
 mod external_work;
 mod fencing_waits;
+mod followed;
 mod group_rename;
 mod groups;
 mod guests;

@@ -7,8 +7,7 @@ use crate::database::{Database, Effect, Key, Value};
 use crate::health_check::CHECK_OPTIONS;
 use crate::kinds::{LAUNCH_PARAMETERS, TypeFacts};
 use crate::views::{
-    Edit, FILES_BYTES_MAX, FieldWriter, Group, check_name, fields_of, form_of, is_resource_setting,
-    key,
+    Edit, FieldWriter, Group, check_name, fields_of, form_of, is_resource_setting, key,
 };
 
 /// The similarity above which a name is suggested as a correction. 1 means identical.
@@ -220,26 +219,9 @@ impl Validator<'_> {
         if rest.is_empty() {
             edit.delete(follows);
             edit.delete(key(&["groups", group, "resources", name, "files"]));
+            edit.delete(key(&["groups", group, "resources", name, "unstored"]));
         } else {
             edit.set(follows, rest);
-        }
-        Ok(edit.into_effects())
-    }
-}
-
-impl Validator<'_> {
-    /// Stores the files that follow the resource between nodes. Does nothing if the resource no
-    /// longer has any such paths configured.
-    pub(super) fn store_followed_files(&self, group: &str, name: &str, files: &[u8]) -> Validated {
-        let (_, resource) = self.resource(group, name)?;
-        let mut edit = self.edit();
-        if !resource.follows.is_empty() {
-            let kept = key(&["groups", group, "resources", name, "files"]);
-            if files.len() > FILES_BYTES_MAX {
-                let text = format!("the files of {group}.{name} exceed {FILES_BYTES_MAX} bytes");
-                return Err(refuse(code::USAGE, text));
-            }
-            edit.set(kept, Value::Bytes(files.to_vec()));
         }
         Ok(edit.into_effects())
     }

@@ -157,11 +157,17 @@ impl<'a> Validator<'a> {
                 resource,
                 paths,
             } => self.update_followed_paths(group, resource, paths, false),
+            Verb::RecordFiles {
+                group,
+                resource,
+                assignment,
+                update,
+            } => self.record_files(group, resource, *assignment, update),
             Verb::KeepFiles {
                 group,
                 resource,
                 files,
-            } => self.store_followed_files(group, resource, files),
+            } => self.keep_files(group, resource, files),
             Verb::RedefineGuest {
                 group,
                 resource,

@@ -500,6 +500,24 @@ pub enum Verb {
         files: Vec<u8>,
     },
 
+    /// Like `KeepFiles`, but only under one assignment. Only a node's service requests this.
+    #[doc(hidden)]
+    #[n(263)]
+    RecordFiles {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The resource.
+        #[n(1)]
+        resource: String,
+        /// The group's assignment.
+        #[n(2)]
+        assignment: Position,
+        /// The files or a failure, in an internal encoding.
+        #[cbor(n(3), with = "minicbor::bytes")]
+        update: Vec<u8>,
+    },
+
     /// Changes a guest's definition without restarting it.
     #[n(110)]
     RedefineGuest {

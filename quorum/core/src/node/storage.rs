@@ -1,7 +1,8 @@
-//! Passes the driver's questions and reports about unfenced storage to the runner.
+//! Passes the driver's questions and reports about storage to the runner.
 
 use super::{Node, Now};
 use crate::Instant;
+use crate::followed::Tracker;
 use crate::ids::Position;
 use crate::resource::{State, StorageAccess, Undrained};
 
@@ -39,4 +40,14 @@ pub fn resource_states<'a>(
     group: &str,
 ) -> impl Iterator<Item = (&'a String, &'a State)> + use<'a> {
     node.runner.resource_states(group)
+}
+
+/// Polls `tracker` with the node's replica and runner. Returns whether the node may have outputs.
+pub fn poll_files(node: &mut Node, now: Now, tracker: &mut Tracker) -> bool {
+    let database = node.local_replica.replica().database();
+    let has_changed = tracker.poll(now.at, database, &mut node.runner);
+    if has_changed {
+        node.propagate_outputs(now);
+    }
+    has_changed
 }

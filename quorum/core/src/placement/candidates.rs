@@ -57,6 +57,8 @@ pub enum Obstacle {
     RequirementDown(String),
     /// The group is on the quorum disk, and the node has `disk=no`.
     NoDisk,
+    /// The group's newest followed files are not stored. The fields are their node and the reason.
+    UnstoredFiles(String, String),
 }
 
 /// Formats the rest of a sentence that begins with the node's name.
@@ -79,6 +81,9 @@ impl fmt::Display for Obstacle {
                 write!(f, "has no usable {method}, which proof={method} needs")
             }
             Self::NoDisk => f.write_str("has disk=no, and the quorum disk stores the group's data"),
+            Self::UnstoredFiles(node, why) => {
+                write!(f, "lacks the files that {node} could not store: {why}")
+            }
             Self::NotAllowed => f.write_str("is not one of the group's allowed nodes"),
             Self::TypeMissing(kind) => write!(f, "lacks the prerequisites for {kind}"),
             Self::DiskIsWith(owner) => {
@@ -166,7 +171,7 @@ impl<'a> Board<'a> {
 
     /// Requires a group stored on the quorum disk to run on the disk's owner. This is checked last,
     /// because moving the group also hands the disk to the target node.
-    fn disk_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
+    pub(super) fn disk_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
         let owner = &self.seen.owner;
         let elsewhere = group.is_on_quorum_disk() && node.name != *owner;
         let elsewhere = elsewhere && self.is_enabled(Guard::QuorumDiskStaysWithOwner);
@@ -175,7 +180,7 @@ impl<'a> Board<'a> {
 
     /// Like `obstacle`, but ignores the quorum disk. Also ignores whether the node is paused, since
     /// a paused node may take back its former group.
-    fn lasting_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
+    pub(super) fn lasting_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
         let name = node.name.as_str();
         if !self.seen.is_member(name) && self.is_enabled(Guard::OnlyMembers) {
             return Some(Obstacle::Offline);
@@ -232,6 +237,7 @@ impl<'a> Board<'a> {
         let unable = unable.map(|why| Obstacle::Unable(why.clone()));
         let why = self.network_obstacle(group, name).or(unable);
         why.or_else(|| self.data_disk_obstacle(group, node))
+            .or_else(|| self.files_obstacle(group, node))
             .or_else(|| self.capacity_obstacle(group, node))
     }
 
@@ -278,7 +284,12 @@ impl<'a> Board<'a> {
         let able = |node: &&Node| self.obstacle(group, node).is_none();
         let mut nodes: Vec<&Node> = self.views.nodes.values().filter(able).collect();
         if nodes.is_empty() {
-            let refuges = self.fallback_nodes(group);
+            let home = self
+                .node_with_files(group)
+                .filter(|_| group.node().is_none());
+            let refuges = self
+                .fallback_nodes(group)
+                .chain(home.map(|node| node.name.as_str()));
             nodes.extend(refuges.filter_map(|name| self.eligible_for_return(group, name)));
         }
         if nodes.is_empty() {

@@ -52,7 +52,8 @@ impl Board<'_> {
             && can_own(self.views, self.seen, &order.to);
         let held = self
             .groups_on_quorum_disk()
-            .any(|group| group.held && group.assignment.is_some());
+            .filter(|group| group.assignment.is_some())
+            .any(|group| group.held || self.node_with_files(group).is_some());
         if self.hand_over_target().is_some() && able && !held {
             // Groups stored on the quorum disk stay stopped until this owner has handed over the
             // disk.

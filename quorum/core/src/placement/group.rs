@@ -8,6 +8,7 @@
 //! ```
 
 use super::board::{Board, MOVES_PERIOD, OrderBuilder, TIMESTAMPS_MAX};
+use super::followed::{abandon_files, with_files_note};
 use super::{Guard, ObservedFailure, Obstacle, Order, Wait};
 use crate::views::{Assignment, Failure, Group, Node, one_line};
 use std::ops::ControlFlow;
@@ -178,7 +179,9 @@ impl<'a> Board<'a> {
         if let Some(order) = self.drop_outdated_copy(group) {
             return Some(order);
         }
-        let disk_moves = group.is_on_quorum_disk() && self.hand_over_target().is_some();
+        let stays = self.node_with_files(group);
+        let disk_moves =
+            group.is_on_quorum_disk() && self.hand_over_target().is_some() && stays.is_none();
         let is_barred = self.waits_for_foreign_guest(group).is_some();
         if !self.should_run(group) || disk_moves || is_barred {
             return self.unassign(group, present);
@@ -196,7 +199,9 @@ impl<'a> Board<'a> {
             .target
             .as_deref()
             .and_then(|to| self.eligible_node(group, to));
-        let home = self.node_before_move(group);
+        let home = stays
+            .and_then(|node| self.eligible_for_return(group, &node.name))
+            .or_else(|| self.node_before_move(group));
         // A group prefers its previous node if it was sent to a target or has failed on that
         // target. If the group must leave its node, it returns to that node only as a last resort.
         let prefers_home = group.target.is_some() || group.back.as_deref() != Some(from);
@@ -272,6 +277,7 @@ impl<'a> Board<'a> {
         let elsewhere = || self.best_untried_node(group, Some(from));
         let disk_moves = group.is_on_quorum_disk()
             && (from != self.seen.owner || self.hand_over_target().is_some())
+            && self.node_with_files(group).is_none()
             && self.is_enabled(Guard::GroupsFollowTheQuorumDisk);
         let stops_for_roll = node.is_rolling() && self.stops_for_roll(group);
         let why = if disk_moves {
@@ -388,6 +394,7 @@ impl<'a> Board<'a> {
             return self.assign(draft, group, next, AssignmentCause::Chosen, reason);
         }
         draft.set("released", true);
+        self.mark_failover(&mut draft, group);
         draft.build_order(reason)
     }
 
@@ -437,6 +444,9 @@ impl<'a> Board<'a> {
     ) -> Option<Order> {
         let mut draft = OrderBuilder::for_group(self, group, who);
         draft.set("released", true);
+        if self.flees_defect(group) {
+            self.mark_failover(&mut draft, group);
+        }
         if let Some(present) = &group.assignment {
             draft.set("back", present.node.as_str());
         }
@@ -448,7 +458,14 @@ impl<'a> Board<'a> {
         let mut draft = OrderBuilder::for_group(self, group, "placement");
         draft.set("last", present.node.as_str());
         draft.clear(&[
-            "node", "assigned", "released", "target", "back", "freed", "waits",
+            "node",
+            "assigned",
+            "released",
+            "target",
+            "back",
+            "freed",
+            "waits",
+            "fails_over",
         ]);
         draft.clear(Group::MIGRATION_KEYS);
         draft.build_order(format!("{} has stopped on {}", group.name, present.node))
@@ -465,7 +482,7 @@ impl<'a> Board<'a> {
         self.write_assignment(&mut draft, group, to, cause);
         draft.clear(Group::MIGRATION_KEYS);
         draft.clear(&["continues", "continues_in", "started", "restart_with_since"]);
-        draft.build_order(reason)
+        draft.build_order(with_files_note(reason, group, to))
     }
 
     /// Writes the new assignment.
@@ -482,7 +499,8 @@ impl<'a> Board<'a> {
         self.write_roll_home(draft, group, to, cause);
         self.copy_resources(draft, group);
         draft.clear(&["released", "target", "last", "freed", "failed", "mended"]);
-        draft.clear(&["awaits", "displaced_by"]);
+        draft.clear(&["awaits", "displaced_by", "fails_over"]);
+        abandon_files(draft, group, to);
         // Keep `back` only while the group is moving away from the node that `back` names.
         if group.back.as_deref() != group.node() || group.node() == Some(to) {
             draft.clear(&["back"]);

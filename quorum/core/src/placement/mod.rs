@@ -32,6 +32,7 @@ mod explain;
 mod facts;
 mod failback;
 mod fencing;
+mod followed;
 mod forecast;
 mod gaps;
 mod group;

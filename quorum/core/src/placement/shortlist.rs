@@ -92,6 +92,7 @@ impl<'a> Board<'a> {
         group.only.is_empty()
             && group.instances.is_none()
             && group.copies.is_none()
+            && crate::followed::unstored(group).next().is_none()
             && group.standby_of.is_none()
             && group.fencing_method.is_none()
             && group.requirements().next().is_none()

@@ -1,3 +1,8 @@
 //! Items for this project's own crates. They may change in any release.
 
 pub use crate::data_disks::*;
+
+/// The files that follow a resource between nodes.
+pub mod followed {
+    pub use crate::followed::*;
+}

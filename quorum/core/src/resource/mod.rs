@@ -22,6 +22,7 @@
 //! * A group that was stopped by force is terminated while frozen, and does not start on this node
 //!   while it has leftovers.
 
+mod files;
 mod health_checks;
 mod instances;
 pub mod internal;
@@ -105,6 +106,9 @@ pub struct Runner {
     undrained: BTreeMap<String, Undrained>,
     /// The groups whose stop is not reported yet, because the driver has disks to give back.
     reserving: BTreeSet<String>,
+    /// The groups whose stop is not reported until their followed files are stored, each with the
+    /// resources whose files have yet to be read.
+    unsaved_files: BTreeMap<String, BTreeSet<String>>,
     /// The groups that this node cannot run because it lacks something, each with the reason.
     unfit: BTreeMap<String, String>,
     /// The groups that are waiting for another group to start first.
@@ -146,6 +150,7 @@ impl Runner {
             leftovers: BTreeMap::new(),
             undrained: BTreeMap::new(),
             reserving: BTreeSet::new(),
+            unsaved_files: BTreeMap::new(),
             unfit: BTreeMap::new(),
             held_back: BTreeSet::new(),
             barred: BTreeSet::new(),
@@ -548,7 +553,8 @@ impl Runner {
             return;
         };
         if named.released || is_withheld {
-            run.stop();
+            let unread = self.unsaved_files.get(group).filter(|_| !is_withheld);
+            run.stop(unread.cloned().unwrap_or_default());
         } else if named.held {
             run.add_missing(&named.resources);
             return;

@@ -143,6 +143,9 @@ impl Runner {
             None if named.released && self.reserving.contains(group) => {
                 (GroupStage::Stopping, None)
             }
+            _ if named.released && self.unsaved_files.contains_key(group) => {
+                (GroupStage::Stopping, None)
+            }
             left if named.released => (GroupStage::Stopped, left.map(|left| left.what.clone())),
             Some(Leftover { what, .. }) => (GroupStage::Unable, Some(leftover_message(what))),
             None => return None,

@@ -15,7 +15,7 @@ use crate::Instant;
 use crate::guest;
 use crate::ids::Position;
 use crate::kinds::TypeFacts;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Maximum time between a resource detecting a lost link and the node's own checks detecting it.
@@ -164,6 +164,8 @@ pub(super) struct GroupRun {
     /// running group.
     is_listed: bool,
     stopping: bool,
+    /// The resources whose dependencies must not stop until their followed files are read.
+    unread: BTreeSet<String>,
     /// Whether a resource in the current stop sequence had to be stopped by force.
     is_forced: bool,
     /// When the group was frozen.
@@ -184,6 +186,7 @@ impl GroupRun {
             resources: BTreeMap::new(),
             is_listed: false,
             stopping: false,
+            unread: BTreeSet::new(),
             is_forced: false,
             frozen: None,
             thawing: false,
@@ -318,8 +321,9 @@ impl GroupRun {
         }
     }
 
-    /// Begins a clean stop of the group.
-    pub(super) const fn stop(&mut self) {
+    /// Begins or continues a clean stop of the group.
+    pub(super) fn stop(&mut self, unread: BTreeSet<String>) {
+        self.unread = unread;
         self.stopping = true;
     }
 
@@ -375,8 +379,8 @@ impl GroupRun {
     }
 
     fn has_active_dependent(&self, name: &str) -> bool {
-        let mut parts = self.resources.values();
-        parts.any(|part| part.needs(name) && part.is_up())
+        let mut parts = self.resources.iter();
+        parts.any(|(own, part)| part.needs(name) && (part.is_up() || self.unread.contains(own)))
     }
 
     fn dependencies_are_online(&self, part: &Resource) -> bool {

@@ -23,6 +23,7 @@ use crate::database::{
     Answer, Database, Effect, Refusal, ReplyLookup, RequestIdentity, Transaction,
     TransactionPayload,
 };
+use crate::followed::records_failure;
 use crate::ids::{ClusterId, Epoch, NodeNumber, Position};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -235,9 +236,10 @@ impl Ordering {
     fn check_size(&self, effects: Vec<Effect>) -> Result<Vec<Effect>, Refusal> {
         let (before, after) = (self.newest.bytes(), self.newest.bytes_after(&effects));
         let smaller = after <= before && self.guards.stands(Guard::DeletionsAlwaysPass);
+        let must_pass = |effect: &Effect| may_raise_limit(effect) || records_failure(effect);
         let is_exempt = smaller || !self.guards.stands(Guard::DatabaseHasABound);
         match self.newest.check_room_for(after) {
-            Err(refusal) if !is_exempt && !effects.iter().any(may_raise_limit) => Err(refusal),
+            Err(refusal) if !is_exempt && !effects.iter().any(must_pass) => Err(refusal),
             Ok(()) | Err(_) => Ok(effects),
         }
     }

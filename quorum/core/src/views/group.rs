@@ -78,6 +78,8 @@ pub struct Group {
     /// What a failover of the current assignment waits for, in addition to the lease.
     #[doc(hidden)]
     pub fencing_wait: Option<FencingWait>,
+    /// Whether the release is a failover. Set only for groups with followed files.
+    pub(crate) fails_over: bool,
     /// The target of a move requested by an operator.
     pub target: Option<String>,
     /// The source of a planned move. The group returns there if it fails to come online.
@@ -240,6 +242,7 @@ impl Group {
                 .text("waits")?
                 .map(|text| text.parse().unwrap_or(FencingWait::Power)),
             assignment,
+            fails_over: read.flag("fails_over")?,
             target: read.text("target")?,
             back: read.text("back")?,
             last: read.text("last")?,

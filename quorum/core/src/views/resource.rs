@@ -79,6 +79,7 @@ struct RareFields {
     secrets: Vec<String>,
     boot: Option<String>,
     running: Option<String>,
+    unstored: Option<String>,
 }
 
 impl RareFields {
@@ -89,6 +90,7 @@ impl RareFields {
             secrets: read.list(crate::secret::SETTING)?,
             boot: read.text("boot")?,
             running: read.text("running")?,
+            unstored: read.text("unstored")?,
         };
         Ok((fields != Self::default()).then(|| Box::new(fields)))
     }
@@ -142,6 +144,12 @@ impl Resource {
             is_host_fenced,
             rare: RareFields::read(&read)?,
         }))
+    }
+
+    /// Returns why the log lacks the newest of the resource's followed files.
+    pub(crate) fn unstored(&self) -> Option<&str> {
+        let why = self.rare.as_ref()?.unstored.as_deref();
+        why.filter(|_| !self.follows.is_empty())
     }
 
     /// Returns the first option of a health check that is set, with or without a check.

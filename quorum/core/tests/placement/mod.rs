@@ -2,6 +2,7 @@
 //! and property tests.
 
 mod data_disks;
+mod followed;
 mod guards;
 mod probes;
 mod property;

@@ -30,6 +30,7 @@
 //!
 //! `mends G N` undoes `breaks` and `brief`.
 
+use super::followed::Host;
 use super::world::World;
 use goldenscript::{Command, Context};
 use quorum_core::change::{Change, Verb};
@@ -40,11 +41,11 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-pub(crate) struct Script(World);
+pub(crate) struct Script(World, Host);
 
 impl Script {
     pub(crate) fn with_guards(guards: Guards) -> Self {
-        Self(World::new(guards))
+        Self(World::new(guards), Host::new())
     }
 }
 
@@ -125,6 +126,7 @@ impl Script {
                 node.faults.remove(words.at(1)?);
             }
             "data" => return super::data_disks::run(world, words),
+            "files" => return self.1.run(world, words),
             "probe" => world.probe(words)?,
             "power-fault" => self.report_power_fault(words)?,
             "earlier" => {

@@ -59,7 +59,7 @@ impl Resources {
             let views = cx.node.views();
             self.fitness.update_groups(&cx.seat.name, name, views);
         }
-        self.follow_files(cx);
+        self.follower.invalidate();
         if let Err(why) = self
             .held
             .update(&cx.name_of(cx.me), &cx.node.views().groups)
@@ -146,14 +146,10 @@ impl Resources {
                 if let News::Online(unit) = &news {
                     self.storage.on_resource_online(&unit.group);
                 }
-                let has_files = followed::has_files(cx, news.group());
                 let group = news.group().to_owned();
                 self.failures.update(cx, &group);
                 cx.node.on_monitor_event(clock(), news);
                 self.failures.update(cx, &group);
-                if has_files {
-                    self.follow_files(cx);
-                }
             }
             MonitorEvent::LogOnly(news) => event_text::report_resource_event(cx, self, &news),
             MonitorEvent::Hung(units, why) => {

@@ -2,8 +2,7 @@
 
 use super::{Service, clock};
 use crate::groups::copies;
-use crate::groups::followed;
-use crate::groups::followed::ScanEvent;
+use crate::groups::followed::FilesEvent;
 use crate::groups::guests;
 use crate::groups::monitors::MonitorEvent;
 use crate::http::Ask;
@@ -33,7 +32,7 @@ use quorum_core::disks::manager::{self, Slot};
 use quorum_core::health_check::Verdict;
 use quorum_core::node::Message;
 use quorum_core::power::AgentResult;
-use quorum_core::resource::{Order, Unit};
+use quorum_core::resource::Unit;
 use quorum_core::views::DiskPlace;
 use quorum_net::comms::{BeatEvent, RecordEvent};
 use quorum_resources::kinds::address::HostAddress;
@@ -63,16 +62,14 @@ pub(crate) enum Event {
     /// A thread that prepares or drains unfenced storage has a result for the next poll.
     StorageProgress,
     DataDisks(Box<crate::groups::data_disks::DiskEvent>),
-    Files(ScanEvent),
+    /// The followed files of a resource were read or restored.
+    Files(Box<FilesEvent>),
     Secrets(Box<crate::secrets::StoreEvent>),
     Guests(Box<guests::Report>),
     /// An event from the thread that manages this node's copies of the named group.
     Copies(String, Box<copies::CopyEvent>),
     /// The addresses from this host's own network configuration.
     Interfaces(Vec<HostAddress>),
-    /// The files that move with a resource between nodes have been restored, so the resource may
-    /// start.
-    FilesRestored(Box<Order>, Result<Option<String>, String>),
     Request(Box<Ask>),
     /// The run of a fence agent with this number has ended.
     AgentEnded(u64, AgentResult),
@@ -134,16 +131,12 @@ impl Service {
                     .on_report(&mut self.cx, &mut self.pending, *report);
             }
             Event::Secrets(event) => self.secrets.on_store_event(&mut self.cx, *event),
-            Event::Files(seen) => followed::on_file_scan(&mut self.cx, &mut self.pending, seen),
+            Event::Files(event) => self.resources.on_files_event(&mut self.cx, *event),
             Event::Copies(group, note) => self.copies.on_copy_event(&mut self.cx, group, *note),
             Event::Interfaces(on_host) => {
                 self.links
                     .on_interfaces(&mut self.cx, &mut self.pending, &self.gaps, on_host);
                 access::apply_access(&self.cx, &self.links, &self.https);
-            }
-            Event::FilesRestored(order, restored) => {
-                self.resources
-                    .on_files_restored(&mut self.cx, *order, restored);
             }
             Event::Request(ask) => self.handle_request(*ask),
             Event::AgentEnded(run, result) => {

@@ -358,6 +358,13 @@ impl Service {
                 Output::Answer { ticket, answer } if self.history.owns_ticket(ticket) => {
                     self.history.on_reply(&self.cx, &answer);
                 }
+                Output::Answer { ticket, answer }
+                    if self.resources.follower.owns_ticket(ticket) =>
+                {
+                    self.resources
+                        .follower
+                        .on_reply(&mut self.cx, ticket, answer);
+                }
                 Output::Answer { ticket, answer } => self.pending.on_reply(ticket, answer),
                 Output::Everywhere { ticket, .. } => self.pending.on_applied_everywhere(ticket),
                 Output::SetAside(aside) => {
@@ -388,6 +395,10 @@ impl Service {
             .resources
             .poll_data_disks(&mut self.cx, &mut self.pending, &mut self.versions)
             || self.resources.poll_storage(&mut self.cx)
+            || self
+                .resources
+                .follower
+                .poll(&mut self.cx, &mut self.pending)
         {
             self.execute_outputs();
         }

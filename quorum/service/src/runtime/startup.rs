@@ -190,10 +190,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         let _ended = to.send(Event::AlertFailed(why));
     })?;
     alerts.reload(replica.database());
-    let to = inbox_tx.clone();
-    let follower = Follower::start(places.state.join("followed"), move |seen| {
-        let _ended = to.send(Event::Files(seen));
-    })?;
+    let follower = Follower::new(places.state.join("followed"))?;
     let to = inbox_tx.clone();
     let fitness = Fitness::start(move |unfit| {
         let _ended = to.send(Event::Unfit(unfit));

@@ -2,10 +2,12 @@
 //! them.
 
 use super::attributes::{Attribute, attributes_of, set_attributes};
+use super::swap::{exists, swap_all, unused_name};
 use minicbor::{Decode, Encode};
 use nix::unistd::{Gid, Uid, chown};
 use quorum_core::views::FILES_BYTES_MAX;
-use quorum_net::files::{self, read, set_aside, with_suffix};
+use quorum_net::files::{self, read, with_suffix};
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
@@ -13,6 +15,9 @@ use std::path::{Component, Path, PathBuf};
 
 /// Maximum number of files and directories.
 const ENTRIES_MAX: usize = 1000;
+
+/// The packed form of paths that do not exist.
+pub(super) const NO_FILES: &[u8] = &[0x80];
 
 /// One file, directory or symbolic link.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -174,10 +179,9 @@ enum Step {
 /// Chooses the step from the `local` files, this node's `baseline` and the files `stored` in the
 /// cluster.
 fn choose_step(local: &[u8], baseline: Option<&[u8]>, stored: &[u8]) -> Step {
-    let nothing = minicbor::to_vec(Vec::<Entry>::new()).unwrap_or_default();
     if local == stored {
         Step::Nothing
-    } else if local == nothing || baseline == Some(local) {
+    } else if local == NO_FILES || baseline == Some(local) {
         Step::Restore
     } else if baseline == Some(stored) {
         // Only the local files have changed. The cluster picks up the change once the resource
@@ -189,35 +193,27 @@ fn choose_step(local: &[u8], baseline: Option<&[u8]>, stored: &[u8]) -> Step {
 }
 
 /// Restores the cluster's files on this node. Returns a warning about files that were changed both
-/// locally and in the cluster.
+/// locally and in the cluster. With `keeps_local`, restores them only if no local file exists.
 pub(super) fn restore(
     paths: &[String],
     stored: &[u8],
     baseline_path: &Path,
+    keeps_local: bool,
 ) -> Result<Option<String>, String> {
-    let local = pack(paths)?;
     let baseline = read(baseline_path, FILES_BYTES_MAX as u64).ok().flatten();
+    // Files that cannot be packed differ from every state that was ever stored.
+    let local = pack(paths).unwrap_or_default();
     let step = choose_step(&local, baseline.as_deref(), stored);
-    if step == Step::Nothing {
+    if step == Step::Nothing || keeps_local && local != NO_FILES {
         return Ok(None);
     }
     let entries: Vec<Entry> = minicbor::decode(stored).map_err(|why| why.to_string())?;
     let (mut aside, mut report) = (Vec::new(), Vec::new());
-    for root in paths {
-        let own: Vec<&Entry> = entries.iter().filter(|entry| entry.root == *root).collect();
-        let replaced = replace_tree(
-            Path::new(root),
-            &own,
-            step == Step::RestoreKeepingLocal,
-            &mut report,
-        );
-        aside.extend(replaced.map_err(|why| format!("{root}: {why}"))?);
+    let keeps_old = step == Step::RestoreKeepingLocal;
+    for roots in layers(paths) {
+        aside.extend(replace_trees(&roots, &entries, keeps_old, &mut report)?);
     }
     save_baseline(baseline_path, stored)?;
-    let aside: Vec<String> = aside
-        .iter()
-        .map(|path| path.display().to_string())
-        .collect();
     if !aside.is_empty() {
         report.push(format!(
             "files were changed both on this node and in the cluster; the cluster's \
@@ -228,23 +224,69 @@ pub(super) fn restore(
     Ok((!report.is_empty()).then(|| report.join("; ")))
 }
 
-/// Replaces `root` with a new tree. Builds the tree under a temporary name, so readers see either
-/// the old or the new files. The files are durable before the baseline is updated. Otherwise a
-/// power loss could leave a file empty, which would look like a local change and spread to all
-/// nodes.
+/// Groups the paths so that each comes in a later layer than those that contain it.
+fn layers(paths: &[String]) -> impl Iterator<Item = Vec<&String>> {
+    let mut sorted = Vec::from_iter(paths);
+    sorted.sort_by(|one, other| Path::new(one).cmp(Path::new(other)));
+    let mut layers: BTreeMap<usize, Vec<&String>> = BTreeMap::new();
+    for (index, path) in sorted.iter().copied().enumerate() {
+        let outer = sorted[..index]
+            .iter()
+            .filter(|one| Path::new(path).starts_with(one));
+        layers.entry(outer.count()).or_default().push(path);
+    }
+    layers.into_values()
+}
+
+/// Replaces all `roots` or none, and returns the names of the old trees that are kept. Every new
+/// tree is built before the first is put into place.
+fn replace_trees(
+    roots: &[&String],
+    entries: &[Entry],
+    keeps_old: bool,
+    report: &mut Vec<String>,
+) -> Result<Vec<String>, String> {
+    let mut pairs = Vec::new();
+    let built = roots.iter().try_for_each(|name| {
+        // Strip any trailing slash, which would put the temporary name inside the directory.
+        let root: PathBuf = Path::new(name).components().collect();
+        // The old tree gets this name in the exchange, so a crash cannot lose one that is kept.
+        let new = if keeps_old {
+            unused_name(&root, "before-cluster")
+        } else {
+            with_suffix(&root, "qctl-new")
+        };
+        let own = Vec::from_iter(entries.iter().filter(|entry| entry.root == **name));
+        let built = build_tree(&root, &new, &own, report);
+        pairs.push((root, new));
+        built.map_err(|why| format!("{name}: {why}"))
+    });
+    if built.is_ok() {
+        swap_all(&pairs, !keeps_old)?;
+    }
+    let mut kept = Vec::new();
+    for (_, spare) in pairs {
+        if built.is_err() || !keeps_old {
+            let _best_effort = remove(&spare);
+        } else if exists(&spare) {
+            kept.push(spare.display().to_string());
+        }
+    }
+    built.map(|()| kept)
+}
+
+/// Builds the tree for `root` at `new`, durably. Otherwise a power loss could leave a file empty or
+/// missing, which would look like a local change and spread to all nodes.
 ///
 /// If the file system does not support extended attributes, restores the files without attributes
 /// and adds a warning.
-fn replace_tree(
+fn build_tree(
     root: &Path,
+    new: &Path,
     entries: &[&Entry],
-    keeps_old: bool,
     report: &mut Vec<String>,
-) -> io::Result<Option<PathBuf>> {
-    // Strip any trailing slash, which would put the temporary name inside the directory.
-    let root = &root.components().collect::<PathBuf>();
-    let new = with_suffix(root, "qctl-new");
-    remove(&new)?;
+) -> io::Result<()> {
+    remove(new)?;
     if let Some(above) = root.parent() {
         fs::create_dir_all(above)?;
     }
@@ -257,7 +299,7 @@ fn replace_tree(
                 "a file path is absolute or has a `.` or `..` component",
             ));
         }
-        let path = join(&new, below);
+        let path = join(new, below);
         match &entry.content {
             // Keep the file private until it has its final owner and mode.
             Content::File(bytes) => files::write_new(&path, 0o600, bytes)?,
@@ -275,18 +317,13 @@ fn replace_tree(
             report.push(format!("{}: {why}", join(root, below).display()));
         }
     }
-    let exists = fs::symlink_metadata(root).is_ok();
-    let aside = if exists && keeps_old {
-        Some(set_aside(root, "before-cluster")?)
-    } else {
-        remove(root)?;
-        None
-    };
-    if !entries.is_empty() {
-        fs::rename(&new, root)?;
+    for entry in entries
+        .iter()
+        .filter(|one| !matches!(one.content, Content::Link(_)))
+    {
+        fs::File::open(join(new, Path::new(&entry.below)))?.sync_all()?;
     }
-    files::sync_parent_dir(root)?;
-    Ok(aside)
+    Ok(())
 }
 
 fn remove(path: &Path) -> io::Result<()> {
@@ -373,16 +410,18 @@ mod tests {
 
         // Simulate another node, which has none of the files.
         fs::remove_dir_all(&etc).unwrap();
-        assert_eq!(restore(&paths, &stored, &baseline_path), Ok(None));
+        assert_eq!(restore(&paths, &stored, &baseline_path, false), Ok(None));
         assert_eq!(pack(&paths).unwrap(), stored);
 
         // A user changes a file on the simulated node while the resource is offline. Then the
         // cluster's files change too.
         fs::write(etc.join("sub/key"), "mine").unwrap();
-        assert_eq!(restore(&paths, &stored, &baseline_path), Ok(None));
+        assert_eq!(restore(&paths, &stored, &baseline_path, false), Ok(None));
         assert_eq!(fs::read_to_string(etc.join("sub/key")).unwrap(), "mine");
         save_baseline(&baseline_path, b"older").unwrap();
-        let report = restore(&paths, &stored, &baseline_path).unwrap().unwrap();
+        let report = restore(&paths, &stored, &baseline_path, false)
+            .unwrap()
+            .unwrap();
         assert!(report.contains("etc.before-cluster"), "{report}");
         assert_eq!(pack(&paths).unwrap(), stored);
         let old = dir.join("etc.before-cluster/sub/key");

@@ -79,9 +79,6 @@ impl Resources {
                 // Without a pending start, the event would be dropped as a repetition.
                 let name = (unit.group.clone(), unit.resource.clone());
                 self.pending_since.entry(name).or_insert(cx.started);
-                if super::followed::has_files(cx, &unit.group) {
-                    self.follow_files(cx);
-                }
                 event_text::report_resource_event(cx, self, &News::Online(unit));
             }
             CheckOutput::Failed {

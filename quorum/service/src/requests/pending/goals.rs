@@ -14,6 +14,7 @@ use quorum_core::database::{Effect, Transaction, TransactionPayload};
 use quorum_core::guest::ADOPT;
 use quorum_core::ids::Position;
 use quorum_core::placement::{Standing, State, Wait};
+use quorum_core::resource::internal::followed::{holder, unstored};
 use quorum_core::update::Record;
 use quorum_core::views::{Group, Subset};
 
@@ -111,7 +112,13 @@ pub(super) fn goal_result(cx: &Context, goal: &Goal) -> Option<String> {
     match goal {
         Goal::Settled(group) | Goal::Moved(group, _) => {
             let state = cx.node.state_of(clock(), group)?;
-            Some(format!("{group} {state}"))
+            let view = cx.node.views().groups.get(group)?;
+            Some(match unstored(view).next().zip(holder(view)) {
+                Some(((_, why), node)) => {
+                    format!("{group} {state}; its newest files are only on {node}: {why}")
+                }
+                None => format!("{group} {state}"),
+            })
         }
         Goal::Watchdog(node) => watchdog::goal_result(cx, node),
         Goal::Fenced(node) => power::requests::result(cx, node),

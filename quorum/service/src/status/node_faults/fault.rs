@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Reporter {
     QuorumDisks,
+    FollowedFiles,
     HostRules,
 }
 
@@ -15,6 +16,7 @@ pub(crate) enum Reporter {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum NodeFault {
     QuorumDisk(crate::status::disk_health::Fault),
+    FollowedFiles(crate::groups::followed::Fault),
     HostRule(crate::status::host_rules::Fault),
     /// A fault that a later version reports.
     Unknown,
@@ -24,6 +26,7 @@ impl NodeFault {
     pub(super) fn wording(&self) -> &dyn Describe {
         match self {
             Self::QuorumDisk(fault) => fault,
+            Self::FollowedFiles(fault) => fault,
             Self::HostRule(fault) => fault,
             Self::Unknown => &Unknown,
         }

@@ -1,0 +1,121 @@
+//! Tests that the last writes to followed files survive planned stops.
+//!
+//! All nodes share this machine's files. A node that starts with older files from the log therefore
+//! visibly replaces the newer ones.
+
+use crate::world::{World, until};
+use std::fs;
+
+/// Runs web on a. It appends its node's name to `etc/stops` on SIGTERM, and then runs `on_stop`.
+fn cluster_with_web(hosts: &[&str], on_stop: &str) -> World {
+    let world = World::cluster(hosts);
+    for directory in ["etc", "var/lib"] {
+        fs::create_dir_all(world.file(directory)).unwrap();
+    }
+    let root = world.file("").display().to_string();
+    let script = format!(
+        "cd {root}; trap 'rm ready; printf $QCTL_NODE >>etc/stops; {on_stop}; exit' TERM; \
+         touch ready; while :; do sleep 0.05; done"
+    );
+    let create = [
+        "group", "create", "web", "--prefer", "a", "--", "sh", "-c", &script,
+    ];
+    world.run("a", &create).done();
+    let follow = format!("resource follow web.service {root}/etc {root}/var/lib");
+    world.run_line("a", &follow).done();
+    until("the cluster to have the files", || {
+        let stored = world.run_line("a", "config get groups/web/resources/service/files");
+        (stored.code == 0).then_some(())
+    });
+    wait_until_ready(&world);
+    world
+}
+
+fn wait_until_ready(world: &World) {
+    until("web to run", || world.file("ready").exists().then_some(()));
+}
+
+fn stops(world: &World) -> String {
+    fs::read_to_string(world.file("etc/stops")).unwrap_or_default()
+}
+
+#[test]
+fn last_writes_travel_with_every_planned_move() {
+    let world = cluster_with_web(&["a", "b"], ":");
+    for (command, expected) in [
+        ("group move web b", "a"),
+        ("group restart web", "ab"),
+        ("node pause b", "abb"),
+        ("node resume b --failback", "abba"),
+        ("node leave --shutdown", "abbab"),
+    ] {
+        world.run_line("b", command).done();
+        until(command, || (stops(&world) == expected).then_some(()));
+        wait_until_ready(&world);
+        assert_eq!(stops(&world), expected, "{command}");
+        assert!(!world.file("etc.before-cluster").exists(), "{command}");
+    }
+}
+
+#[test]
+fn a_stop_stores_the_last_writes() {
+    let world = cluster_with_web(&["a"], ":");
+    world.run_line("a", "group stop web").done();
+    for directory in ["etc", "var"] {
+        fs::remove_dir_all(world.file(directory)).unwrap();
+    }
+    world.run_line("a", "group start web").done();
+    assert_eq!(stops(&world), "a");
+}
+
+#[test]
+fn files_that_go_with_their_resource_are_not_deleted() {
+    let world = cluster_with_web(&["a"], "rm -r etc var");
+    world.run_line("a", "group restart web").done();
+    assert!(world.file("var/lib").exists());
+}
+
+#[test]
+fn a_group_stays_with_files_that_cannot_be_stored() {
+    let grow = "[ -e once ] || head -c 200000 /dev/zero >etc/large; touch once";
+    let world = cluster_with_web(&["a", "b"], grow);
+    let run = |line: &str| world.run_line("b", line);
+    run("group move web b").missed_its_goal("a could not store");
+    world.wait_for_event("b", "web starts again on a with its local files");
+    world.wait_for_event("b", "are not being replicated");
+    assert_eq!(run("status").code, 36);
+    run("group move web b").refused(107, "exceed 128 KiB");
+
+    wait_until_ready(&world);
+    let restarted = run("group restart web").done().to_string();
+    assert!(restarted.contains("files are only on a"), "{restarted}");
+    assert_eq!(stops(&world), "aa");
+
+    fs::remove_file(world.file("etc/large")).unwrap();
+    until("a healthy cluster", || {
+        (run("status").code == 0).then_some(())
+    });
+    run("group move web b").done();
+    assert_eq!(stops(&world), "aaa");
+}
+
+#[test]
+fn a_failed_restore_replaces_no_path() {
+    let world = cluster_with_web(&["a", "b"], ":");
+    let run = |line: &str| world.run_line("a", line);
+    run("resource set web.service restarts_max=0").done();
+    run("group stop web").done();
+    run("group set web only=b").done();
+    fs::write(world.file("etc/stops"), "local").unwrap();
+    fs::remove_dir_all(world.file("var")).unwrap();
+    std::os::unix::fs::symlink("nowhere", world.file("var")).unwrap();
+    run("group start web").missed_its_goal("var/lib");
+    assert_eq!(stops(&world), "local");
+
+    // Local files that are too large to compare are set aside like any others.
+    fs::remove_file(world.file("var")).unwrap();
+    fs::write(world.file("etc/large"), vec![0; 200_000]).unwrap();
+    run("group start web").done();
+    assert_eq!(stops(&world), "a");
+    assert!(world.file("etc.before-cluster/large").exists());
+}
