@@ -239,7 +239,7 @@ impl Node {
                 && !seen
                     .groups_awaiting_power_off(&newest, now.clock, name)
                     .is_empty(),
-            restriction: self.fencing_restriction(now.at, node, seen),
+            restriction: self.fencing_restriction(now.at, newest.views(), node, seen),
         };
         let fencer = self.power.fencers.entry(node.number);
         let fencer = fencer.or_insert_with(|| Fencer::new(self.power.earlier_agents_end));
@@ -271,6 +271,7 @@ impl Node {
     fn fencing_restriction(
         &self,
         now: Instant,
+        newest: &Views,
         node: &views::Node,
         seen: &placement::Facts<'_>,
     ) -> Option<Restriction> {
@@ -278,7 +279,7 @@ impl Node {
         if self.membership.is_fenced(self.me) && guards.stands(Guard::FencedOwnerFencesNobody) {
             return Some(Restriction::OwnerIsFenced);
         }
-        if !self.has_quorum_without(node.number) {
+        if !self.has_quorum_without(newest, node.number) {
             return Some(Restriction::HostsQuorum);
         }
         // The remaining rules limit the owner's own judgement, not an operator's.
@@ -299,9 +300,13 @@ impl Node {
     }
 
     /// Returns whether the quorum survives if `node` goes off, together with all other nodes that
-    /// are being fenced.
-    fn has_quorum_without(&self, node: NodeNumber) -> bool {
-        let goes_off = |host: &NodeNumber| *host == node || self.membership.is_fenced(*host);
+    /// are being fenced. A request counts before it is durable, or two could open at once and block
+    /// each other.
+    fn has_quorum_without(&self, newest: &Views, node: NodeNumber) -> bool {
+        let goes_off = |host: &NodeNumber| {
+            let mut nodes = newest.nodes.values();
+            *host == node || nodes.any(|one| one.number == *host && one.power.request.is_some())
+        };
         let survives = |wwid: &str| !self.power.disk_hosts.get(wwid).is_some_and(goes_off);
         let cluster = &self.views().cluster;
         match &cluster.disks {
