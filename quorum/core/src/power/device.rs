@@ -33,9 +33,9 @@ const AGENTS_WITHOUT_POWER: [&str; 14] = [
 ];
 
 /// The words in the names of options that say how an agent talks to a device, but not to which.
-const TUNING_WORDS: [&str; 15] = [
-    "cipher", "debug", "delay", "lanplus", "method", "notls", "privlvl", "quiet", "retry", "sleep",
-    "ssl", "timeout", "verbose", "version", "wait",
+const TUNING_WORDS: [&str; 14] = [
+    "cipher", "debug", "delay", "lanplus", "method", "notls", "quiet", "retry", "sleep", "ssl",
+    "timeout", "verbose", "version", "wait",
 ];
 
 /// A management controller or a switched socket, with the agent that operates it.
@@ -69,7 +69,9 @@ impl Device {
         let is_account = |name: &str| is_credential(name) || ["username", "login"].contains(&name);
         let mut target = self.clone();
         target.parameters.retain(|name, _| !is_account(name));
-        [target.id(), target.without_tuning().id()]
+        let released = target.id();
+        target.parameters.remove("privlvl");
+        [released, target.without_tuning().id()]
     }
 
     /// Returns the device without tuning, and with the current names of its other options.
@@ -113,13 +115,15 @@ impl Device {
         short.to_string()
     }
 
-    /// Returns whether two devices differ at most in their credentials, and so switch one machine.
+    /// Returns whether two devices differ at most in credentials and tuning, and so switch one
+    /// machine.
     pub(crate) fn has_same_target(&self, other: &Self) -> bool {
+        let (own, other) = (self.without_tuning(), other.without_tuning());
         // An agent without other parameters must find its machine through the credentials.
-        self == other
-            || self.agent == other.agent
-                && self.public_parameters().next().is_some()
-                && self.public_parameters().eq(other.public_parameters())
+        own == other
+            || own.agent == other.agent
+                && own.public_parameters().next().is_some()
+                && own.public_parameters().eq(other.public_parameters())
     }
 
     fn public_parameters(&self) -> impl Iterator<Item = (&String, &String)> {
