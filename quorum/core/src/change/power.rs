@@ -189,6 +189,11 @@ impl Validator<'_> {
                 let text = format!("a power device of {name} is being tested. Wait for the result");
                 return Err(refuse(code::REFUSED, text));
             }
+            if devices_of(new).any(Device::is_delayed) {
+                before
+                    .cluster
+                    .require_level(Level::FOUR, "a delayed power-off")?;
+            }
             check_devices_are_exclusive(new, after)?;
             let groups = self.groups_relying_on_power(name);
             if !groups.is_empty() {

@@ -200,7 +200,9 @@ impl Action {
     fn time_limit(self, device: &Device) -> Duration {
         match self {
             Self::Status => Duration::from_secs(30),
-            Self::Off | Self::On => (device.switching_time() + Duration::from_mins(1))
+            Self::Off | Self::On => device
+                .switching_time()
+                .map_or(Duration::MAX, |time| time + Duration::from_mins(1))
                 .clamp(Duration::from_mins(2), Duration::from_mins(9)),
         }
     }

@@ -12,6 +12,8 @@ const AND: &str = "--and";
 const METHODS_MAX: usize = 4;
 /// Maximum number of devices in one method.
 const DEVICES_MAX: usize = 4;
+/// The longest `delay` before an `off`, in seconds. It has to fit into the agent's time limit.
+const DELAY_MAX_S: u32 = 300;
 
 /// The agents that switch no machine off. Most of them only close a storage or network port.
 /// `fence_crosslink` reports "off" for any machine that does not answer a ping.
@@ -91,19 +93,32 @@ impl Device {
         }
     }
 
-    /// Returns how long the agent itself waits for the power to change.
-    pub(super) fn switching_time(&self) -> Duration {
-        let seconds = |wanted: &str| {
-            let mut options = self.parameters.iter();
-            let (_, value) = options.find(|(name, _)| name.replace('-', "_") == wanted)?;
-            value.parse::<u32>().ok().map(u64::from)
-        };
+    /// Returns an option's value. Agents accept a hyphen in place of an underscore.
+    fn option(&self, wanted: &str) -> Option<&str> {
+        let mut options = self.parameters.iter();
+        let found = options.find(|(name, _)| name.replace('-', "_").eq_ignore_ascii_case(wanted));
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns whether the device has a `delay`, which version 0.1.3 cannot parse.
+    pub(crate) fn is_delayed(&self) -> bool {
+        let mut options = self.parameters.iter();
+        options.any(|(name, value)| name.eq_ignore_ascii_case("delay") && value != "0")
+    }
+
+    /// Returns how long the agent itself waits for the power to change, or `None` if it never
+    /// gives up.
+    pub(super) fn switching_time(&self) -> Option<Duration> {
+        let seconds = |name: &str| self.option(name)?.parse::<u32>().ok().map(u64::from);
         let timeout = seconds("power_timeout").unwrap_or(match self.agent.as_str() {
             "fence_azure_arm" => 150,
             "fence_ibmz" => 300,
             _ => 20,
         });
-        Duration::from_secs(timeout + seconds("power_wait").unwrap_or(0))
+        let disabled = self.option("disable_timeout").unwrap_or_default();
+        let is_disabled = ["1", "yes", "on", "true"].contains(&disabled.to_lowercase().as_str());
+        let waits = seconds("power_wait").unwrap_or(0) + seconds("delay").unwrap_or(0);
+        (timeout > 0 && !is_disabled).then(|| Duration::from_secs(timeout + waits))
     }
 
     /// Returns the agent with only the parameters that locate the device, for messages.
@@ -173,8 +188,8 @@ fn check_parameter(name: &str, value: &str) -> Result<(), String> {
         return Err("would report a running machine as off: leave it out".into());
     }
     // Agents delay only `off`, so no check would notice a delay that exceeds the time limit.
-    if name == "delay" && value != "0" {
-        return Err("only slows a failover, since nodes never race to fence: leave it out".into());
+    if name == "delay" && !value.parse().is_ok_and(|delay: u32| delay <= DELAY_MAX_S) {
+        return Err(format!("must be a number of seconds up to {DELAY_MAX_S}"));
     }
     if let Some(secret) = value.strip_prefix("secret:") {
         return check_name(secret).map_err(|why| format!("has a secret whose name {why}"));
