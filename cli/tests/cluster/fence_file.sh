@@ -10,6 +10,7 @@ while IFS='=' read -r name value; do
 done
 if [ "$action" = metadata ]; then
   echo '<resource-agent><parameter name="plug"/><parameter name="password"/>'
+  echo '<parameter name="baremetalsolution"/>'
   echo '<action name="off"/><action name="status"/></resource-agent>'
 elif [ "$password" != right-horse ]; then
   echo "cannot log in with $password" >&2

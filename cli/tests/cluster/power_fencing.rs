@@ -72,6 +72,7 @@ fn a_device_is_stored_only_if_it_works() {
     add(&world, "fence_file plug=1 plug=2").refused(1, "twice");
     add(&world, "fence_absent").refused(107, "not installed");
     add(&world, &format!("{good} plgu=1")).refused(107, "no parameter plgu");
+    add(&world, &format!("{good} baremetalsolution=1")).refused(107, "never reports");
     assert_ne!(add(&world, "fence_file password=secret:other").code, 0);
     fs::write(world.file("second"), "off\n").unwrap();
     let both = format!("{good} --and {}", device(&world, "second"));
@@ -267,4 +268,23 @@ fn an_agent_is_killed_with_its_children_when_the_service_hangs() {
         fs::metadata(format!("/proc/{child}")).err()
     });
     kill(service, Signal::SIGCONT).unwrap();
+}
+
+#[test]
+fn adding_a_device_names_the_weaknesses_of_its_agent() {
+    let world = cluster(&["a", "b"]);
+    for (agent, expected) in [
+        ("fence_apc_snmp", [true, true]),
+        ("fence_ipmilan", [true, false]),
+        ("fence_redfish", [false, false]),
+    ] {
+        for host in ["a", "b"] {
+            let bin = world.file(host).join("bin");
+            fs::hard_link(bin.join("fence_file"), bin.join(agent)).unwrap();
+        }
+        let words = device(&world, "plug").replacen("fence_file", agent, 1);
+        let remarks = add(&world, &words).done()["remarks"].to_string();
+        let found = ["hidepid", "experimental"].map(|word| remarks.contains(word));
+        assert_eq!(found, expected, "{remarks}");
+    }
 }

@@ -50,6 +50,9 @@ pub(super) fn validate(xml: &str, parameters: &[Parameter]) -> Result<(), String
         if INFORMATIONAL.contains(&name.as_str()) {
             return Err(format!("does not contact the device if {typed} is set"));
         }
+        if name == "baremetalsolution" {
+            return Err(format!("never reports a machine as off if {typed} is set"));
+        }
         if has_secret && TRACING.contains(&name.as_str()) {
             return Err(format!(
                 "may write the secret to the system log if {typed} is set"

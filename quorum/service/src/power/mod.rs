@@ -5,6 +5,7 @@
 //!     └──lease──► shared memory ──┘ kills the agent when the lease ends
 //! ```
 
+mod caveats;
 pub(crate) mod events;
 pub(crate) mod preflight;
 pub(crate) mod requests;

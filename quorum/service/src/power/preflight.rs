@@ -3,7 +3,7 @@
 //! Only one node asks the devices for their status, because many accept a single login at a time.
 //! The other nodes that may need the method check it once it is stored.
 
-use super::FenceAgents;
+use super::{FenceAgents, caveats};
 use crate::http::Ask;
 use crate::queries::peer_query::{Outcome, PeerQueries, Purpose, Query};
 use crate::queries::question::{Question, named_replies};
@@ -125,7 +125,12 @@ pub(crate) fn finish(
             format!("check that the address and the plug are those of {node}"),
         ),
         Some((_, Ok(_))) => {
-            let remarks = consequences(cx.node.views(), node);
+            let mut remarks = consequences(cx.node.views(), node);
+            if let Verb::AddPowerMethod { words, .. } = &verb
+                && let Ok(method) = Method::parse(words)
+            {
+                remarks.extend(caveats::remarks(&method));
+            }
             return pending.submit_change(cx, ask, verb, None, remarks);
         }
     };
