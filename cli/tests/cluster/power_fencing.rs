@@ -288,3 +288,42 @@ fn adding_a_device_names_the_weaknesses_of_its_agent() {
         assert_eq!(found, expected, "{remarks}");
     }
 }
+
+/// Kills b, which runs a group without a failover target, and asserts that the risk does not end.
+fn assert_outage_ends_no_risk(world: &World) {
+    let control = World::cluster(&["a", "b"]);
+    world.wait_for_event("a", "the cluster is at risk");
+    world.kill_host("b");
+    until("the outage", || {
+        (world.run_line("a", "status").document["state"] == "down").then_some(())
+    });
+    // The later alarm of another cluster shows that the delay has passed.
+    control.kill_host("a");
+    control.wait_for_event("b", "the cluster is at risk");
+    let events = world.text("a", "events -n 100");
+    assert!(!events.contains("no longer at risk"), "{events}");
+}
+
+#[test]
+fn a_group_that_awaits_a_power_off_ends_no_risk() {
+    let world = cluster(&["a", "b", "c"]);
+    add(&world, &device(&world, "plug")).done();
+    world
+        .run_line(
+            "a",
+            "group create mail --prefer b --unfenced-storage 192.0.2.1 -- sleep 600",
+        )
+        .done();
+    set_password(&world, "wrong-horse");
+    assert_outage_ends_no_risk(&world);
+}
+
+#[test]
+fn a_group_that_has_lost_its_last_node_ends_no_risk() {
+    let world = World::cluster(&["a", "b", "c", "d"]);
+    world
+        .run_line("a", "group create mail --only b,c --prefer b -- sleep 600")
+        .done();
+    world.kill_host("c");
+    assert_outage_ends_no_risk(&world);
+}
