@@ -16,6 +16,7 @@
 //!   stops its timer on any close is rejected, because it gives no protection after a crash.
 
 pub mod calls;
+mod ipmi;
 
 use nix::errno::Errno;
 use quorum_core::Instant;
@@ -46,9 +47,6 @@ mod ioctl {
 
 /// WDIOF_MAGICCLOSE: the driver stops the timer only after a 'V'.
 const MAGIC_CLOSE: u32 = 0x0100;
-
-/// The setting nowayout of `ipmi_watchdog`, which has only the legacy device.
-const IPMI_NO_WAY_OUT: &str = "/sys/module/ipmi_watchdog/parameters/nowayout";
 
 /// The configuration of a watchdog.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -143,7 +141,9 @@ impl Watchdog {
             // owner is healthy.
             Ok(took) if took <= seconds && timeout_fits(took, times) => {
                 watchdog.timeout = whole_seconds(took);
-                match watchdog.pet() {
+                let checked = calls::check_settings(&watchdog.device, took.unsigned_abs())
+                    .map_err(device_error("the device is unfit"));
+                match checked.and_then(|()| watchdog.pet()) {
                     Ok(()) => Ok(watchdog),
                     // Closing without disarming would let the watchdog reset this machine, even
                     // though it owns no disk.
@@ -215,7 +215,7 @@ impl Watchdog {
 
 /// Returns whether a driver has magic close. `ipmi_watchdog` has it, but advertises no flags.
 fn has_magic_close(identity: &str, options: u32) -> bool {
-    options & MAGIC_CLOSE != 0 || identity == "IPMI"
+    options & MAGIC_CLOSE != 0 || identity == ipmi::IDENTITY
 }
 
 fn require_magic_close(has_it: bool) -> Result<(), WatchdogError> {
@@ -301,15 +301,11 @@ fn has_no_way_out(path: &Path) -> bool {
     let settings = match (libc::major(number), libc::minor(number)) {
         // `/dev/watchdog`, the legacy alias of the first watchdog, is a misc device without its own
         // attributes.
-        (10, 130)
-            if Path::new(IPMI_NO_WAY_OUT).exists() && !Path::new("/dev/watchdog0").exists() =>
-        {
-            IPMI_NO_WAY_OUT.to_owned()
-        }
+        (10, 130) if ipmi::has_no_way_out() => return true,
         (10, 130) => String::from("/sys/class/watchdog/watchdog0/nowayout"),
         (major, minor) => format!("/sys/dev/char/{major}:{minor}/nowayout"),
     };
-    std::fs::read_to_string(settings).is_ok_and(|text| ["1", "Y"].contains(&text.trim()))
+    std::fs::read_to_string(settings).is_ok_and(|text| text.trim() == "1")
 }
 
 #[cfg(test)]

@@ -80,6 +80,9 @@ impl Device {
                 "its driver chose a timeout of {timeout_s} s"
             )));
         }
+        if self.emulated_timeout_s.is_none() {
+            calls::check_settings(&self.file, timeout_s)?;
+        }
         let is_virtual = self.emulated_timeout_s.is_none() && is_virtual_machine();
         Ok(Probe {
             driver,

@@ -1,6 +1,6 @@
 //! The system calls of a cluster node's watchdog keeper.
 
-use super::{has_magic_close, ioctl};
+use super::{has_magic_close, ioctl, ipmi};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd};
@@ -25,6 +25,14 @@ pub fn identify(device: &File) -> io::Result<(String, bool)> {
     let name = name.trim_ascii().escape_ascii().to_string();
     let survives_close = has_magic_close(&name, info.options);
     Ok((name, survives_close))
+}
+
+/// Fails if the driver is set up so that a timer of this length would not stop the machine.
+pub fn check_settings(device: &File, timeout_s: u32) -> io::Result<()> {
+    if identify(device)?.0 == ipmi::IDENTITY {
+        ipmi::check_settings(timeout_s)?;
+    }
+    Ok(())
 }
 
 /// Returns the timeout in seconds.
