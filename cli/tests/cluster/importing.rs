@@ -738,6 +738,19 @@ fn groups_that_would_lose_their_fencing_are_stopped() {
 }
 
 #[test]
+fn fencing_properties_are_read_under_both_names() {
+    let resources = fence_xml("pdu", "fence_apc", "pcmk_host_map=a:1;b:2;c:3") + &units_xml("db");
+    for properties in [
+        "stonith-enabled=false fencing-enabled=true fencing-timeout=5min",
+        "stonith-timeout=300",
+    ] {
+        let (document, _) = import(&resources, "", &properties_xml(properties));
+        assert_table(&document, "groups.db", &[r#"proof = "power""#]);
+        assert_listed(&document, "pdu", "timeout of 300 s");
+    }
+}
+
+#[test]
 fn groups_keep_their_power_fencing_and_nodes_stay_off() {
     for (option, property) in [("pcmk_reboot_action=off", ""), ("", "stonith-action=off")] {
         let options = format!("pcmk_host_map=a:1;b:2;c:3 pcmk_off_timeout=300 {option}");

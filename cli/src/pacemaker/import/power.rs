@@ -3,7 +3,7 @@
 //! A device that switches the wrong machine, or only one of two power supplies, loses data. So a
 //! method is translated only if the CIB names its node and all its devices are understood.
 
-use super::cib::{Cib, Element, Pairs, id, parse_flag};
+use super::cib::{Cib, Element, Pairs, id, parse_flag, parse_seconds};
 use super::cluster::{RULE_OMISSION_REASON, properties};
 use super::credentials::contains_credential;
 use super::draft::Draft;
@@ -40,6 +40,9 @@ const DROPPED_OPTIONS: [&str; 7] = [
     "verbose",
 ];
 
+/// Pacemaker's default time limit for fencing, in seconds. Any `off` is followed for that long.
+const DEFAULT_TIMEOUT_S: i64 = 60;
+
 /// The options that give a device more time to switch.
 const TIMEOUT_OPTIONS: [&str; 3] = ["pcmk_off_timeout", "pcmk_reboot_timeout", "stonith-timeout"];
 
@@ -52,8 +55,10 @@ pub(super) fn is_fence(cib: &Cib<'_>, resource: Element<'_>) -> bool {
 
 pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
     let properties = properties(cib);
-    let is_off = |name| properties.get(name).copied().and_then(parse_flag) == Some(false);
-    draft.is_fencing_disabled = is_off("stonith-enabled") || is_off("fencing-enabled");
+    // The newer name of a property overrides the older one.
+    let either = |new: &str, old: &str| properties.get(new).or(properties.get(old)).copied();
+    let is_enabled = either("fencing-enabled", "stonith-enabled").and_then(parse_flag);
+    draft.is_fencing_disabled = is_enabled == Some(false);
     let mut devices = BTreeMap::new();
     for device in cib.primitives().filter(|one| is_fence(cib, *one)) {
         draft.replaced.insert(id(device).to_owned());
@@ -70,6 +75,16 @@ pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
     }
     if devices.is_empty() {
         return;
+    }
+    let timeout = either("fencing-timeout", "stonith-timeout").and_then(parse_seconds);
+    if let Some(seconds) = timeout.filter(|seconds| *seconds > DEFAULT_TIMEOUT_S) {
+        for device in devices.keys() {
+            let reason = format!(
+                "the cluster's fencing timeout of {seconds} s is left out; give a slow device the \
+                 option power_timeout"
+            );
+            draft.omit(device, reason);
+        }
     }
     let mut levels: Vec<Element<'_>> = cib.section_elements("fencing-topology").collect();
     levels.sort_by_key(|level| level.attribute("index")?.parse::<u32>().ok());
