@@ -4,6 +4,7 @@
 use super::code;
 use super::moves::{group_key, release_to};
 use super::validator::{Validated, Validator, format_name_list, refuse};
+use crate::copies::internal::is_recorded;
 use crate::copies::{Question, parse_marks};
 use crate::database::Effect;
 use crate::kinds::TypeFacts;
@@ -51,7 +52,7 @@ impl Validator<'_> {
             return refused("the record is malformed");
         }
         let mut edit = self.edit();
-        self.write_record(&mut edit, group, current, at_ms);
+        self.write_record(&mut edit, group, current, &[], at_ms);
         if marks.is_empty() {
             edit.delete(group_key(group, "marks"));
         } else {
@@ -77,7 +78,8 @@ impl Validator<'_> {
         let is_doubted =
             record.is_some_and(|record| record.predates_log_recovery(&self.views().cluster));
         let runs = group.node().filter(|on| self.seen.is_member(on));
-        if let Some(on) = runs.filter(|_| group.failed.is_none() && !is_doubted) {
+        if let Some(on) = runs.filter(|_| group.failed.is_none() && record.is_some() && !is_doubted)
+        {
             if on == node {
                 return self.start_group(name);
             }
@@ -208,7 +210,13 @@ impl Validator<'_> {
     ) -> Vec<Effect> {
         let started = self.database.with(&effects);
         let mut edit = Edit::new(&started);
-        self.write_record(&mut edit, group, &[node.to_owned()], at_ms);
+        // The operator also gives up the copies that have never been current.
+        let is_unrecorded = |name: &&String| {
+            group.has_copy_on(name) && !group.copies.iter().any(|one| is_recorded(one, name))
+        };
+        let nodes = self.views().nodes.keys();
+        let given_up: Vec<String> = nodes.filter(is_unrecorded).cloned().collect();
+        self.write_record(&mut edit, group, &[node.to_owned()], &given_up, at_ms);
         edit.delete(group_key(group, "marks"));
         write_quorum(&mut edit, group, None);
         for key in keys {
@@ -221,7 +229,14 @@ impl Validator<'_> {
         effects
     }
 
-    fn write_record(&self, edit: &mut Edit<'_>, group: &Group, current: &[String], at_ms: u64) {
+    fn write_record(
+        &self,
+        edit: &mut Edit<'_>,
+        group: &Group,
+        current: &[String],
+        given_up: &[String],
+        at_ms: u64,
+    ) {
         let record = group.copies.iter();
         let since_now = |node: &String| Failure {
             at_ms,
@@ -231,6 +246,7 @@ impl Validator<'_> {
             let earlier = one.stale.iter().cloned();
             earlier.chain(one.current.iter().map(since_now))
         });
+        let stale = stale.chain(given_up.iter().map(since_now));
         let is_stale = |one: &Failure| {
             !current.contains(&one.node) && self.views().nodes.contains_key(&one.node)
         };
@@ -245,6 +261,9 @@ impl Validator<'_> {
         let cluster = &self.views().cluster;
         if group.copies.is_none() && cluster.has_level(Level::THREE) {
             edit.set(group_key(group, "first_level"), i64::from(cluster.level));
+        }
+        if group.copies.is_none() && cluster.has_level(Level::FOUR) {
+            edit.set(group_key(group, "first_at"), self.position.to_string());
         }
         let recovered_ms = cluster.disk_since.recovered_ms;
         if recovered_ms != 0 {
@@ -380,7 +399,7 @@ fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validate
 fn data_loss_text(group: &Group, node: &str, is_doubted: bool, at_ms: u64) -> String {
     let name = &group.name;
     let Some(record) = &group.copies else {
-        return format!("{name} has never run.");
+        return format!("{name} has never run, so any of its copies may be the newest.");
     };
     if is_doubted {
         return format!(

@@ -239,6 +239,11 @@ fn standby_action(duty: &ReplicationContext, copies: &[Inspection]) -> Option<Ac
     // then it may restore the earlier record of current copies.
     let is_invited = record.at > assignment.at;
     let is_invited = is_invited && copies.iter().all(|copy| copy.closed_primary.is_none());
+    let may_follow = |Inspection { circumstances, .. }: &Inspection| {
+        let mut comparison = circumstances.comparison.iter();
+        !circumstances.is_held && comparison.all(|one| one.is_contained_in(&assignment.node))
+    };
+    let is_invited = is_invited && copies.iter().all(may_follow);
     let is_apart = |Inspection { look, .. }: &Inspection| {
         look.role == Role::Apart || look.data == Data::Failed
     };

@@ -1,5 +1,6 @@
 //! The inputs and outputs of [`ReplicaController::decide`](super::ReplicaController::decide).
 
+use super::internal::Circumstances;
 use super::{Lineage, Link, LocalCopyState, Marks, Question, Role, Step, marks_as_texts};
 use crate::change::Verb;
 use crate::views::Quorum;
@@ -38,6 +39,7 @@ pub struct Inspection {
     pub answers: BTreeMap<String, Option<Lineage>>,
     /// The history of the primary on another node, while that primary does not accept clients.
     pub closed_primary: Option<Lineage>,
+    pub(super) circumstances: Circumstances,
 }
 
 /// The progress of a resource's start or stop.
@@ -74,6 +76,7 @@ impl Inspection {
             acks: None,
             answers: BTreeMap::new(),
             closed_primary: None,
+            circumstances: Circumstances::default(),
         }
     }
 

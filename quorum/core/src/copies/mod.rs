@@ -22,14 +22,17 @@
 //! * a primary opens only after an entry that names only copies that have continued with it, and a
 //!   start that never opened restores the earlier record;
 //! * every copy that the record names contains its [`Mark`], and one that does not is not promoted;
-//! * a copy discards data only for an open primary, and only while the record does not name it.
+//! * a copy discards data only for an open primary, and only while the record does not name it;
+//! * a copy that the record has never known discards nothing, unless an operator asks for that.
 //!
 //! Under a [`Quorum`](crate::views::Quorum), writes wait for only some of the copies in the record.
 //! Any single standby may therefore lack a write, so enough copies must be compared before one is
 //! promoted.
 
+mod content;
 mod controller;
 mod inspection;
+pub mod internal;
 mod lineage;
 mod reconcile;
 mod starting;

@@ -29,6 +29,9 @@ pub(super) fn reconcile(duty: &ReplicationContext, copies: &[Inspection]) -> Opt
     if has_loss && (kept.is_empty() || duty.is_doubted) {
         return None;
     }
+    if has_loss && is_loss_futile(duty, record, copies, &kept) {
+        return None;
+    }
     if let (Some(quorum), [copy]) = (&record.quorum, copies) {
         return plan_under_quorum(duty, record, quorum, copy, kept);
     }
@@ -47,6 +50,26 @@ pub(super) fn reconcile(duty: &ReplicationContext, copies: &[Inspection]) -> Opt
     add_caught_up_copies(duty, record, copies)
         .or_else(|| plan_switch_to_quorum(duty, copies, &entry))
         .or_else(|| plan_mark_advance(duty, record, entry))
+}
+
+/// Returns whether a strict group has lost all its standbys, and no other copy can replace them.
+/// Recording that would release no write, and would rule out a failover to a complete copy.
+fn is_loss_futile(
+    duty: &ReplicationContext,
+    record: &Copies,
+    copies: &[Inspection],
+    kept: &BTreeSet<String>,
+) -> bool {
+    let [copy] = copies else { return false };
+    let standbys = Entry::of(record).copies_except(&duty.me);
+    kept.contains(&duty.me)
+        && !standbys.is_empty()
+        && standbys.is_subset(&copy.circumstances.absent_under_strict)
+        && awaited_nodes(copy) == standbys
+        && duty
+            .present
+            .iter()
+            .all(|node| copy.link(node) < Link::Ready)
 }
 
 /// After a primary has stopped cleanly, advances the history mark past its last acknowledged write.

@@ -1,6 +1,7 @@
 //! Starts a replicated resource on the group's node: checks the local copy, logs the start, and
 //! lets the primary accept clients.
 
+use super::content::Objection;
 use super::controller::{Entry, Plan};
 use super::reconcile::{has_blocked_writes, marks_for_entry, receives_all_writes, wait_only_for};
 use super::{
@@ -82,6 +83,9 @@ fn try_plan_promotion(
         let mut stopped = copies.iter().filter(|one| one.look.role != Role::Primary);
         stopped.try_for_each(|one| check_mark(duty, record, one))?;
         check_most_advanced(duty, record, copy)?;
+    } else {
+        let mut all = copies.iter();
+        all.try_for_each(|one| check_contains_others(duty, one, copy.waited))?;
     }
     if copy.starts_closed {
         let others = duty.record.as_ref().map(Entry::of);
@@ -206,6 +210,26 @@ fn build_start_entry(
         quorum: None,
     };
     (entry, others)
+}
+
+/// Checks, before a group's first start, that no other copy has a write that this one lacks.
+fn check_contains_others(
+    duty: &ReplicationContext,
+    copy: &Inspection,
+    waited: Duration,
+) -> Result<(), StartBlocker> {
+    let comparison = copy.circumstances.comparison.as_ref();
+    let why = match comparison.and_then(|one| one.objection()) {
+        None => return Ok(()),
+        Some(Objection::Newer(node)) => return refuse(format!("its newest data is on {node}")),
+        Some(Objection::Unreported(_)) if waited < REPLY_TIMEOUT => return Err(StartBlocker::Wait),
+        Some(Objection::Unreported(node)) => format!("{node} has not reported its copy"),
+        Some(Objection::Diverged(node)) => format!("{node} may have other writes"),
+    };
+    refuse(format!(
+        "{why} (to keep one copy: qctl group start {} --from NODE --yes)",
+        duty.group
+    ))
 }
 
 /// Checks that the copy's history includes the point stored in the record of current copies.

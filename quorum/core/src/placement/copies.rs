@@ -29,10 +29,18 @@ impl Board<'_> {
                 .get(name)
                 .is_some_and(|one| !one.is_withdrawn());
             let is_allowed = group.only.is_empty() || group.only.iter().any(|one| one == name);
-            leader.node() != Some(name) && self.seen.is_member(name) && is_active && is_allowed
+            let report = self.seen.groups.get(&group.name);
+            let is_able = report.is_none_or(|report| !report.unable.contains_key(name));
+            is_able
+                && leader.node() != Some(name)
+                && self.seen.is_member(name)
+                && is_active
+                && is_allowed
         };
         let has_standby = record.current.iter().any(|name| is_standby(name));
-        let fits = record.is_current_on(node) && (is_standby(node) || !has_standby);
+        let primary = leader.node().filter(|name| self.seen.is_member(name));
+        let is_fallback = !has_standby && primary.is_none_or(|name| name == node);
+        let fits = record.is_current_on(node) && (is_standby(node) || is_fallback);
         (!fits).then(|| Obstacle::NoStandby(leader.name.clone()))
     }
 

@@ -32,6 +32,8 @@ pub struct Copies {
     /// The cluster's protocol level when the group first ran. Any level below 3 is represented as
     /// level 1.
     pub first_level: Level,
+    /// The entry of the group's first record, from level 4 on.
+    pub(crate) first_at: Option<Position>,
     /// The time of the last recovery of the cluster's log before this record was written.
     recovered_ms: u64,
 }
@@ -88,7 +90,7 @@ impl Replication {
 
 impl Copies {
     /// The keys of the record, below its group.
-    pub(crate) const KEYS: [&str; 11] = [
+    pub(crate) const KEYS: [&str; 12] = [
         "current",
         "current_at",
         "current_log",
@@ -100,6 +102,7 @@ impl Copies {
         "quorum_misses",
         "refills",
         "first_level",
+        "first_at",
     ];
 
     pub(super) fn read(read: &Reader<'_>) -> Result<Option<Self>, Broken> {
@@ -115,6 +118,7 @@ impl Copies {
             quorum: primary.map(|primary| Quorum { primary, misses }),
             refills: read.parsed_list("refills")?,
             first_level: Level::new(read.number("first_level", 1)?),
+            first_at: read.position("first_at")?,
             current: read.list("current")?,
             at,
             stale: read.parsed_list("stale")?,

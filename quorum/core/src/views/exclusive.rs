@@ -86,6 +86,17 @@ impl Resource {
         })
     }
 
+    /// Returns whether this is a database whose port each host sets outside the data directory, as
+    /// Debian does.
+    fn has_port_in_host_file(&self) -> bool {
+        let has = |name: &str| self.parameters.contains_key(name);
+        let is_configured = |object: &ExclusiveObject| {
+            matches!(object, ExclusiveObject::DataDirectory(path)
+                if has("config") || path.starts_with("/var/lib/postgresql/"))
+        };
+        !has("port") && self.exclusive_objects().iter().any(is_configured)
+    }
+
     /// Returns the address that the resource listens on, or `None` if it may be any address.
     fn listen_address(&self) -> Option<IpAddr> {
         let address: IpAddr = self.parameters.get("address")?.parse().ok()?;
@@ -152,7 +163,10 @@ fn resources_conflict(
         ExclusiveObject::MountPoint(_) | ExclusiveObject::DataDirectory(_) => may_meet,
         ExclusiveObject::Port(_) => {
             let addresses = resource.listen_address().zip(other.listen_address());
-            may_meet && addresses.is_none_or(|(one, other)| one == other)
+            // The nodes check the port of a new database against their configuration files.
+            let is_unknown = resource.kind == other.kind
+                && (resource.has_port_in_host_file() || other.has_port_in_host_file());
+            may_meet && !is_unknown && addresses.is_none_or(|(one, other)| one == other)
         }
     }
 }

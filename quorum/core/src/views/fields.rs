@@ -341,6 +341,7 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     cluster_set_field("quorum_primary", Form::Name),
     cluster_set_field("quorum_misses", Form::Number(1, 255)),
     cluster_set_field("refills", Form::Failures),
+    cluster_set_field("first_at", Form::Position),
     cluster_set_field("first_level", Form::Number(1, 1_000_000)),
 ];
 

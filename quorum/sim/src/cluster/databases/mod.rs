@@ -68,6 +68,18 @@ struct Databases {
     lines: Vec<String>,
 }
 
+fn create_request(settings: Vec<Setting>) -> Verb {
+    Verb::CreateGroup {
+        group: GROUP.into(),
+        settings,
+        resources: vec![NewResource {
+            name: RESOURCE.into(),
+            kind: "postgresql".into(),
+            settings: Vec::new(),
+        }],
+    }
+}
+
 impl Databases {
     fn new(copies: u8, mut settings: Vec<Setting>, seed: u64) -> Self {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
@@ -79,15 +91,7 @@ impl Databases {
         let only = Vec::from_iter((1..=copies).map(node_name)).join(",");
         let own = [("only", &*only), ("prefer", "a"), ("moves_max", "60")];
         settings.extend(own.map(|(name, value)| Setting::new(name, value)));
-        world.ask_anywhere(Verb::CreateGroup {
-            group: GROUP.into(),
-            settings,
-            resources: vec![NewResource {
-                name: RESOURCE.into(),
-                kind: "postgresql".into(),
-                settings: Vec::new(),
-            }],
-        });
+        world.ask_anywhere(create_request(settings));
         let servers = (1..=copies).map(|number| (number, Server::default()));
         Self {
             world,

@@ -11,13 +11,14 @@
 //! slow N                    N's standby stays connected but stores nothing
 //! save N | put-back N [M]   snapshots N's data; restores N's or M's snapshot on N
 //! other N                   gives N a different database
+//! create [KEY=VALUE…]       creates db again, on the data that the nodes have
 //! closed-vouches            breaks the rule that only an open primary vouches for standbys
 //! roll …                    see `roll::script`
 //! qctl NOUN VERB …          an operator's command
 //! ```
 
-use super::Databases;
 use super::server::Disk;
+use super::{Databases, create_request};
 use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use crate::typed::{Words, verb};
@@ -115,6 +116,14 @@ fn execute(
             let text = World::run_roll_command(all, |all| &mut all.world, Databases::run, words)?;
             all.lines.clear();
             return Ok((!text.is_empty()).then(|| format!("{text}\n{}", all.summary())));
+        }
+        "create" => {
+            for number in all.numbers() {
+                all.crash(number);
+                all.server(number).service = super::service::Service::default();
+            }
+            all.world
+                .ask_anywhere(create_request(words.settings.clone()));
         }
         "closed-vouches" => all.closed_vouches = true,
         "crash" => all.crash(node()?),

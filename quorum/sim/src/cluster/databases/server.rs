@@ -2,6 +2,7 @@
 
 use super::service::Service;
 use quorum_core::Instant;
+use quorum_core::copies::internal::{Content, LastRun, LogHistory};
 use quorum_core::copies::{Lineage, Phase};
 use quorum_core::ids::Position;
 use quorum_core::resource::Unit;
@@ -19,6 +20,17 @@ pub(super) struct Disk {
 }
 
 impl Disk {
+    /// Returns what the disk holds. Every start has a name here, so the starts alone decide.
+    pub(super) fn content(&self) -> Content {
+        self.lineage().map_or(Content::Unused, |starts| {
+            Content::Log(LogHistory {
+                timelines: starts.clone(),
+                starts,
+                last_run: LastRun::Standby,
+            })
+        })
+    }
+
     pub(super) fn lineage(&self) -> Option<Lineage> {
         let position = self.log.len() as u64;
         Some(Lineage::new(self.identity?, self.starts.clone(), position))
@@ -70,6 +82,8 @@ pub(super) struct Server {
     pub(super) saved: Option<Disk>,
     /// The most recent accepted data loss that this copy reflects.
     pub(super) history: Option<Position>,
+    /// The first entry of the group whose primary this copy last followed.
+    pub(super) joined: Option<Position>,
     /// The boot number of the server's machine.
     pub(super) boot: u64,
     pub(super) run: RunState,

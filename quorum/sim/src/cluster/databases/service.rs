@@ -5,6 +5,9 @@ use super::server::{Disk, RunState};
 use super::{Databases, GROUP, RESOURCE};
 use crate::cluster::initial_log::node_name;
 use quorum_core::Instant;
+use quorum_core::copies::internal::{
+    Circumstances, Comparison, Content, first_entry, is_recorded, set_circumstances,
+};
 use quorum_core::copies::{
     Action, Data, Inspection, Lineage, Link, LocalCopyState, Phase, Question, RemoteDataPresence,
     ReplicaController, ReplicationContext, Role,
@@ -37,6 +40,7 @@ type QueryId = (Position, u64, bool);
 struct Report {
     /// For a primary: its assignment, whether it is open to clients, and its history.
     leads: Option<(Position, bool, Lineage)>,
+    content: Option<Content>,
     asks: Option<QueryId>,
     answers: Option<(QueryId, Option<Lineage>)>,
 }
@@ -92,11 +96,40 @@ impl Databases {
         for action in allowed {
             self.execute_action(number, &duty, action);
         }
-        let copy = self.inspect(number, &duty);
+        let mut copy = self.inspect(number, &duty);
+        set_circumstances(&mut copy, self.circumstances(number, &duty));
         if let Some(action) = self.server(number).service.steward.decide(&duty, &[copy]) {
             self.execute_action(number, &duty, action);
         } else if duty.is_fresh && duty.assignment.is_none() {
             self.server(number).run = RunState::Off;
+        }
+    }
+
+    fn circumstances(&self, number: u8, duty: &ReplicationContext) -> Circumstances {
+        let (server, node) = (&self.servers[&number], &self.world.hosts[&number].node);
+        let Some(group) = node.as_ref().and_then(|one| one.views().groups.get(GROUP)) else {
+            return Circumstances::default();
+        };
+        let mut others = BTreeMap::new();
+        for other in self.numbers() {
+            if other != number && group.has_copy_on(&node_name(other)) {
+                let report = server.service.peer_reports.get(&other);
+                let content = report.and_then(|one| one.content.clone());
+                others.insert(node_name(other), Vec::from_iter(content));
+            }
+        }
+        let modes = &group.replication;
+        let is_absent = |name: &&String| {
+            modes.is_strict && !modes.is_asynchronous(name) && !duty.present.contains(*name)
+        };
+        let mut record = duty.record.iter();
+        let is_decided =
+            record.any(|one| is_recorded(one, &duty.me) || first_entry(one) == server.joined);
+        let own = server.disk.content();
+        Circumstances {
+            is_held: group.held && server.run == RunState::Off,
+            absent_under_strict: others.keys().filter(is_absent).cloned().collect(),
+            comparison: (!is_decided).then_some(Comparison { own, others }),
         }
     }
 
@@ -209,6 +242,7 @@ impl Databases {
         let closed = holder.leads.filter(|_| !is_open);
         copy.closed_primary = closed.map(|(.., lineage)| lineage);
         let report = &mut server.service.report;
+        report.content = Some(server.disk.content());
         (report.asks, report.leads) = (None, None);
         if let Some(worker) = worker {
             copy.phase = worker.phase;
@@ -314,9 +348,9 @@ impl Databases {
         if (&server.awaited, server.acks) != (&nodes, acks) {
             server.awaited_from = server.disk.log.len();
         }
-        let is_recorded = server.worker.iter().any(|one| one.phase == Phase::Closed);
+        let is_closed = server.worker.iter().any(|one| one.phase == Phase::Closed);
         (server.awaited, server.acks) = (nodes, acks);
-        if is_recorded && server.fails_in == Some(Phase::Closed) {
+        if is_closed && server.fails_in == Some(Phase::Closed) {
             self.note(number, &text);
             self.fail(number, "its server has ended before it opened");
             return "is no primary any more".into();
@@ -374,6 +408,7 @@ impl Databases {
             }
             server.history = duty.record.as_ref().and_then(|one| one.accepted);
         }
+        server.joined = duty.record.as_ref().and_then(first_entry);
         server.disk.starts = theirs.starts;
         server.run = RunState::Standby(Some((source, start, at)));
         self.note(number, text);

@@ -1,0 +1,43 @@
+//! Further inputs of the replica controller. Not part of the supported API.
+
+pub use super::content::{Comparison, Content, LastRun, LogHistory};
+
+use super::Inspection;
+use crate::ids::Position;
+use crate::views::Copies;
+use std::collections::BTreeSet;
+
+/// The part of an [`Inspection`] that only our own drivers provide.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Circumstances {
+    /// What the copies hold. `None` if the record or an operator decides about this copy.
+    pub comparison: Option<Comparison>,
+    /// Whether an operator's hold keeps this standby from being started.
+    pub is_held: bool,
+    /// On a primary that acknowledges nothing alone: the synchronous copies whose nodes are away.
+    pub absent_under_strict: BTreeSet<String>,
+}
+
+/// Returns the circumstances of a copy.
+#[must_use]
+pub const fn circumstances(copy: &Inspection) -> &Circumstances {
+    &copy.circumstances
+}
+
+/// Sets the circumstances of a copy.
+pub fn set_circumstances(copy: &mut Inspection, circumstances: Circumstances) {
+    copy.circumstances = circumstances;
+}
+
+/// Returns the entry of the group's first record, which distinguishes the group from an earlier
+/// one of the same name. It is `None` if that entry was written below level 4.
+#[must_use]
+pub const fn first_entry(record: &Copies) -> Option<Position> {
+    record.first_at
+}
+
+/// Returns whether the record calls the copy on `node` current or stale.
+#[must_use]
+pub fn is_recorded(record: &Copies, node: &str) -> bool {
+    record.is_current_on(node) || record.stale.iter().any(|one| one.node == node)
+}
