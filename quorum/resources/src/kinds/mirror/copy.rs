@@ -16,7 +16,7 @@ use crate::kinds::standby::{
     shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
-use quorum_core::copies::{Data, Lineage, Link};
+use quorum_core::copies::{Data, Lineage, Link, internal};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -297,6 +297,7 @@ impl Standby for MirrorCopy {
                 .links
                 .extend(self.linked_peer(site).map(|peer| (peer.name.clone(), link)));
         }
+        sight.content = Some(internal::Content::Opaque);
         // The cluster must record the loss of the peer even if the read failed. Note that a device
         // demoted while suspended keeps its suspended flag until its next promotion.
         if data == Data::Whole
@@ -304,11 +305,15 @@ impl Standby for MirrorCopy {
             && !is_held
             && let Ok((generations, bytes)) = self.generations_and_size(state)
         {
+            sight.content = Some(internal::Content::Generations(generations.clone()));
             let starts = generations.into_iter().map(|name| (name, 0));
             sight.lineage = Some(Lineage::new(0, starts.collect(), 0));
             sight
                 .facts
                 .set("bytes", bytes.unwrap_or_default().to_string());
+        }
+        if self.seed.exists() {
+            sight.content = Some(internal::Content::Unused);
         }
         self.fill_observation(site, &state, &mut sight);
         let size = self.device.size_in_kib().filter(|kib| *kib > 0);

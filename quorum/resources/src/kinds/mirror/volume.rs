@@ -3,7 +3,7 @@
 use super::settings::Settings;
 use super::state::{self, LocalDiskState};
 use crate::kinds::description::{Description, RequiredFile};
-use crate::kinds::standby::{Survey, files, tool};
+use crate::kinds::standby::{Survey, files, is_listened_on, tool};
 use crate::kinds::{Outcome, Place, Trouble};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use quorum_arbiter::block::content::{self, WINDOW_BYTES};
@@ -172,13 +172,9 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     Ok(Survey {
         bytes: Some(bytes),
         is_source,
+        is_overwritten: is_source == Some(false) && detect_content(volume)? == Content::Mirror,
         ..Survey::default()
     })
-}
-
-fn is_listened_on(port: u16) -> bool {
-    let bound = std::net::TcpListener::bind((std::net::Ipv4Addr::UNSPECIFIED, port));
-    bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
 /// A DRBD resource that is configured on this host.

@@ -20,6 +20,7 @@
 
 mod agent;
 mod meta_data;
+mod redis;
 mod standby;
 mod xen;
 

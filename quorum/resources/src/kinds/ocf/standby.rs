@@ -11,8 +11,8 @@
 //! | `promoted` | this copy is the primary |
 //! | `attribute.NAME` | what the agent has stored with those programs |
 
-use super::ROOT;
 use super::agent::{ActionResult, Agent};
+use super::{ROOT, redis};
 use crate::kinds::standby::{
     CopyObservation, Progress, Site, Source, Stand, Standby, awaited, files, shared_directory,
 };
@@ -45,6 +45,7 @@ pub(in crate::kinds) fn new_standby(
         symlink(&tools, folder.join("tools")).map_err(files::error_with_path(&folder))?;
     }
     Ok(Box::new(Instance {
+        redis_config: redis::config_file(&place),
         agent: Agent::new(Path::new(ROOT), place)?,
         directory: folder,
         monitored: None,
@@ -53,6 +54,7 @@ pub(in crate::kinds) fn new_standby(
 
 struct Instance {
     agent: Agent,
+    redis_config: Option<PathBuf>,
     directory: PathBuf,
     /// When the instance was last checked, and whether it was running.
     monitored: Option<(Instant, bool)>,
@@ -94,10 +96,11 @@ impl Standby for Instance {
             let score = files::read(&self.directory.join("attribute.score"));
             let is_unfit = runs && score.is_some_and(|score| score.starts_with('-'));
             let data = if is_unfit { Data::Partial } else { Data::Whole };
-            return Ok(CopyObservation::new(
-                data,
-                if runs { Stand::Standby } else { Stand::Apart },
-            ));
+            let stand = if runs { Stand::Standby } else { Stand::Apart };
+            let mut sight = CopyObservation::new(data, stand);
+            let config = self.redis_config.as_deref().filter(|_| !runs);
+            sight.content = config.and_then(redis::content);
+            return Ok(sight);
         }
         let (awaited, _) = awaited::read(&self.directory);
         let mut sight = CopyObservation::new(Data::Whole, Stand::Primary);

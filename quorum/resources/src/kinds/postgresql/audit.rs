@@ -2,11 +2,11 @@
 //! reports errors in those files.
 
 use super::config::Config;
-use super::copy::{DatabaseCopy, unsupported_layout};
+use super::copy::DatabaseCopy;
 use super::links::QUERY_TIMEOUT;
 use super::server::{AUTO_CONF_FILE, RunningServer};
 use super::slots::FAILOVER_SLOTS_FACT;
-use super::{role, wal};
+use super::{layout, role, wal};
 use crate::kinds::standby::{CopyObservation, Facts, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
@@ -30,6 +30,11 @@ const PENDING_RESTART_SQL: &str = "SELECT name FROM pg_settings WHERE pending_re
 const UNSAFE_ROLES_SQL: &str = "SELECT DISTINCT setting \
     FROM pg_db_role_setting, unnest(setconfig) AS setting \
     WHERE setting ~* '^synchronous_commit=(off|local|false|no|0)$';";
+/// Selects the cure for each subscription that confirms rows before a standby has them.
+const UNSAFE_SUBSCRIPTIONS_SQL: &str = "SELECT format('in the database %I, run: ALTER SUBSCRIPTION \
+    %I SET (synchronous_commit = on)', datname, subname) \
+    FROM pg_subscription JOIN pg_database ON pg_database.oid = subdbid \
+    WHERE subenabled AND subsynccommit ~* '^(off|local|false|no|0)$' ORDER BY 1 LIMIT 5;";
 /// Settings that differ between nodes for good reasons.
 const PER_NODE_SETTINGS: [&str; 6] = [
     "data_directory",
@@ -47,6 +52,9 @@ pub(super) struct Audit {
     faults: Vec<String>,
     warnings: Vec<String>,
     facts: Facts,
+    /// What clients would miss on this node.
+    pub(super) cannot_serve: Vec<String>,
+    refill_obstacle: Option<String>,
     /// The files turn `synchronous_commit` off.
     has_async_commit: bool,
 }
@@ -179,12 +187,58 @@ impl DatabaseCopy {
             if let Err(Trouble(why)) = self.run_audit(site, running, sight.stand, &mut audit) {
                 audit.warnings.push(why);
             }
+            self.examine_host(site, running, &mut audit);
             audit.at = Some((Instant::now(), sight.stand));
             self.audit = audit;
         }
         sight.faults.extend(self.audit.faults.iter().cloned());
         sight.warnings.extend(self.audit.warnings.iter().cloned());
         sight.facts.extend(&self.audit.facts);
+        sight
+            .refill_obstacle
+            .clone_from(&self.audit.refill_obstacle);
+    }
+
+    /// Reports what this host lacks for serving the data.
+    fn examine_host(&mut self, site: &Site, running: &RunningServer, audit: &mut Audit) {
+        let group = &site.group;
+        // A server that has just changed its role may not have read its access rules yet.
+        if self
+            .audit
+            .at
+            .is_some_and(|(at, _)| at.elapsed() >= AUDIT_EVERY)
+        {
+            self.readiness.poll(&self.server, running);
+        }
+        audit
+            .warnings
+            .extend_from_slice(&self.readiness.findings.warnings);
+        audit.cannot_serve = layout::missing_tablespaces(&self.server);
+        if let Some(primary) = site.primary()
+            && let Some(port) = primary.fact(&self.resource, "port")
+            && port != running.port
+        {
+            audit.cannot_serve.push(format!(
+                "listens on port {}, but {} on {port}: configure the same port, then run: \
+                 qctl group restart {group}",
+                running.port, primary.name
+            ));
+        }
+        match layout::unsupported_layout(&self.server) {
+            Ok(None) => {}
+            Ok(Some(why)) => {
+                audit.refill_obstacle = layout::refill_obstacle(&self.server);
+                audit.faults.push(format!(
+                    "a database {why} is not supported: move those files into the data directory"
+                ));
+            }
+            Err(Trouble(why)) => audit.faults.push(why),
+        }
+        if running.is_outdated() {
+            audit.warnings.push(format!(
+                "still runs the program from before an upgrade; run: qctl group restart {group}"
+            ));
+        }
     }
 
     fn run_audit(
@@ -224,6 +278,9 @@ impl DatabaseCopy {
             let folder = self.server.directory.clone();
             if gate::has_reached_running(&folder) {
                 self.with_session(running, |session, _| role::repair(session, &folder))?;
+                let refusal =
+                    self.with_session(running, |session, _| role::grant_rights(session))?;
+                audit.faults.extend(refusal);
             }
         } else if let Some(primary) = site.primary() {
             audit
@@ -245,11 +302,6 @@ impl DatabaseCopy {
             let _has_ended = kill(running.pid, Signal::SIGHUP);
         }
         self.warn_of_ignored_settings(site, &config, audit);
-        if let Some(why) = unsupported_layout(&self.server)? {
-            audit.warnings.push(format!(
-                "a database {why} is not supported: move those files into the data directory"
-            ));
-        }
         let pending = self.query(running, PENDING_RESTART_SQL)?.join(", ");
         if !pending.is_empty() {
             let group = &site.group;
@@ -326,6 +378,11 @@ impl DatabaseCopy {
             audit
                 .warnings
                 .push(format!("with {line}, a power failure can lose commits"));
+        }
+        for cure in self.query(running, UNSAFE_SUBSCRIPTIONS_SQL)? {
+            audit
+                .faults
+                .push(format!("a failover loses rows of a subscription; {cure}"));
         }
         if let Some(line) = self.query(running, UNSAFE_ROLES_SQL)?.pop() {
             audit.warnings.push(format!(

@@ -3,8 +3,10 @@
 use super::audit::Audit;
 use super::following::FollowerState;
 use super::history::{self, ControlData};
+use super::layout::{self, unsupported_layout};
 use super::links::{AwaitedStandbys, FOREIGN_STANDBY, Links, QUERY_TIMEOUT};
 use super::primary::STANDBY_STOP_MAX;
+use super::readiness::Readiness;
 use super::refill::{self, DataDirRebuilder};
 use super::server::{Purpose, RunningServer, Server};
 use super::session::Session;
@@ -13,11 +15,13 @@ use super::setup::Setup;
 use super::slots;
 use super::wal::Point;
 use crate::kinds::standby::{
-    CopyObservation, Progress, Promotion, Site, Source, Stand, Standby, Survey, shared_directory,
+    CopyObservation, Progress, Promotion, Site, Source, Stand, Standby, Survey, is_listened_on,
+    shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
 use nix::unistd::Pid;
 use quorum_core::copies::Data;
+use quorum_core::copies::internal::Content;
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -40,6 +44,7 @@ pub(in crate::kinds) fn new_standby(
         known: None,
         following: FollowerState::default(),
         audit: Audit::default(),
+        readiness: Readiness::default(),
         altered: None,
     }))
 }
@@ -49,8 +54,16 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     settings.bin_directory()?;
     let server = Server::new(&settings, Path::new("/"))?;
     if let Some(running) = server.running() {
-        return Err(foreign_server_error(&server, &running));
+        return Err(match server.was_started_by_cluster() {
+            true => Trouble(format!(
+                "the server of another group is running in {}: choose another directory, or \
+                 delete that group and wait for it to stop",
+                settings.data.display()
+            )),
+            false => foreign_server_error(&server, &running),
+        });
     }
+    check_port(&server)?;
     if refill::entries(&settings.data)?.is_empty() {
         return Ok(Survey::default());
     }
@@ -59,7 +72,7 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     }
     let refused = |why: &str| Err(Trouble(format!("a database {why} cannot be replicated")));
     if let Some(why) = unsupported_layout(&server)? {
-        return refused(why);
+        return refused(&why);
     }
     if server
         .config()
@@ -77,13 +90,22 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     })
 }
 
-/// Describes any data outside the data directory, as a phrase that follows "a database".
-pub(super) fn unsupported_layout(server: &Server) -> Result<Option<&'static str>, Trouble> {
-    if !refill::entries(&server.file("pg_tblspc"))?.is_empty() {
-        return Ok(Some("with tablespaces"));
+/// Fails if the server would listen on all addresses, at a configured port that is in use.
+fn check_port(server: &Server) -> Outcome {
+    let (settings, config) = (&server.settings, server.config());
+    let is_configured = settings.port.is_none() && settings.config().exists();
+    let is_everywhere = config
+        .get("listen_addresses")
+        .is_none_or(|list| list == "*");
+    let port = config.get("port").and_then(|port| port.parse().ok());
+    let port: u16 = port.unwrap_or(5432);
+    match is_configured && is_everywhere && is_listened_on(port) {
+        true => Err(Trouble(format!(
+            "TCP port {port} is in use: choose another in {}, or with port=",
+            settings.config().display()
+        ))),
+        false => Ok(()),
     }
-    let is_linked = server.file("pg_wal").is_symlink();
-    Ok(is_linked.then_some("whose pg_wal is a link"))
 }
 
 fn foreign_server_error(server: &Server, running: &RunningServer) -> Trouble {
@@ -115,6 +137,7 @@ pub(super) struct DatabaseCopy {
     known: Option<ControlCache>,
     pub(super) following: FollowerState,
     pub(super) audit: Audit,
+    pub(super) readiness: Readiness,
     /// The `ALTER SYSTEM` settings at the last check of this node's primary.
     pub(super) altered: Option<String>,
 }
@@ -223,12 +246,14 @@ impl DatabaseCopy {
         }
         let mut sight = CopyObservation::new(self.data(), Stand::Apart);
         sight.flaw = self.following.ended.clone();
+        sight.refill_obstacle = layout::refill_obstacle(&self.server);
         if sight.data != Data::Whole {
             return sight;
         }
         match self.control_and_wal_end(None, None) {
             Ok((control, end)) => {
                 sight.lineage = Some(control.lineage(&self.server, end));
+                sight.content = Some(control.content(&self.server, end));
                 sight.timeline = Some(end.timeline);
             }
             Err(Trouble(why)) => sight.flaw = Some(why),
@@ -295,6 +320,10 @@ impl Standby for DatabaseCopy {
             }
             Some(running) => return Err(foreign_server_error(&self.server, &running)),
         };
+        sight.content.get_or_insert(Content::Opaque);
+        // These findings outlast the connection to the primary, because a failover depends on them.
+        let faults = self.readiness.findings.faults.iter();
+        sight.cannot_serve = faults.chain(&self.audit.cannot_serve).cloned().collect();
         self.hand_over_log(site, &mut sight);
         self.publish_altered_settings(site, &mut sight);
         Ok(sight)

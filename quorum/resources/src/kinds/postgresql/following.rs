@@ -129,6 +129,7 @@ impl DatabaseCopy {
         }
         sight.is_vouched = self.is_vouched(running);
         sight.lineage = Some(control.lineage(&self.server, end));
+        sight.content = Some(control.content(&self.server, end));
         sight.timeline = Some(end.timeline);
         if is_paused {
             sight.flaw =

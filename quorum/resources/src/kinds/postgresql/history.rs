@@ -9,8 +9,11 @@ use super::wal::{self, Point, Sizes};
 use crate::kinds::standby::{files, tool};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::copies::Lineage;
+use quorum_core::copies::internal::{Content, LastRun, LogHistory};
 
 pub(super) const STARTS_FILE: &str = "qctl_starts";
+/// Maximum number of timelines that are compared.
+const TIMELINES_MAX: usize = 32;
 
 /// The settings that must be at least as high on a standby as on its primary. Each entry has the
 /// name in the control file, the name in the configuration, and the default.
@@ -130,19 +133,62 @@ impl ControlData {
         }
         lineage
     }
+
+    /// Returns what the data holds, for a comparison with copies that no record describes.
+    pub(super) fn content(&self, server: &Server, end: Point) -> Content {
+        let last_run = match self.last_ran_as_primary(server) {
+            _ if self.has_unlogged_changes => return Content::Opaque,
+            true if server.was_started_by_cluster() => LastRun::ClusterPrimary,
+            true => LastRun::ManualPrimary,
+            false => LastRun::Standby,
+        };
+        log_content(server, self.identity, end, last_run)
+    }
+}
+
+/// Returns the starts and timelines of the log that ends at `end`.
+pub(super) fn log_content(
+    server: &Server,
+    identity: u64,
+    end: Point,
+    last_run: LastRun,
+) -> Content {
+    let listed = read(server).filter(|(_, listed)| listed.identity == identity);
+    let starts = listed.map(|(_, listed)| listed.starts).unwrap_or_default();
+    let history = server.file(&format!("pg_wal/{:08X}.history", end.timeline));
+    let timelines = timeline_starts(&server.read(&history).unwrap_or_default(), end.timeline);
+    Content::Log(LogHistory {
+        starts: Lineage::new(identity, starts, end.position),
+        timelines: Lineage::new(identity, timelines, end.position),
+        last_run,
+    })
+}
+
+/// Returns a name for `last` and each of its ancestors, with the position at which it began. The
+/// name includes that position, because separate promotions can choose the same number.
+fn timeline_starts(history: &str, last: u32) -> Vec<(u64, u64)> {
+    let (mut starts, mut began) = (Vec::new(), 0_u64);
+    for (timeline, end) in ancestors(history).chain([(last, u64::MAX)]) {
+        starts.push((began.rotate_left(16) ^ u64::from(timeline), began));
+        began = end;
+    }
+    starts.split_off(starts.len().saturating_sub(TIMELINES_MAX))
+}
+
+/// Returns each timeline of a history file, with the position at which it was left.
+fn ancestors(history: &str) -> impl Iterator<Item = (u32, u64)> {
+    history.lines().filter_map(|line| {
+        let mut words = line.split_whitespace();
+        let timeline = words.next()?.parse::<u32>().ok()?;
+        Some((timeline, wal::parse_position(words.next()?)?))
+    })
 }
 
 /// Returns the position at which the timeline described by `history` forked from `timeline`.
 /// Returns 0 if `timeline` is not one of its ancestors.
 fn fork_position(history: &str, timeline: u32) -> u64 {
-    let fork = history.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        words
-            .next()
-            .filter(|parent| parent.parse() == Ok(timeline))?;
-        wal::parse_position(words.next()?)
-    });
-    fork.unwrap_or(0)
+    let fork = ancestors(history).find(|(parent, _)| *parent == timeline);
+    fork.map_or(0, |(_, position)| position)
 }
 
 /// Reads the timeline and the list of primary starts from `qctl_starts`.

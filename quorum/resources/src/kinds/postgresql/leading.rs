@@ -8,9 +8,11 @@ use super::links::AwaitedStandbys;
 use super::primary::Plan;
 use super::server::{Purpose, RunningServer};
 use super::slots::{SLOT_SYNC_KEY, STANDBY_SLOTS, is_standby_slot};
+use super::wal::Point;
 use crate::kinds::standby::{CopyObservation, Promotion, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
+use quorum_core::copies::internal::LastRun;
 use quorum_core::copies::{Lineage, Link};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -206,8 +208,12 @@ impl DatabaseCopy {
             sight.links.insert(name, standing.link);
         }
         sight.acks = written.acks.filter(|_| !written.is_strict);
-        let mut counted = site.peers.iter().filter(|peer| !peer.is_asynchronous);
-        if written.is_strict && !counted.any(|peer| sight.replayed.contains_key(&peer.name)) {
+        sight.is_wait_in_force = self.links.is_in_force();
+        let mut counted = site.peers.iter().filter(|peer| peer.is_present);
+        if site.is_strict
+            && !is_closed
+            && !counted.any(|peer| sight.replayed.contains_key(&peer.name))
+        {
             let fault = "commits are waiting for a standby because the group is strict";
             sight.faults.push(fault.into());
         }
@@ -222,6 +228,9 @@ impl DatabaseCopy {
             let began = listed.starts.last().map_or(0, |(_, began)| *began);
             let position = self.links.settled.max(began);
             sight.lineage = Some(Lineage::new(identity, listed.starts, position));
+            let (position, run) = (u64::MAX, LastRun::ClusterPrimary);
+            let open_end = Point { position, timeline };
+            sight.content = Some(history::log_content(&self.server, identity, open_end, run));
             sight.timeline = Some(timeline);
             sight.facts.set("timeline", timeline.to_string());
         }

@@ -158,6 +158,11 @@ impl Links {
         (self.first, self.mark) = (None, None);
     }
 
+    /// Returns whether the last query found the cluster's `synchronous_standby_names` in effect.
+    pub(super) const fn is_in_force(&self) -> bool {
+        self.first.is_some()
+    }
+
     /// Queries the status of each standby. If the primary is still closed to clients, its list of
     /// synchronous standbys has been in effect since before its first commit.
     pub(super) fn inspect(

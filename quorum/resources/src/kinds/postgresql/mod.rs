@@ -13,6 +13,7 @@
 //! | `links` | which standbys have every commit |
 //! | `refill` | preparing a data directory to follow, by a rewind or a full copy |
 //! | `audit` | configuration errors, and fallbacks for broken files |
+//! | `readiness`, `layout` | what the databases need from this host, and where their files are |
 //! | `archive`, `slots` | what else must survive a move: unarchived WAL and failover slots |
 //!
 //! Invariants:
@@ -30,9 +31,11 @@ mod config;
 mod copy;
 mod following;
 mod history;
+mod layout;
 mod leading;
 mod links;
 mod primary;
+mod readiness;
 mod refill;
 mod role;
 mod server;

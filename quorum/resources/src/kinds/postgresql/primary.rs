@@ -93,12 +93,11 @@ impl Primary {
         Server::new(&self.settings, shared_directory(&self.place)?)
     }
 
-    /// Lets the standbys replicate and rewind, using the password created for this start of the
-    /// primary.
+    /// Lets the standbys replicate, using the password created for this start of the primary.
     fn admit_standbys(&self, session: &mut Session) -> Outcome {
         let key = gate::key(shared_directory(&self.place)?, &self.place.assignment);
         let key = key.ok_or_else(|| Trouble("the replication password is missing".into()))?;
-        role::grant(session, shared_directory(&self.place)?, &key, QUERY_TIMEOUT)
+        role::reset(session, shared_directory(&self.place)?, &key, QUERY_TIMEOUT)
     }
 
     /// Triggers an immediate check of the resource when process `pid` exits.

@@ -7,6 +7,7 @@
 //! files are therefore saved in `own_files` until they are restored.
 
 use super::history::ControlData;
+use super::layout;
 use super::links::QUERY_TIMEOUT;
 use super::server::{Purpose, Server};
 use super::session::Session;
@@ -171,6 +172,9 @@ impl DataDirRebuilder<'_> {
         let is_ours = self.partial.exists() || data.join("PG_VERSION").exists();
         if !is_ours && !entries(data)?.is_empty() {
             return Err(no_database_error(data));
+        }
+        if let Some(why) = layout::refill_obstacle(self.server) {
+            return Err(Trouble(why));
         }
         files::create_directory(data)?;
         chown(data, Some(self.server.uid()), Some(self.server.gid()))

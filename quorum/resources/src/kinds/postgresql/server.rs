@@ -28,6 +28,8 @@ const FOREIGN_WAL_SENDER_GRACE: Duration = Duration::from_millis(200);
 const ARCHIVER_GRACE: Duration = Duration::from_secs(1);
 /// Minimum free space in bytes: two WAL segments.
 const FREE_BYTES_MIN: u64 = 32 << 20;
+/// Options of every server that a cluster starts.
+const CLUSTER_OPTIONS: [&str; 2] = ["--wal_log_hints=on", "--restart_after_crash=off"];
 /// Options that override the administrator's configuration on a standby. A standby follows the
 /// latest timeline, so it must not find unrelated timelines in a WAL archive.
 const STANDBY_OPTIONS: [&str; 13] = [
@@ -66,7 +68,7 @@ impl Purpose {
 }
 
 /// The server that runs in the data directory, according to `postmaster.pid`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct RunningServer {
     pub(super) pid: Pid,
     /// The server's socket directory or address.
@@ -136,7 +138,7 @@ impl Process {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Server {
     pub(super) settings: Settings,
     pub(super) directory: PathBuf,
@@ -282,6 +284,12 @@ impl Server {
         files::read(&self.directory.join(file)) == Some(running.pid.to_string())
     }
 
+    /// Returns whether the last server in the data directory was started for any group.
+    pub(super) fn was_started_by_cluster(&self) -> bool {
+        let options = self.read(&self.file("postmaster.opts")).unwrap_or_default();
+        CLUSTER_OPTIONS.iter().all(|one| options.contains(one))
+    }
+
     /// Starts the server and records its PID in the file `note`. Does not wait for the server to be
     /// ready.
     pub(super) fn start(&self, purpose: Purpose, note: &str) -> Result<Process, Trouble> {
@@ -300,7 +308,7 @@ impl Server {
         }
         // Disable automatic restarts. A restarted server would admit clients although the cluster
         // has not recorded the start, and it would never fail over.
-        command.args(["--wal_log_hints=on", "--restart_after_crash=off"]);
+        command.args(CLUSTER_OPTIONS);
         // After a reboot, the PID in the old lock file may belong to another process of this user.
         // Pass the PID in this environment variable, so that the server ignores that process.
         let lock = self.read(&self.file("postmaster.pid")).unwrap_or_default();

@@ -234,7 +234,11 @@ primary_slot_name = ''
             );
         }
         text += &format!("host all,replication {ROLE} all reject\n");
-        text.extend(closed.is_none().then_some(theirs));
+        if closed.is_none() {
+            // The rule for checking the other databases comes last, so it overrides none of theirs.
+            let user = &self.server.settings.user;
+            let _ = writeln!(text, "{theirs}\nlocal all \"{user}\" peer");
+        }
         self.set_note("pg_hba.conf", Some(&text))
     }
 }

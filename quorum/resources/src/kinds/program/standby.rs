@@ -7,7 +7,7 @@ use crate::kinds::standby::{
     shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
-use quorum_core::copies::{Data, Link};
+use quorum_core::copies::{Data, Link, internal};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +18,9 @@ use std::time::Duration;
 pub(super) struct Described {
     data: Content,
     role: Stand,
+    /// Whether the copy has any write.
+    #[serde(default)]
+    used: Option<bool>,
     #[serde(default)]
     percent: Option<f32>,
     #[serde(default)]
@@ -93,6 +96,10 @@ impl Standby for Program {
             Content::Failed => Data::Failed,
         };
         let mut sight = CopyObservation::new(data, copy.role);
+        sight.content = copy.used.map(|is_used| match is_used {
+            true => internal::Content::Opaque,
+            false => internal::Content::Unused,
+        });
         let reached = |percent: f32| (0..=1000).rfind(|part| f32::from(*part) <= percent * 10.0);
         sight.filled = copy.percent.and_then(reached);
         // The stored list includes every copy that writes may wait for, because it is updated

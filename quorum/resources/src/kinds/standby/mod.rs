@@ -16,6 +16,7 @@ pub mod gate;
 pub(super) mod tool;
 
 use super::{Outcome, Place, Trouble, mirror, ocf, postgresql, program};
+use quorum_core::copies::internal::Content;
 use quorum_core::copies::{Data, Lineage, Link, Mark};
 use quorum_core::views::Resource;
 use serde::{Deserialize, Serialize};
@@ -187,6 +188,14 @@ pub struct CopyObservation {
     pub acks: Option<usize>,
     /// Why the copy must not count as current, even if the cluster records it as current.
     pub flaw: Option<String>,
+    /// What the copy holds if it is whole, or `None` if its type cannot find that out.
+    pub content: Option<Content>,
+    /// Whether the primary's writes are known to wait for the copies that they should wait for.
+    pub is_wait_in_force: bool,
+    /// What clients would miss if this copy served them. The copy stays current.
+    pub cannot_serve: Vec<String>,
+    /// Why the copy cannot be filled anew.
+    pub refill_obstacle: Option<String>,
     /// Problems that make the group unhealthy.
     pub faults: Vec<String>,
     /// Other warnings for the operator.
@@ -208,6 +217,10 @@ impl CopyObservation {
             replayed: BTreeMap::new(),
             acks: None,
             flaw: None,
+            content: None,
+            is_wait_in_force: false,
+            cannot_serve: Vec::new(),
+            refill_obstacle: None,
             faults: Vec::new(),
             warnings: Vec::new(),
             facts: Facts::default(),
@@ -310,6 +323,8 @@ pub struct Survey {
     pub holds: Option<String>,
     /// Whether this is the node whose data will be kept, or `None` if no node's data is to be kept.
     pub is_source: Option<bool>,
+    /// Whether this node has data that the source would overwrite without a comparison.
+    pub is_overwritten: bool,
 }
 
 /// Returns whether each node of the group keeps a copy of this resource.
@@ -363,6 +378,12 @@ pub(super) fn shared_directory(place: &Place) -> Result<&Path, Trouble> {
         )
     };
     place.folder.as_deref().ok_or_else(missing)
+}
+
+/// Returns whether a program on this node listens on a TCP port.
+pub(super) fn is_listened_on(port: u16) -> bool {
+    let bound = std::net::TcpListener::bind((std::net::Ipv4Addr::UNSPECIFIED, port));
+    bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
 }
 
 /// Parses the parameter `name` as a `T`.
