@@ -31,6 +31,8 @@ pub(crate) struct Context {
     pub(crate) disk_health: crate::status::disk_health::DiskHealth,
     pub(crate) host_rules: crate::status::host_rules::HostRules,
     pub(crate) node_faults: crate::status::node_faults::NodeFaults,
+    /// The groups that this node should not get because of its standbys, each with the reason.
+    pub(crate) unfit_for_copies: std::collections::BTreeMap<String, String>,
 
     pub(crate) seat: Seat,
     pub(crate) me: NodeNumber,

@@ -208,7 +208,7 @@ impl Service {
                 self.execute_outputs();
             }
             if observes || self.copies.has_workers() {
-                self.copies.poll(&mut self.cx);
+                self.copies.poll(&mut self.cx, &mut self.guests);
             }
             self.retry_deferred_changes();
             self.pending

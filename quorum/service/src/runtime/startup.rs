@@ -243,6 +243,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             disk_health: crate::status::disk_health::DiskHealth::default(),
             host_rules: crate::status::host_rules::HostRules::default(),
             node_faults: crate::status::node_faults::NodeFaults::default(),
+            unfit_for_copies: BTreeMap::new(),
             secrets: crate::secrets::Holdings::load(places, &cluster.to_string()),
             seat,
             me,

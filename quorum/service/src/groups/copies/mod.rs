@@ -11,24 +11,30 @@
 //! because a lost report only delays a copy, and each reply in a report identifies the query that
 //! it answers.
 
+mod contents;
 mod documents;
+mod fitness;
 mod refusals;
 mod replica;
 mod report;
 mod resource_copy;
 
-pub(crate) use refusals::{location_refusal, missing_reply_refusal};
+pub(crate) use refusals::{location_refusal, missing_reply_refusal, stored_consent_refusal};
 pub(crate) use report::Reports;
 
+use crate::groups::guests::Guests;
 use crate::http::Ask;
 use crate::queries::question::Question as Asked;
 use crate::runtime::Context;
 use crate::runtime::{Event, clock};
 use crate::status::event_text;
+use contents::{Contents, ReportedContent};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
+use quorum_core::copies::internal::first_entry;
 use quorum_core::copies::{Proposal, RemoteDataPresence, ReplicationContext};
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
+use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
 use quorum_core::node::{Answer, Message};
 use quorum_core::views::{self, Group};
@@ -80,6 +86,8 @@ pub(crate) struct Replication {
     places: Places,
     known: SharedMap<String, Group>,
     replicated: BTreeSet<String>,
+    /// Each group that runs beside a standby, with the group of that standby.
+    readers: BTreeMap<String, String>,
     workers: BTreeMap<String, WorkerHandle>,
     /// The latest reports of each node, including this one. A node with an entry supports
     /// replication.
@@ -103,6 +111,7 @@ impl Replication {
             places: places.clone(),
             known: SharedMap::default(),
             replicated: BTreeSet::new(),
+            readers: BTreeMap::new(),
             workers: BTreeMap::new(),
             reports: BTreeMap::new(),
             deferred: Vec::new(),
@@ -147,7 +156,7 @@ impl Replication {
     }
 
     /// Forwards changes to the groups' threads.
-    pub(crate) fn poll(&mut self, cx: &mut Context) {
+    pub(crate) fn poll(&mut self, cx: &mut Context, guests: &mut Guests) {
         let (at, position) = (now(), cx.node.copy().position());
         let (known, then) = self.last_poll;
         let has_changed = position != known && !self.replicated.is_empty();
@@ -161,11 +170,20 @@ impl Replication {
                 Some(_) => self.replicated.insert(name.clone()),
                 None => self.replicated.remove(name),
             };
+            match groups.get(name).and_then(|group| group.standby_of.clone()) {
+                Some(leader) => self.readers.insert(name.clone(), leader),
+                None => self.readers.remove(name),
+            };
         }
         self.known = groups.clone();
         let names = self.replicated.iter().chain(self.workers.keys());
         for name in names.cloned().collect::<BTreeSet<String>>() {
             self.update_copy_worker(cx, &name, at);
+        }
+        let unfit = self.unfit_groups(cx, at);
+        if unfit != cx.unfit_for_copies {
+            cx.unfit_for_copies = unfit;
+            guests.republish_unfit(cx);
         }
         let since = at.saturating_since(self.reported_at);
         if since >= REPORT_EVERY && !self.workers.is_empty() {
@@ -305,7 +323,15 @@ impl Replication {
             place.folder = Some(self.places.copies().join(name).join(&resource.name));
             place
         };
+        let contents = |peer: &Peer| {
+            let contents = report(peer).map(|report| reported_contents(group, report));
+            (peer.name.clone(), contents.unwrap_or_default())
+        };
+        let first = record.and_then(first_entry).unwrap_or(Position::START);
         Some(WorkerInput {
+            contents: peers.iter().map(contents).collect(),
+            has_older_primary: leading.is_some_and(|one| one.contents.is_none()),
+            incarnation: format!("{} {first}", cx.seat.cluster),
             keys: leading.map(|one| one.keys.clone()).unwrap_or_default(),
             closed_keys: closed
                 .map(|one| one.closed_keys.clone())
@@ -469,4 +495,20 @@ impl Replication {
             self.send_reports_to(cx, node);
         }
     }
+}
+
+/// Returns what a node's copies hold. Version 0.1.3 reports only whether there is data, and always
+/// does so for an agent.
+fn reported_contents(group: &Group, report: &Report) -> Contents {
+    let assumed = |resource: &views::Resource| {
+        let content = match report.has_data && TypeFacts::of(&resource.kind).marks_copies() {
+            true => ReportedContent::Opaque,
+            false => ReportedContent::Unused,
+        };
+        report.has_looked.then(|| (resource.name.clone(), content))
+    };
+    report.contents.clone().unwrap_or_else(|| Contents {
+        initial: group.replicated().filter_map(assumed).collect(),
+        ..Contents::default()
+    })
 }

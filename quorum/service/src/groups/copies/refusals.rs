@@ -90,8 +90,34 @@ impl Replication {
             let next = format!("if that data is no longer needed, empty its directory on {node}");
             return Err(Problem::new(code::REFUSED, what, next));
         }
+        if let Verb::RefillCopy { group, node, .. } = verb
+            && let Some(why) = report(group, node).and_then(|one| one.refill_obstacle.as_ref())
+        {
+            let what = format!("the copy of {group} on {node} was left unchanged: {why}");
+            return Err(Problem::new(
+                code::REFUSED,
+                what,
+                "fix that, and repeat the command",
+            ));
+        }
         Ok(())
     }
+}
+
+/// Refuses a configuration file that would overwrite a copy because of a mirror's `from`. An export
+/// keeps that parameter, although the other node may have had the newer data since.
+pub(crate) fn stored_consent_refusal(reported: &[(String, Vec<ProspectSeen>)]) -> Option<Problem> {
+    reported.iter().find_map(|(node, all)| {
+        let mut surveys = all.iter().filter_map(ProspectSeen::survey);
+        let (name, _) = surveys.find(|(_, survey)| survey.is_overwritten)?;
+        let what = format!(
+            "{name}: the parameter from would overwrite the volume on {node}, which may have the \
+             newer data. Nothing was written"
+        );
+        let next = "create this group with qctl group create --mirror … --from NODE --yes, give \
+            the file the same from, and apply it again";
+        Some(Problem::new(code::REFUSED, what, next))
+    })
 }
 
 /// Returns the error to use if a change creates copies and some node has not checked their

@@ -2,9 +2,11 @@
 //! ([`ReplicaController`]) for the next action, and performs it.
 
 use super::CopyEvent;
+use super::contents::Contents;
 use super::report::{Keys, Report};
 use super::resource_copy::ResourceCopy;
 use quorum_arbiter::host::node_files::Places;
+use quorum_core::copies::internal::{Content, circumstances};
 use quorum_core::copies::{
     Action, Data, Inspection, Lineage, MissingMarkReason, Phase, Question, ReplicaController,
     ReplicationContext, Role,
@@ -67,6 +69,12 @@ pub(super) struct WorkerInput {
     pub(super) query: Option<String>,
     /// The last reply of each other node: the query's id, and that node's histories by resource.
     pub(super) answers: BTreeMap<String, (String, BTreeMap<String, String>)>,
+    /// What the copies of each other node hold.
+    pub(super) contents: BTreeMap<String, Contents>,
+    /// Whether the primary runs under a qctl version that does not report its content.
+    pub(super) has_older_primary: bool,
+    /// Distinguishes this group from earlier ones of the same name, also of another cluster.
+    pub(super) incarnation: String,
 }
 
 impl WorkerInput {
@@ -105,6 +113,7 @@ pub(super) fn start(
 ) -> io::Result<Sender<WorkerMessage>> {
     let (sender, inbox) = channel();
     let (dir, state_dir) = (places.copies(), places.state.join("copies").join(group));
+    let joined_dir = places.state.join("joined").join(group);
     let lock = dir.join(format!(".{group}.lock"));
     let run = move || {
         // The thread of an earlier incarnation of the service, or of a deleted group, may still be
@@ -126,7 +135,7 @@ pub(super) fn start(
             sent: None,
             filling: None,
         };
-        Replica::new(link, state_dir).run();
+        Replica::new(link, state_dir, joined_dir).run();
     };
     std::thread::Builder::new()
         .name("copies".into())
@@ -214,6 +223,7 @@ impl ServiceLink {
 struct Replica {
     link: ServiceLink,
     state_dir: PathBuf,
+    joined_dir: PathBuf,
     parts: Vec<ResourceCopy>,
     controller: ReplicaController,
     /// The pending proposal, with its number and the time it was sent.
@@ -236,10 +246,11 @@ struct Replica {
 }
 
 impl Replica {
-    fn new(link: ServiceLink, state_dir: PathBuf) -> Self {
+    fn new(link: ServiceLink, state_dir: PathBuf, joined_dir: PathBuf) -> Self {
         Self {
             link,
             state_dir,
+            joined_dir,
             parts: Vec::new(),
             controller: ReplicaController::default(),
             pending: None,
@@ -463,7 +474,13 @@ impl Replica {
             let same = before
                 .remove(&place.resource)
                 .filter(|part| part.place == *place);
-            let open = || ResourceCopy::open(place, self.state_dir.join(&place.resource));
+            let open = || {
+                ResourceCopy::open(
+                    place,
+                    self.state_dir.join(&place.resource),
+                    &self.joined_dir,
+                )
+            };
             self.parts.push(same.map_or_else(open, Ok)?);
         }
         Ok(())
@@ -479,6 +496,10 @@ impl Replica {
                     observations.push(observation);
                 }
                 Err(why) => {
+                    // A server that was started by hand may be changing the copy.
+                    if input.duty.record.is_none() && input.own_assignment().is_none() {
+                        self.link.report.contents = Some(Contents::default());
+                    }
                     // If the error persists, fail any pending start. Otherwise the start would time
                     // out without reporting the cause.
                     if self
@@ -529,6 +550,7 @@ impl Replica {
         }
         self.link.report.asks = asks;
         self.report_roles(input, &copies);
+        self.report_contents(input, &copies, &observations);
         self.report_health(input, &copies, observations);
         Ok(copies)
     }
@@ -572,6 +594,34 @@ impl Replica {
         report.doing = None;
     }
 
+    fn report_contents(
+        &mut self,
+        input: &WorkerInput,
+        copies: &[Inspection],
+        observations: &[CopyObservation],
+    ) {
+        let contents = self.link.report.contents.get_or_insert_default();
+        let record = input.duty.record.as_ref();
+        contents.leading.clear();
+        if record.is_some_and(|record| record.accepted.is_some()) {
+            contents.initial.clear();
+        }
+        for (copy, observation) in copies.iter().zip(observations) {
+            let content = observation.content.clone().unwrap_or(Content::Opaque);
+            if copy.is_open() {
+                contents
+                    .leading
+                    .insert(copy.resource.clone(), content.into());
+            } else if record.is_none()
+                && (copy.phase == Phase::Steady || input.own_assignment().is_none())
+            {
+                contents
+                    .initial
+                    .insert(copy.resource.clone(), content.into());
+            }
+        }
+    }
+
     fn report_health(
         &mut self,
         input: &WorkerInput,
@@ -601,15 +651,23 @@ impl Replica {
             .find_map(|observation| observation.flaw.as_deref());
         report.flaw = flaw
             .map(one_line)
-            .or(lack.map(|lack| format!("the copy {lack}")));
+            .or(lack.map(|lack| format!("the copy {lack}")))
+            .or_else(|| copies.iter().find_map(|copy| why_left_alone(input, copy)));
         let lines = |of: fn(&CopyObservation) -> &Vec<String>| {
             observations
                 .iter()
                 .flat_map(of)
                 .map(|text| one_line(text))
-                .collect()
+                .collect::<Vec<String>>()
         };
-        report.faults = lines(|observation| &observation.faults);
+        report.faults = lines(|observation| &observation.cannot_serve);
+        report.cannot_serve = report.faults.first().cloned();
+        report
+            .faults
+            .extend(lines(|observation| &observation.faults));
+        report.refill_obstacle = observations
+            .iter()
+            .find_map(|one| one.refill_obstacle.clone());
         report.warnings = lines(|observation| &observation.warnings);
         report.timeline = observations
             .iter()
@@ -712,6 +770,26 @@ impl Replica {
         self.backoff = Some((at, Instant::now() + self.pause));
         followed.map(|()| true)
     }
+}
+
+/// Explains why a copy does not follow the open primary, if that needs an operator.
+fn why_left_alone(input: &WorkerInput, copy: &Inspection) -> Option<String> {
+    let is_apart = copy.look.role == Role::Apart && input.keys.0.contains_key(&copy.resource);
+    let primary = &input.site.primary().filter(|_| is_apart)?.name;
+    let (group, me) = (&input.duty.group, &input.duty.me);
+    if circumstances(copy).is_held {
+        return Some(format!(
+            "it is not started during a hold; run: qctl group unhold {group}"
+        ));
+    }
+    let comparison = circumstances(copy).comparison.as_ref()?;
+    (!comparison.is_contained_in(primary)).then(|| {
+        format!(
+            "it may have writes that {primary} lacks, and was left unchanged. To discard it: qctl \
+             group refill {group} --on {me} --yes. To keep only this copy, stop {group} and run: \
+             qctl group start {group} --from {me} --yes"
+        )
+    })
 }
 
 /// Converts a tool's output to a single line of limited length.

@@ -1,5 +1,6 @@
 //! The report that a node sends to the other nodes about its copies of replicated data.
 
+use super::contents::Contents;
 use quorum_resources::kinds::standby::Facts;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -59,6 +60,13 @@ pub(crate) struct Report {
     pub(super) flaw: Option<String>,
     pub(super) faults: Vec<String>,
     pub(super) warnings: Vec<String>,
+
+    /// What the copies hold, or `None` if the node's qctl version does not report that.
+    pub(super) contents: Option<Contents>,
+    /// The first of the faults that clients would notice if the copies served them.
+    pub(super) cannot_serve: Option<String>,
+    /// Why the copies cannot be filled anew.
+    pub(super) refill_obstacle: Option<String>,
 }
 
 /// Passwords, which travel only between the nodes and are never printed.

@@ -6,11 +6,16 @@
 //! | `follows_key`, until the next boot | the password of that primary's start |
 //! | `history`, durable | the last accepted loss after which the copy followed or was promoted |
 //! | `refilled`, durable | the last refill request that was carried out |
+//! | one below `joined`, never removed | the incarnation of the group that the copy belongs to |
 
 use super::replica::{WorkerInput, one_line};
 use data_encoding::HEXLOWER;
-use quorum_core::copies::{Inspection, Lineage, LocalCopyState, Phase, Role};
+use quorum_core::copies::internal::{
+    Circumstances, Comparison, Content, is_recorded, set_circumstances,
+};
+use quorum_core::copies::{Data, Inspection, Lineage, LocalCopyState, Phase, Role};
 use quorum_core::ids::Position;
+use quorum_core::kinds::TypeFacts;
 use quorum_net::random;
 use quorum_resources::kinds::standby::gate::{self, Permission, Verdict};
 use quorum_resources::kinds::standby::{
@@ -19,13 +24,16 @@ use quorum_resources::kinds::standby::{
 use quorum_resources::kinds::{Outcome, Place, Trouble};
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 pub(super) struct ResourceCopy {
     pub(super) place: Place,
     pub(super) dir: PathBuf,
     state_dir: PathBuf,
+    joined_file: PathBuf,
+    /// The content of `joined_file`, which is empty once the copy has left its group.
+    joined: Option<String>,
     pub(super) standby: Box<dyn Standby>,
     /// The promotion request that was pending at the last inspection.
     pending_promotion: Option<String>,
@@ -37,11 +45,18 @@ pub(super) struct ResourceCopy {
 }
 
 impl ResourceCopy {
-    pub(super) fn open(place: &Place, state_dir: PathBuf) -> Result<Self, Trouble> {
+    pub(super) fn open(
+        place: &Place,
+        state_dir: PathBuf,
+        joined_dir: &Path,
+    ) -> Result<Self, Trouble> {
         let dir = place.folder.clone().unwrap_or_default();
         files::create_directory(&dir)?;
         files::create_directory(&state_dir)?;
+        let joined_file = joined_dir.join(&place.resource);
         Ok(Self {
+            joined: files::read(&joined_file),
+            joined_file,
             standby: standby::open(place.clone(), state_dir.clone())?,
             place: place.clone(),
             dir,
@@ -53,12 +68,60 @@ impl ResourceCopy {
     }
 
     pub(super) fn retire(mut self, site: &Site) -> Outcome {
+        if self.joined.is_some() {
+            self.record_joined("");
+        }
         self.standby.retire(site)?;
         for dir in [&self.dir, &self.state_dir] {
             fs::remove_dir_all(dir).map_err(files::error_with_path(dir))?;
             let _has_others = dir.parent().map(fs::remove_dir);
         }
         Ok(())
+    }
+
+    /// Notes the group that the copy belongs to. A full system disk must not stop replication, and
+    /// without the note the copy is merely compared again.
+    fn record_joined(&mut self, incarnation: &str) {
+        if self.joined.as_deref() != Some(incarnation) {
+            let _fails_below = self.joined_file.parent().map(files::create_directory);
+            let _is_optional = files::put_durably(&self.joined_file, incarnation);
+            self.joined = Some(incarnation.to_owned());
+        }
+    }
+
+    /// Returns what the copy holds. If its type cannot tell, it has data once a group has used it.
+    fn content(&self, observed: &CopyObservation) -> Content {
+        match (observed.data, &observed.content) {
+            (Data::Empty | Data::Partial, _) => Content::Unused,
+            (Data::Whole | Data::Failed, Some(content)) => content.clone(),
+            (_, None) if self.joined.is_some() => Content::Opaque,
+            (_, None) => Content::Unused,
+        }
+    }
+
+    fn circumstances(&self, input: &WorkerInput, observed: &CopyObservation) -> Circumstances {
+        let (site, resource) = (&input.site, &self.place.resource);
+        let is_decided = input.duty.record.as_ref().is_some_and(|record| {
+            is_recorded(record, &input.duty.me)
+                || self.joined.as_ref() == Some(&input.incarnation)
+                || self.pending_refill(input).is_some()
+                || input.has_older_primary
+        });
+        let others = input.contents.iter();
+        let others = others.map(|(node, all)| (node.clone(), all.of(resource)));
+        let is_strict = site.is_strict && observed.is_wait_in_force;
+        let peers = site.peers.iter();
+        let absent = peers.filter(|peer| is_strict && !peer.is_present && !peer.is_asynchronous);
+        // Reconnecting a mirror or a running standby starts nothing.
+        let is_running = observed.is_vouched || TypeFacts::of(&self.place.kind).is_mirrored();
+        Circumstances {
+            comparison: (!is_decided).then(|| Comparison {
+                own: self.content(observed),
+                others: others.collect(),
+            }),
+            is_held: input.is_held && !is_running,
+            absent_under_strict: absent.map(|peer| peer.name.clone()).collect(),
+        }
     }
 
     fn history(&self) -> Option<Position> {
@@ -150,7 +213,8 @@ impl ResourceCopy {
             // A worker of an older version mistakes any running server for its own.
             self.standby.refresh(true)?;
         }
-        let observed = observed?;
+        let mut observed = observed?;
+        observed.content = Some(self.content(&observed));
         let is_due = self.pending_refill(input).is_some() && own.is_none();
         let role = match observed.stand {
             Stand::Apart => Role::Apart,
@@ -178,6 +242,11 @@ impl ResourceCopy {
             .collect();
         let is_offered = input.closed_keys.0.contains_key(resource) && !is_due;
         copy.closed_primary = input.lineage(resource).filter(|_| is_offered);
+        let is_named = (input.duty.record.iter()).any(|one| one.is_current_on(&input.duty.me));
+        if is_named || input.duty.record.is_some() && matches!(role, Role::Follows(Some(_))) {
+            self.record_joined(&input.incarnation);
+        }
+        set_circumstances(&mut copy, self.circumstances(input, &observed));
         Ok((copy, observed))
     }
 
@@ -301,6 +370,7 @@ impl ResourceCopy {
             is_void: is_due || self.has_missed_restore(input),
             lineage: lineage.as_ref(),
         };
+        self.record_joined(&input.incarnation);
         let follow = || {
             files::put(&self.dir.join("follows"), &at.to_string())?;
             files::put(&self.dir.join("follows_key"), key)?;

@@ -103,6 +103,7 @@ impl Guests {
     pub(crate) fn report_unfit(&mut self, cx: &mut Context, groups: BTreeMap<String, String>) {
         self.unfit.clone_from(&groups);
         let groups = groups.into_iter().chain(cx.secrets.unfit.clone());
+        let groups = groups.chain(cx.unfit_for_copies.clone());
         let all = groups.chain(self.notices.clone()).collect();
         cx.node.set_unfit_groups(clock(), all);
     }

@@ -70,6 +70,7 @@ pub(super) fn step_refusal(
         let refusal = unit_refusal(&units).or_else(|| planned_resources::delegation_refusal(&seen));
         let refusal =
             refusal.or_else(|| crate::groups::copies::location_refusal(&seen, all_have_answered));
+        let refusal = refusal.or_else(|| crate::groups::copies::stored_consent_refusal(&seen));
         let refusal = refusal.or_else(|| {
             let seen = all_have_answered.then_some(&seen)?;
             planned_resources::missing_script_refusal(seen).or_else(|| {
