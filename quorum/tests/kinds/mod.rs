@@ -6,6 +6,7 @@
 
 mod address;
 mod agents;
+mod delegation;
 mod host_rules;
 mod namespace;
 mod ocf;

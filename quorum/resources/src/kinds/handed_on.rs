@@ -6,11 +6,15 @@
 //! Existing resources keep running, and `status` warns about them. Some agents are accepted with
 //! the right fencing method; see `TypeFacts::is_allowed_by`.
 
+mod search;
+mod shell;
+mod tools;
+
+pub(super) use search::Search;
+
 use super::{COMMAND, argv, ocf, unit};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// Work that a resource delegates to a daemon or subsystem, where the cluster would be unable to
@@ -56,7 +60,7 @@ impl fmt::Display for Delegation {
 }
 
 const CONTAINER_ADVICE: &str =
-    "run the container in the foreground, as a command: podman run --rm --cgroups=disabled IMAGE";
+    "run each container in the foreground, as a command: podman run --rm --cgroups=disabled IMAGE";
 const VIRTUAL_MACHINE_ADVICE: &str =
     "let the cluster run the virtual machine: qctl group create NAME --vm FILE";
 const FILE_SERVER_ADVICE: &str = "use a user-space server: --service nfs-ganesha";
@@ -124,48 +128,9 @@ const DELEGATING_UNITS: &[(&[&str], &str, &str)] = &[
     ),
 ];
 
-/// Programs that delegate to a daemon, with the subcommands that start something.
-const DELEGATING_TOOLS: &[(&str, &[&str], &str, &str)] = &[
-    (
-        "docker",
-        &["run", "start", "restart", "compose"],
-        "dockerd",
-        CONTAINER_ADVICE,
-    ),
-    (
-        "docker-compose",
-        &["up", "start", "restart"],
-        "dockerd",
-        CONTAINER_ADVICE,
-    ),
-    (
-        "virsh",
-        &["start", "create", "restore"],
-        "libvirt",
-        VIRTUAL_MACHINE_ADVICE,
-    ),
-    (
-        SYSTEMCTL,
-        &["start", "restart", "reload-or-restart"],
-        "systemd",
-        OWN_UNIT_ADVICE,
-    ),
-    ("machinectl", &["start"], "systemd", OWN_UNIT_ADVICE),
-];
-const SYSTEMCTL: &str = "systemctl";
-
 fn own_unit_advice(name: &str) -> String {
     OWN_UNIT_ADVICE.replace("NAME", name)
 }
-
-/// Words that can precede a command in a script.
-const COMMAND_PREFIXES: &[&str] = &[
-    "if", "then", "else", "elif", "while", "until", "do", "!", "exec", "sudo", "nohup", "ocf_run",
-    "-q",
-];
-
-/// Maximum number of bytes read from a script.
-const SCRIPT_MAX: u64 = 1 << 20;
 
 /// Detects from the settings alone whether a resource delegates its work to a daemon.
 #[must_use]
@@ -174,7 +139,7 @@ pub fn detect_from_settings(
     parameters: &BTreeMap<String, String>,
 ) -> Option<Delegation> {
     if kind == COMMAND {
-        return detect_in_command(&argv(parameters).ok()?);
+        return Search::default().command(&argv(parameters).ok()?);
     }
     let agent = kind.strip_prefix("ocf:heartbeat:")?;
     let is_true = |name| {
@@ -203,6 +168,10 @@ pub fn detect_on_this_node(
     kind: &str,
     parameters: &BTreeMap<String, String>,
 ) -> Option<Delegation> {
+    if kind == COMMAND {
+        let directory = parameters.get("directory").map(String::as_str);
+        return Search::on_this_node(directory).command(&argv(parameters).ok()?);
+    }
     let known = detect_from_settings(kind, parameters);
     let known = known.or_else(|| detect_in_sap_agent(kind, parameters));
     known.or_else(|| detect_in_program(&script_of(kind, parameters)?))
@@ -215,6 +184,7 @@ pub use detect_on_this_node as by_resource;
 #[must_use]
 pub fn needs_node_inspection(kind: &str, parameters: &BTreeMap<String, String>) -> bool {
     kind == SAP_INSTANCE
+        || kind == COMMAND
         || kind == quorum_core::kinds::TIMER.name
         || script_of(kind, parameters).is_some()
 }
@@ -268,75 +238,23 @@ fn find_known_delegation(known: &[(&[&str], &str, &str)], name: &str) -> Option<
     found.map(|(_, by, instead)| Delegation::new(by, instead))
 }
 
-/// Detects whether a command delegates its work to a daemon. Also inspects arguments that may be
-/// shell code.
-pub(super) fn detect_in_command(argv: &[String]) -> Option<Delegation> {
-    let words: Vec<&str> = argv.iter().map(String::as_str).collect();
-    let scripts = argv.iter().filter(|word| word.contains(' '));
-    detect_in_words(&words).or_else(|| {
-        scripts
-            .into_iter()
-            .find_map(|script| detect_in_script(script))
-    })
-}
-
 /// Detects whether a program delegates its work to a daemon. Inspects only scripts.
 pub(super) fn detect_in_program(path: &Path) -> Option<Delegation> {
-    let mut script = Vec::new();
-    let file = File::open(path).ok()?;
-    file.take(SCRIPT_MAX).read_to_end(&mut script).ok()?;
-    script
-        .starts_with(b"#!")
-        .then(|| detect_in_script(&String::from_utf8_lossy(&script)))?
-}
-
-fn detect_in_script(script: &str) -> Option<Delegation> {
-    let lines = script
-        .lines()
-        .filter(|line| !line.trim_start().starts_with('#'));
-    let lines = lines.map(|line| line.split_once(" #").map_or(line, |(code, _)| code));
-    let mut commands = lines.flat_map(|line| line.split([';', '&', '|', '(', ')', '{', '}', '`']));
-    commands.find_map(|command| {
-        let words: Vec<&str> = command.split_whitespace().collect();
-        let begins = words
-            .iter()
-            .position(|word| !COMMAND_PREFIXES.contains(word))?;
-        detect_in_words(&words[begins..])
-    })
-}
-
-fn detect_in_words(words: &[&str]) -> Option<Delegation> {
-    let (program, arguments) = words.split_first()?;
-    let program = program.rsplit('/').next()?;
-    let (_, verbs, by, instead) = DELEGATING_TOOLS
-        .iter()
-        .find(|(tool, ..)| *tool == program)?;
-    let plain = |word: &&&str| !word.starts_with('-');
-    let mut arguments = arguments.iter().filter(plain);
-    let verb = arguments.next()?;
-    // The subcommand may be a variable that the script's caller sets.
-    if !verbs.contains(verb) && !verb.contains('$') {
-        return None;
-    }
-    let is_name = |c: char| c.is_ascii_alphanumeric() || "@.-_:".contains(c);
-    let unit = arguments.next().filter(|unit| unit.chars().all(is_name));
-    Some(match unit.filter(|_| program == SYSTEMCTL) {
-        Some(unit) => Delegation::new(by, &own_unit_advice(unit)),
-        None => Delegation::new(by, instead),
-    })
+    Search::on_this_node(None).agent(path)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        detect_from_settings, detect_in_command, detect_in_script, detect_in_unit, sap_service,
-        script_of,
-    };
+    use super::{Search, detect_from_settings, detect_in_unit, sap_service, script_of};
     use std::collections::BTreeMap;
 
     #[test]
     fn script_that_delegates_to_systemd_is_detected() {
-        let unit = |text| detect_in_script(text).map(|handed| handed.instead);
+        let unit = |text: &str| {
+            Search::default()
+                .command(&[text.to_owned()])
+                .map(|handed| handed.instead)
+        };
         for script in [
             "start) systemctl start behind;;",
             "  if ! /usr/bin/systemctl --no-block restart behind; then",
@@ -402,6 +320,6 @@ mod tests {
         );
         assert!(detect_in_unit("docker.service").is_some());
         assert_eq!(detect_in_unit("nginx.service"), None);
-        assert_eq!(detect_in_command(&[]), None);
+        assert_eq!(Search::default().command(&[]), None);
     }
 }

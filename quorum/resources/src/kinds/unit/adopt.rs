@@ -1,6 +1,6 @@
 //! Puts a systemd service under the cluster's control, and releases it again.
 
-use super::super::handed_on::{self, Delegation};
+use super::super::handed_on::{self, Delegation, Search};
 use super::super::{Outcome, Trouble};
 use super::boot;
 use super::drop_in::DropIn;
@@ -50,11 +50,37 @@ pub fn detect_delegation(unit: &str) -> Option<Delegation> {
     let known = handed_on::detect_in_unit(&name);
     known.or_else(|| {
         let systemd = Systemd::connect_with_timeout(QUERY_TIMEOUT).ok()?;
-        let files = systemd.files(&systemd.load(&name).ok()?).ok()?;
-        let texts = files.iter().filter_map(|file| read_to_string(file).ok());
-        let mut commands = texts.flat_map(|text| name::parse_exec_start(&text));
-        commands.find_map(|command| handed_on::detect_in_command(&command))
+        let parts = parts_of(&systemd, &name, None).unwrap_or_default();
+        [&name]
+            .into_iter()
+            .chain(&parts)
+            .find_map(|unit| detect_in_commands(&systemd, unit))
     })
+}
+
+/// Searches the commands that start a unit. `Requires=docker.service` alone proves nothing, because
+/// proxies and exporters only read Docker's socket.
+fn detect_in_commands(systemd: &Systemd, unit: &str) -> Option<Delegation> {
+    let files = systemd.files(&systemd.load(unit).ok()?).ok()?;
+    let texts = Vec::from_iter(files.iter().filter_map(|file| read_to_string(file).ok()));
+    let (_, instance) = unit
+        .trim_end_matches(".service")
+        .split_once('@')
+        .unwrap_or_default();
+    let text = texts.join("\n").replace("%i", instance);
+    let values = |setting: &str| name::parse_setting(&text, setting);
+    let directory = values("WorkingDirectory")
+        .pop()
+        .map(|words| words.join(" "));
+    let mut search = Search::on_this_node(directory.as_deref()).of_service(unit);
+    for variable in values("Environment").concat() {
+        search.assign(&variable);
+    }
+    let found = values("ExecStart")
+        .iter()
+        .find_map(|argv| search.command(argv));
+    let others = [values("ExecStartPre"), values("ExecStartPost")].concat();
+    found.or_else(|| others.iter().find_map(|argv| search.preparation(argv)))
 }
 
 pub(super) fn unit_exists(systemd: &Systemd, name: &str) -> Result<bool, SystemdError> {

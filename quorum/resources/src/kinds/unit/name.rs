@@ -62,15 +62,22 @@ pub(super) fn service_of(socket: &str) -> String {
     format!("{name}.service")
 }
 
-/// Returns the `ExecStart=` commands of a unit file, split into words.
-pub(super) fn parse_exec_start(file: &str) -> Vec<Vec<String>> {
-    let file = file.replace("\\\n", " ");
-    let commands = file.lines().filter_map(|line| {
-        let command = line.trim().strip_prefix("ExecStart=")?;
-        // Strip the prefixes that control how the program is run.
-        shlex::split(command.trim_start_matches(['@', '-', ':', '+', '!', '|']))
-    });
-    commands.collect()
+/// Returns the values of a setting in a unit's files, split into words.
+pub(super) fn parse_setting(files: &str, setting: &str) -> Vec<Vec<String>> {
+    let files = files.replace("\\\n", " ");
+    let lines = files.lines().filter_map(|line| line.split_once('='));
+    let mut values = Vec::new();
+    for (_, value) in lines.filter(|(name, _)| name.trim() == setting) {
+        // Strip the prefixes that control how a program is run.
+        match value
+            .trim()
+            .trim_start_matches(['@', '-', ':', '+', '!', '|'])
+        {
+            "" => values.clear(),
+            value => values.extend(shlex::split(value)),
+        }
+    }
+    values
 }
 
 pub(super) fn is_socket(unit: &str) -> bool {
@@ -134,7 +141,7 @@ fn search_slices(below: &Path, service: &str, depth: u32) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use super::{full_service_name, parse_exec_start, search_slices, slice_path, socket_of};
+    use super::{full_service_name, parse_setting, search_slices, slice_path, socket_of};
     use std::fs::create_dir_all;
     use std::path::Path;
 
@@ -167,7 +174,7 @@ mod tests {
     #[test]
     fn exec_start_is_split_into_words() {
         let file = "[Service]\nExecStartPre=a\nExecStart=-/bin/b 'c d' \\\n  e\n";
-        assert_eq!(parse_exec_start(file), [["/bin/b", "c d", "e"]]);
+        assert_eq!(parse_setting(file, "ExecStart"), [["/bin/b", "c d", "e"]]);
         assert_eq!(socket_of("a@1.service"), "a@1.socket");
     }
 

@@ -326,6 +326,10 @@ impl Prospect {
         &self,
         find: fn(&str, &Parameters) -> Option<Delegation>,
     ) -> Option<Delegation> {
+        // Repeating the command that created a resource changes nothing.
+        if self.exists && self.before.is_none() {
+            return None;
+        }
         let before = self.before.as_ref();
         let before = before.and_then(|before| find(&self.kind, before));
         find(&self.kind, &self.parameters).filter(|_| before.is_none() && !self.may_delegate)
@@ -334,7 +338,8 @@ impl Prospect {
     /// Returns whether the resource must be inspected on a node that may run it. The inspection
     /// finds out which process does the resource's work.
     pub(crate) fn needs_node_check(&self) -> bool {
-        needs_node_inspection(&self.kind, &self.parameters) || self.makes_copies()
+        let has_changed = self.before.as_ref() != Some(&self.parameters);
+        has_changed && needs_node_inspection(&self.kind, &self.parameters) || self.makes_copies()
     }
 
     /// Returns whether this is a new replicated resource.

@@ -36,6 +36,15 @@ pub(crate) struct UnitSeen {
 pub(crate) fn units_named_by(verb: &Verb, views: &Views) -> Vec<String> {
     let unit_in = |settings: &[Setting]| value_of(settings, UNIT_PARAMETER);
     let units: Vec<Option<String>> = match verb {
+        // Repeating the command that created a resource changes nothing.
+        Verb::CreateGroup { group, .. } if views.configured_group(group).is_some() => Vec::new(),
+        Verb::AddResource { group, resource }
+            if views
+                .configured_group(group)
+                .is_some_and(|known| known.resources.contains_key(&resource.name)) =>
+        {
+            Vec::new()
+        }
         Verb::CreateGroup { resources, .. } => {
             let units = resources
                 .iter()
