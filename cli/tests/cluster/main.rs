@@ -61,6 +61,7 @@ mod rolling;
 mod schema;
 mod secrets;
 mod ssh;
+mod strays;
 mod to_hosted_disks;
 mod topology;
 mod troubleshooting;

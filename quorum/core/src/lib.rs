@@ -56,6 +56,7 @@ pub mod roll;
 #[doc(hidden)]
 pub mod secret;
 mod shared;
+mod strays;
 pub mod tenancy;
 pub mod times;
 pub mod update;

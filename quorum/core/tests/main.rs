@@ -14,6 +14,7 @@ mod reservation_model;
 mod resource;
 mod roll_runner;
 mod secrets;
+mod strays;
 mod tenancy;
 mod times;
 mod update;

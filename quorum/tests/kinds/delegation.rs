@@ -87,7 +87,7 @@ fn reading_from_docker_is_allowed() {
 #[test]
 fn endless_scripts_are_searched_to_an_end() {
     let dir = TestDir::new();
-    let nested = "$(".repeat(100_000);
+    let nested = "$(".repeat(10_000);
     let growing = "A=$A$A\n".repeat(20_000);
     for code in [
         "./outer",

@@ -28,6 +28,12 @@ impl Node {
     }
 }
 
+/// Returns whether this node may be running or cleaning up the group, under any assignment.
+#[must_use]
+pub fn may_be_running(node: &Node, group: &str) -> bool {
+    node.runner.may_be_running(group)
+}
+
 /// Sets whether the report that `group` has stopped waits for the release of its data disks.
 pub fn set_reserving(node: &mut Node, now: Now, group: &str, is_reserving: bool) {
     node.runner.set_reserving(group, is_reserving);

@@ -6,3 +6,5 @@ pub use crate::data_disks::*;
 pub mod followed {
     pub use crate::followed::*;
 }
+pub use crate::node::storage::may_be_running;
+pub use crate::strays::{ProbeAction, ProbeTarget, Prober, Sighting, Stray};

@@ -78,6 +78,12 @@ impl Runner {
 }
 
 impl Runner {
+    pub(crate) fn may_be_running(&self, group: &str) -> bool {
+        self.is_awaiting_inventory()
+            || self.runs.contains_key(group)
+            || self.leftover_of(group).is_some()
+    }
+
     pub(crate) fn resource_states<'a>(
         &'a self,
         group: &str,

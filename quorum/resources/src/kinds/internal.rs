@@ -1,3 +1,5 @@
 //! Items for this project's own crates. They may change in any release.
 
 pub use super::data_disks::*;
+pub use super::ocf::external::{external_work, probe_agent};
+pub use super::unit::stray::probe_service;

@@ -1,6 +1,6 @@
 //! Takes control of the systemd services that are cluster resources. This happens on every node,
-//! not only where a service's group runs. These services neither start at boot nor run outside
-//! their groups.
+//! not only where a service's group runs. These services start neither at boot nor outside
+//! their groups. The module `strays` stops those that run anyway.
 //!
 //! A dedicated thread talks to systemd, which may be slow.
 
@@ -41,6 +41,7 @@ pub(crate) struct Adoption {
     known: GroupsSnapshot,
     /// The worker thread and its channel, or `None` on a host without systemd.
     orders: Option<(Sender<GroupsSnapshot>, JoinHandle<()>)>,
+    adopted: Receiver<String>,
 }
 
 impl Adoption {
@@ -48,17 +49,28 @@ impl Adoption {
     pub(crate) fn start(report: impl Fn(String) + Send + 'static) -> io::Result<Self> {
         let has_systemd = Path::new("/run/systemd/system").is_dir();
         let mut orders = None;
+        let (adopted_tx, adopted) = channel();
         if has_systemd {
             let (orders_in, inbox) = channel();
             let thread = std::thread::Builder::new()
                 .name("adoption".into())
-                .spawn(move || run(&inbox, &report))?;
+                .spawn(move || run(&inbox, &adopted_tx, &report))?;
             orders = Some((orders_in, thread));
         }
         Ok(Self {
             known: GroupsSnapshot::default(),
             orders,
+            adopted,
         })
+    }
+
+    pub(super) const fn has_systemd(&self) -> bool {
+        self.orders.is_some()
+    }
+
+    /// Returns the services that have been adopted since the last call.
+    pub(super) fn take_adopted(&self) -> Vec<String> {
+        self.adopted.try_iter().collect()
     }
 
     /// Passes a change of the database on to the thread.
@@ -107,7 +119,7 @@ fn services_of((groups, own_name): &GroupsSnapshot) -> Services {
 }
 
 /// Returns the full name of a resource's systemd service, and the timer that starts it.
-fn units_of(resource: &Resource) -> Option<(String, Option<TimerUnits>)> {
+pub(super) fn units_of(resource: &Resource) -> Option<(String, Option<TimerUnits>)> {
     let facts = TypeFacts::of(&resource.kind);
     if facts.is_timer() {
         let units = TimerUnits::of(&resource.parameters).ok()?;
@@ -159,7 +171,7 @@ fn release_remark((service, timer): (String, Option<TimerUnits>)) -> String {
     )
 }
 
-fn run(inbox: &Receiver<GroupsSnapshot>, report: &dyn Fn(String)) {
+fn run(inbox: &Receiver<GroupsSnapshot>, adopted_tx: &Sender<String>, report: &dyn Fn(String)) {
     let mut services = Services::new();
     let mut adopted = Services::new();
     // The errors that have already been reported, by unit.
@@ -194,13 +206,9 @@ fn run(inbox: &Receiver<GroupsSnapshot>, report: &dyn Fn(String)) {
                 Some(timer) => timer.adopt(&home.group, &mut log),
                 None => unit::adopt(unit, &home.group, &mut log),
             };
-            let off = if home.is_here {
-                Ok(())
-            } else {
-                unit::stop_stray_service(unit, &mut log)
-            };
-            let done = done.and(off);
-            adopted.insert(unit.clone(), home.clone());
+            if adopted.insert(unit.clone(), home.clone()).as_ref() != Some(home) || done.is_ok() {
+                let _ended = adopted_tx.send(unit.clone());
+            }
             record_outcome(
                 &mut errors,
                 unit,

@@ -11,6 +11,7 @@ pub(crate) mod health_checks;
 pub(crate) mod held;
 pub(crate) mod monitors;
 pub(crate) mod rights;
+pub(crate) mod strays;
 pub(crate) mod unfenced;
 
 use crate::membership::versions::Reports;
@@ -45,6 +46,7 @@ pub(crate) struct Resources {
     /// Controls the systemd services that are resources. `None` if this node does not use the
     /// host's standard directories, in which case it must not touch the host's systemd.
     pub(crate) adoption: Option<Adoption>,
+    pub(crate) strays: strays::Strays,
     /// When each pending start or stop was requested, by group name and resource name.
     pub(crate) pending_since: BTreeMap<(String, String), Instant>,
 }

@@ -277,6 +277,9 @@ impl Service {
             .report_changed_links(&mut self.cx, &mut self.pending, &self.gaps);
         crate::status::disk_health::poll(&mut self.cx, &self.disks);
         crate::status::host_rules::poll(&mut self.cx);
+        self.resources
+            .strays
+            .poll(&mut self.cx, self.resources.adoption.as_ref());
         crate::status::node_faults::poll(&mut self.cx);
         self.alarms.poll(&mut self.cx, &self.hosting, |cx| {
             assessment_builder(cx, &self.copies, &self.disks, &self.hosting, clock())

@@ -272,6 +272,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             fitness,
             follower,
             adoption,
+            strays: crate::groups::strays::Strays::new(clock.at),
             failures: LocalFailures::default(),
             pending_since: BTreeMap::new(),
         },

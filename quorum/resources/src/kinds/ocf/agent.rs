@@ -386,6 +386,7 @@ impl OwnParameters {
 
 impl ActionResult {
     pub(super) const DONE: i32 = 0;
+    pub(super) const INVALID_HERE: i32 = 2;
     pub(super) const NOT_INSTALLED: i32 = 5;
     pub(super) const NOT_RUNNING: i32 = 7;
     pub(super) const PROMOTED: i32 = 8;
@@ -409,7 +410,7 @@ impl ActionResult {
     pub(super) fn to_error(&self) -> Trouble {
         let status = self.status;
         let meaning = match status {
-            2 => "invalid parameters for this node".to_owned(),
+            Self::INVALID_HERE => "invalid parameters for this node".to_owned(),
             3 => "the agent does not implement this action".to_owned(),
             4 => "insufficient privileges".to_owned(),
             Self::NOT_INSTALLED => "a required component is not installed on this node".to_owned(),

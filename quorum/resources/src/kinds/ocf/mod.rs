@@ -19,6 +19,7 @@
 //! itself, and likewise pauses a Xen domain. It never invokes an agent while the group is frozen.
 
 mod agent;
+pub(super) mod external;
 mod meta_data;
 mod redis;
 mod standby;
@@ -32,6 +33,7 @@ use super::handed_on::Delegation;
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
 use agent::{ActionResult, Agent};
+use external::Receipt;
 use std::path::Path;
 use std::sync::Arc;
 use xen::Domain;
@@ -62,6 +64,7 @@ pub fn new_with_agent_root(root: &Path, place: Place) -> Result<Box<dyn Kind>, T
         note: Note::per_resource("agents", &agent.program().to_string_lossy(), &of),
         address: address(&agent),
         domain: Domain::of(&agent, &of),
+        receipt: Receipt::of(&of),
         agent,
         lacks_prerequisite: false,
         handed_on: None,
@@ -115,6 +118,7 @@ struct Ocf {
     agent: Agent,
     /// Records what starting the resource has changed on this host.
     note: Note,
+    receipt: Option<Receipt>,
     address: Option<ForeignAddress>,
     domain: Option<Arc<Domain>>,
     /// Whether the last start showed that this node lacks a prerequisite.
@@ -172,7 +176,11 @@ impl Kind for Ocf {
             // An agent would treat an existing address as its own, and remove it later.
             address.check_free()?;
         }
+        self.receipt
+            .as_mut()
+            .map_or(Ok(()), Receipt::lock_for_start)?;
         self.domain.as_ref().map_or(Ok(()), Domain::prepare_start)?;
+        self.receipt.iter().for_each(Receipt::issue);
         self.note.put(Stage::Applied, "")?;
         self.handed_on = self.agent.detect_delegation();
         self.agent.record_promotion_state(true)?;
@@ -214,6 +222,7 @@ impl Kind for Ocf {
     fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         self.demote_and_stop(report)?.require_success()?;
         self.with_domain(Domain::destroy)?;
+        self.receipt.iter().for_each(Receipt::remove);
         self.note.remove();
         Ok(())
     }
@@ -242,6 +251,7 @@ impl Kind for Ocf {
             if !is_off {
                 return Err(stopped.to_error());
             }
+            self.receipt.iter().for_each(Receipt::remove);
         }
         self.note.remove();
         Ok(())

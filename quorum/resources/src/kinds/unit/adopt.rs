@@ -228,47 +228,6 @@ fn socket_of(systemd: &Systemd, service: &str) -> Result<Option<String>, Systemd
     Ok(is_needed.then_some(socket))
 }
 
-/// Stops a service that is running on this node although its group is not. This happens if the
-/// service was already running when it became a resource, or if another unit started it.
-///
-/// # Errors
-/// Fails if the service does not stop.
-pub fn stop_stray_service(unit: &str, report: &mut dyn FnMut(&str)) -> Outcome {
-    let name = name::full_service_name(unit)?;
-    let drop_in = DropIn::new(&name, "");
-    if drop_in.is_allowed() {
-        // The group is moving away, and the worker stops the service.
-        return Ok(());
-    }
-    let systemd = Systemd::connect()?;
-    // A socket or a timer would start its service again.
-    let (triggers, parts): (Vec<String>, Vec<String>) = drop_in
-        .parts()
-        .into_iter()
-        .partition(|part| name::is_trigger(part));
-    let is_job = triggers.iter().any(|unit| name::is_timer(unit));
-    for one in triggers.into_iter().chain([name]).chain(parts) {
-        let loaded = systemd.load(&one)?;
-        let is_running = match systemd.active_state(&loaded)?.as_str() {
-            "active" | "reloading" | "refreshing" => true,
-            // A oneshot job is in this state for its whole run.
-            "activating" => is_job,
-            _ => false,
-        };
-        if !is_running {
-            continue;
-        }
-        report(&format!(
-            "stopping {one}, which is running on this node without its group"
-        ));
-        let ended = systemd.run_job("StopUnit", &one, report)?;
-        if ended != "done" {
-            return Err(Trouble(format!("{one} did not stop ({ended})")));
-        }
-    }
-    Ok(())
-}
-
 /// Releases the unit from the cluster's control. A running service keeps running. It does not start
 /// at boot until it is enabled again.
 ///

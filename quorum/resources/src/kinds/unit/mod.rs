@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `name` | unit names and their cgroups |
 //! | `adopt`, `boot` | taking control of a service, and releasing it |
+//! | `stray` | a service that runs without its group |
 //! | `part` | one of the units that make up a service |
 //! | `scope` | processes that a service has moved into scopes |
 //! | `drop_in` | systemd's settings while the service is a resource |
@@ -34,18 +35,20 @@ mod name;
 mod part;
 mod reload;
 mod scope;
+pub(super) mod stray;
 mod systemd;
 pub(super) mod timer;
 mod watch;
 
 pub use adopt::detect_delegation;
-pub use adopt::{adopt, exists, is_enabled, release, stop_stray_service};
+pub use adopt::{adopt, exists, is_enabled, release};
 #[doc(hidden)]
 pub use detect_delegation as handed_on;
 pub use name::full_service_name;
 pub use reload::reload;
 #[doc(hidden)]
 pub use stop_stray_service as keep_off;
+pub use stray::stop_stray_service;
 pub use timer::TimerUnits;
 
 use super::handed_on::Delegation;

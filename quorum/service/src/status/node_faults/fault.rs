@@ -1,4 +1,4 @@
-//! The kinds of faults that a node reports. Each makes the cluster degraded.
+//! The kinds of faults that a node reports. All but warnings make the cluster degraded.
 
 use crate::runtime::journal::NewJournalEvent;
 use crate::status::event_text::new_event;
@@ -8,6 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Reporter {
     QuorumDisks,
+    Strays,
+    Delegations,
     FollowedFiles,
     HostRules,
 }
@@ -17,6 +19,7 @@ pub(crate) enum Reporter {
 pub(crate) enum NodeFault {
     QuorumDisk(crate::status::disk_health::Fault),
     FollowedFiles(crate::groups::followed::Fault),
+    Stray(crate::groups::strays::Fault),
     HostRule(crate::status::host_rules::Fault),
     /// A fault that a later version reports.
     Unknown,
@@ -27,6 +30,7 @@ impl NodeFault {
         match self {
             Self::QuorumDisk(fault) => fault,
             Self::FollowedFiles(fault) => fault,
+            Self::Stray(fault) => fault,
             Self::HostRule(fault) => fault,
             Self::Unknown => &Unknown,
         }
@@ -62,6 +66,11 @@ pub(crate) trait Describe {
     /// Returns the line in `status`.
     fn problem(&self, node: &str) -> String {
         format!("{}: {}", self.describe(node), self.next_step(node))
+    }
+
+    /// Returns whether only events and `cluster check` report the fault.
+    fn is_warning(&self) -> bool {
+        false
     }
 
     /// Returns whether `status` lists the fault after the others.

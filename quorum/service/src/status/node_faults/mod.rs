@@ -148,6 +148,7 @@ pub(crate) fn current(cx: &Context) -> impl Iterator<Item = (String, &NodeFault)
 /// Returns the problems for `status`.
 pub(crate) fn problems(cx: &Context) -> Vec<Problem> {
     let mut faults = Vec::from_iter(current(cx).map(|(node, one)| (node, one.wording())));
+    faults.retain(|(_, fault)| !fault.is_warning());
     faults.sort_by_key(|(_, fault)| fault.is_minor());
     let listed = faults.iter().take(LISTED_MAX);
     let mut problems =
