@@ -17,10 +17,11 @@ const UNQUEUED: &str = "unqueued";
 pub struct Store(PathBuf);
 
 impl Store {
-    /// Returns the store of a node, without creating it.
+    /// Returns the store of this host, without creating it. A node can be renamed while its groups
+    /// run, so its name is not part of the path.
     #[must_use]
-    pub fn of(cluster: &str, node: &str) -> Self {
-        Self(confined_runtime_dir().join(format!("data-disks/{cluster}@{node}")))
+    pub fn of(cluster: &str) -> Self {
+        Self(confined_runtime_dir().join(format!("data-disks/{cluster}")))
     }
 
     /// Reads the holdings of all groups.
@@ -74,10 +75,7 @@ impl Store {
 
 /// Returns the holdings of a resource's group, if the service takes and releases its disks.
 pub(in crate::kinds) fn holdings_at(place: &Place) -> Option<Holdings> {
-    let path = Store::of(&place.cluster, &place.node)
-        .0
-        .join(GROUPS)
-        .join(&place.group);
+    let path = Store::of(&place.cluster).0.join(GROUPS).join(&place.group);
     Holdings::from_bytes(&read(path).ok()?)
         .filter(|held| !held.is_legacy && held.assignment.to_string() == place.assignment)
 }

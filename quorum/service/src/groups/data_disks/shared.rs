@@ -57,7 +57,7 @@ impl Shared {
         Self {
             cluster: cluster.to_owned(),
             node: node.to_owned(),
-            store: Store::of(cluster, node),
+            store: Store::of(cluster),
             inbox,
             state: Mutex::new(SharedState {
                 views: Arc::default(),
