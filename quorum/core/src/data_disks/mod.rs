@@ -24,10 +24,11 @@ pub use crate::node::storage::{resource_states, set_reserving};
 pub use chores::{Chore, chores, is_release_due, watches};
 pub use holdings::{HeldDisk, Holdings};
 pub use record::{Disk, Holder, NodeId, Reach, Record, records, records_of};
-pub(crate) use record::{ROOT, Records};
+pub(crate) use record::{ROOT, Records, records_with_lost_paths};
 pub(crate) use source::{GroupDisks, fence_list};
 pub use source::{
-    Policy, Source, activates_volumes, attaches_disks, lost_disk_wait, sources_before, sources_of,
+    Policy, Source, activates_volumes, attaches_disks, groups_with_disks_on, lost_disk_wait,
+    sources_before, sources_of,
 };
 pub use status::{fault, problems, warning};
 pub use update::{Update, check_claim};

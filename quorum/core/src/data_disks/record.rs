@@ -173,12 +173,14 @@ fn key_name(wwid: &str) -> String {
 pub(crate) struct Records {
     all: SharedMap<String, Record>,
     by_group: SharedMap<String, BTreeSet<String>>,
+    with_lost_paths: SharedMap<String, ()>,
 }
 
 impl Records {
     pub(crate) fn reload(&mut self, database: &Database, name: &str) -> Result<(), Broken> {
         if let Some(old) = self.all.remove(name) {
             self.edit_index(&old.group, |names| names.remove(name));
+            self.with_lost_paths.remove(name);
         }
         let key = format!("{ROOT}/{name}");
         let record: Option<Record> = match database.get(&key) {
@@ -189,6 +191,9 @@ impl Records {
         let why = "is not the record of a data disk".to_owned();
         let record = record.ok_or(Broken { key, why })?;
         self.edit_index(&record.group, |names| names.insert(name.to_owned()));
+        if !record.lost.is_empty() && !record.sources.is_empty() {
+            self.with_lost_paths.insert(name.to_owned(), ());
+        }
         self.all.insert(name.to_owned(), record);
         Ok(())
     }
@@ -212,5 +217,11 @@ pub fn records(views: &Views) -> impl Iterator<Item = &Record> {
 /// Returns the records of the disks that `group` took last.
 pub fn records_of<'a>(views: &'a Views, group: &str) -> impl Iterator<Item = &'a Record> + use<'a> {
     let names = views.data_disks.by_group.get(group).into_iter().flatten();
+    names.filter_map(|name| views.data_disks.all.get(name))
+}
+
+/// Returns the records of the disks that are in a device stack, and that some node cannot reach.
+pub(crate) fn records_with_lost_paths(views: &Views) -> impl Iterator<Item = &Record> {
+    let names = views.data_disks.with_lost_paths.keys();
     names.filter_map(|name| views.data_disks.all.get(name))
 }

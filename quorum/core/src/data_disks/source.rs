@@ -104,6 +104,14 @@ pub fn attaches_disks(kind: &str) -> bool {
     TypeFacts::of(kind).role == Role::Connection
 }
 
+/// Returns the groups on `node` that have a file system, a guest or a volume.
+pub fn groups_with_disks_on<'a>(
+    views: &'a Views,
+    node: &str,
+) -> impl Iterator<Item = &'a Group> + use<'a> {
+    views.groups_with_disks_on(node)
+}
+
 /// Returns the sources whose disks `resource` writes.
 #[must_use]
 pub fn sources_of(views: &Views, group: &Group, resource: &Resource) -> BTreeSet<Source> {
@@ -198,7 +206,7 @@ fn owns_volume(views: &Views, group: &Group, resource: &Resource) -> bool {
         other.name != group.name && sources.any(|one| one == volume_source(resource))
     };
     let is_shared = ["lvmlockd", "clvmd"].contains(&value(resource, "vg_access_mode"))
-        || !value(resource, "lvname").is_empty() && views.groups.values().any(is_shared_with);
+        || !value(resource, "lvname").is_empty() && views.groups_with_volumes().any(is_shared_with);
     let mut above = dependents(group, resource);
     let is_unfenced = above.any(|one| is_waived(one) && !TypeFacts::of(&one.kind).is_guest());
     !is_shared && !is_unfenced && !group.resources.values().any(is_below)

@@ -1,6 +1,8 @@
 //! Describes the state of data disks for the operator.
 
-use super::{Reach, Record, Source, Update, records, records_of, sources_of};
+use super::{
+    Reach, Record, Source, Update, records, records_of, records_with_lost_paths, sources_of,
+};
 use crate::level::Level;
 use crate::views::{Group, Views};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,7 @@ pub fn fault(group: &Group) -> Option<&str> {
 /// Returns what makes the cluster degraded.
 pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> {
     let mut lost: BTreeMap<_, Vec<&str>> = BTreeMap::new();
-    for record in records(views).filter(|record| !record.lost.is_empty()) {
+    for record in records_with_lost_paths(views) {
         let is_needed = record.user(views).is_some_and(|group| group.wanted);
         for (name, node) in &views.nodes {
             if is_needed && is_member(name) && record.reach(node) != Reach::Present {

@@ -2,12 +2,12 @@
 
 use super::Obstacle;
 use super::board::Board;
-use crate::data_disks::{Reach, Record, records, records_of, watches};
+use crate::data_disks::{Reach, Record, records_of, records_with_lost_paths, watches};
 use crate::views::{Group, Node, Views};
 
 /// Returns whether `node` reports that it lacks any data disk.
 pub(super) fn lacks_any(views: &Views, node: &Node) -> bool {
-    records(views).any(|record| record.reach(node) != Reach::Present)
+    records_with_lost_paths(views).any(|record| record.reach(node) != Reach::Present)
 }
 
 impl Board<'_> {

@@ -4,8 +4,10 @@
 use super::index::insert_or_remove;
 use super::{Group, Views};
 use crate::SharedMap;
+use crate::data_disks::activates_volumes;
 use crate::fencing::FencingMethod;
 use crate::ids::Position;
+use crate::kinds::{Fencing, TypeFacts};
 use smol_str::SmolStr;
 
 /// A property by which groups can be looked up.
@@ -64,6 +66,9 @@ enum Selector {
     Subset(Subset),
     Node(SmolStr),
     Guest(SmolStr),
+    /// The groups on this node that may have data disks.
+    DisksOn(SmolStr),
+    WithVolumes,
 }
 
 /// Pairs of a selector and the name of a group that it selects.
@@ -77,9 +82,17 @@ impl Subsets {
             return;
         }
         let guests = group.guests().filter_map(|one| one.parameters.get("name"));
+        let kinds = || group.resources.values().map(|one| one.kind.as_str());
+        let has_volumes = kinds().any(activates_volumes);
+        let reserves = |kind: &str| TypeFacts::of(kind).fencing == Fencing::Reservation;
+        let disks_on = group
+            .node()
+            .filter(|_| has_volumes || kinds().any(reserves));
         let selectors = Subset::containing(group)
             .map(Selector::Subset)
             .chain(group.node().map(|node| Selector::Node(node.into())))
+            .chain(disks_on.map(|node| Selector::DisksOn(node.into())))
+            .chain(has_volumes.then_some(Selector::WithVolumes))
             .chain(guests.map(|name| Selector::Guest(name.into())));
         for selector in selectors {
             insert_or_remove(
@@ -114,6 +127,17 @@ impl Views {
     /// Returns the groups that have a guest with this name in libvirt.
     pub(crate) fn groups_with_guest(&self, name: &str) -> impl Iterator<Item = &Group> {
         self.select(Selector::Guest(name.into()))
+    }
+
+    pub(crate) fn groups_with_disks_on<'a>(
+        &'a self,
+        node: &str,
+    ) -> impl Iterator<Item = &'a Group> + use<'a> {
+        self.select(Selector::DisksOn(node.into()))
+    }
+
+    pub(crate) fn groups_with_volumes(&self) -> impl Iterator<Item = &Group> {
+        self.select(Selector::WithVolumes)
     }
 
     /// Returns whether a group has an address in the network `prefix`.

@@ -132,7 +132,7 @@ impl Resources {
         versions: &mut Reports,
         event: MonitorEvent,
     ) {
-        self.data_disks.on_monitor_event(&event);
+        self.data_disks.on_monitor_event(cx);
         match event {
             MonitorEvent::Freezer(has_freezer) => {
                 cx.node.set_has_freezer(clock(), has_freezer);

@@ -14,7 +14,6 @@ mod run;
 mod shared;
 mod taking;
 
-use super::monitors::MonitorEvent;
 use crate::runtime::{Context, clock};
 use crate::status::event_text;
 use quorum_arbiter::host::now;
@@ -22,8 +21,8 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::resource::internal::{
-    Holdings, Reach, Update, attaches_disks, resource_states, set_reserving, sources_before,
-    sources_of,
+    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, resource_states, set_reserving,
+    sources_before, sources_of,
 };
 use quorum_core::resource::{News, Order, State, StorageAccess, Unit};
 use quorum_core::views::Group;
@@ -153,8 +152,9 @@ impl DataDisks {
     }
 
     /// Schedules a full poll after an event of a monitor, unless no group here has disks.
-    pub(crate) fn on_monitor_event(&mut self, event: &MonitorEvent) {
-        self.is_dirty |= !self.runs.is_empty() || matches!(event, MonitorEvent::Found(_));
+    pub(crate) fn on_monitor_event(&mut self, cx: &Context) {
+        let mut groups = groups_with_disks_on(cx.node.views(), &cx.name_of(cx.me));
+        self.is_dirty |= !self.runs.is_empty() || groups.next().is_some();
     }
 
     pub(crate) fn on_event(&mut self, cx: &Context, event: DiskEvent) {
@@ -200,7 +200,7 @@ impl DataDisks {
             return;
         }
         let own_name = cx.name_of(cx.me);
-        for group in views.groups_on(&own_name) {
+        for group in groups_with_disks_on(views, &own_name) {
             let Some(assignment) = group.assignment.as_ref().filter(|one| !one.released) else {
                 continue;
             };
