@@ -23,7 +23,7 @@ pub(in crate::kinds) enum ReservationSupport {
 /// A reserved disk. It rejects all nodes except the node that runs the group under this assignment.
 pub(in crate::kinds) struct ReservedDisk {
     fence: Fence,
-    /// Whether the service decides when the disk is released.
+    /// Whether the service takes and releases the disk.
     is_groups: bool,
 }
 
@@ -72,7 +72,11 @@ impl ReservedDisk {
     }
 
     /// Reserves the disk, and aborts outstanding writes from the group's earlier assignments.
+    /// If the service is in charge, it has logged and taken the disk, and this only checks that.
     pub(in crate::kinds) fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
+        if self.is_groups {
+            return self.verify();
+        }
         self.fence.take(report)
     }
 

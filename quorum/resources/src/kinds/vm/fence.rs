@@ -9,18 +9,22 @@
 //! A guest created by version 0.1.2 with `fence` set reserves only the listed disks.
 
 use super::Machine;
+use super::qemu::wait;
 use super::storage::{Access, Medium, Storage};
-use crate::kinds::data_disks::Phase;
 use crate::kinds::data_disks::stack::Block;
 use crate::kinds::data_disks::store::holdings_at;
+use crate::kinds::data_disks::{Phase, members};
 use crate::kinds::filesystem::{ReservationSupport, ReservedDisk};
 use crate::kinds::{Outcome, Trouble};
+use quorum_core::resource::internal::{Disk, Source};
 use std::fs::{canonicalize, metadata, read_dir, read_to_string};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a hot plug waits for the service to reserve the disk.
+const HOT_PLUG_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum depth of stacked volumes.
 const DEPTH_MAX: usize = 8;
 
@@ -149,7 +153,55 @@ impl Machine {
 
     /// Returns the disks of the running guest, including those that were plugged in.
     pub(in crate::kinds) fn reserved_devices(&self) -> Option<Vec<String>> {
-        self.notes.reserved_disks(&self.place.assignment)
+        let mut devices = self.notes.requested_disks(&self.place.assignment);
+        devices.extend(self.notes.reserved_disks(&self.place.assignment)?);
+        devices.sort();
+        devices.dedup();
+        Some(devices)
+    }
+
+    /// Has the service log and take a hot-plugged disk, unless the guest reserves its own disks.
+    /// Only the first request for a disk waits.
+    pub(super) fn request_disk(&self, device: &str) -> Outcome {
+        let Self { place, notes, .. } = self;
+        if holdings_at(place).is_none() {
+            return Ok(());
+        }
+        let found = members(place, &Source::Listed(device.to_owned()), Phase::Running)?;
+        if found.named.is_empty() {
+            // This fails with advice. The disks below a volume are reserved only if `fence` says so.
+            return ReservedDisk::new(place, device, COMMAND_TIMEOUT)?.verify();
+        }
+        let (mut requested, mut timeout) =
+            (notes.requested_disks(&place.assignment), Duration::ZERO);
+        if !requested.iter().any(|one| one == device) {
+            requested.push(device.to_owned());
+            notes.record_requested_disks(&place.assignment, &requested)?;
+            timeout = HOT_PLUG_TIMEOUT;
+        }
+        let is_taken = |disk: &Disk| {
+            holdings_at(place).is_some_and(|held| {
+                held.disks_of(&place.resource)
+                    .any(|one| one.wwid == disk.wwid)
+            })
+        };
+        if wait(timeout, || found.disks.iter().all(is_taken)) {
+            return Ok(());
+        }
+        Err(Trouble(format!(
+            "{device} could not be reserved; see `qctl status`"
+        )))
+    }
+
+    /// Withdraws the requests for disks that the guest no longer has.
+    pub(super) fn withdraw_requests(&self, is_gone: impl Fn(&String) -> bool) -> Outcome {
+        let mut requested = self.notes.requested_disks(&self.place.assignment);
+        if !requested.iter().any(&is_gone) {
+            return Ok(());
+        }
+        requested.retain(|one| !is_gone(one));
+        self.notes
+            .record_requested_disks(&self.place.assignment, &requested)
     }
 
     /// Returns the reserved disks, and the volumes that rely on them.

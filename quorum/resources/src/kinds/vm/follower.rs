@@ -278,13 +278,13 @@ impl Follower {
             return Ok(*cover);
         }
         let (notes, assignment) = (&machine.notes, &machine.place.assignment);
-        let _lock = notes.lock()?;
-        if !notes.is_held_by(&Holder::Guest(assignment.clone())) {
-            return Err(Trouble("the guest has stopped".into()));
-        }
-        let mut reserved = notes.reserved_disks(assignment).unwrap_or_default();
+        let reserved = || {
+            let is_held = notes.is_held_by(&Holder::Guest(assignment.clone()));
+            let disks = is_held.then(|| notes.reserved_disks(assignment).unwrap_or_default());
+            disks.ok_or_else(|| Trouble("the guest has stopped".into()))
+        };
         let mut cover = Protection::Own;
-        if !reserved.iter().any(|one| one == device) {
+        if !reserved()?.iter().any(|one| one == device) {
             let mut known = machine.settings.definition.storage.iter();
             let is_known = known.any(|one| one.name == device && one.access == Access::Exclusive);
             cover = machine.protection(device)?;
@@ -292,6 +292,9 @@ impl Follower {
                 task.claimed.check(device, true)?;
             }
             if cover == Protection::Own {
+                machine.request_disk(device)?;
+                let _lock = notes.lock()?;
+                let mut reserved = reserved()?;
                 ReservedDisk::new(&machine.place, device, COMMAND_TIMEOUT)?.take(&mut |_| {})?;
                 reserved.push(device.to_owned());
                 notes.record_reserved_disks(assignment, &reserved)?;
@@ -350,6 +353,9 @@ impl Follower {
         let has_volumes = present
             .iter()
             .any(|one| matches!(one.medium, Medium::Volume(_)));
+        if !has_volumes && let Err(why) = machine.withdraw_requests(is_gone) {
+            findings.warnings.push(why.0);
+        }
         // A version 0.1.2 worker would treat the release of one of its disks as a failure.
         let is_old = self.boot.is_empty();
         for device in gone.iter().filter(|_| !has_volumes && !is_old) {

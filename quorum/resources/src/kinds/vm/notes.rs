@@ -152,6 +152,18 @@ impl Notes {
         (of == assignment).then_some(disks)
     }
 
+    /// Returns the hot-plugged disks that the service has been asked to reserve.
+    pub(super) fn requested_disks(&self, assignment: &str) -> Vec<String> {
+        let note: Option<(String, Vec<String>)> = self.get("requested");
+        note.filter(|(of, _)| of == assignment)
+            .unwrap_or_default()
+            .1
+    }
+
+    pub(super) fn record_requested_disks(&self, assignment: &str, disks: &[String]) -> Outcome {
+        self.put("requested", &(assignment, disks))
+    }
+
     pub(super) fn record_reserved_disks(&self, assignment: &str, disks: &[String]) -> Outcome {
         self.put("reserved", &(assignment, disks))
     }
