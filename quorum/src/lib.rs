@@ -338,7 +338,9 @@ pub mod service {
         pub use quorum_api::requests::GetHealth;
         #[doc(inline)]
         pub use quorum_api::requests::openapi;
-        pub use quorum_api::requests::{AcceptNoAptpl, AccessDetails, GetAccessDetails};
+        pub use quorum_api::requests::{
+            AcceptNoAptpl, AccessDetails, ForgetDisk, GetAccessDetails,
+        };
         pub use quorum_api::requests::{
             Access, AccessRequirement, Act, Action, AddNetwork, AddResource, AlertTest, ApplyStep,
             Caller, ChangePlan, CheckStep, Checked, ClearNode, ClearResource, CloseAccess,

@@ -17,9 +17,9 @@ use crate::status;
 use copies::{GroupCopies, WithCopies};
 use parts::Parts;
 use quorum::service::requests::{
-    CreateGroup, DeleteGroup, HoldGroup, MoveDisplacing, MoveGroup, RefillCopy, ReleaseGroup,
-    RenameGroup, RestartGroup, RestoreGroup, SetGroup, Settings, StartGroup, StartGroupFrom,
-    StopGroup, StopWithDependents, UnholdGroup,
+    CreateGroup, DeleteGroup, ForgetDisk, HoldGroup, MoveDisplacing, MoveGroup, RefillCopy,
+    ReleaseGroup, RenameGroup, RestartGroup, RestoreGroup, SetGroup, Settings, StartGroup,
+    StartGroupFrom, StopGroup, StopWithDependents, UnholdGroup,
 };
 use quorum_core::fencing::FencingMethod;
 use quorum_core::views::{FieldWriter, configured_name, fields_of};
@@ -72,6 +72,8 @@ enum Verb {
     Restore(OnCopy),
     /// Discard a standby of a replicated group, and rebuild it from the primary
     Refill(OnCopy),
+    /// Let a group start without a data disk that is gone for good
+    ForgetDisk(LostDisk),
     /// Change a group's settings
     Set(Set),
     /// Rename a stopped group, and update the groups and tokens that refer to it
@@ -279,6 +281,19 @@ struct Release {
     change: Change,
 }
 
+#[derive(clap::Args, Debug)]
+struct LostDisk {
+    /// The group
+    group: String,
+    /// The disk's world-wide name, as `qctl status` prints it
+    wwid: String,
+    /// Accept the loss of any data that only this disk has
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    change: Change,
+}
+
 impl Args {
     /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
@@ -312,6 +327,12 @@ impl Args {
                 yes,
                 change,
             }) => change.submit_and_print(context, &RestoreGroup::new(group, on, yes)),
+            Verb::ForgetDisk(LostDisk {
+                group,
+                wwid,
+                yes,
+                change,
+            }) => change.submit_and_print(context, &ForgetDisk::new(group, wwid, yes)),
             Verb::Refill(OnCopy {
                 group,
                 on,

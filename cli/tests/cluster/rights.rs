@@ -84,6 +84,7 @@ const RIGHTS: [(Need, &[&str]); 4] = [
             "POST /groups/{group}/start-from",
             "POST /groups/{group}/restore",
             "POST /groups/{group}/refill",
+            "POST /groups/{group}/forget-disk",
             "POST /groups/{group}/set",
             "POST /groups/{group}/rename",
             "POST /groups/{group}/delete",

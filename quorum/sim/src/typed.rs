@@ -294,6 +294,11 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
             group: name()?,
             to: words.at(3).ok().map(str::to_owned),
         },
+        ("group", "forget-disk") => Verb::ForgetDisk {
+            group: name()?,
+            wwid: words.at(3)?.into(),
+            yes,
+        },
         ("group", "hold") => Verb::HoldGroup { group: name()? },
         ("group", "unhold") => Verb::UnholdGroup { group: name()? },
         ("group", "release") => Verb::ReleaseGroup {

@@ -146,3 +146,24 @@ impl MoveDisplacing {
         Self { group, to }
     }
 }
+
+/// Lets a group start without a data disk that is gone for good.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ForgetDisk {
+    /// The group.
+    pub group: String,
+    /// The disk's world-wide name.
+    pub wwid: String,
+    /// Confirms the loss of any data that only this disk has. If false, the request is refused.
+    #[serde(default)]
+    pub yes: bool,
+}
+
+impl ForgetDisk {
+    /// Creates the request.
+    #[must_use]
+    pub const fn new(group: String, wwid: String, yes: bool) -> Self {
+        Self { group, wwid, yes }
+    }
+}

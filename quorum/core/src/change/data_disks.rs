@@ -2,10 +2,10 @@
 
 use super::validator::{Validated, Validator, refuse};
 use super::{Verb, code};
-use crate::data_disks::{Update, sources_of};
+use crate::data_disks::{Holder, Reach, Update, records_of, sources_of};
 use crate::database::Effect;
 use crate::level::Level;
-use crate::views::{Views, key};
+use crate::views::{Node, Views, key};
 
 impl Validator<'_> {
     pub(super) fn record_data_disks(&self, update: &[u8]) -> Validated {
@@ -19,10 +19,20 @@ impl Validator<'_> {
 
     /// Handles `group release` for a node that has lost the group and still counts as a holder.
     pub(super) fn release_holder(&self, group: &str, node: &str, yes: bool) -> Option<Validated> {
-        let assigned = self.views().groups.get(group).and_then(|one| one.node());
-        let update =
-            Update::vouching_for(self.views(), group, node).filter(|_| assigned != Some(node))?;
-        let text = if self.seen.is_member(node) {
+        let views = self.views();
+        let assigned = views.groups.get(group).and_then(|one| one.node());
+        let holders = records_of(views, group).flat_map(|record| &record.holders);
+        let (evicted, known): (Vec<&Holder>, Vec<&Holder>) = holders
+            .filter(|one| one.name(views) == node)
+            .partition(|one| one.node.find(views).is_none());
+        // Another machine may have the name of an evicted holder by now.
+        let is_known = evicted.is_empty();
+        if is_known && (known.is_empty() || assigned == Some(node)) {
+            return None;
+        }
+        let holders = if is_known { known } else { evicted };
+        let update = Update::Leave(holders.iter().map(|one| one.token).collect());
+        let text = if is_known && self.seen.is_member(node) {
             format!("{node} is online and is cleaning up after {group}: wait, or reboot {node}")
         } else if yes {
             return Some(self.update_data_disks(&update));
@@ -33,6 +43,38 @@ impl Validator<'_> {
             )
         };
         Some(Err(refuse(code::REFUSED, text)))
+    }
+
+    /// Removes a lost disk from those that a group needs. Its record stays until it is released.
+    pub(super) fn forget_disk(&self, name: &str, wwid: &str, yes: bool) -> Validated {
+        let (views, group) = (self.views(), self.group(name)?);
+        let Some(record) = records_of(views, name).find(|one| one.disk.wwid == wwid) else {
+            let text =
+                format!("{name} has no disk {wwid}; qctl status names the disks that it lacks");
+            return Err(refuse(code::NO_SUCH, text));
+        };
+        let is_in_use = |node: &&Node| {
+            self.seen.is_member(&node.name)
+                && record.reach(node) == Reach::Present
+                && record.holders.iter().any(|one| one.node.is(node))
+        };
+        let on = group.node().and_then(|on| views.nodes.get(on));
+        if let Some(Node { name: on, .. }) = on.filter(is_in_use) {
+            let text =
+                format!("{name} is using {wwid} on {on}; remove the disk from its volume instead");
+            return Err(refuse(code::REFUSED, text));
+        }
+        if !yes {
+            let text = format!(
+                "{name} would start without {wwid}, and lose any data that only this disk has. The \
+                 disk must be wiped before a node sees it again. To confirm, add --yes"
+            );
+            return Err(refuse(code::REFUSED, text));
+        }
+        let (mut edit, mut record) = (self.edit(), record.clone());
+        record.sources.clear();
+        record.write(&mut edit);
+        Ok(edit.into_effects())
     }
 
     fn update_data_disks(&self, update: &Update) -> Validated {

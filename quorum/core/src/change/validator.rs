@@ -199,6 +199,7 @@ impl<'a> Validator<'a> {
             Verb::AddNetwork { network, prefix } => self.add_network(network, prefix),
             Verb::SetNetwork { network, settings } => self.set_network(network, settings),
             Verb::RemoveNetwork { network } => self.remove_network(network),
+            Verb::ForgetDisk { group, wwid, yes } => self.forget_disk(group, wwid, *yes),
             Verb::RecordDataDisks { update } => self.record_data_disks(update),
             Verb::RecordHistory { updates } => self.record_history(updates),
             Verb::SetSecret { id } => self.set_secret(id),

@@ -719,6 +719,20 @@ pub enum Verb {
         updates: Vec<(String, crate::history::Update)>,
     },
 
+    /// Lets a group start without a data disk that is gone for good.
+    #[n(269)]
+    ForgetDisk {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The disk's world-wide name.
+        #[n(1)]
+        wwid: String,
+        /// Confirms the loss of any data that only this disk has.
+        #[n(2)]
+        yes: bool,
+    },
+
     /// Changes the records of data disks. Only a node's service requests this.
     #[doc(hidden)]
     #[n(259)]

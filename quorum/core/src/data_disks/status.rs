@@ -2,9 +2,10 @@
 
 use super::{
     Reach, Record, Source, Update, records, records_of, records_with_lost_paths, sources_of,
+    watches,
 };
 use crate::level::Level;
-use crate::views::{Group, Views};
+use crate::views::{Group, Node, Views};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the gap in the protection of the group's current assignment.
@@ -17,8 +18,21 @@ pub fn fault(group: &Group) -> Option<&str> {
 /// Returns what makes the cluster degraded.
 pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> {
     let mut lost: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    let mut gone = Vec::new();
     for record in records_with_lost_paths(views) {
         let is_needed = record.user(views).is_some_and(|group| group.wanted);
+        let reaches = |node: &Node| {
+            is_member(&node.name)
+                && watches(views, record, node)
+                && record.reach(node) == Reach::Present
+        };
+        let lacks = |node: &Node| is_member(&node.name) && record.reach(node) != Reach::Present;
+        if is_needed && views.nodes.values().any(lacks) && !views.nodes.values().any(reaches) {
+            let (group, wwid) = (&record.group, &record.disk.wwid);
+            gone.push(format!(
+                "no node reaches {wwid}. If it is gone for good: qctl group forget-disk {group} {wwid}"
+            ));
+        }
         for (name, node) in &views.nodes {
             if is_needed && is_member(name) && record.reach(node) != Reach::Present {
                 lost.entry((name, &record.group))
@@ -41,7 +55,7 @@ pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> 
             kept_reservation(views, name)?
         ))
     });
-    lost.chain(faults).chain(kept).collect()
+    lost.chain(gone).chain(faults).chain(kept).collect()
 }
 
 /// Returns a remark that follows the group's name, and does not make the cluster degraded.

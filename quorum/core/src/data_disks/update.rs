@@ -1,6 +1,6 @@
 //! The changes that nodes request to the records. Each can arrive late or twice.
 
-use super::{Disk, HeldDisk, Holder, NodeId, Reach, Record, is_release_due, records, records_of};
+use super::{Disk, HeldDisk, Holder, NodeId, Reach, Record, is_release_due, records};
 use crate::change::Verb;
 use crate::ids::Position;
 use crate::views::{Edit, Group, Node, Views, key, one_line};
@@ -120,16 +120,6 @@ impl Update {
             }
         }
         Ok(())
-    }
-
-    /// Returns the change by which an operator vouches for a node that has lost `group`.
-    pub(crate) fn vouching_for(views: &Views, group: &str, node: &str) -> Option<Self> {
-        let earlier = records_of(views, group).flat_map(|record| {
-            let holders = record.holders.iter();
-            holders.filter(|one| one.name(views) == node && !record.is_current(views, one))
-        });
-        let tokens: BTreeSet<u64> = earlier.map(|holder| holder.token).collect();
-        (!tokens.is_empty()).then_some(Self::Leave(tokens))
     }
 }
 

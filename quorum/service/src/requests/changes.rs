@@ -7,9 +7,9 @@ use crate::runtime::clock;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{
     AcceptNoAptpl, AddNetwork, AddResource, ApplyStep, CheckStep, ClearNode, ClearResource,
-    CreateGroup, DeleteConfig, DeleteGroup, EvictNode, FollowFiles, HoldCluster, HoldGroup,
-    LeaveNode, MoveDisplacing, MoveGroup, NewDisk, NewResource, PauseDisplacing, PauseNode,
-    RedefineGuest, RefillCopy, ReleaseGroup, RemoveNetwork, RemoveResource, RenameGroup,
+    CreateGroup, DeleteConfig, DeleteGroup, EvictNode, FollowFiles, ForgetDisk, HoldCluster,
+    HoldGroup, LeaveNode, MoveDisplacing, MoveGroup, NewDisk, NewResource, PauseDisplacing,
+    PauseNode, RedefineGuest, RefillCopy, ReleaseGroup, RemoveNetwork, RemoveResource, RenameGroup,
     RestartGroup, RestoreGroup, ResumeNode, SetConfig, SetGroup, SetNetwork, SetNode, SetResource,
     Settings, StartCluster, StartGroup, StartGroupFrom, StartResource, StopCluster, StopGroup,
     StopResource, StopWithDependents, UnfollowFiles, UnholdCluster, UnholdGroup, WantDisk,
@@ -144,6 +144,11 @@ pub(crate) fn delete_group(DeleteGroup { group, yes }: DeleteGroup) -> ParsedCha
 pub(crate) fn release_group(ReleaseGroup { group, node, yes }: ReleaseGroup) -> ParsedChange {
     let goal = Goal::Settled(group.clone());
     Ok((Verb::ReleaseGroup { group, node, yes }, Some(goal)))
+}
+
+pub(crate) fn forget_disk(request: ForgetDisk) -> ParsedChange {
+    let (group, wwid, yes) = (request.group, request.wwid, request.yes);
+    Ok((Verb::ForgetDisk { group, wwid, yes }, None))
 }
 
 pub(crate) fn set_resource(request: SetResource) -> ParsedChange {

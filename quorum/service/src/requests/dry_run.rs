@@ -44,6 +44,7 @@ pub(super) fn dry_run(cx: &Context, ask: Ask, mut change: Change, remarks: Vec<S
     // A dry run changes nothing, so it needs no confirmation.
     if let Verb::DeleteGroup { yes, .. }
     | Verb::ReleaseGroup { yes, .. }
+    | Verb::ForgetDisk { yes, .. }
     | Verb::StartRoll { yes, .. }
     | Verb::EvictNode { yes, .. } = &mut change.verb
     {

@@ -180,6 +180,7 @@ impl Service {
             Kind::MoveDisplacing => Change(|_, ask| changes::move_displacing(ask.read()?)),
             Kind::MoveGroup => Change(|_, ask| changes::move_group(ask.read()?)),
             Kind::SetGroup => Change(|_, ask| changes::set_group(ask.read()?)),
+            Kind::ForgetDisk => Change(|_, ask| changes::forget_disk(ask.read()?)),
             Kind::HoldGroup => Change(|_, ask| changes::hold_group(ask.read()?)),
             Kind::UnholdGroup => Change(|_, ask| changes::unhold_group(ask.read()?)),
             Kind::RenameGroup => Change(|_, ask| changes::rename_group(ask.read()?)),

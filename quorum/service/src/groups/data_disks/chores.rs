@@ -149,13 +149,13 @@ fn start_release(shared: &Arc<Shared>, record: &Record) -> std::io::Result<()> {
 
 /// Returns whether a disk of the stopped group is about to be released.
 pub(super) fn is_releasing(cx: &Context, group: &str) -> bool {
-    let (views, me) = (cx.node.views(), own_node(cx).map(NodeId::of));
+    let (views, me) = (cx.node.views(), own_node(cx));
     records_of(views, group).any(|record| {
-        is_release_due(views, record)
+        is_release_due(views, record) && me.is_some_and(|me| record.reach(me) == Reach::Present)
             || record
                 .holders
                 .iter()
-                .any(|one| Some(&one.node) == me.as_ref())
+                .any(|one| me.is_some_and(|me| one.node == NodeId::of(me)))
     })
 }
 
