@@ -44,6 +44,7 @@ mod topology;
 pub(crate) mod type_names;
 mod validator;
 mod verb;
+mod volumes;
 mod watchdog;
 
 pub use configure::{Revision, configured, digest, is_configuration};
@@ -272,6 +273,7 @@ impl Change {
             return Err(refuse(problem.code, problem.text));
         }
         external_work::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
+        volumes::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         type_names::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         secrets::check_references(&effects, &after)?;
         if let Verb::AddResource { group, .. } | Verb::SetResource { group, .. } = &self.verb {

@@ -24,13 +24,13 @@ pub use crate::node::storage::{resource_states, set_reserving};
 pub use chores::{Chore, chores, is_release_due, watches};
 pub use holdings::{HeldDisk, Holdings};
 pub use record::{Disk, Holder, NodeId, Reach, Record, records, records_of};
-pub(crate) use record::{ROOT, Records, records_with_lost_paths};
-pub(crate) use source::{GroupDisks, fence_list};
+pub(crate) use record::{ROOT, Records, is_legacy_run, records_with_lost_paths};
+pub(crate) use source::{GroupDisks, fence_list, is_unprotected};
 pub use source::{
     Policy, Source, activates_volumes, attaches_disks, groups_with_disks_on, lost_disk_wait,
     sources_before, sources_of,
 };
-pub use status::{fault, problems, warning};
+pub use status::{fault, problems, warnings};
 pub use update::{Update, check_claim};
 
 /// The facts about the resource type `volume-group`.

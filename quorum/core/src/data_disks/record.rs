@@ -225,3 +225,11 @@ pub(crate) fn records_with_lost_paths(views: &Views) -> impl Iterator<Item = &Re
     let names = views.data_disks.with_lost_paths.keys();
     names.filter_map(|name| views.data_disks.all.get(name))
 }
+
+/// Returns whether the group has been running with disks since before level 4.
+pub(crate) fn is_legacy_run(views: &Views, group: &str) -> bool {
+    records_of(views, group).any(|record| {
+        let mut holders = record.holders.iter();
+        holders.any(|one| one.is_legacy && record.is_current(views, one))
+    })
+}

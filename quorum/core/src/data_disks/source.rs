@@ -3,6 +3,7 @@
 use crate::fencing::FencingMethod;
 use crate::ids::Position;
 use crate::kinds::{Fencing, Role, TypeFacts, Volume, volume_of};
+use crate::level::Level;
 use crate::views::{Group, Resource, Views};
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -210,6 +211,29 @@ fn owns_volume(views: &Views, group: &Group, resource: &Resource) -> bool {
     let mut above = dependents(group, resource);
     let is_unfenced = above.any(|one| is_waived(one) && !TypeFacts::of(&one.kind).is_guest());
     !is_shared && !is_unfenced && !group.resources.values().any(is_below)
+}
+
+/// Returns whether `resource` activates a volume that neither a reservation, a mirror nor the
+/// setting `proof` covers.
+pub(crate) fn is_unprotected(views: &Views, group: &Group, resource: &Resource) -> bool {
+    let Some(source) = volume_source(resource) else {
+        return false;
+    };
+    let needs = |above: &Resource, below: &Resource| {
+        dependents(group, below).any(|one| one.name == above.name)
+    };
+    let covers = |one: &Resource| {
+        let facts = TypeFacts::of(&one.kind);
+        // LVM leaves the writing to the file system above it, whose own `fence` then decides.
+        let decides = matches!(source, Source::VolumeGroup(_))
+            && matches!(facts.fencing, Fencing::Reservation | Fencing::Missing);
+        (facts.is_mirrored() || decides) && needs(one, resource)
+            || facts.is_mirrored() && needs(resource, one)
+    };
+    let is_reserved = views.cluster.has_level(Level::FOUR) && owns_volume(views, group, resource);
+    !is_reserved
+        && Policy::of(group, &source) != Policy::Accept
+        && !group.resources.values().any(covers)
 }
 
 /// Returns the resources that need `resource`, directly or not.

@@ -1,9 +1,10 @@
 //! Describes the state of data disks for the operator.
 
 use super::{
-    Reach, Record, Source, Update, records, records_of, records_with_lost_paths, sources_of,
-    watches,
+    Reach, Update, is_legacy_run, is_unprotected, records, records_of, records_with_lost_paths,
+    sources_of, watches,
 };
+use crate::kinds::TypeFacts;
 use crate::level::Level;
 use crate::views::{Group, Node, Views};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,27 +59,35 @@ pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> 
     lost.chain(gone).chain(faults).chain(kept).collect()
 }
 
-/// Returns a remark that follows the group's name, and does not make the cluster degraded.
-#[must_use]
-pub fn warning(views: &Views, group: &Group) -> Option<String> {
+/// Returns the remarks that follow the group's name, and do not make the cluster degraded.
+pub fn warnings(views: &Views, group: &Group) -> impl Iterator<Item = String> + use<> {
+    let gap = old_fencing(views, group).or_else(|| unprotected_volume(views, group));
+    gap.into_iter().chain(kept_reservation(views, &group.name))
+}
+
+fn unprotected_volume(views: &Views, group: &Group) -> Option<String> {
+    let mut resources = group.resources.values();
+    let volume = resources.find(|one| is_unprotected(views, group, one))?;
+    Some(format!(
+        "reserves no disk below {}: qctl group set {} proof=power, or proof=lease to accept that",
+        volume.name, group.name
+    ))
+}
+
+fn old_fencing(views: &Views, group: &Group) -> Option<String> {
     let name = &group.name;
     let next = if views.cluster.has_level(Level::FOUR) {
-        let mut records = records_of(views, name);
-        let is_legacy = |record: &Record| {
-            record
-                .holders
-                .iter()
-                .any(|one| one.is_legacy && record.is_current(views, one))
-        };
-        if !records.any(is_legacy) {
-            return kept_reservation(views, name);
-        }
-        format!("qctl group restart {name}, or move it")
+        is_legacy_run(views, name).then(|| format!("qctl group restart {name}, or move it"))?
     } else {
-        let resources = group.resources.values();
-        let mut sources = resources.flat_map(|one| sources_of(views, group, one));
-        // Only a node can find out whether a guest has block devices.
-        sources.find(|source| !matches!(source, Source::Guest(_)))?;
+        group.resources.values().find(|one| {
+            // Only a node can find out whether a guest has block devices that it does not list.
+            let lists_disks = one
+                .parameters
+                .get("fence")
+                .is_some_and(|list| list != "none");
+            (lists_disks || !TypeFacts::of(&one.kind).is_guest())
+                && !sources_of(views, group, one).is_empty()
+        })?;
         "qctl cluster upgrade".to_owned()
     };
     Some(format!(

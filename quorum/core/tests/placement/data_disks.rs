@@ -1,17 +1,17 @@
 //! The script commands for data disks.
 //!
 //! ```text
-//! data hold G WWID               the node of G asks to take the disk
+//! data hold G WWID [--legacy]    the node of G asks to take the disk
 //! data retire WWID               the disk leaves its group's stack
 //! data reach N WWID HOW          N reports its paths: present, lost or overdue
-//! data chores N [dirty]          N does what is due; with `dirty` it has torn nothing down
+//! data chores N [--dirty]        N does what is due; with `--dirty` it has torn nothing down
 //! data status                    prints warnings, problems and records
 //! ```
 
 use super::world::World;
 use quorum_core::resource::internal::{
     Chore, Disk, HeldDisk, Holdings, NodeId, Reach, Record, Update, chores, problems, records,
-    sources_of, warning,
+    sources_of, warnings,
 };
 use quorum_sim::typed::{Words, format_refusal};
 
@@ -23,7 +23,7 @@ pub(crate) fn run(world: &mut World, words: &Words) -> Result<String, String> {
             let holdings = Holdings {
                 group: group.name.clone(),
                 assignment: group.assignment.as_ref().ok_or("it has no node")?.at,
-                is_legacy: words.has("legacy"),
+                is_legacy: words.has("--legacy"),
                 ..Holdings::default()
             };
             let (wwid, resources) = (words.at(2)?, group.resources.values());
@@ -53,7 +53,7 @@ pub(crate) fn run(world: &mut World, words: &Words) -> Result<String, String> {
             };
             Update::Reach(words.at(2)?.into(), NodeId::of(node), reach)
         }
-        "chores" => return do_chores(world, words.at(1)?, words.has("dirty")),
+        "chores" => return do_chores(world, words.at(1)?, words.has("--dirty")),
         "status" => return Ok(status(world)),
         other => return Err(format!("unknown command {other}")),
     };
@@ -94,7 +94,7 @@ fn status(world: &World) -> String {
     let views = world.database.views();
     let mut lines = problems(views, |name| world.seen.is_member(name));
     for (name, group) in &views.groups {
-        lines.extend(warning(views, group).map(|text| format!("warning: {name} {text}")));
+        lines.extend(warnings(views, group).map(|text| format!("warning: {name} {text}")));
     }
     for record in records(views) {
         let state = record.taken_by.as_ref().map_or("free", |_| "reserved");

@@ -58,6 +58,9 @@ pub(crate) fn documents<'a>(
                 .warning
                 .get_or_insert(format!("relies on power fencing, but {what}: {next}"));
         }
+        let of_disks = quorum_core::resource::internal::warnings(views, group);
+        let all = document.warning.take().into_iter().chain(of_disks);
+        document.warning = all.reduce(|first, next| format!("{first}. It also {next}"));
         (group.name.clone(), document)
     })
 }
@@ -91,9 +94,7 @@ fn document(
         after_ms: method.map(|_| super::view::ms(after)),
         text,
         unfenced_storage: storage_names(node.views(), group),
-        warning: shortfall(node.views(), group)
-            .map(|(what, next)| format!("{what}: {next}"))
-            .or_else(|| quorum_core::resource::internal::warning(node.views(), group)),
+        warning: shortfall(node.views(), group).map(|(what, next)| format!("{what}: {next}")),
         awaits_power_off,
     }
     .into()
