@@ -217,6 +217,32 @@ fn sets_rules_and_properties_become_settings_of_groups() {
 }
 
 #[test]
+fn volumes_run_on_reserved_disks_without_a_power_device() {
+    let disk = agent_xml(
+        "disk",
+        "Filesystem",
+        "device=/dev/mapper/v directory=/a fstype=ext4",
+        "",
+    );
+    for (agent, parameters) in [
+        ("LVM-activate", "vgname=vg vg_access_mode=system_id"),
+        (
+            "crypt",
+            "encrypted_dev=/dev/sdb crypt_dev=v crypt_type=luks2 key_file=/etc/v",
+        ),
+        ("mdraid", "mdadm_conf=/etc/md.conf md_dev=/dev/md0"),
+        ("ZFS", "pool=tank"),
+    ] {
+        let volume = agent_xml("volume", agent, parameters, "");
+        let (document, tables) =
+            import(&format!(r#"<group id="db">{volume}{disk}</group>"#), "", "");
+        assert_eq!(document["stopped"], json!([]), "{document:#}");
+        assert!(tables.contains(r#"kind = "filesystem""#), "{tables}");
+        assert!(document.to_string().contains("its disks can be reserved"));
+    }
+}
+
+#[test]
 fn fencing_is_never_guessed_and_incomplete_groups_stay_stopped() {
     let fence = attribute_set_xml("instance_attributes", "passwd=hunter2");
     let resources = [

@@ -315,7 +315,12 @@ pub(crate) fn volume_of(kind: &str) -> Option<Volume> {
     if kind == VOLUME_GROUP.name {
         return Some(Volume::Group { name: "name" });
     }
-    Some(match kind.strip_prefix("ocf:heartbeat:")? {
+    volume_of_agent(kind.strip_prefix("ocf:heartbeat:")?)
+}
+
+/// The table of storage agents, for both the cluster and the Pacemaker importer.
+fn volume_of_agent(name: &str) -> Option<Volume> {
+    Some(match name {
         "LVM" => Volume::Group { name: "volgrpname" },
         "LVM-activate" => Volume::Group { name: "vgname" },
         "crypt" => Volume::Crypt {
@@ -348,8 +353,11 @@ fn ocf_agent_facts(agent: &str) -> TypeFacts {
             address_parameter: Some("ip"),
             ..OCF
         },
-        "IPaddr" | "IPv6addr" | "LVM" | "LVM-activate" | "Raid1" | "ZFS" | "crypt" | "lvmlockd"
-        | "mdraid" => TypeFacts {
+        "IPaddr" | "IPv6addr" | "lvmlockd" => TypeFacts {
+            role: Role::Infrastructure,
+            ..OCF
+        },
+        name if volume_of_agent(name).is_some() => TypeFacts {
             role: Role::Infrastructure,
             ..OCF
         },

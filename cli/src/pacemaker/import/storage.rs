@@ -7,6 +7,7 @@
 
 use super::draft::{Draft, Instances, Member, Parameters, reachable};
 use quorum_core::fencing::FencingMethod;
+use quorum_core::resource::internal::activates_volumes;
 use quorum_resources::kinds::vm::{self, Definition};
 use quorum_resources::kinds::{self, filesystem};
 use std::path::Path;
@@ -28,19 +29,10 @@ const REMOTE_FILE_SYSTEMS: [&str; 8] = [
 
 pub(super) fn translate(draft: &mut Draft) {
     for at in 0..draft.members.len() {
-        let group = draft.members[at].group;
-        match ocf_agent(&draft.members[at]) {
-            "Filesystem" => translate_file_system(draft, at),
-            "Raid1" | "mdraid" | "ZFS" => require_power(draft, at),
-            // A volume writes nothing by itself, so the file system on it is what needs fencing.
-            "LVM" | "LVM-activate"
-                if !draft
-                    .members_in(group)
-                    .any(|one| provided_path(one).is_some()) =>
-            {
-                require_power(draft, at);
-            }
-            _ => {}
+        if ocf_agent(&draft.members[at]) == "Filesystem" {
+            translate_file_system(draft, at);
+        } else if activates_volumes(&draft.members[at].kind) {
+            translate_volume(draft, at);
         }
     }
     for at in 0..draft.members.len() {
@@ -49,6 +41,22 @@ pub(super) fn translate(draft: &mut Draft) {
         } else if draft.members[at].facts().works_outside_group() {
             fence_external_work(draft, at);
         }
+    }
+}
+
+/// The cluster reserves a volume's disks, but a CIB does not show whether they support that.
+fn translate_volume(draft: &mut Draft, at: usize) {
+    let (id, group) = (draft.members[at].id.clone(), draft.members[at].group);
+    let mut below = needed_by(draft, at).into_iter();
+    if below.any(|one| draft.members[one].facts().is_mirrored()) {
+        return;
+    }
+    if has_power(draft, group) {
+        draft.groups[group].values.insert("proof", "power".into());
+    } else {
+        let text = "it starts only if all its disks can be reserved; if they cannot, set the \
+                    group's `proof` to power, or to lease to accept the risk";
+        draft.note(&id, text);
     }
 }
 
@@ -119,11 +127,18 @@ fn translate_file_system(draft: &mut Draft, at: usize) {
         draft.hold_member(at, format!("no mirror in its group provides {device}"));
     } else if !is_whole_disk(&device) && has_power(draft, group) || !use_built_in_type(draft, at) {
         require_power(draft, at);
-    } else if !is_whole_disk(&device) {
+    } else if !is_whole_disk(&device) && !is_on_volume(draft, at) {
         let reason =
-            "the device may be a volume; for fencing, set parameters.fence to the underlying disk";
+            "the device may be a volume; for fencing, set parameters.fence to the underlying disks";
         draft.hold_member(at, reason);
     }
+}
+
+/// Returns whether a member needs a volume whose disks the cluster reserves.
+fn is_on_volume(draft: &Draft, member: usize) -> bool {
+    let below = needed_by(draft, member);
+    let below = || below.iter().map(|one| &draft.members[*one]);
+    below().any(|one| activates_volumes(&one.kind)) && !below().any(|one| one.facts().is_mirrored())
 }
 
 /// Returns a member and the members that start before it.
