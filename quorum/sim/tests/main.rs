@@ -3,6 +3,7 @@
 mod absence;
 mod cluster_guards;
 mod cluster_traces;
+mod data_disks;
 mod disk_sets;
 mod exhaustive;
 mod giving_way;

@@ -29,6 +29,7 @@
 //! | groups with dependencies and priorities | `ordered_runs` |
 //! | nodes that are marked absent | `absence_runs` |
 //! | disks without APTPL | `no_aptpl_runs` |
+//! | the reservations of data disks | `data_disks` |
 //! | watchdogs | `watchdog` |
 //! | power devices and fence agents | `power` |
 //! | the commands and reboots of a roll | `roll` |
@@ -59,6 +60,7 @@ mod cables;
 pub mod checkers;
 mod contender;
 mod counts;
+mod data_disks;
 mod databases;
 mod disks;
 mod faults;
@@ -105,6 +107,7 @@ mod writer;
 
 /// Items for this project's tests. They may change in any release.
 pub mod internal {
+    pub use super::data_disks::{Mistake, run_with_data_disks};
     pub use super::no_aptpl_runs::run_without_aptpl;
     pub use super::write_faults::run_with_write_faults;
 }

@@ -23,7 +23,11 @@ impl World {
             }
             Output::Disk(_) => {}
             Output::Power(output) => self.execute_power_output(number, *output),
-            Output::Monitor(order) => self.send_monitor_order(number, order),
+            Output::Monitor(order) => {
+                if let Some(order) = self.data_disks.intercept(number, order) {
+                    self.send_monitor_order(number, order);
+                }
+            }
             Output::Answer { ticket, answer } => {
                 if !matches!(answer, Answer::Unknown { .. }) {
                     self.on_request_answered(ticket, &answer);

@@ -78,6 +78,8 @@ pub(super) enum Step {
     Choose,
     /// The hosts take their next steps in a roll.
     Roll,
+    /// The hosts take their next steps with data disks.
+    DataDisks,
     /// An event of a fence agent or a power device.
     Power(PowerStep),
 }
@@ -108,6 +110,7 @@ impl Step {
             | Self::Libvirt(_)
             | Self::Choose
             | Self::Roll
+            | Self::DataDisks
             | Self::Power(_)
             | Self::RetryRequest(_) => None,
         }

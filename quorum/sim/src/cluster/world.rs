@@ -125,6 +125,7 @@ pub struct World {
     pub(super) operators: super::operators::Operators,
     pub(super) guests: super::guests::Guests,
     pub(super) power: super::power::PowerDevices,
+    pub(super) data_disks: super::data_disks::DataDisks,
     pub(super) roll: super::roll::RollHosts,
     /// The invariant checkers.
     pub checkers: Checkers,
@@ -215,6 +216,7 @@ impl World {
             operators: super::operators::Operators::default(),
             guests: super::guests::Guests::default(),
             power: super::power::PowerDevices::default(),
+            data_disks: super::data_disks::DataDisks::default(),
             roll: super::roll::RollHosts::default(),
             checkers: Checkers::default(),
             counts: BTreeMap::new(),
@@ -401,6 +403,7 @@ impl World {
             Step::RetryRequest(ticket) => self.retry_request(ticket),
             Step::Libvirt(number) => self.step_libvirt(number),
             Step::Choose => self.choose_disks(),
+            Step::DataDisks => self.poll_data_disks(),
             Step::Roll => self.poll_roll(),
             Step::Power(step) => self.step_power(step),
             Step::Monitors(..)
@@ -570,6 +573,7 @@ impl World {
 
     /// Terminates a host's service and leaves its groups running.
     pub(super) fn stop_service(&mut self, number: u8) {
+        self.data_disks.on_service_end(number);
         let slots: Vec<_> = self.hosts[&number].slots.all.keys().copied().collect();
         for slot in slots {
             self.close_log(number, slot);
@@ -596,6 +600,7 @@ impl World {
         let now = self.now;
         self.host(number).clock.go_on(now);
         self.host(number).monitors.on_host_death();
+        self.data_disks.on_host_death(number);
         self.power.on_host_death(number);
         self.poll_guest_workers();
         Checkers::check_groups(self);

@@ -1,0 +1,89 @@
+//! Random runs in which groups with data disks stop and move often, and hosts lose their paths.
+
+use super::{Mistake, RESOURCE};
+use crate::cluster::initial_log::{GROUPS, apply_verb, database, node_name};
+use crate::cluster::plan::{build_world_with, heal_and_check, pick};
+use crate::cluster::{Report, World};
+use crate::phases::run_fault_phase;
+use crate::rng::Rng;
+use quorum_core::change::{NewResource, Setting, Verb};
+use quorum_core::database::Database;
+use quorum_core::level::Level;
+use quorum_core::node::Guards;
+use std::time::Duration;
+
+/// Simulates the cluster generated from `seed`, with a data disk for each group.
+#[must_use]
+pub fn run_with_data_disks(seed: u64, mistake: Option<Mistake>) -> Report {
+    let mut rng = Rng(seed);
+    let mut world = build_world_with(&mut rng, Guards::default(), initial_log);
+    (world.data_disks.is_enabled, world.data_disks.mistake) = (true, mistake);
+    // A quorum disk that loses acknowledged entries also loses holders.
+    world.keeps_writes = true;
+    world.timeline = Some(Vec::new());
+    world.poll_data_disks();
+    let (lease, hosts) = (world.times.lease, world.host_numbers());
+    world.run(lease * 3);
+    let end = world.now + lease * 30;
+    run_fault_phase(&mut world, end, |world| {
+        let (host, group) = (pick(&mut rng, &hosts), pick(&mut rng, &GROUPS).to_owned());
+        match rng.below(16) {
+            0 | 1 => drop(world.request_change(host, Verb::StopGroup { group })),
+            2..=4 => drop(world.request_change(host, Verb::StartGroup { group })),
+            5 | 6 => drop(world.data_disks.cut.insert((host, group))),
+            7 => world.data_disks.cut.retain(|(on, _)| *on != host),
+            _ => world.inject_random_event(&mut rng),
+        }
+        world.run(pick(
+            &mut rng,
+            &[Duration::ZERO, lease / 20, lease / 7, lease / 2],
+        ));
+    });
+    world.data_disks.cut.clear();
+    if !world.is_broken() {
+        heal_and_check(&mut world);
+    }
+    if !world.is_broken() {
+        check_disks_become_free(&mut world);
+    }
+    Report::from_world(world)
+}
+
+fn initial_log(nodes: u8) -> Database {
+    let mut log = database(nodes, &GROUPS, Level::NEWEST);
+    for group in GROUPS.map(str::to_owned) {
+        let resource = NewResource {
+            name: RESOURCE.into(),
+            kind: quorum_core::kinds::FILESYSTEM.name.into(),
+            settings: vec![Setting::new("disk", format!("/dev/{group}"))],
+        };
+        apply_verb(&mut log, Verb::AddResource { group, resource });
+    }
+    log
+}
+
+/// Stops all groups. Only a machine that has left the cluster needs the operator's word.
+fn check_disks_become_free(world: &mut World) {
+    let Some(owner) = world.owner() else { return };
+    let mut gone = world.host_numbers();
+    gone.retain(|host| !world.is_cluster_node(*host));
+    for host in gone {
+        world.kill(host);
+        for group in GROUPS.map(str::to_owned) {
+            let (node, yes) = (node_name(host), true);
+            world.request_change(owner, Verb::ReleaseGroup { group, node, yes });
+        }
+    }
+    for group in GROUPS.map(str::to_owned) {
+        world.request_change(owner, Verb::StopGroup { group });
+    }
+    for _ in 0..30 {
+        world.run(world.times.lease);
+        if world.data_disks.reservations.is_empty() {
+            return world.count("all data disks free");
+        }
+    }
+    let left = &world.data_disks.reservations;
+    let violation = format!("the disks of stopped groups stay reserved: {left:?}");
+    world.checkers.record_violation(world.now, violation);
+}

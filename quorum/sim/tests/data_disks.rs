@@ -1,0 +1,44 @@
+//! Tests that no data disk is open to a lost node, and that the checker notices a broken rule.
+
+use quorum_sim::cluster::internal::{Mistake, run_with_data_disks};
+
+/// `DATA_DISK_SEEDS=FROM..END` selects other seeds.
+#[test]
+fn no_disk_is_open_to_queued_writes_and_all_become_free() {
+    let range = std::env::var("DATA_DISK_SEEDS").unwrap_or_else(|_| "0..12".into());
+    let (from, end) = range.split_once("..").unwrap();
+    let (mut released, mut failures, mut timeline) = (0, Vec::new(), Vec::new());
+    for seed in from.parse().unwrap()..end.parse().unwrap() {
+        let report = run_with_data_disks(seed, None);
+        released += report.counts.get("data disk released").unwrap_or(&0);
+        if let Some(violation) = report.violations.first() {
+            failures.push(format!("seed {seed}: {violation}"));
+            timeline = report.timeline;
+        }
+    }
+    let (timeline, failures) = (timeline.join("\n"), failures.join("\n"));
+    assert!(failures.is_empty(), "{timeline}\n{failures}");
+    assert!(released > 0);
+}
+
+fn assert_found(mistake: Mistake) {
+    let mut violations =
+        (0..40).flat_map(|seed| run_with_data_disks(seed, Some(mistake)).violations);
+    let first = violations.next().expect("a seed finds a violation");
+    assert!(first.contains("is open to the queued writes"), "{first}");
+}
+
+#[test]
+fn a_release_at_every_stop_opens_a_disk() {
+    assert_found(Mistake::ReleasesAtEveryStop);
+}
+
+#[test]
+fn a_take_before_the_log_entry_opens_a_disk() {
+    assert_found(Mistake::TakesBeforeLogging);
+}
+
+#[test]
+fn leaving_before_the_teardown_opens_a_disk() {
+    assert_found(Mistake::LeavesBeforeTeardown);
+}
