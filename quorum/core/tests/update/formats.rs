@@ -3,9 +3,12 @@
 //!
 //! Never regenerate an image. When a format changes, add a new one.
 
-use quorum_core::database::{Database, Transaction, TransactionPayload};
+use quorum_core::change::Change;
+use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
 use quorum_core::ids::{Epoch, NodeNumber, Position};
 use quorum_core::node::Message;
+use quorum_core::placement::Seen;
+use quorum_core::resource::internal::{Disk, HeldDisk, Holdings, NodeId, Reach, Source, Update};
 use quorum_core::update::{Bytes, DatabaseReplica, Record, ReplicationMessage, Snapshot};
 use std::path::Path;
 use std::sync::Arc;
@@ -27,9 +30,9 @@ fn records() -> Vec<Record> {
         place,
     };
     let effects = vec![
-        quorum_core::database::Effect::Set("groups/web/node".parse().expect("a key"), "b".into()),
-        quorum_core::database::Effect::Set("nodes/b/number".parse().expect("a key"), 2.into()),
-        quorum_core::database::Effect::Set("nodes/b/paused".parse().expect("a key"), true.into()),
+        Effect::Set("groups/web/node".parse().expect("a key"), "b".into()),
+        Effect::Set("nodes/b/number".parse().expect("a key"), 2.into()),
+        Effect::Set("nodes/b/paused".parse().expect("a key"), true.into()),
     ];
     let begins = TransactionPayload::Epoch { mark: 77, effects };
     let refusal = quorum_core::database::Refusal {
@@ -141,4 +144,85 @@ fn a_damaged_file_is_refused() {
             "cut at {at}"
         );
     }
+}
+
+/// Builds a record in which every field is set, from the requests of a node.
+fn make_data_disk_record() -> Vec<u8> {
+    let set = |key: &str, value: Value| Effect::Set(key.parse().expect("a key"), value);
+    let mut database = Database::new().with(&[
+        set("cluster/level", 4.into()),
+        set("nodes/b/number", 2.into()),
+        set("nodes/b/fingerprint", "key-of-b".into()),
+        set("groups/db/node", "b".into()),
+        set("groups/db/assigned", "3.7".into()),
+    ]);
+    let assignment = "3.7".parse().expect("a position");
+    let node = NodeId::of(database.views().nodes.get("b").expect("the node"));
+    let hold = Update::Hold {
+        group: "db".into(),
+        assignment,
+        is_legacy: true,
+        disks: vec![held_disk()],
+    };
+    for update in [hold, Update::Reach("naa1".into(), node, Reach::Overdue)] {
+        let effects =
+            Change::from(update.to_verb()).validate(&database, &Seen::default(), assignment);
+        database = database.with(&effects.expect("it is valid"));
+    }
+    let mut record = held_disk()
+        .record(database.views())
+        .expect("a record")
+        .clone();
+    record.former.insert("old".into(), assignment);
+    minicbor::to_vec(record).expect("it can be encoded")
+}
+
+fn held_disk() -> HeldDisk {
+    HeldDisk {
+        disk: Disk {
+            wwid: "naa1".into(),
+            name: "/dev/sdb".into(),
+            is_in_sysfs: true,
+        },
+        token: 77,
+        sources: [
+            Source::Device("/dev/vg/db".into()),
+            Source::Listed("/dev/sdb".into()),
+            Source::Guest("vm".into()),
+            Source::VolumeGroup("vg".into()),
+            Source::Crypt("/dev/sdb".into(), "db".into()),
+            Source::Array("/etc/md.conf".into(), "/dev/md0".into()),
+            Source::Pool("tank".into()),
+        ]
+        .into(),
+    }
+}
+
+#[test]
+fn the_first_record_of_a_data_disk_is_found_under_its_key() {
+    let views_of = |bytes| {
+        let key = "data_disks/naa1-9e90a4e7".parse().expect("a key");
+        Database::new()
+            .with(&[Effect::Set(key, Value::Bytes(bytes))])
+            .views()
+            .clone()
+    };
+    let stored = views_of(read_golden_image("data-disk-1", make_data_disk_record));
+    assert!(held_disk().record(&stored).is_some());
+    assert_eq!(stored, views_of(make_data_disk_record()));
+}
+
+#[test]
+fn the_first_holdings_of_a_node_are_decoded() {
+    let holdings = Holdings {
+        group: "db".into(),
+        assignment: "3.7".parse().expect("a position"),
+        disks: [("naa1".into(), held_disk())].into(),
+        taken: ["naa1".into()].into(),
+        started: [("disk".into(), held_disk().sources)].into(),
+        activated: [Source::Pool("tank".into())].into(),
+        ..Holdings::default()
+    };
+    let image = read_golden_image("holdings-1", || holdings.to_bytes());
+    assert_eq!(Holdings::from_bytes(&image), Some(holdings));
 }
