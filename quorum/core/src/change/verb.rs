@@ -502,7 +502,7 @@ pub enum Verb {
 
     /// Like `KeepFiles`, but only under one assignment. Only a node's service requests this.
     #[doc(hidden)]
-    #[n(263)]
+    #[n(283)]
     RecordFiles {
         /// The group.
         #[n(0)]
