@@ -189,6 +189,7 @@ impl Validator<'_> {
                 let text = format!("a power device of {name} is being tested. Wait for the result");
                 return Err(refuse(code::REFUSED, text));
             }
+            check_owed_on_is_kept(old, new)?;
             if devices_of(new).any(Device::is_delayed) {
                 before
                     .cluster
@@ -229,6 +230,25 @@ impl Validator<'_> {
 
 fn devices_of(node: &Node) -> impl Iterator<Item = &Device> {
     node.power.methods.iter().flat_map(|method| &method.devices)
+}
+
+/// Refuses to remove or renumber a method that has yet to send `on`, since a machine or a feed would
+/// stay off. A method that fails to fence a lost node can still be replaced.
+fn check_owed_on_is_kept(old: &Node, new: &Node) -> Validated<()> {
+    let power = &old.power;
+    let tested = power.unresolved().filter(|_| power.is_test_request);
+    let due = power.request.and_then(|request| request.then_on);
+    let mut owing = tested.map(|(index, _)| index).chain(due);
+    let id = |node: &Node, index: usize| node.power.methods.get(index).map(Method::id);
+    let Some(index) = owing.find(|index| id(old, *index) != id(new, *index)) else {
+        return Ok(());
+    };
+    let text = format!(
+        "power method {} of {} has yet to undo its \"off\". Repeat the command in a minute",
+        index + 1,
+        old.name
+    );
+    Err(refuse(code::REFUSED, text))
 }
 
 /// Refuses a device that belongs to another node. It would pass every check while both nodes run.
