@@ -4,6 +4,7 @@ mod alarms;
 mod arbitration;
 mod completion;
 mod coordination;
+mod copy_contents;
 mod history;
 mod limits;
 mod locations;

@@ -589,7 +589,7 @@ class Findings(Admin):
             self.snapshot_after_crash,
         ]
 
-    def at_random(self, seed: int, power_losses: list[Round]) -> Round:
+    def at_random(self, seed: int, power_losses: list[Round], more: list[Round]) -> Round:
         """A round that draws an action of the administrator, or a loss of power."""
         dice = random.Random(seed)
         actions: list[Round] = [
@@ -623,7 +623,7 @@ class Findings(Admin):
             self.lab.qctl(min(self.lab.on), "group", "start", "db")
             for file in sorted(ARCHIVE.glob("?" * 24), key=os.path.getmtime)[:-8]:
                 file.unlink()
-            return dice.choice(dice.choice([actions, faults]))(status)
+            return dice.choice(dice.choice([actions, more, faults]))(status)
 
         return one
 

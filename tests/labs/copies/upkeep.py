@@ -261,7 +261,7 @@ class Upkeep(Findings):
         self.until_said(primary, "tablespaces")
         self.lab.ask("DROP TABLESPACE space")
         self.lab.ask("CHECKPOINT")
-        return "a new tablespace got a warning"
+        return "a new tablespace was reported"
 
     def secret_password(self, _: Status) -> str:
         with self.altered(shared_preload_libraries="pg_stat_statements"):
