@@ -54,9 +54,14 @@ fn the_disk_is_reserved_until_the_group_stops() {
     let Some(_device) = create(&world) else {
         return;
     };
+    // The service restarts under the new name, and must still know its holdings.
+    world.run("a", &["node", "set", "b", "name=c"]).done();
+    world.until_stored("b");
     world.kill_service("b");
     let _service = world.serve("b");
-    world.run("a", &["resource", "stop", "files.disk"]).done();
+    for verb in ["stop", "start", "stop"] {
+        world.run("a", &["resource", verb, "files.disk"]).done();
+    }
     assert!(is_reserved(&world));
     world.run("a", &["group", "stop", "files"]).done();
     until("a free disk", || (!is_reserved(&world)).then_some(()));

@@ -278,9 +278,73 @@ fn is_entirely_on_disks(device: &Path, disks: &[PathBuf], depth: usize) -> bool 
 
 #[cfg(test)]
 mod tests {
-    use super::{DEPTH_MAX, is_entirely_on_disks};
+    use super::{
+        COMMAND_TIMEOUT, DEPTH_MAX, HOT_PLUG_TIMEOUT, Machine, Phase, ReservedDisk,
+        is_entirely_on_disks, wait,
+    };
+    use crate::kinds::Place;
+    use crate::kinds::data_disks::{GroupFence, Store};
+    use crate::kinds::vm::Definition;
+    use quorum_arbiter::host::confined_runtime_dir;
+    use quorum_core::resource::internal::{HeldDisk, Holdings, Source};
+    use std::collections::BTreeSet;
     use std::fs::{create_dir_all, remove_dir_all, write};
     use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_hot_plugged_lun_is_left_to_the_service() {
+        let cluster = format!("hot-plug-{}", std::process::id());
+        let (top, store) = (std::env::temp_dir().join(&cluster), Store::of(&cluster));
+        let sources = BTreeSet::from([Source::Guest("vm".into())]);
+        let mut holdings = Holdings {
+            group: "web".into(),
+            assignment: "1.5".parse().unwrap(),
+            started: [("vm".into(), sources.clone())].into(),
+            ..Holdings::default()
+        };
+        store.save(&holdings).unwrap();
+        create_dir_all(&top).unwrap();
+        let xml = "<domain type='kvm'><name>web</name><memory>4096</memory></domain>";
+        let mut place = Place::of_resource(&cluster, "a", "web", "vm", crate::kinds::vm::TYPE);
+        place.assignment = "1.5".into();
+        place
+            .parameters
+            .extend(Definition::parse(xml).unwrap().parameters());
+        let open = || {
+            let mut machine = Machine::new(place.clone()).unwrap();
+            machine.notes.directory.clone_from(&top);
+            machine
+        };
+        let (machine, lun) = (open(), format!("emu:{}/lun?nexus=a", top.display()));
+        machine.notes.record_reserved_disks("1.5", &[]).unwrap();
+        let own = ReservedDisk::new(&place, &lun, COMMAND_TIMEOUT).unwrap();
+        let wanted = || machine.fenced_devices(Phase::Running).unwrap();
+        std::thread::scope(|scope| {
+            let request = scope.spawn(|| open().request_disk(&lun));
+            assert!(wait(HOT_PLUG_TIMEOUT, || wanted().contains(&lun)));
+            assert!(machine.request_disk(&lun).is_err() && own.take(&mut |_| {}).is_err());
+            let disk = GroupFence::identify(&lun).unwrap();
+            let fence = GroupFence::new(&cluster, ("web", holdings.assignment), &disk, None);
+            fence.take(&mut |_| {}).unwrap();
+            holdings.taken.insert(disk.wwid.clone());
+            holdings.disks.insert(
+                disk.wwid.clone(),
+                HeldDisk {
+                    disk,
+                    token: 1,
+                    sources,
+                },
+            );
+            store.save(&holdings).unwrap();
+            request.join().unwrap().unwrap();
+        });
+        own.release().unwrap();
+        own.take(&mut |_| {}).unwrap();
+        machine.withdraw_requests(|_| true).unwrap();
+        assert!(wanted().is_empty());
+        remove_dir_all(confined_runtime_dir().join("data-disks").join(&cluster)).unwrap();
+        remove_dir_all(&top).unwrap();
+    }
 
     #[test]
     fn a_volume_is_covered_only_if_every_disk_below_it_is_named() {
