@@ -3,7 +3,16 @@
 //! Invariants:
 //! * a running guest restarts exactly when its [`boot_digest`] changes;
 //! * only the node that has the assignment records a change of the running guest;
-//! * the cluster does not start a guest while a reachable node reports [`Notice::Foreign`] for it.
+//! * the cluster does not start a guest while a reachable node reports [`Notice::Foreign`] for it,
+//!   or while the log remembers such a report.
+
+/// Items for this project's own crates. They may change in any release.
+pub mod internal {
+    pub use crate::foreign_guests::{
+        Image, Process, Update, blocking_node, due_updates, foreign_images, is_adopting,
+        process_to_adopt, unreported_guests,
+    };
+}
 
 use crate::fencing::FencingMethod;
 use crate::kinds::TypeFacts;

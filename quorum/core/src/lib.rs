@@ -30,6 +30,7 @@ pub mod disks;
 #[doc(hidden)]
 pub mod fencing;
 mod followed;
+mod foreign_guests;
 mod guards;
 pub mod guest;
 #[doc(hidden)]

@@ -301,6 +301,10 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
         },
         ("group", "hold") => Verb::HoldGroup { group: name()? },
         ("group", "unhold") => Verb::UnholdGroup { group: name()? },
+        ("group", "adopt") => Verb::AdoptGuest {
+            group: name()?,
+            yes,
+        },
         ("group", "release") => Verb::ReleaseGroup {
             group: name()?,
             node: words.at(3)?.into(),

@@ -73,6 +73,7 @@ impl Validator<'_> {
         }
         let group = self.changeable_group(name)?;
         self.check_instances_deletable(group)?;
+        self.check_no_unreported_guest(group)?;
         let is_assigned = self.views().is_assigned(name);
         if !yes {
             let nodes = self.views().members_of(name).filter_map(Group::node);

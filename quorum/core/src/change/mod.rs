@@ -24,6 +24,7 @@ mod displacement;
 mod external_work;
 mod fencing_waits;
 mod followed;
+mod foreign_guests;
 mod group_rename;
 mod groups;
 mod guests;
@@ -158,6 +159,7 @@ impl Change {
         if let Verb::MoveGroup { group, .. }
         | Verb::MoveDisplacing { group, .. }
         | Verb::ReleaseGroup { group, .. }
+        | Verb::AdoptGuest { group, .. }
         | Verb::AddResource { group, .. }
         | Verb::SetResource { group, .. } = &self.verb
         {

@@ -130,9 +130,9 @@ impl<'a> Validator<'a> {
             Verb::MoveGroup { group, to } => self.move_group(group, to.as_deref()),
             Verb::HoldGroup { group } => self.hold_group(group),
             Verb::UnholdGroup { group } => self.unhold_group(group),
-            Verb::ReleaseGroup { group, node, yes } => self
-                .release_holder(group, node, *yes)
-                .unwrap_or_else(|| self.confirm_released(group, node, *yes)),
+            Verb::ReleaseGroup { group, node, yes } => self.release_group(group, node, *yes),
+            Verb::AdoptGuest { group, yes } => self.adopt_guest(group, *yes),
+            Verb::RecordForeignGuest { group, update } => self.record_foreign_guest(group, update),
             Verb::AddResource { group, resource } => self.add_resource(group, resource),
             Verb::SetResource {
                 group,

@@ -742,6 +742,28 @@ pub enum Verb {
         update: Vec<u8>,
     },
 
+    /// Records a guest that the cluster did not start. Only a node's service requests this.
+    #[doc(hidden)]
+    #[n(270)]
+    RecordForeignGuest {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// The change, in an internal encoding.
+        #[cbor(n(1), with = "minicbor::bytes")]
+        update: Vec<u8>,
+    },
+    /// Takes over a guest that was started or migrated by hand, on the node where it runs.
+    #[n(271)]
+    AdoptGuest {
+        /// The group.
+        #[n(0)]
+        group: String,
+        /// Whether the operator accepts images that differ from the definition.
+        #[n(1)]
+        yes: bool,
+    },
+
     /// Gives a node a watchdog, or changes it.
     #[doc(hidden)]
     #[n(200)]

@@ -16,14 +16,18 @@ impl Node {
         let groups = &self.views.views.groups;
         // A migrated copy is not a duplicate guest, and must not stay paused.
         let boots = |group: &&Group| group.migration.is_none();
-        let barred: BTreeSet<String> = if self.states.has_others || self.term.is_some() {
+        let mut barred: BTreeSet<String> = if self.states.has_others || self.term.is_some() {
             let is_reachable = |node| {
                 let mut others = self.membership.others();
                 node == self.me || others.any(|other| other.node == node && other.member)
             };
             let foreign = self.states.foreign.iter();
             let foreign = foreign.filter(|(node, _)| is_reachable(*node));
-            let foreign = foreign.filter_map(|(_, group)| groups.get(group));
+            let foreign = foreign.filter_map(|(node, group)| {
+                // For a guest on this node, the log knows whether it is to be adopted.
+                let group = groups.get(group)?;
+                (*node != self.me || group.sightings().next().is_none()).then_some(group)
+            });
             foreign.filter(boots).map(|one| one.name.clone()).collect()
         } else if self.expects_states(now) {
             // The owner has yet to pass on what the other nodes report.
@@ -32,6 +36,13 @@ impl Node {
         } else {
             BTreeSet::new()
         };
+        let views = &self.views.views;
+        for group in views.groups_with_foreign_guest().filter(boots) {
+            let me = views.nodes.values().find(|node| node.number == self.me);
+            if me.is_none_or(|me| group.sightings().any(|one| one.blocks(me))) {
+                barred.insert(group.name.clone());
+            }
+        }
         self.runner.set_blocked_guests(now.at, barred);
     }
 

@@ -45,8 +45,13 @@ impl Board<'_> {
     /// Returns the first node on which the group's guest runs outside the cluster's control.
     pub(super) fn waits_for_foreign_guest(&self, group: &Group) -> Option<Wait> {
         group.guests().next()?;
-        let nodes = self.seen.notices(Notice::Foreign, &group.name);
-        Some(Wait::ForeignGuest(nodes.first()?.0.to_owned()))
+        let reported = self.seen.notices(Notice::Foreign, &group.name);
+        let logged = group.sightings().map(|one| one.name(self.views));
+        let mut nodes = logged.chain(reported.iter().map(|(node, _)| *node));
+        let adopted = group.sightings().find(|one| one.is_adopted);
+        let adopter = adopted.map(|one| one.name(self.views));
+        let node = nodes.find(|node| adopter != Some(*node) || !self.seen.is_member(node))?;
+        Some(Wait::ForeignGuest(node.to_owned()))
     }
 
     /// Returns the group's preferred node if that node may still be booting in a cold start.

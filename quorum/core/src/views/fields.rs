@@ -296,6 +296,10 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     cluster_set_field("strict_disks", Form::Flag),
     cluster_set_field("disk_fault", Form::Text(TEXT_BYTES_MAX)),
     cluster_set_field("disk_fault_in", Form::Position),
+    cluster_set_field(
+        crate::foreign_guests::FIELD,
+        Form::Bytes(crate::foreign_guests::RECORD_BYTES_MAX),
+    ),
     cluster_set_field("hold", Form::Flag),
     cluster_set_field("node", Form::Name),
     cluster_set_field("assigned", Form::Position),

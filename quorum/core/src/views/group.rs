@@ -72,6 +72,7 @@ pub struct Group {
     /// The unfenced storage that the operator has declared.
     pub(crate) declared_storage: Vec<UnfencedStorage>,
     pub(crate) disks: GroupDisks,
+    pub(crate) foreign: Option<Box<crate::foreign_guests::Record>>,
 
     /// The group's assignment. Only the assigned node may run the group.
     pub assignment: Option<Assignment>,
@@ -230,6 +231,7 @@ impl Group {
                 .text("proof")?
                 .and_then(|name| FencingMethod::named(&name)),
             declared_storage: read.parsed_list("unfenced_storage")?,
+            foreign: read.decoded(crate::foreign_guests::FIELD)?.map(Box::new),
             disks: GroupDisks {
                 is_strict: read.flag("strict_disks")?,
                 lost_disk_s: read.optional_number("lost_disk_s")?,

@@ -144,6 +144,9 @@ impl Group {
     /// Returns the node where the group's guest is already running, if the cluster has not adopted
     /// the guest yet.
     pub(crate) fn adoption_node(&self) -> Option<&str> {
+        if let Some(adopted) = self.sightings().find(|one| one.is_adopted) {
+            return Some(&adopted.node_name);
+        }
         let guest = self
             .guests()
             .find(|one| one.parameters.contains_key(ADOPT))?;

@@ -95,6 +95,18 @@ impl<'a> Reader<'a> {
             .map_err(|why| self.field_error(name, why))
     }
 
+    pub(super) fn decoded<T: minicbor::Decode<'a, ()>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, Broken> {
+        let Some(Value::Bytes(bytes)) = self.value(name)? else {
+            return Ok(None);
+        };
+        minicbor::decode(bytes)
+            .map(Some)
+            .map_err(|_| self.field_error(name, "cannot be decoded"))
+    }
+
     pub(super) fn text(&self, name: &str) -> Result<Option<String>, Broken> {
         let text = self.value(name)?.and_then(Value::text);
         Ok(text.map(str::to_owned))

@@ -69,6 +69,7 @@ enum Selector {
     /// The groups on this node that may have data disks.
     DisksOn(SmolStr),
     WithVolumes,
+    ForeignGuest,
 }
 
 /// Pairs of a selector and the name of a group that it selects.
@@ -93,6 +94,7 @@ impl Subsets {
             .chain(group.node().map(|node| Selector::Node(node.into())))
             .chain(disks_on.map(|node| Selector::DisksOn(node.into())))
             .chain(has_volumes.then_some(Selector::WithVolumes))
+            .chain(group.sightings().next().map(|_| Selector::ForeignGuest))
             .chain(guests.map(|name| Selector::Guest(name.into())));
         for selector in selectors {
             insert_or_remove(
@@ -138,6 +140,10 @@ impl Views {
 
     pub(crate) fn groups_with_volumes(&self) -> impl Iterator<Item = &Group> {
         self.select(Selector::WithVolumes)
+    }
+
+    pub(crate) fn groups_with_foreign_guest(&self) -> impl Iterator<Item = &Group> {
+        self.select(Selector::ForeignGuest)
     }
 
     /// Returns whether a group has an address in the network `prefix`.

@@ -10,6 +10,7 @@
 //! Invariants: two QEMU processes of the guest never run at once. No process resumes from stale
 //! memory. The cluster never boots the guest while a manually started instance is running.
 
+mod foreign;
 mod libvirt;
 mod scenarios;
 #[cfg(feature = "script")]
@@ -55,6 +56,8 @@ pub(super) struct Guests {
     leaves_paused: bool,
     /// The time until which libvirt is unresponsive.
     silent_until: Instant,
+    /// The time of the next scan for foreign guests, once a script has started one.
+    next_scan: Option<Instant>,
     /// The trace lines for scripts.
     trace: Vec<String>,
 }

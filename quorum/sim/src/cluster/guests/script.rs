@@ -3,6 +3,7 @@
 //! ```text
 //! guest N [other]         three nodes, with a as owner and the guest on N;
 //!                         `other` adds a second resource to the group
+//! guest N newest          the same, at the newest protocol level instead of the first
 //! move N | stop | leave N operator requests
 //! qctl NOUN VERB …        any other request
 //! until PHASE             libvirt advances to PHASE and waits: copying, paused, taken
@@ -12,6 +13,7 @@
 //! break [paused]          the migration fails; libvirt resumes the source unless `paused`
 //! power N | boot N        N loses power, or boots
 //! stall N D | restart N   N's service stalls for D, or restarts
+//! exit N                  N's service exits until `boot`
 //! by-hand N on|off        an administrator starts or stops the guest on N with virsh
 //! crash N                 the cluster's guest process on N dies
 //! disk silent|answers     whether the quorum disk responds
@@ -25,12 +27,12 @@ use crate::cluster::initial_log::node_name;
 use crate::typed::{Words, span};
 use goldenscript::{Command, Context};
 use quorum_core::change::Verb;
-use quorum_core::guest::Notice;
 use quorum_core::node::{Answer, Guards};
 use std::error::Error;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const STEP: Duration = Duration::from_millis(1);
 
 /// The runner for a script with a guest.
@@ -67,6 +69,10 @@ impl World {
                 return (text, is_done);
             }
             self.run(STEP);
+            if self.guests.next_scan.is_some_and(|due| self.now >= due) {
+                self.guests.next_scan = Some(self.now + SCAN_INTERVAL);
+                (1..=3).for_each(|number| self.scan_for_foreign_guest(number));
+            }
         }
     }
 
@@ -95,9 +101,8 @@ impl World {
 
     fn set_foreign_guest(&mut self, number: u8, runs: bool) {
         self.guests.host_state_mut(number).has_foreign = runs;
-        let notice = (Notice::Foreign.key(GROUP), "it runs here".to_owned());
-        let notices = runs.then_some(notice).into_iter().collect();
-        self.with_node(number, |node, now| node.set_unfit_groups(now, notices));
+        self.guests.next_scan = Some(self.now + SCAN_INTERVAL);
+        self.scan_for_foreign_guest(number);
     }
 
     fn answer_to(&mut self, ticket: Option<u64>) -> String {
@@ -151,6 +156,7 @@ impl World {
                 self.poll_guest_workers();
             }
             "power" => self.kill(node()?),
+            "exit" => self.stop_service(node()?),
             "boot" => self.start_again(node()?),
             "stall" => self.stall(node()?, span(words.at(1)?)?),
             "restart" => {
@@ -171,8 +177,10 @@ impl goldenscript::Runner for GuestScript {
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
         let words = Words::of(command);
         if command.name == "guest" {
-            let (on, has_other) = (parse_node_number(words.at(0)?)?, words.at(1).is_ok());
-            let mut world = World::with_guest(on, has_other, 1, Guards::default(), false);
+            let (on, has_other) = (parse_node_number(words.at(0)?)?, words.at(1) == Ok("other"));
+            // The seed chooses the protocol level.
+            let seed = 1 + u64::from(words.at(1) == Ok("newest"));
+            let mut world = World::with_guest(on, has_other, seed, Guards::default(), false);
             world.truth.unread = Some(Vec::new());
             world.guests.trace.clear();
             self.0 = Some(world);

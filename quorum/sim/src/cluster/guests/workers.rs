@@ -123,6 +123,7 @@ impl World {
     }
 
     fn start_guest(&mut self, number: u8, unit: &Unit, spec: &Spec) {
+        let should_adopt = self.should_adopt(number);
         let guests = &mut self.guests;
         let fresh = guests.newest + 1;
         let site = guests.host_state_mut(number);
@@ -148,6 +149,10 @@ impl World {
             is_incoming: false,
             memory: fresh,
         });
+        if should_adopt && std::mem::take(&mut site.has_foreign) {
+            guests.newest = fresh;
+            return guests.note(number, "adopts the guest");
+        }
         // Replacing the QEMU process breaks any migration that it was receiving.
         guests
             .transfers

@@ -1,0 +1,139 @@
+//! Records, releases and adopts guests that the cluster did not start: see
+//! [`crate::foreign_guests`].
+
+use super::code;
+use super::moves::release_to;
+use super::validator::{Validated, Validator, refuse};
+use crate::foreign_guests::{Record, Sighting, Update};
+use crate::level::Level;
+use crate::placement::State;
+use crate::views::Group;
+
+impl Validator<'_> {
+    pub(super) fn record_foreign_guest(&self, name: &str, update: &[u8]) -> Validated {
+        self.views()
+            .cluster
+            .require_level(Level::FOUR, "a record of a guest")?;
+        let update: Update =
+            minicbor::decode(update).map_err(|why| refuse(code::USAGE, why.to_string()))?;
+        let mut record = Record::of(self.group(name)?);
+        update.apply(self.views(), &mut record);
+        self.write_foreign_guests(name, &record)
+    }
+
+    /// Handles `group release`, which ends everything that the log holds against the node.
+    pub(super) fn release_group(&self, name: &str, node: &str, yes: bool) -> Validated {
+        let others = self
+            .release_holder(name, node, yes)
+            .unwrap_or_else(|| self.confirm_released(name, node, yes));
+        let is_there = |one: &Sighting| one.name(self.views()) == node;
+        let group = self.views().groups.get(name);
+        let Some(group) = group.filter(|group| group.sightings().any(is_there)) else {
+            return others;
+        };
+        if self.seen.is_member(node) {
+            let text = format!(
+                "{node} is online and reports a guest of {name}: shut it down with virsh, or run \
+                 qctl group adopt {name}"
+            );
+            return others.map_err(|_| refuse(code::REFUSED, text));
+        }
+        if !yes {
+            let text = format!(
+                "if the guest that was started by hand still runs on {node}, {name} will run twice \
+                 and lose data. Make sure that no part of {name} runs there, then add --yes"
+            );
+            return Err(refuse(code::REFUSED, text));
+        }
+        let mut record = Record::of(group);
+        record.end(is_there);
+        let mut effects = others.unwrap_or_default();
+        effects.extend(self.write_foreign_guests(name, &record)?);
+        Ok(effects)
+    }
+
+    /// Starts the group on the node of its foreign guest, and lets it take that process over.
+    pub(super) fn adopt_guest(&self, name: &str, yes: bool) -> Validated {
+        self.views()
+            .cluster
+            .require_level(Level::FOUR, "group adopt")?;
+        let group = self.changeable_group(name)?;
+        let node = self.node_for_adoption(group, yes).map_err(|why| {
+            refuse(
+                code::REFUSED,
+                format!("cannot adopt a guest of {name}: {why}"),
+            )
+        })?;
+        let mut record = Record::of(group);
+        for one in &mut record.sightings {
+            one.is_adopted = true;
+        }
+        let mut effects = self.start_group(name)?;
+        effects.extend(self.write_foreign_guests(name, &record)?);
+        if group.node().is_some_and(|present| present != node) {
+            let mut edit = self.edit();
+            release_to(&mut edit, group, node);
+            effects.extend(edit.into_effects());
+        }
+        Ok(effects)
+    }
+
+    fn node_for_adoption<'g>(&'g self, group: &'g Group, yes: bool) -> Result<&'g str, String> {
+        let name = &group.name;
+        let mut nodes = group.sightings().map(|one| one.name(self.views()));
+        let Some(node) = nodes.next() else {
+            return Err(format!(
+                "no node reports one that was started by hand. See qctl why {name}"
+            ));
+        };
+        if let Some(other) = nodes.find(|other| *other != node) {
+            return Err(format!(
+                "{node} and {other} both have one. Shut one down with virsh"
+            ));
+        }
+        let standing = self.standing(group);
+        if let State::Online(on) = &standing.state {
+            return Err(format!(
+                "the cluster's own guest is online on {on}. First: qctl group stop {name}"
+            ));
+        }
+        if let Some((_, why)) = standing.obstacles.iter().find(|(one, _)| one == node) {
+            return Err(format!("{node} {why}. Fix that, then repeat the command"));
+        }
+        for Sighting { process, .. } in group.sightings() {
+            if let Some(why) = &process.objection {
+                return Err(format!("the guest on {node} {why}"));
+            }
+            if let Some(image) = process.images.first().filter(|_| !yes) {
+                let (target, image) = (&image.target, &image.name);
+                return Err(format!(
+                    "its disk {target} is {image}, which the definition does not name. If that \
+                     image has the data to keep, add --yes"
+                ));
+            }
+        }
+        Ok(node)
+    }
+
+    /// Refuses to delete a record that no node could report again to a new group.
+    pub(super) fn check_no_unreported_guest(&self, group: &Group) -> Validated<()> {
+        let mut nodes = group.sightings().map(|one| one.name(self.views()));
+        let Some(node) = nodes.find(|node| !self.seen.is_member(node)) else {
+            return Ok(());
+        };
+        let name = &group.name;
+        let text = format!(
+            "a guest of {name} may still run on {node}. If it does not: qctl group release {name} \
+             --node {node} --yes"
+        );
+        Err(refuse(code::REFUSED, text))
+    }
+
+    fn write_foreign_guests(&self, name: &str, record: &Record) -> Validated {
+        let mut edit = self.edit();
+        record
+            .write(&mut edit, name)
+            .map_err(|why| refuse(code::REFUSED, why))?;
+        Ok(edit.into_effects())
+    }
+}

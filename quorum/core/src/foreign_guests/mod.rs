@@ -1,0 +1,167 @@
+//! Remembers the guests that run outside the cluster's control, from level 4 on.
+//!
+//! No lease stops such a guest, so it outlives its node's service and membership.
+//!
+//! Invariants:
+//! * A [`Sighting`] blocks every start until its node reports the end or is confirmed off, or an
+//!   operator releases it. A node that has rebooted reports the end.
+//! * An adopted guest blocks every node but its own, until the resource there controls it.
+//! * Images that only such a guest wrote are remembered until the cluster's own guest runs.
+
+mod update;
+
+pub use update::{Update, due_updates};
+
+use crate::data_disks::NodeId;
+use crate::database::Value;
+use crate::views::{Edit, Group, Node, Views, key};
+use crate::wire;
+use minicbor::{Decode, Encode};
+use std::collections::BTreeSet;
+
+/// The group's field that stores its [`Record`].
+pub(crate) const FIELD: &str = "foreign_guests";
+pub(crate) const RECORD_BYTES_MAX: usize = 128 * 1024;
+
+/// An image that a foreign guest writes instead of the one in the definition.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
+pub struct Image {
+    /// The disk's target, such as `vda`.
+    #[n(0)]
+    pub target: String,
+    /// The path, or the name in a pool or on a server.
+    #[n(1)]
+    pub name: String,
+    /// The source and the format, in libvirt's XML.
+    #[n(2)]
+    pub xml: String,
+}
+
+/// The process of a foreign guest.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
+pub struct Process {
+    /// The process ID.
+    #[n(0)]
+    pub id: i32,
+    /// The images in which it differs from the definition.
+    #[n(1)]
+    pub images: BTreeSet<Image>,
+    /// Why it cannot be adopted.
+    #[n(2)]
+    pub objection: Option<String>,
+}
+
+/// A foreign guest that has not been seen to end.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub(crate) struct Sighting {
+    #[n(0)]
+    pub(crate) node: NodeId,
+    /// The node's name at its last report.
+    #[n(1)]
+    pub(crate) node_name: String,
+    #[n(2)]
+    pub(crate) resource: String,
+    #[n(3)]
+    pub(crate) process: Process,
+    /// Whether an operator has told the cluster to take the process over.
+    #[n(4)]
+    pub(crate) is_adopted: bool,
+}
+
+impl Sighting {
+    pub(crate) fn name<'a>(&'a self, views: &'a Views) -> &'a str {
+        self.node
+            .find(views)
+            .map_or(&self.node_name, |node| &node.name)
+    }
+
+    pub(crate) fn blocks(&self, node: &Node) -> bool {
+        !(self.is_adopted && self.node.is(node))
+    }
+}
+
+/// What the database stores about the foreign guests of one group.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
+pub(crate) struct Record {
+    #[n(0)]
+    pub(crate) sightings: Vec<Sighting>,
+    /// The images of the guests that have ended, each with its resource.
+    #[n(1)]
+    images: BTreeSet<(String, Image)>,
+}
+
+impl Record {
+    pub(crate) fn of(group: &Group) -> Self {
+        group.foreign.as_deref().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn end(&mut self, has_ended: impl Fn(&Sighting) -> bool) {
+        for one in self.sightings.extract_if(.., |one| has_ended(one)) {
+            for image in one.process.images {
+                self.images.insert((one.resource.clone(), image));
+            }
+        }
+    }
+
+    pub(crate) fn write(&self, edit: &mut Edit<'_>, group: &str) -> Result<(), String> {
+        let (key, bytes) = (key(&["groups", group, FIELD]), wire::to_bytes(self));
+        if bytes.len() > RECORD_BYTES_MAX {
+            return Err(format!("too many guests of {group} were started by hand"));
+        }
+        if *self == Self::default() {
+            edit.delete(key);
+        } else {
+            edit.set(key, Value::Bytes(bytes));
+        }
+        Ok(())
+    }
+}
+
+impl Group {
+    pub(crate) fn sightings(&self) -> impl Iterator<Item = &Sighting> {
+        self.foreign.iter().flat_map(|record| &record.sightings)
+    }
+}
+
+/// Returns the node of a foreign guest that keeps `me` from starting the group's guests.
+#[must_use]
+pub fn blocking_node<'a>(views: &'a Views, group: &'a Group, me: &Node) -> Option<&'a str> {
+    Some(group.sightings().find(|one| one.blocks(me))?.name(views))
+}
+
+/// Returns whether the group is about to take over a running guest.
+#[must_use]
+pub fn is_adopting(group: &Group) -> bool {
+    group.sightings().any(|one| one.is_adopted)
+}
+
+/// Returns the ID of the process that `resource` should take over on `me`.
+#[must_use]
+pub fn process_to_adopt(group: &Group, resource: &str, me: &Node) -> Option<i32> {
+    let mut adopted = group.sightings().filter(|one| !one.blocks(me));
+    Some(adopted.find(|one| one.resource == resource)?.process.id)
+}
+
+/// Returns the images that foreign guests have written since `resource` last ran.
+#[must_use]
+pub fn foreign_images(group: &Group, resource: &str) -> BTreeSet<Image> {
+    let all = group.foreign.iter().flat_map(|record| &record.images);
+    all.filter(|(of, _)| of == resource)
+        .map(|(_, image)| image.clone())
+        .collect()
+}
+
+/// Describes the foreign guests on nodes that cannot report them now.
+pub fn unreported_guests(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut texts = Vec::new();
+    for group in views.groups_with_foreign_guest() {
+        let (name, nodes) = (&group.name, group.sightings().map(|one| one.name(views)));
+        texts.extend(nodes.filter(|node| !is_member(node)).map(|node| {
+            format!(
+                "{name}: a guest that the cluster did not start may still run on {node}. If it \
+                 does not: qctl group release {name} --node {node} --yes"
+            )
+        }));
+    }
+    texts
+}

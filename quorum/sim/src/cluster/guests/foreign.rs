@@ -1,0 +1,39 @@
+//! Guests that an administrator has started by hand, and the services that report them.
+
+use super::GROUP;
+use crate::cluster::World;
+use crate::cluster::initial_log::node_name;
+use quorum_core::guest::Notice;
+use quorum_core::guest::internal::{Process, due_updates, process_to_adopt};
+use quorum_core::migration::GUEST;
+
+impl World {
+    /// Lets a node's service scan its host, and report what it finds.
+    pub(super) fn scan_for_foreign_guest(&mut self, number: u8) {
+        if !self.hosts[&number].is_awake() {
+            return;
+        }
+        let runs = self.guests.host_state_mut(number).has_foreign;
+        let notice = (Notice::Foreign.key(GROUP), "it runs here".to_owned());
+        let notices = runs.then_some(notice).into_iter().collect();
+        self.with_node(number, |node, now| node.set_unfit_groups(now, notices));
+        let found = ((GROUP.to_owned(), GUEST.to_owned()), Process::default());
+        let found = runs.then_some(found).into_iter().collect();
+        let due = self.hosts[&number].node.as_ref().and_then(|node| {
+            let me = node.views().nodes.get(&node_name(number))?;
+            Some(due_updates(node.views(), me, &found))
+        });
+        for (group, update) in due.unwrap_or_default() {
+            self.request_change(number, update.to_verb(&group));
+        }
+    }
+
+    /// Returns whether the node's log tells it to take over its foreign guest.
+    pub(super) fn should_adopt(&self, number: u8) -> bool {
+        let process = self.hosts[&number].node.as_ref().and_then(|node| {
+            let me = node.views().nodes.get(&node_name(number))?;
+            process_to_adopt(node.views().groups.get(GROUP)?, GUEST, me)
+        });
+        process.is_some()
+    }
+}
