@@ -4,6 +4,7 @@ use super::Machine;
 use super::definition::plain_uuid;
 use super::notes::Notes;
 use super::qemu::{Qemu, STATUS_DIRECTORY};
+use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
@@ -68,11 +69,18 @@ impl GuestUuidCache {
         })
     }
 
+    /// Returns the name and the process of a guest that was started outside the cluster.
+    pub(super) fn find_foreign_process<'a>(
+        &'a self,
+        machine: &'a Machine,
+    ) -> Option<(&'a str, Pid)> {
+        let mut names = self.duplicates(STATUS_DIRECTORY, machine);
+        names.find_map(|name| Some((name, foreign_pid(machine, name)?)))
+    }
+
     /// Describes a process that runs this guest but was started outside the cluster.
     pub(super) fn describe_foreign_process(&self, machine: &Machine) -> Option<String> {
-        let name = self
-            .duplicates(STATUS_DIRECTORY, machine)
-            .find(|name| is_foreign(machine, name))?;
+        let (name, _) = self.find_foreign_process(machine)?;
         let node = &machine.place.node;
         Some(format!(
             "the guest {name} is running on {node}, but the cluster did not start it. To stop \
@@ -92,28 +100,41 @@ impl GuestUuidCache {
     }
 }
 
-/// Returns whether the guest was started outside the cluster. The ownership marker in its XML is
+impl Machine {
+    pub(super) fn has_foreign_namesake(&self) -> bool {
+        foreign_pid(self, self.settings.definition.name()).is_some()
+    }
+}
+
+/// Returns the guest's process if the cluster did not start it. The ownership marker in its XML is
 /// not sufficient evidence, because `dumpxml`, `save` and `migrate` copy the marker.
-fn is_foreign(machine: &Machine, name: &str) -> bool {
+fn foreign_pid(machine: &Machine, name: &str) -> Option<Pid> {
     let qemu = Qemu::new(name, machine.qemu.owner.clone());
     let notes = Notes::new(name);
     // The worker in charge of the guest (its holder) is recorded before the guest's process starts,
     // and stays recorded until after it exits. So check for a holder both before and after looking
     // up the process.
     let was_held = notes.holder().is_some();
-    let (Some(pid), Some(status)) = (qemu.pid(), qemu.read_status_file()) else {
-        return false;
-    };
+    let (pid, status) = (qemu.pid()?, qemu.read_status_file()?);
     if machine.should_adopt(pid) {
-        return false;
+        return None;
     }
     if !status.is_ours {
-        return true;
+        return Some(pid);
+    }
+    let started = qemu.started_at()?;
+    if was_held || notes.holder().is_some() || qemu.pid() != Some(pid) {
+        return None;
+    }
+    let has_run = notes.foreign_start() == Some(started);
+    let runs = status.state == "running";
+    if runs && !has_run {
+        let _repeated_at_the_next_scan = notes.note_foreign_start(started);
     }
     // If libvirt finishes a boot or a migration too late, it leaves a paused guest behind. The
     // resource's next start destroys that guest.
-    let times = qemu.started_at().zip(notes.released_at());
-    let is_late = times.is_some_and(|(started, let_go)| started < let_go + LATE_REQUEST_WINDOW);
-    let is_left_over = is_late && status.state != "running";
-    !was_held && !is_left_over && notes.holder().is_none() && qemu.pid() == Some(pid)
+    let is_late = notes
+        .released_at()
+        .is_some_and(|let_go| started < let_go + LATE_REQUEST_WINDOW);
+    (runs || has_run || !is_late).then_some(pid)
 }

@@ -1,60 +1,96 @@
 //! Detects definitions that are valid in isolation, but would lose data in this cluster.
 
+use super::images::choice_for;
 use super::running::{Running, target_of};
 use super::settings::Settings;
 use super::storage::{self, Access, Medium};
 use super::{Definition, Parameters};
 use crate::kinds::{Outcome, Trouble};
+use quorum_core::guest::BOOT_FROM;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Views};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-/// Rejects parameters that predate a snapshot or copy of a disk, unless the group is stopped.
+/// Rejects parameters that return to an image which the guest has left, unless the group is stopped
+/// and `boot_from` names that image.
 pub fn check_not_outdated(group: &Group, resource: &str, after: &Parameters) -> Outcome {
     let found = || {
         let guest = group.guests().find(|one| one.name == resource)?;
-        let running = guest.running().and_then(Running::parse);
-        find_reverted_image(
+        let mut running = guest.running().and_then(Running::parse);
+        let mut chosen: Vec<&str> = Vec::new();
+        if !group.wanted {
+            // Without a record the guest has never run, or the level has no `boot_from`.
+            let running = running.as_mut()?;
+            if running.files.is_complete {
+                running.exchanged.clear();
+            }
+            let lists = [&guest.parameters, after].map(|all| all.get(BOOT_FROM));
+            chosen.extend(lists.into_iter().flatten().flat_map(|list| list.split(',')));
+        }
+        let reverted = find_reverted_images(
             &Definition::of(&guest.parameters).ok()?,
             &Definition::of(after).ok()?,
             &running.unwrap_or_default(),
-        )
+        );
+        let is_chosen = |old: &str| {
+            chosen
+                .iter()
+                .any(|one| Path::new(one.trim()) == choice_for(old))
+        };
+        let first = reverted.iter().find(|(_, old)| !is_chosen(old))?.clone();
+        let choices = reverted
+            .iter()
+            .map(|(_, old)| choice_for(old).display().to_string());
+        Some((
+            first,
+            Vec::from_iter(BTreeSet::from_iter(choices)).join(","),
+        ))
     };
     let name = &group.name;
-    match found().filter(|_| group.wanted) {
-        Some((present, old)) => Err(Trouble(format!(
+    match found() {
+        Some(((present, old), choices)) => Err(Trouble(format!(
             "{name} now writes to {present}, and this definition would revert it to {old}. \
-             Start from the output of `qctl group definition {name}`, or stop the group first \
-             to change its image"
+             Start from the output of `qctl group definition {name}`. To discard the newer \
+             writes, stop the group and first run: qctl resource set {name}.{resource} \
+             boot_from={choices}"
         ))),
         None => Ok(()),
     }
 }
 
-/// Finds the first disk that `after` would revert to an older image. Returns the disk's current
-/// image and the older one.
-fn find_reverted_image(
+/// Finds the disks that `after` would revert to an older image. Returns pairs of the current image
+/// and an older one.
+fn find_reverted_images(
     before: &Definition,
     after: &Definition,
     running: &Running,
-) -> Option<(String, String)> {
-    let is_written = |name: &str| {
-        let mut all = after.storage.iter();
+) -> Vec<(String, String)> {
+    let writes = |definition: &Definition, name: &str| {
+        let mut all = definition.storage.iter();
         all.any(|one| one.name == name && one.is_written())
     };
-    before.devices("disk").find_map(|disk| {
-        let (target, (_, present)) = (target_of(disk), storage::source_of(disk)?);
-        let is_dropped = running.exchanged.contains(target) && !is_written(&present);
-        let replacement = after
-            .devices("disk")
-            .filter(|one| is_dropped && target_of(one) == target);
-        let mut earlier = storage::backing_stores_of(disk)
-            .chain(replacement)
-            .filter_map(storage::source_of);
-        let (_, old) = earlier.find(|(_, name)| is_written(name))?;
-        Some((present, old))
-    })
+    let mut found = Vec::new();
+    for disk in before.devices("disk") {
+        let (target, Some((_, present))) = (target_of(disk), storage::source_of(disk)) else {
+            continue;
+        };
+        let is_dropped = writes(before, &present) && !writes(after, &present);
+        let replacements = after.devices("disk").filter(|one| {
+            let is_abandoned = storage::source_of(one).is_some_and(|(_, name)| {
+                running.files.is_abandoned(&name) && !writes(before, &name)
+            });
+            let is_exchanged = running.exchanged.contains(target) && target_of(one) == target;
+            is_dropped && (is_abandoned || is_exchanged)
+        });
+        let earlier = storage::backing_stores_of(disk).chain(replacements);
+        let earlier = earlier
+            .filter_map(storage::source_of)
+            .filter(|(_, name)| writes(after, name));
+        found.extend(earlier.map(|(_, old)| (present.clone(), old)));
+    }
+    found
 }
 
 type Image = (Medium, String);
@@ -143,7 +179,32 @@ fn own_images(parameters: &Parameters) -> Vec<Image> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Definition, Running, find_reverted_image};
+    use super::{Definition, Running, find_reverted_images};
+
+    fn find_reverted_image(
+        before: &Definition,
+        after: &Definition,
+        running: &Running,
+    ) -> Option<(String, String)> {
+        find_reverted_images(before, after, running).pop()
+    }
+
+    #[test]
+    fn an_image_is_abandoned_once_the_guest_has_run_on_another() {
+        let [old, new, unused] =
+            ["/old", "/new", "/unused"].map(|one| definition_with_image(one, ""));
+        let mut running = Running::default();
+        running.files.add_images(old.devices("disk"));
+        assert_eq!(find_reverted_image(&new, &old, &running), None);
+        running.files.add_images(new.devices("disk"));
+        assert_eq!(find_reverted_image(&new, &unused, &running), None);
+        for before in [&new, &unused] {
+            assert_eq!(
+                find_reverted_image(before, &old, &running).unwrap().1,
+                "/old"
+            );
+        }
+    }
 
     fn definition_with_image(image: &str, more: &str) -> Definition {
         let disk = format!("<disk><source file='{image}'/>{more}<target dev='vda'/></disk>");

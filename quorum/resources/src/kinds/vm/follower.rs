@@ -14,7 +14,9 @@
 use super::Machine;
 use super::definition::Definition;
 use super::fence::{COMMAND_TIMEOUT, ClaimedDisks, Protection};
+use super::file_roles::backup_files;
 use super::images;
+use super::move_obstacle::ObstacleWatch;
 use super::notes::{Current, Holder};
 use super::rules;
 use super::running::{Running, parts_of, target_of};
@@ -24,6 +26,7 @@ use crate::kinds::filesystem::ReservedDisk;
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_core::guest::{ADOPT, BOOT_FROM, boot_digest, digest};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 /// Number of earlier parameter versions to remember, in case a worker starts late.
 const VERSIONS_MAX: usize = 16;
@@ -61,6 +64,8 @@ pub struct Findings {
     pub record: Option<Record>,
     /// The guest has shut itself down, and is to stay off.
     pub is_off: bool,
+    /// The guest runs, and the log has its present images.
+    pub is_settled: bool,
     /// Problems that make the group unhealthy.
     pub faults: Vec<String>,
     /// Other warnings for the operator.
@@ -72,6 +77,9 @@ pub struct Findings {
 pub struct Follower {
     /// libvirt's last record of the guest.
     live: Option<Element>,
+    /// The files of the backup in that record.
+    backup: Vec<String>,
+    obstacles: ObstacleWatch,
     /// The assumed state of the running guest, used if the ownership marker in its XML records no
     /// state. Derived from the definition at the first inspection.
     assumed: Option<Running>,
@@ -124,31 +132,17 @@ impl Follower {
         let runs = status
             .as_ref()
             .is_some_and(|status| status.state == "running");
-        if status.is_some() {
-            self.live = machine.qemu.domain()?.or(self.live.take());
+        if status.is_some()
+            && let Some(document) = machine.qemu.status_document()?
+            && let Some(domain) = machine.qemu.own_domain(&document)
+        {
+            (self.live, self.backup) = (Some(domain.clone()), backup_files(&document));
         }
         let stored = &machine.settings.definition;
         let Some(live) = self.live.clone() else {
             return self.note_newest_parameters(machine, stored);
         };
-        let mut marked = Running::from_domain_mark(&live);
-        let logged = task.running.as_deref().and_then(Running::parse);
-        if let Some((marked, logged)) = marked.as_mut().zip(logged.as_ref()) {
-            marked.exchanged.clone_from(&logged.exchanged);
-        }
-        let first = marked.clone().unwrap_or_else(|| {
-            let assume =
-                || Running::of(stored, owner, String::new(), boot_digest(&place.parameters));
-            self.assumed.get_or_insert_with(assume).clone()
-        });
-        let known = logged.filter(|logged| logged.boot == first.boot).or(marked);
-        let mut state = known.clone().unwrap_or(first);
-        if self.boot != state.boot {
-            (self.boot, self.tried) = (state.boot.clone(), None);
-            self.applied.clear();
-            self.refused.clear();
-            self.covered.clear();
-        }
+        let (known, mut state) = self.last_state(machine, task, &live);
         let mut admit = |disk: &Element| self.admit_new_disk(machine, task, disk, status.is_some());
         let followed = state.follow_disk_changes(stored, owner, &live, &mut admit)?;
         for image in followed.new_images.iter().filter(|_| status.is_some()) {
@@ -161,6 +155,13 @@ impl Follower {
         settings
             .retain(|(name, value)| place.parameters.get(name).map_or("", String::as_str) != value);
         let has_changed = !settings.is_empty();
+        let devices = live.at("devices").into_iter();
+        if has_changed {
+            state.files.add_images(stored.devices("disk"));
+        }
+        state
+            .files
+            .add_images(devices.flat_map(|all| all.children_named("disk")));
         let used_up = [ADOPT, BOOT_FROM].into_iter();
         let used_up = used_up.filter(|name| runs && place.parameters.contains_key(*name));
         settings.extend(used_up.map(|name| (name.to_owned(), String::new())));
@@ -179,8 +180,13 @@ impl Follower {
             );
         }
         findings.faults.extend(followed.refusals);
-        if status.is_some() {
+        let is_deleted = |file: &str| runs && matches!(Path::new(file).try_exists(), Ok(false));
+        state.files.update_backups(&self.backup, is_deleted);
+        findings.is_settled = runs && settings.is_empty();
+        if let Some(status) = &status {
             self.update_reservations(machine, task, &live, findings);
+            self.obstacles
+                .update(machine, status, &mut state.move_obstacle);
         }
 
         let is_current = state.digest == boot_digest(&place.parameters);
@@ -202,6 +208,41 @@ impl Follower {
         let needs_record = !settings.is_empty() || known.as_ref() != Some(&state);
         findings.record = (needs_record && task.may_record).then(|| record(&state));
         Ok(())
+    }
+
+    /// Returns the recorded state of this boot, if any, and the state to continue from.
+    fn last_state(
+        &mut self,
+        machine: &Machine,
+        task: &Task,
+        live: &Element,
+    ) -> (Option<Running>, Running) {
+        let mut marked = Running::from_domain_mark(live);
+        let logged = task.running.as_deref().and_then(Running::parse);
+        if let Some((marked, logged)) = marked.as_mut().zip(logged.as_ref()) {
+            marked.exchanged.clone_from(&logged.exchanged);
+            marked.files.clone_from(&logged.files);
+            marked.move_obstacle.clone_from(&logged.move_obstacle);
+        }
+        let first = marked.clone().unwrap_or_else(|| {
+            let (stored, owner) = (&machine.settings.definition, &machine.qemu.owner);
+            let digest = boot_digest(&machine.place.parameters);
+            let assume = || Running::of(stored, owner, String::new(), digest);
+            self.assumed.get_or_insert_with(assume).clone()
+        });
+        let known = logged.filter(|logged| logged.boot == first.boot).or(marked);
+        let mut state = known.clone().unwrap_or(first);
+        if state.files.is_empty() {
+            state.files.is_complete = state.exchanged.is_empty();
+        }
+        if self.boot != state.boot {
+            (self.boot, self.tried) = (state.boot.clone(), None);
+            self.obstacles = ObstacleWatch::default();
+            self.applied.clear();
+            self.refused.clear();
+            self.covered.clear();
+        }
+        (known, state)
     }
 
     /// Passes the latest parameters to the worker process. A restart can then use them even if the

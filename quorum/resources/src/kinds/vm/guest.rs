@@ -1,6 +1,7 @@
 //! The guest resource: boots or resumes the guest, checks it, and stops it.
 
 use super::Machine;
+use super::briefing::Briefing;
 use super::census::GuestUuidCache;
 use super::definition::{Definition, MARK_NAMESPACE};
 use super::fence::COMMAND_TIMEOUT;
@@ -44,6 +45,8 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const EXIT_REASON_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long another node may take to report a guest that was migrated there manually.
 const MIGRATION_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a boot waits for its briefing. The service of an older version writes none.
+const BRIEFING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of consecutive thorough checks that the guest agent may miss once it has replied for the
 /// first time.
 const AGENT_MISSES_MAX: u32 = 2;
@@ -101,6 +104,13 @@ impl Machine {
         })
     }
 
+    /// Describes a foreign guest that the log has recorded since this start was ordered.
+    fn logged_foreign_guest(&self, briefing: &Briefing) -> Option<String> {
+        let here = briefing.adopt.map(|_| &self.place.node);
+        let node = briefing.foreign_node.as_ref().or(here)?;
+        Some(format!("the guest was started by hand on {node}"))
+    }
+
     /// Returns whether libvirt responds, and has no job on the guest that would block a request.
     fn is_idle_in_libvirt(&self) -> bool {
         let control = self.virsh.run_on_guest("domcontrol", &[]);
@@ -116,8 +126,8 @@ impl Machine {
                 .read_status_file()
                 .is_some_and(|status| status.is_ours)
         };
-        if !wait(Duration::from_secs(1), is_forgotten) {
-            // libvirt may still be creating the guest for a worker that has died.
+        if !wait(Duration::from_secs(1), is_forgotten) || self.qemu.is_reverting() {
+            // libvirt may still be creating the guest, for a revert or a worker that has died.
             let _no_guest = self.virsh.run_on_guest("destroy", &[]);
             self.qemu.kill()?;
         }
@@ -189,12 +199,10 @@ impl Guest {
 
     /// Takes over the running guest that an operator has handed over. On failure the guest keeps
     /// running.
-    fn adopt(&self, report: &mut dyn FnMut(&str)) -> Outcome {
+    fn adopt(&self, stored: &Definition, report: &mut dyn FnMut(&str)) -> Outcome {
         let machine = &self.machine;
         self.take_disks(report)?;
-        let mark = self
-            .build_boot_mark("guest", &machine.settings.definition)
-            .to_string();
+        let mark = self.build_boot_mark("guest", stored).to_string();
         let options = [
             "--live",
             "--uri",
@@ -265,6 +273,9 @@ impl Guest {
     /// count as a failure.
     fn boot(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let began = now();
+        wait(BRIEFING_TIMEOUT, || {
+            self.machine.briefing().is_some() || is_asked_to_stop()
+        });
         self.refresh()?;
         // Check only once, because an image that appears later may be half copied. If the image is
         // missing, wait until the next start.
@@ -288,6 +299,19 @@ impl Guest {
         report: &mut dyn FnMut(&str),
     ) -> Result<Option<(String, Duration)>, Trouble> {
         let _lock = self.machine.notes.lock()?;
+        let briefing = self.machine.briefing().unwrap_or_default();
+        let pid = self.machine.qemu.pid();
+        if pid.is_some_and(|pid| briefing.adopt == Some(pid.as_raw())) {
+            let stored = self.refresh()?;
+            return self.adopt(&stored, report).map(|()| None);
+        }
+        if let Some(foreign) = self.machine.logged_foreign_guest(&briefing) {
+            // Otherwise a guest that is migrated back by hand would be killed as a leftover.
+            if pid.is_none() && self.is_holder() {
+                self.machine.notes.release();
+            }
+            return Ok(Some((foreign, BOOT_RETRY_INTERVAL)));
+        }
         if let Some(foreign) = GuestUuidCache::take().describe_foreign_process(&self.machine) {
             return Ok(Some((foreign, BOOT_RETRY_INTERVAL)));
         }
@@ -308,8 +332,12 @@ impl Guest {
             place, settings, ..
         } = machine;
         let resource = format!("{}.{}", place.group, place.resource);
-        settings.definition =
-            images::definition_for_boot(&settings.definition, &settings.boot_from, &resource)?;
+        settings.definition = images::definition_for_boot(
+            &settings.definition,
+            &settings.boot_from,
+            &briefing,
+            &resource,
+        )?;
         self.machine.check_prerequisites()?;
         self.is_unfit = false;
         self.take_disks(report)?;
@@ -326,7 +354,12 @@ impl Guest {
             .virsh
             .run(LOCAL_URI, &arguments, &domain.to_string(), CREATE_TIMEOUT)
         {
-            Ok(_) => machine.resume().map(|()| None),
+            Ok(_) => match machine.logged_foreign_guest(&machine.briefing().unwrap_or_default()) {
+                Some(foreign) => machine
+                    .remove()
+                    .map(|()| Some((foreign, BOOT_RETRY_INTERVAL))),
+                None => machine.resume().map(|()| None),
+            },
             Err(why) if images::is_lock_error(definition, &why.0) => Ok(Some((
                 format!("an image {locked}: {why}"),
                 LOCK_RETRY_INTERVAL,
@@ -338,8 +371,13 @@ impl Guest {
     /// Determines why the guest's process has exited.
     fn check_exit(&mut self) -> Outcome {
         let machine = &self.machine;
-        let reason = || machine.qemu.exit_reason(self.log_length);
-        wait(EXIT_REASON_TIMEOUT, || reason().is_some());
+        let reason = || machine.qemu.final_exit_reason(self.log_length);
+        let continues = || machine.qemu.is_reverting() || machine.qemu.status().is_some();
+        wait(EXIT_REASON_TIMEOUT, || continues() || reason().is_some());
+        if continues() {
+            self.pause = Some("libvirt is reverting the guest to a snapshot".to_owned());
+            return Ok(());
+        }
         Err(Trouble(match reason().as_deref() {
             Some("shutdown") if machine.settings.stays_off => {
                 self.is_off = true;
@@ -456,7 +494,7 @@ impl Kind for Guest {
             .pid()
             .is_some_and(|pid| machine.should_adopt(pid))
         {
-            self.adopt(report)?;
+            self.adopt(&machine.settings.definition, report)?;
         } else {
             drop(lock);
             self.boot(report)?;
@@ -552,11 +590,13 @@ impl Kind for Guest {
             return Ok(());
         }
         self.machine.remove()?;
-        // Skip this after a migration, because the target node is taking over the disks right now.
+        // Keep the disks after a migration, because the target node is taking them over right now.
         // The next start removes any other leftover reservation key.
-        if self.migration_verdict() != Some(Some(Verdict::Left)) {
-            let _best_effort = self.with_disks(COMMAND_TIMEOUT, ReservedDisk::release);
+        if self.migration_verdict() == Some(Some(Verdict::Left)) {
+            self.machine.notes.release_after_move();
+            return Ok(());
         }
+        let _best_effort = self.with_disks(COMMAND_TIMEOUT, ReservedDisk::release);
         self.machine.notes.release();
         Ok(())
     }

@@ -63,7 +63,8 @@ impl Machine {
                 // Unplugging needs the guest's cooperation, but libvirt reports success even before
                 // the guest has released the device.
                 let find = || {
-                    let live = self.qemu.domain().ok()??;
+                    let status = self.qemu.status_document().ok()??;
+                    let live = self.qemu.own_domain(&status)?;
                     let mut all = live.at("devices")?.children_named("interface");
                     let is_it = |one: &&Element| {
                         one.get_at("mac", "address")

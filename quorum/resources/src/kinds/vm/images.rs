@@ -4,8 +4,10 @@
 //! last writes are then in a file that the definition does not name. Booting from the old image
 //! would lose them.
 
+use super::briefing::Briefing;
 use super::definition::Definition;
-use super::storage::{self, Access, Medium};
+use super::running::target_of;
+use super::storage::{self, Access, Medium, Storage};
 use super::xml::Element;
 use crate::kinds::Trouble;
 use nix::fcntl::{AT_FDCWD, FcntlArg, fcntl};
@@ -90,8 +92,13 @@ fn find_newer_images(
     disk: &Element,
     image: &Path,
     directories: &BTreeSet<PathBuf>,
+    briefing: &Briefing,
 ) -> Vec<NewerImage> {
     let mut found = overlays(image, directories);
+    found.retain(|(_, file)| {
+        let mut backups = briefing.backups.iter().flat_map(canonicalize);
+        !canonicalize(file).is_ok_and(|file| backups.any(|backup| backup == file))
+    });
     found.sort();
     let overlays = found.into_iter().map(|(_, file)| {
         let mut holder = Element::new("backingStore", &[("type", "file")]);
@@ -123,12 +130,30 @@ fn find_newer_images(
     // device, it has no modification time to compare.
     let job = disk
         .at("mirror")
-        .and_then(|mirror| named(mirror, "the destination of its block job,"));
+        .and_then(|mirror| named(mirror, "the destination of its block job"));
     let job = job.filter(|one| match written_at(&one.file) {
         Some(at) => Some(at) >= written_at(image),
         None => one.holder.get("type") != Some("file"),
     });
-    backing.chain(overlays).chain(job).collect()
+    let foreign = briefing.foreign_images.iter();
+    let foreign = foreign
+        .filter(|(target, _)| target == target_of(disk))
+        .filter_map(|(_, xml)| {
+            named(
+                &Element::parse(xml).ok()?,
+                "that of a guest that ran by hand",
+            )
+        })
+        .filter(|one| one.file != image);
+    // The times of a file that the guest only reads, or shares, say nothing about its data.
+    let is_written = image_of(disk).is_some() || disk.has("mirror");
+    let later = backing.chain(overlays).chain(job).filter(|_| is_written);
+    later.chain(foreign).collect()
+}
+
+/// Returns how `boot_from` names an image. A name in a pool or on a server gets a leading slash.
+pub(super) fn choice_for(image: impl AsRef<Path>) -> PathBuf {
+    Path::new("/").join(image)
 }
 
 /// Returns the definition with which the guest may boot. `chosen` lists the images that the
@@ -139,6 +164,7 @@ fn find_newer_images(
 pub(super) fn definition_for_boot(
     definition: &Definition,
     chosen: &[String],
+    briefing: &Briefing,
     resource: &str,
 ) -> Result<Definition, Trouble> {
     let files = definition
@@ -150,6 +176,7 @@ pub(super) fn definition_for_boot(
     let directories: BTreeSet<PathBuf> = directories.collect();
     let mut unused: Vec<&String> = chosen.iter().collect();
     let mut is_chosen = |file: &Path| {
+        let file = choice_for(file);
         unused.retain(|one| Path::new(one) != file);
         chosen.iter().any(|one| Path::new(one) == file)
     };
@@ -159,8 +186,7 @@ pub(super) fn definition_for_boot(
         let Some((medium, image)) = storage::source_of(disk) else {
             continue;
         };
-        let is_written_file = image_of(disk).is_some();
-        if !is_written_file && !disk.has("mirror") {
+        if !storage::of_disk(disk).iter().any(Storage::is_written) && !disk.has("mirror") {
             continue;
         }
         if is_chosen(Path::new(&image)) {
@@ -173,17 +199,18 @@ pub(super) fn definition_for_boot(
         } else {
             &none
         };
-        let found = find_newer_images(disk, Path::new(&image), directories);
+        let found = find_newer_images(disk, Path::new(&image), directories, briefing);
         if let Some(one) = found.iter().find(|one| is_chosen(&one.file)) {
             switch_disk_image(disk, &one.holder);
             mark_newest(&one.file.to_string_lossy());
         } else if let Some(NewerImage { file, relation, .. }) = found.last() {
-            let file = file.display();
+            let (file, image) = (choice_for(file), choice_for(&image));
+            let (file, image) = (file.display(), image.display());
+            // Both choices come first, because a long message is cut off.
             return Err(Trouble(format!(
-                "{image} may be older than {relation} {file}. That file is complete only if it \
-                 results from a snapshot or a pivot, not if it is a backup, a template or the \
-                 target of an unfinished block job. To boot from it: qctl resource set {resource} \
-                 boot_from={file} (boot_from={image} discards its writes)"
+                "an image may be older than {relation}: qctl resource set {resource} \
+                 boot_from={file} (boot_from={image} discards its writes). A backup, a template \
+                 or an unfinished copy is incomplete"
             )));
         }
     }

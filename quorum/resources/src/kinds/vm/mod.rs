@@ -13,14 +13,16 @@
 //! | `prerequisites` | what a node needs to run the guest |
 //! | `fence` | which disks are reserved |
 //! | `images` | whether an image has a newer overlay, or is locked |
-//! | `census` | the guests on this host that the cluster did not start |
+//! | `file_roles` | which files were images, and which belong to backups |
+//! | `briefing` | what the log knows that a boot depends on |
+//! | `census`, `foreign` | the guests on this host that the cluster did not start |
 //! | `running`, `follower`, `hotplug` | syncs the stored definition with the running guest |
 //! | `handover` | takes a guest from libvirt, and gives it back |
 //! | `virsh`, `remote` | requests to libvirt |
 //! | `qemu`, `records` | the guest's process, found and frozen without libvirt's help |
 //! | `notes` | the state that a guest's workers share on this host |
 //! | `guest` | the resource |
-//! | `steps`, `send` | the steps of a live migration |
+//! | `steps`, `send`, `move_obstacle` | the steps of a live migration |
 //!
 //! Invariants:
 //! * the guest is transient, so libvirt neither starts nor restarts it;
@@ -28,15 +30,19 @@
 //!   lease has expired;
 //! * only a guest with the group's mark is frozen or killed.
 
+mod briefing;
 mod census;
 mod conflicts;
 mod definition;
 mod fence;
+mod file_roles;
 mod follower;
+mod foreign;
 mod guest;
 mod handover;
 mod hotplug;
 mod images;
+mod move_obstacle;
 mod notes;
 mod prerequisites;
 mod qemu;
@@ -63,6 +69,7 @@ pub use follower::{Findings, Follower, Record, Task};
 pub use guest::MOVED_LIVE;
 pub use handover::HandOver;
 pub use handover::define_in_libvirt;
+pub use move_obstacle::recorded_move_obstacle;
 pub use records::StatusFileWatch;
 
 use super::{Kind, Outcome, Place, Trouble};

@@ -1,6 +1,7 @@
 //! The state files (notes) that a guest's workers share on this host. A reboot removes them
 //! together with the guest.
 
+use super::briefing::Briefing;
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::guest::digest;
@@ -126,6 +127,31 @@ impl Notes {
         // reported as started by hand.
         let _best_effort = self.put("let-go", &());
         let _was_gone = remove_file(self.path("holder"));
+    }
+
+    /// Like `release`, for a guest that has moved away, so that libvirt has no open request.
+    pub(super) fn release_after_move(&self) {
+        for note in ["let-go", "holder"] {
+            let _was_gone = remove_file(self.path(note));
+        }
+    }
+
+    /// Returns the start time of the last process that was seen running without a holder.
+    pub(super) fn foreign_start(&self) -> Option<SystemTime> {
+        self.get("foreign")
+    }
+
+    pub(super) fn note_foreign_start(&self, at: SystemTime) -> Outcome {
+        self.put("foreign", &at)
+    }
+
+    pub(super) fn briefing(&self, assignment: &str) -> Option<Briefing> {
+        self.get("briefing")
+            .filter(|one: &Briefing| one.assignment == assignment)
+    }
+
+    pub(super) fn note_briefing(&self, briefing: &Briefing) -> Outcome {
+        self.put("briefing", briefing)
     }
 
     /// Returns when a worker last gave up control of the guest.

@@ -21,6 +21,10 @@ const LOG_DIRECTORY: &str = "/var/log/libvirt/qemu";
 const FREEZE_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long a killed guest may take to exit. A large guest needs seconds to free its memory.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The exit reason of a process that libvirt replaces to revert to a snapshot.
+const REVERT_REASON: &str = "from snapshot";
+/// How long libvirt may take to start that replacement.
+const REVERT_TIMEOUT: Duration = Duration::from_mins(1);
 /// Number of trailing bytes of a guest's log that are searched.
 const LOG_BYTES: u64 = 16 << 10;
 
@@ -108,20 +112,38 @@ impl Qemu {
         self.read_status_file().filter(|status| status.is_ours)
     }
 
-    /// Returns the `<domain>` from libvirt's status file, if it has this group's ownership marker.
-    pub(super) fn domain(&self) -> Result<Option<Element>, Trouble> {
-        let Ok(text) = read_to_string(self.file("xml")) else {
-            return Ok(None);
+    /// Parses all of libvirt's status file, if there is one.
+    pub(super) fn status_document(&self) -> Result<Option<Element>, Trouble> {
+        let text = read_to_string(self.file("xml")).ok();
+        text.as_deref().map(Element::parse).transpose()
+    }
+
+    /// Returns the `<domain>` of a status file, if it has this group's ownership marker.
+    pub(super) fn own_domain<'a>(&self, status: &'a Element) -> Option<&'a Element> {
+        let domain = status.at("domain")?;
+        let mut marks = domain.at("metadata")?.children.iter();
+        marks
+            .any(|mark| mark.get("owner") == Some(&self.owner))
+            .then_some(domain)
+    }
+
+    /// Returns whether libvirt is between the two processes of a `snapshot-revert`.
+    pub(super) fn is_reverting(&self) -> bool {
+        let is_recent = || {
+            let at = metadata(self.log()).and_then(|log| log.modified());
+            at.is_ok_and(|at| at.elapsed().unwrap_or_default() < REVERT_TIMEOUT)
         };
-        let mut children = Element::parse(&text)?.children.into_iter();
-        let domain = children.find(|one| one.name == "domain");
-        Ok(domain.filter(|domain| {
-            let mut marks = domain
-                .at("metadata")
-                .into_iter()
-                .flat_map(|all| &all.children);
-            marks.any(|mark| mark.get("owner") == Some(&self.owner))
-        }))
+        // A status file without the job of a start belongs to a process that has ended later.
+        let is_starting = |status: Status| status.job.as_deref() == Some("start");
+        self.read_status_file().is_none_or(is_starting)
+            && is_recent()
+            && self.exit_reason(0).as_deref() == Some(REVERT_REASON)
+    }
+
+    /// Like `exit_reason`, but ignores an exit after which the guest has continued.
+    pub(super) fn final_exit_reason(&self, after: u64) -> Option<String> {
+        self.exit_reason(after)
+            .filter(|reason| reason != REVERT_REASON)
     }
 
     /// Returns when the process was started.

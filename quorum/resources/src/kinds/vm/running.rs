@@ -14,6 +14,8 @@
 //! migration. Later states are recorded in the log.
 
 use super::definition::{Definition, MARK_NAMESPACE};
+use super::file_roles::FileRoles;
+use super::move_obstacle::MoveObstacle;
 use super::rules::cookie_hazard;
 use super::storage::{self, Medium};
 use super::xml::Element;
@@ -38,6 +40,8 @@ pub(super) struct Running {
     /// The target names of the disks whose files were switched while the guest was running, in this
     /// or any earlier boot.
     pub(super) exchanged: BTreeSet<String>,
+    pub(super) files: FileRoles,
+    pub(super) move_obstacle: Option<MoveObstacle>,
     /// The image chain of each disk, by target such as `vda`.
     disks: BTreeMap<String, Chain>,
     /// The checksum of each part of the definition that is in effect in the running guest.
@@ -194,6 +198,8 @@ impl Running {
             digest,
             tried: definition.checksum(),
             exchanged: BTreeSet::new(),
+            files: FileRoles::default(),
+            move_obstacle: None,
             disks: disks
                 .map(|disk| (target_of(disk).to_owned(), Chain::of(disk)))
                 .collect(),

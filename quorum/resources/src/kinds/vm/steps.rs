@@ -3,6 +3,7 @@
 
 use super::Machine;
 use super::census::GuestUuidCache;
+use super::move_obstacle::MoveObstacle;
 use super::notes::Holder;
 use super::storage::{self, Access, Medium};
 use super::virsh::{LOCAL_URI, REPLY_TIMEOUT, STDIN_PATH, can_compare_cpus};
@@ -103,21 +104,12 @@ impl Machine {
                 "{to} has no address in the network {network}: qctl node set {to} addresses=…"
             )));
         }
-        if let Some(snapshot) = self.virsh.snapshots()?.first() {
-            return Err(Trouble(format!(
-                "libvirt cannot migrate a guest that has snapshot metadata: virsh snapshot-delete \
-                 {name} {snapshot} --metadata"
-            )));
-        }
-        if let Some(job) = job {
-            let command = if job == "block" {
-                "blockjob"
-            } else {
-                "domjobabort"
-            };
-            return Err(Trouble(format!(
-                "the guest has a {job} job: wait for it to finish, or abort it with virsh {command} {name}"
-            )));
+        let snapshot = self.virsh.snapshots()?.into_iter().next();
+        if let Some(obstacle) = snapshot
+            .map(MoveObstacle::Snapshot)
+            .or(job.map(MoveObstacle::Job))
+        {
+            return Err(Trouble(obstacle.describe(name)));
         }
         // Use a plain dump, which lists the CPU features that the guest actually sees. With
         // `--migratable`, the dump would list the features in the guest's definition.

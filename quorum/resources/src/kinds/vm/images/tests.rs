@@ -1,15 +1,15 @@
-use super::{Definition, QCOW_MAGIC, definition_for_boot};
+use super::{Briefing, Definition, QCOW_MAGIC, definition_for_boot};
 use std::fs::{File, create_dir_all, remove_dir_all, write};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-struct ImageDirectory(PathBuf);
+struct ImageDirectory(PathBuf, Briefing);
 
 impl ImageDirectory {
     fn new(name: &str) -> Self {
         let directory = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
         create_dir_all(&directory).unwrap();
-        Self(directory)
+        Self(directory, Briefing::default())
     }
 
     /// Writes a qcow2 header, with `second` as its modification time.
@@ -42,7 +42,7 @@ impl ImageDirectory {
             .iter()
             .map(|name| format!("{directory}{name}"))
             .collect();
-        let booted = definition_for_boot(&definition, &chosen, "web.vm");
+        let booted = definition_for_boot(&definition, &chosen, &self.1, "web.vm");
         let text = booted.map_or_else(|why| why.0, |booted| booted.storage[0].name.clone());
         text.replace(&directory, "")
     }
@@ -66,7 +66,7 @@ fn an_image_with_a_later_overlay_boots_only_by_the_operators_choice() {
     directory.write_image("two", "one", 30);
     let refusal = directory.boot_image_or_refusal(disk, &[]);
     assert!(
-        refusal.ends_with(
+        refusal.contains(
             "qctl resource set web.vm boot_from=two (boot_from=base discards its writes)"
         ),
         "{refusal}"
@@ -84,6 +84,45 @@ fn an_image_with_a_later_overlay_boots_only_by_the_operators_choice() {
         "base",
         "the choice is needed only once"
     );
+}
+
+#[test]
+fn a_recorded_backup_is_no_overlay_and_hides_none() {
+    let (mut directory, disk) = (ImageDirectory::new("backups"), "<source file='@base'/>");
+    directory.write_image("base", "", 20);
+    directory.write_image("scratch", "base", 40);
+    directory.1.backups = vec![format!("{}/./scratch", directory.0.display())];
+    assert_eq!(directory.boot_image_or_refusal(disk, &[]), "base");
+    assert!(
+        directory
+            .boot_image_or_refusal(disk, &["scratch"])
+            .contains("neither an image")
+    );
+    directory.write_image("overlay", "base", 30);
+    assert!(
+        directory
+            .boot_image_or_refusal(disk, &[])
+            .contains("boot_from=overlay (")
+    );
+}
+
+#[test]
+fn a_device_that_a_foreign_guest_has_left_needs_a_choice() {
+    let mut directory = ImageDirectory::new("foreign");
+    let disk = "<source dev='@old'/><target dev='vda'/>";
+    let new = format!(
+        "<backingStore type='block'><source dev='{}/new'/></backingStore>",
+        directory.0.display()
+    );
+    directory.1.foreign_images = vec![("vda".to_owned(), new)];
+    assert!(
+        directory
+            .boot_image_or_refusal(disk, &[])
+            .contains("boot_from=new (boot_from=old ")
+    );
+    for choice in ["old", "new"] {
+        assert_eq!(directory.boot_image_or_refusal(disk, &[choice]), choice);
+    }
 }
 
 #[test]
