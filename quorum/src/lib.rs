@@ -339,7 +339,7 @@ pub mod service {
         #[doc(inline)]
         pub use quorum_api::requests::openapi;
         pub use quorum_api::requests::{
-            AcceptNoAptpl, AccessDetails, ForgetDisk, GetAccessDetails,
+            AcceptNoAptpl, AccessDetails, AdoptGuest, ForgetDisk, GetAccessDetails,
         };
         pub use quorum_api::requests::{
             Access, AccessRequirement, Act, Action, AddNetwork, AddResource, AlertTest, ApplyStep,

@@ -17,9 +17,9 @@ use crate::status;
 use copies::{GroupCopies, WithCopies};
 use parts::Parts;
 use quorum::service::requests::{
-    CreateGroup, DeleteGroup, ForgetDisk, HoldGroup, MoveDisplacing, MoveGroup, RefillCopy,
-    ReleaseGroup, RenameGroup, RestartGroup, RestoreGroup, SetGroup, Settings, StartGroup,
-    StartGroupFrom, StopGroup, StopWithDependents, UnholdGroup,
+    AdoptGuest, CreateGroup, DeleteGroup, ForgetDisk, HoldGroup, MoveDisplacing, MoveGroup,
+    RefillCopy, ReleaseGroup, RenameGroup, RestartGroup, RestoreGroup, SetGroup, Settings,
+    StartGroup, StartGroupFrom, StopGroup, StopWithDependents, UnholdGroup,
 };
 use quorum_core::fencing::FencingMethod;
 use quorum_core::views::{FieldWriter, configured_name, fields_of};
@@ -90,6 +90,8 @@ enum Verb {
     Delete(Delete),
     /// Confirm that an unreachable node no longer runs any part of a group
     Release(Release),
+    /// Take over a guest that was started or migrated by hand, where it runs
+    Adopt(Adopt),
 }
 
 #[derive(clap::Args, Debug)]
@@ -268,6 +270,17 @@ struct Delete {
 }
 
 #[derive(clap::Args, Debug)]
+struct Adopt {
+    /// The group
+    group: String,
+    /// Accept images that differ from those in the stored definition
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    change: Change,
+}
+
+#[derive(clap::Args, Debug)]
 struct Release {
     /// The group
     group: String,
@@ -387,6 +400,9 @@ impl Args {
             }) => change.submit_and_print(context, &RenameGroup::new(group, name)),
             Verb::Delete(Delete { group, yes, change }) => {
                 change.submit_and_print(context, &DeleteGroup { group, yes })
+            }
+            Verb::Adopt(Adopt { group, yes, change }) => {
+                change.submit_and_print(context, &AdoptGuest::new(group, yes))
             }
             Verb::Release(Release {
                 group,

@@ -89,6 +89,7 @@ const RIGHTS: [(Need, &[&str]); 4] = [
             "POST /groups/{group}/rename",
             "POST /groups/{group}/delete",
             "POST /groups/{group}/release",
+            "POST /groups/{group}/adopt",
             "POST /resources/{group}/{resource}/add",
             "POST /resources/{group}/{resource}/set",
             "POST /resources/{group}/{resource}/redefine",

@@ -75,6 +75,25 @@ impl RenameGroup {
     }
 }
 
+/// Takes over a guest that was started or migrated by hand, on the node where it runs.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AdoptGuest {
+    /// The group.
+    pub group: String,
+    /// Accept images that differ from those in the stored definition.
+    #[serde(default)]
+    pub yes: bool,
+}
+
+impl AdoptGuest {
+    /// Creates the request to adopt the guest of `group`.
+    #[must_use]
+    pub const fn new(group: String, yes: bool) -> Self {
+        Self { group, yes }
+    }
+}
+
 /// Suspends checks, restarts and moves of a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct HoldGroup {

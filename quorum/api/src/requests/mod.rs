@@ -48,8 +48,9 @@ pub use cluster::{
 pub use config::{DeleteConfig, GetConfig, SetConfig, WatchConfig};
 pub use copies::{DataCopy, GetCopies, RefillCopy, RestoreGroup, StartGroupFrom};
 pub use groups::{
-    CreateGroup, DeleteGroup, ForgetDisk, HoldGroup, MoveDisplacing, MoveGroup, ReleaseGroup,
-    RenameGroup, RestartGroup, SetGroup, StartGroup, StopGroup, StopWithDependents, UnholdGroup,
+    AdoptGuest, CreateGroup, DeleteGroup, ForgetDisk, HoldGroup, MoveDisplacing, MoveGroup,
+    ReleaseGroup, RenameGroup, RestartGroup, SetGroup, StartGroup, StopGroup, StopWithDependents,
+    UnholdGroup,
 };
 pub use history::{GetHistory, GroupHistory, History, Outage, OutagePhase};
 pub use networks::{AddNetwork, RemoveNetwork, ResolveAddress, ResolvedAddress, SetNetwork};
@@ -333,4 +334,5 @@ requests! {{
     // New requests go here, because `RequestKind` was released as an exhaustive enum.
     Post   "/groups/{group}/forget-disk"            Administer   ForgetDisk       => Changed;
     Post   "/cluster/accept-no-aptpl"               Administer   AcceptNoAptpl    => Changed;
+    Post   "/groups/{group}/adopt"                  Administer   AdoptGuest       => Changed;
 }}

@@ -6,14 +6,14 @@ use crate::requests::configuration::verb_of;
 use crate::runtime::clock;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{
-    AcceptNoAptpl, AddNetwork, AddResource, ApplyStep, CheckStep, ClearNode, ClearResource,
-    CreateGroup, DeleteConfig, DeleteGroup, EvictNode, FollowFiles, ForgetDisk, HoldCluster,
-    HoldGroup, LeaveNode, MoveDisplacing, MoveGroup, NewDisk, NewResource, PauseDisplacing,
-    PauseNode, RedefineGuest, RefillCopy, ReleaseGroup, RemoveNetwork, RemoveResource, RenameGroup,
-    RestartGroup, RestoreGroup, ResumeNode, SetConfig, SetGroup, SetNetwork, SetNode, SetResource,
-    Settings, StartCluster, StartGroup, StartGroupFrom, StartResource, StopCluster, StopGroup,
-    StopResource, StopWithDependents, UnfollowFiles, UnholdCluster, UnholdGroup, WantDisk,
-    WantDisks,
+    AcceptNoAptpl, AddNetwork, AddResource, AdoptGuest, ApplyStep, CheckStep, ClearNode,
+    ClearResource, CreateGroup, DeleteConfig, DeleteGroup, EvictNode, FollowFiles, ForgetDisk,
+    HoldCluster, HoldGroup, LeaveNode, MoveDisplacing, MoveGroup, NewDisk, NewResource,
+    PauseDisplacing, PauseNode, RedefineGuest, RefillCopy, ReleaseGroup, RemoveNetwork,
+    RemoveResource, RenameGroup, RestartGroup, RestoreGroup, ResumeNode, SetConfig, SetGroup,
+    SetNetwork, SetNode, SetResource, Settings, StartCluster, StartGroup, StartGroupFrom,
+    StartResource, StopCluster, StopGroup, StopResource, StopWithDependents, UnfollowFiles,
+    UnholdCluster, UnholdGroup, WantDisk, WantDisks,
 };
 use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
@@ -139,6 +139,11 @@ pub(crate) fn unhold_group(UnholdGroup { group }: UnholdGroup) -> ParsedChange {
 pub(crate) fn delete_group(DeleteGroup { group, yes }: DeleteGroup) -> ParsedChange {
     let goal = Goal::Settled(group.clone());
     Ok((Verb::DeleteGroup { group, yes }, Some(goal)))
+}
+
+pub(crate) fn adopt_guest(AdoptGuest { group, yes, .. }: AdoptGuest) -> ParsedChange {
+    let goal = Goal::Settled(group.clone());
+    Ok((Verb::AdoptGuest { group, yes }, Some(goal)))
 }
 
 pub(crate) fn release_group(ReleaseGroup { group, node, yes }: ReleaseGroup) -> ParsedChange {

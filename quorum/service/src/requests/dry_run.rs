@@ -45,6 +45,7 @@ pub(super) fn dry_run(cx: &Context, ask: Ask, mut change: Change, remarks: Vec<S
     if let Verb::DeleteGroup { yes, .. }
     | Verb::ReleaseGroup { yes, .. }
     | Verb::ForgetDisk { yes, .. }
+    | Verb::AdoptGuest { yes, .. }
     | Verb::StartRoll { yes, .. }
     | Verb::EvictNode { yes, .. } = &mut change.verb
     {

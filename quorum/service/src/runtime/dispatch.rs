@@ -185,6 +185,7 @@ impl Service {
             Kind::UnholdGroup => Change(|_, ask| changes::unhold_group(ask.read()?)),
             Kind::RenameGroup => Change(|_, ask| changes::rename_group(ask.read()?)),
             Kind::DeleteGroup => Change(|_, ask| changes::delete_group(ask.read()?)),
+            Kind::AdoptGuest => Change(|_, ask| changes::adopt_guest(ask.read()?)),
             Kind::ReleaseGroup => Change(|_, ask| changes::release_group(ask.read()?)),
             Kind::AddResource => Change(|_, ask| changes::add_resource(ask.read()?)),
             Kind::SetResource => Change(|_, ask| changes::set_resource(ask.read()?)),

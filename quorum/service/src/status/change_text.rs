@@ -229,6 +229,8 @@ impl Changes<'_> {
             let actions = resources.iter();
             let actions = actions.map(|(one, how)| format!("{} {name}.{one}", how.resource_verb()));
             return Some(format_list(actions.collect()));
+        } else if self.new_value_of("foreign_guests").is_some() || self.deletes("foreign_guests") {
+            "adopted or released a manually started guest of"
         } else if wanted == Some(true) || self.deletes("failed") {
             "started"
         } else if self.new_value_of("hold").is_some() {

@@ -14,7 +14,8 @@ use quorum_core::database::Database;
 use quorum_core::guest::Notice;
 use quorum_core::ids::Position;
 use quorum_core::views::Subset;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,8 +32,8 @@ pub(crate) struct Guests {
     /// about guests.
     unfit: BTreeMap<String, String>,
     notices: Notices,
-    /// The last request for each group, and when it was made.
-    last_requests: BTreeMap<String, (Verb, Instant)>,
+    /// The last request of each kind for each group, and when it was made.
+    last_requests: HashMap<(String, Discriminant<Verb>), (Verb, Instant)>,
 }
 
 impl Guests {
@@ -72,7 +73,7 @@ impl Guests {
         }
         let groups = &replica.database().views().groups;
         let asked = &mut self.last_requests;
-        asked.retain(|group, _| groups.contains_key(group));
+        asked.retain(|(group, _), _| groups.contains_key(group));
         if replica
             .database()
             .views()
@@ -154,6 +155,13 @@ impl Guests {
                     self.submit_guest_change(cx, pending, name, verb, reason);
                 }
             }
+            Report::Foreign(group, update) => {
+                let (verb, reason) = (
+                    update.to_verb(&group),
+                    update.describe(cx.node.views(), &group),
+                );
+                self.submit_guest_change(cx, pending, group, verb, reason);
+            }
             Report::Event(group, text) => {
                 cx.journal.log_event(new_event("guest", &[&group], text));
             }
@@ -197,14 +205,15 @@ impl Guests {
         verb: Verb,
         reason: String,
     ) {
-        let last = self.last_requests.get(&group);
+        let key = (group, discriminant(&verb));
+        let last = self.last_requests.get(&key);
         let last = last.filter(|(last, _)| *last == verb);
         if last
             .is_some_and(|(_, at)| now() < *at + RETRY_INTERVAL || pending.has_internal_request())
         {
             return;
         }
-        self.last_requests.insert(group, (verb.clone(), now()));
+        self.last_requests.insert(key, (verb.clone(), now()));
         let name = cx.name_of(cx.me);
         pending.propose(cx, verb, name, reason);
     }

@@ -19,6 +19,8 @@ use crate::status::event_text::new_event;
 use quorum_api::documents::{Resource, Room};
 use quorum_api::extensible::Fields;
 use quorum_core::guest::Notice;
+use quorum_core::guest::internal::unreported_guests;
+use quorum_core::level::Level;
 use quorum_core::migration::{Stage, Step, Verdict, group_of_side, source_side};
 use quorum_core::node::Node;
 use quorum_core::placement::{Seen, capacity, used_capacity};
@@ -96,12 +98,20 @@ pub(crate) fn migration_status(node: &Node, group: &Group) -> Option<String> {
 /// Returns the nodes' guest notices that are serious enough to make the cluster unhealthy.
 pub(crate) fn problems(node: &Node, seen: &Seen) -> Vec<String> {
     let groups = node.views().groups_in(Subset::WithGuest);
+    let can_adopt = node.views().cluster.has_level(Level::FOUR);
     let problems = groups.flat_map(|group| {
-        let notices = [Notice::Foreign, Notice::Fault].into_iter();
-        let texts = notices.flat_map(|notice| seen.notices(notice, &group.name));
-        texts.map(|(_, text)| format!("{}: {text}", group.name))
+        let name = &group.name;
+        let mut texts = Vec::new();
+        for (_, text) in seen.notices(Notice::Foreign, name) {
+            let offer = can_adopt.then(|| format!(". To keep it: qctl group adopt {name}"));
+            texts.push(format!("{name}: {text}{}", offer.unwrap_or_default()));
+        }
+        let faults = seen.notices(Notice::Fault, name).into_iter();
+        texts.extend(faults.map(|(_, text)| format!("{name}: {text}")));
+        texts
     });
-    problems.collect()
+    let unreported = unreported_guests(node.views(), |node| seen.is_member(node));
+    problems.chain(unreported).collect()
 }
 
 /// Appends the nodes' warnings to the status message of the group's first guest.

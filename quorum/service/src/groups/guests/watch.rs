@@ -11,6 +11,7 @@
 //! threads.
 
 use quorum_core::guest::Notice;
+use quorum_core::guest::internal::{Image, Process, Update, due_updates, foreign_images};
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Resource, Views};
@@ -18,7 +19,7 @@ use quorum_resources::kinds::Place;
 use quorum_resources::kinds::vm::{
     ClaimedDisks, Findings, Follower, GuestUuidCache, Machine, Record, StatusFileWatch, Task,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -46,6 +47,8 @@ pub(crate) enum Report {
     /// The guest has shut itself down under this assignment. The watcher repeats this event until
     /// the guest's group stops.
     Off(GuestKey, Position),
+    /// A change to a group's record of foreign guests. The watcher repeats it until it is logged.
+    Foreign(String, Update),
     /// An event for the journal, as group name and text.
     Event(String, String),
 }
@@ -149,11 +152,16 @@ fn host_notices(
     notices.map(|(notice, text)| (notice.key(&machine.place().group), text))
 }
 
+/// A follower's task, and the images that foreign guests had left when it was made.
+type Job = Arc<(Task, BTreeSet<Image>)>;
+
 /// A guest that is assigned to this node.
 struct AssignedGuest {
     assignment: Position,
-    task: Arc<Task>,
-    tasks: Sender<Arc<Task>>,
+    task: Job,
+    tasks: Sender<Job>,
+    /// Why the worker lacks the latest facts from the log.
+    briefing_error: Option<String>,
     hazards: Vec<(Notice, String)>,
     findings: Findings,
 }
@@ -164,6 +172,7 @@ struct Watcher {
     census: GuestUuidCache,
     machines: BTreeMap<GuestKey, Machine>,
     assigned: BTreeMap<GuestKey, AssignedGuest>,
+    foreign: BTreeMap<GuestKey, Process>,
     reported: Option<Notices>,
 }
 
@@ -175,12 +184,13 @@ impl Watcher {
             census: GuestUuidCache::default(),
             machines: BTreeMap::new(),
             assigned: BTreeMap::new(),
+            foreign: BTreeMap::new(),
             reported: None,
         }
     }
 
     fn run(mut self, inbox: &Receiver<Input>) {
-        let mut has_snapshot = false;
+        let mut snapshot: Option<Box<Snapshot>> = None;
         while let Ok(first) = inbox.recv() {
             let (mut known, mut needs_scan) = (None, false);
             for input in [first].into_iter().chain(inbox.try_iter()) {
@@ -198,7 +208,7 @@ impl Watcher {
             }
             if let Some(known) = known {
                 self.update(&known);
-                (has_snapshot, needs_scan) = (true, true);
+                (snapshot, needs_scan) = (Some(known), true);
             }
             if needs_scan {
                 // Forget any guest's sync thread that has died. The next database change starts a
@@ -207,7 +217,11 @@ impl Watcher {
                     .retain(|_, one| one.tasks.send(Arc::clone(&one.task)).is_ok());
                 self.census.update();
             }
-            if has_snapshot {
+            if let Some(known) = &snapshot {
+                if needs_scan {
+                    self.brief_workers(known);
+                    self.report_foreign_guests(known);
+                }
                 self.report_notices();
             }
         }
@@ -240,13 +254,13 @@ impl Watcher {
             };
             let mut place = machine.place().clone();
             place.assignment = present.at.to_string();
-            let task = Arc::new(Task {
+            let task = Task {
                 place,
                 running: guest.running().map(str::to_owned),
                 may_record: known.views.cluster.has_level(Level::THREE),
                 is_at_rest: !group.held && !present.released && group.migration.is_none(),
                 claimed: self.claimed_disks(&known.views, &group.name),
-            });
+            };
             let same = before
                 .remove(&name)
                 .filter(|one| one.assignment == present.at);
@@ -254,8 +268,9 @@ impl Watcher {
             let (tasks, findings) = same.unwrap_or_else(|| self.start_follower(&name, present.at));
             let assigned = AssignedGuest {
                 assignment: present.at,
-                task,
+                task: Arc::new((task, foreign_images(group, &guest.name))),
                 tasks,
+                briefing_error: None,
                 hazards: machine.hazards().collect(),
                 findings,
             };
@@ -293,12 +308,8 @@ impl Watcher {
 
     /// Starts the thread that keeps a guest and its stored definition in sync during one
     /// assignment. The thread exits when the returned sender is dropped.
-    fn start_follower(
-        &self,
-        name: &GuestKey,
-        assignment: Position,
-    ) -> (Sender<Arc<Task>>, Findings) {
-        let (tasks, inbox) = channel::<Arc<Task>>();
+    fn start_follower(&self, name: &GuestKey, assignment: Position) -> (Sender<Job>, Findings) {
+        let (tasks, inbox) = channel::<Job>();
         let (inputs, report, name) = (self.inputs.clone(), Arc::clone(&self.report), name.clone());
         let follow = move || {
             let mut follower = Follower::default();
@@ -307,7 +318,12 @@ impl Watcher {
             let mut reported = Findings::default();
             while let Ok(task) = inbox.recv() {
                 let task = inbox.try_iter().last().unwrap_or(task);
-                let findings = follower.inspect(&task, &propose);
+                let (task, images) = &*task;
+                let findings = follower.inspect(task, &propose);
+                if findings.is_settled && !images.is_empty() {
+                    let update = Update::Superseded(name.1.clone(), images.clone());
+                    report(Report::Foreign(name.0.clone(), update));
+                }
                 findings.record.iter().for_each(propose);
                 if findings.is_off {
                     report(Report::Off(name.clone(), assignment));
@@ -327,13 +343,46 @@ impl Watcher {
         (tasks, findings)
     }
 
+    fn brief_workers(&mut self, known: &Snapshot) {
+        let views = &known.views;
+        for (name, one) in &mut self.assigned {
+            if let Some(me) = views.nodes.get(&known.node)
+                && let Some(machine) = self.machines.get(name)
+                && let Some(group) = views.groups.get(&name.0)
+                && let Some(guest) = group.resources.get(&name.1)
+            {
+                let error = machine.brief_worker(views, group, guest, me).err();
+                one.briefing_error = error.map(|why| format!("cannot write {why}"));
+            }
+        }
+    }
+
+    fn report_foreign_guests(&mut self, known: &Snapshot) {
+        let mut before = std::mem::take(&mut self.foreign);
+        for (name, machine) in &self.machines {
+            if let Some(process) = machine.foreign_process(&self.census, before.remove(name)) {
+                self.foreign.insert(name.clone(), process);
+            }
+        }
+        if let Some(me) = known.views.nodes.get(&known.node) {
+            for (group, update) in due_updates(&known.views, me, &self.foreign) {
+                (self.report)(Report::Foreign(group, update));
+            }
+        }
+    }
+
     fn report_notices(&mut self) {
         let of_host = self
             .machines
             .values()
             .flat_map(|machine| host_notices(machine, &self.census));
         let of_guests = self.assigned.iter().flat_map(|((group, _), one)| {
-            let faults = one.findings.faults.iter().map(|text| (Notice::Fault, text));
+            let faults = one
+                .findings
+                .faults
+                .iter()
+                .chain(&one.briefing_error)
+                .map(|text| (Notice::Fault, text));
             let warnings = one
                 .findings
                 .warnings

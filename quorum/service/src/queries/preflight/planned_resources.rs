@@ -2,6 +2,7 @@
 //! may run them.
 
 mod guest_fencing;
+mod guest_images;
 mod health_checks;
 
 use quorum_api::admin::Problem;
@@ -101,6 +102,7 @@ impl Prospect {
             require_level_for_raw_resources(entries, views)?;
         }
         guest_fencing::check_change(verb, views)?;
+        guest_images::check_raw_change(verb, views)?;
         let prospects = Self::of_including_units(verb, views);
         let images = ImageOwners::new(views, views);
         prospects.iter().try_for_each(|one| {

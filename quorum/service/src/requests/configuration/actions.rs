@@ -8,11 +8,13 @@ use super::plan::PlanningState;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{Act, Action};
 use quorum_core::database::{Database, Effect};
+use quorum_core::guest::internal::is_adopting;
 use quorum_core::guest::restarts;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::placement::{WhatIf, forecast, forecast_roll, roll_progress, state_of};
 use quorum_core::roll::Stage;
 use quorum_core::views::{Group, Resource};
+use quorum_resources::kinds::vm::recorded_move_obstacle;
 use std::collections::BTreeSet;
 
 /// Returns the stops and starts that a change would cause. Also returns a message for each changed
@@ -85,6 +87,18 @@ pub(super) fn plan_actions(
 /// Returns the moves that the roll in `after` would cause, and remarks on its order and its faults.
 pub(super) fn plan_roll(state: &PlanningState<'_>, after: &Database) -> (Vec<Action>, Vec<String>) {
     let forecast = forecast_roll(after, &state.seen, state.clock);
+    let obstacles = BTreeSet::from_iter(forecast.moves.iter().filter_map(|one| {
+        let group = after
+            .views()
+            .groups
+            .get(&one.group)
+            .filter(|_| one.to.is_some())?;
+        let why = recorded_move_obstacle(group.live_guest()?)?;
+        Some(format!(
+            "{} cannot move live now, because {why}",
+            group.name
+        ))
+    }));
     let moves = forecast.moves.into_iter();
     let actions = moves.map(|one| action(&one.group, None, Some(one.from), one.to, None));
     let turns = roll_progress(after, &state.seen, state.clock).into_iter();
@@ -103,6 +117,7 @@ pub(super) fn plan_roll(state: &PlanningState<'_>, after: &Database) -> (Vec<Act
         Some(_) => format!("--yes accepts that {fault}"),
         None => format!("the roll would wait, because {fault}"),
     }));
+    remarks.extend(obstacles);
     (actions.collect(), remarks)
 }
 
@@ -110,8 +125,14 @@ pub(super) fn plan_roll(state: &PlanningState<'_>, after: &Database) -> (Vec<Act
 fn describe_guest_move(group: &Group) -> Option<String> {
     let wanted = || group.resources.values().filter(|one| one.wanted);
     let guest = wanted().find(|one| TypeFacts::of(&one.kind).is_guest())?;
+    if is_adopting(group) {
+        return Some(", where its guest keeps running".to_owned());
+    }
     if group.live_guest().is_none() || runs_on(group).is_none() {
         return Some(": its guest shuts down, then boots on the new node".to_owned());
+    }
+    if let Some(why) = recorded_move_obstacle(guest) {
+        return Some(format!(", but that would fail now, because {why}"));
     }
     let others = wanted().filter(|one| one.name != guest.name);
     let others: Vec<&str> = others.map(|one| one.name.as_str()).collect();

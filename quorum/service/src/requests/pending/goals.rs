@@ -244,7 +244,7 @@ pub(super) fn missed_goal_error(
         } else if let State::Waiting(Wait::Copy(_)) = state {
             format!("bring that copy back online, or accept data loss: qctl group start {group} --from NODE")
         } else if let State::Waiting(Wait::ForeignGuest(node)) = state {
-            format!("shut down that guest with virsh on {node}; {group} will then start")
+            format!("shut down that guest with virsh on {node}, or keep it: qctl group adopt {group}")
         } else if let State::Waiting(Wait::Requirement(needed)) = state {
             format!("qctl group start {needed}   ({group} then starts automatically)")
         } else if let State::Waiting(Wait::Displaced(_)) = state {
