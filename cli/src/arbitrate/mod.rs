@@ -35,6 +35,7 @@ use crate::metrics;
 use crate::output::ResultsDestination;
 use crate::program;
 use live_status::LiveStatus;
+use quorum_arbiter::internal::memory;
 use setup::{ModeArg, ProfileArg};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -184,6 +185,10 @@ impl Args {
         let signals = session::block_signals()?;
         context.output.redirect_results(&self.events)?;
         self.validate()?;
+        if !self.command.is_empty() {
+            // The keeper relies on this process to keep the program in memory.
+            memory::lock(memory::Code::All);
+        }
         let status = Arc::new(LiveStatus::default());
         let metrics = self.serve_metrics(&status)?;
         let mut setup = setup::setup(&self, context)?;

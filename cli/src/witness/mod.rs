@@ -15,6 +15,7 @@ use quorum::service::hosted::DiskName;
 use quorum::service::hosted::witness::{self, Witness, WitnessSeat, WitnessStatus};
 use quorum::service::node::ServeError;
 use quorum::service::requests::{DeleteConfig, GetHostedDisks, HostedDisks};
+use quorum_arbiter::internal::memory;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -267,6 +268,7 @@ fn serve(context: &mut Context, host: &Host) -> Result<Exit, Failure> {
         let _best_effort = writeln!(io::stderr(), "{text}");
     };
     let interrupts = Interrupts::catch(context.output.is_json());
+    memory::lock(memory::Code::All);
     let witness = Witness::open(&host.places(), report).map_err(|why| {
         if matches!(why, ServeError::NoCluster) {
             return no_witness_error();

@@ -7,6 +7,7 @@
 pub mod arbiter;
 pub mod block;
 pub mod host;
+pub mod internal;
 pub mod keeper;
 pub mod log;
 pub mod lun;

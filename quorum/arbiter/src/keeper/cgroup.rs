@@ -73,6 +73,13 @@ impl Cgroup {
             .open(self.file("cgroup.procs"))
     }
 
+    /// Opens `cgroup.freeze` for writing.
+    pub(super) fn open_freeze_file(&self) -> io::Result<File> {
+        OpenOptions::new()
+            .write(true)
+            .open(self.file("cgroup.freeze"))
+    }
+
     #[doc(hidden)]
     pub fn freeze(&self) -> io::Result<()> {
         self.write("cgroup.freeze", "1")

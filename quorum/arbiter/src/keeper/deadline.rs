@@ -46,6 +46,11 @@ impl Deadline {
         std::os::fd::AsRawFd::as_raw_fd(&self.0)
     }
 
+    /// Keeps the deadline out of swap until this process exits.
+    pub fn lock_in_memory(&self) -> nix::Result<()> {
+        crate::internal::memory::lock_first_page(&self.0)
+    }
+
     /// Duplicates the descriptor for a child process.
     pub fn share(&self) -> std::io::Result<OwnedFd> {
         Ok(self.0.try_clone()?.into())

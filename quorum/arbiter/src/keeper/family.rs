@@ -11,9 +11,13 @@
 
 use super::cgroup::Cgroup;
 use super::processes::{ThreadState, descendants, thread_states, walk};
+use crate::internal::descriptors::make_room;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 
 /// A handle to the processes of one command.
 #[derive(Clone, Debug)]
@@ -22,6 +26,8 @@ pub struct Family {
     /// then be reused.
     keeper: Option<Pid>,
     cgroup: Option<Cgroup>,
+    /// The cgroup's `cgroup.freeze`, if it was opened in advance.
+    freeze_file: Option<Arc<File>>,
 }
 
 /// Number of consecutive scans that must find no thread able to run user code. A scan can miss a
@@ -51,7 +57,29 @@ impl Freezing {
 impl Family {
     /// Creates a handle to the descendants of `keeper` and the processes in `cgroup`.
     pub fn new(keeper: Option<Pid>, cgroup: Option<Cgroup>) -> Self {
-        Self { keeper, cgroup }
+        Self {
+            keeper,
+            cgroup,
+            freeze_file: None,
+        }
+    }
+
+    /// Like `new`, but freezing the cgroup will need no further descriptor.
+    pub(super) fn prepared(keeper: Option<Pid>, cgroup: Option<Cgroup>) -> Self {
+        let file = cgroup.as_ref().and_then(|one| one.open_freeze_file().ok());
+        Self {
+            keeper,
+            cgroup,
+            freeze_file: file.map(Arc::new),
+        }
+    }
+
+    /// Returns a handle to the same cgroup and to the descendants of `keeper`.
+    pub(super) fn with_keeper(&self, keeper: Option<Pid>) -> Self {
+        Self {
+            keeper,
+            ..self.clone()
+        }
     }
 
     /// Returns the current members.
@@ -64,15 +92,14 @@ impl Family {
     /// Freezes or stops the command and its descendants. Returns whether all of them were already
     /// unable to run user code.
     pub fn freeze(&self) -> bool {
-        let frozen = self.cgroup.as_ref().is_some_and(|cgroup| {
-            // If the cgroup is gone, there is nothing to freeze.
-            let _gone = cgroup.freeze();
-            cgroup.is_frozen()
-        });
+        // A scan without descriptors finds no process, which must not count as a freeze.
+        let can_scan = make_room();
+        let is_requested = self.request_cgroup_freeze();
+        let frozen = self.cgroup.as_ref().is_some_and(Cgroup::is_frozen);
         let inside = self.pids_in_cgroup();
         // Freezing a cgroup wakes its sleeping threads, which then sleep again in the freezer.
         let runs = |pid: &Pid| thread_states(*pid).contains(&ThreadState::Running);
-        let mut quiescent = frozen || !inside.iter().any(runs);
+        let mut quiescent = frozen || inside.is_empty() || is_requested && !inside.iter().any(runs);
         // A stopped process cannot fork, so stop each one before listing its children.
         self.walk_descendants(|pid| {
             let is_halted = |state: &ThreadState| {
@@ -83,11 +110,21 @@ impl Family {
                 let _gone = kill(pid, Signal::SIGSTOP);
             }
         });
-        quiescent
+        quiescent && can_scan
+    }
+
+    /// Asks the kernel to freeze the cgroup, and returns whether it has accepted that.
+    fn request_cgroup_freeze(&self) -> bool {
+        match (&self.freeze_file, &self.cgroup) {
+            (Some(file), _) => file.write_all_at(b"1", 0).is_ok(),
+            (None, Some(cgroup)) => cgroup.freeze().is_ok(),
+            (None, None) => false,
+        }
     }
 
     /// Resumes every member.
     pub(crate) fn thaw(&self) {
+        make_room();
         let inside = self.pids_in_cgroup();
         self.walk_descendants(|pid| {
             if !inside.contains(&pid) {
@@ -102,6 +139,7 @@ impl Family {
     /// Sends SIGKILL once to the command and each of its descendants, and returns the number of
     /// processes. Processes forked in the meantime are left for the next call.
     pub fn kill(&self) -> u32 {
+        make_room();
         let members = self.members();
         if let Some(cgroup) = &self.cgroup {
             let _older_kernel = cgroup.kill();

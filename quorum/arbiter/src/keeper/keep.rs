@@ -32,6 +32,7 @@ use super::pre_exec::{
 use super::terminal::Terminal;
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
+use crate::internal::{descriptors, memory, oom};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, killpg};
@@ -204,6 +205,12 @@ impl Keeper {
         };
         let deadline = charge.deadline.map(take_inherited_fd).transpose()?;
         let deadline = deadline.map(Deadline::from);
+        memory::lock(memory::Code::Libraries);
+        descriptors::reserve(descriptors::FOR_ONE_THREAD)?;
+        // Outside a cluster, the operator's adjustment applies to both keeper and command.
+        if charge.at_the_end == DeadlineAction::Freeze {
+            oom::protect();
+        }
         let cgroup = charge.cgroup.clone().map(Cgroup::at);
         Ok(Self {
             channel,
@@ -216,7 +223,7 @@ impl Keeper {
             at_the_end: charge.at_the_end,
             terminal,
             command: None,
-            family: Family::new(Some(Pid::this()), cgroup),
+            family: Family::prepared(Some(Pid::this()), cgroup),
             termination: Termination::NotRequested,
             freeze_state: FreezeState::Thawed,
         })
@@ -572,6 +579,7 @@ fn start_command(charge: &KeeperArgs) -> io::Result<Pid> {
     }
     die_with_parent(&mut child);
     unblock_signals(&mut child);
+    oom::unprotect(&mut child);
     if let Some(cgroup) = charge.cgroup.clone().map(Cgroup::at) {
         if !cgroup.processes().is_empty() {
             // The cgroup holds processes of another command. They must not be thawed, and this

@@ -9,6 +9,7 @@ use super::message::{KeeperOrder, Report, nanoseconds};
 use super::pre_exec::pass_descriptors;
 use super::spawned::{SpawnedChild, kill_orphans, wait_for_exit};
 use crate::arbiter::Ownership;
+use crate::internal::threads::{self, ReservedThread};
 use nix::unistd::Pid;
 use quorum_core::Instant;
 use std::ffi::{OsStr, OsString};
@@ -122,7 +123,8 @@ pub struct SupervisedCommand {
     channel: Arc<UnixStream>,
     /// Locked only briefly, and never while waiting for the keeper to exit.
     keeper: Arc<Mutex<SpawnedChild>>,
-    cgroup: Option<Cgroup>,
+    /// The command's cgroup, without the keeper's descendants.
+    family: Family,
 }
 
 impl SupervisedCommand {
@@ -137,6 +139,9 @@ impl SupervisedCommand {
     pub fn start(job: Job, notify: impl FnMut(CommandUpdate) + Send + 'static) -> io::Result<Self> {
         nix::sys::prctl::set_child_subreaper(true)?;
         let (ours, theirs) = UnixStream::pair()?;
+        ours.set_write_timeout(Some(SEND_TIMEOUT))?;
+        let listener = ReservedThread::new("keeper-reports")?;
+        let family = Family::prepared(None, job.cgroup.clone());
         let mut keeper = Command::new("/proc/self/exe");
         // Give the keeper a distinct process name. If this program is killed by name, the keeper
         // then survives and can kill the command.
@@ -185,16 +190,15 @@ impl SupervisedCommand {
         // The `Command` owns the descriptors passed to the child. Only our end of the socket may
         // stay open here.
         drop(keeper);
-        ours.set_write_timeout(Some(SEND_TIMEOUT))?;
         let channel = Arc::new(ours);
         let keeper = Arc::new(Mutex::new(process));
         let kept = Self {
             channel: Arc::clone(&channel),
             keeper: Arc::clone(&keeper),
-            cgroup: job.cgroup.clone(),
+            family,
         };
         let left = Family::new(None, job.cgroup);
-        std::thread::spawn(move || listen_for_reports(&channel, &keeper, &left, notify));
+        listener.run(move || listen_for_reports(&channel, &keeper, &left, notify));
         Ok(kept)
     }
 
@@ -204,9 +208,13 @@ impl SupervisedCommand {
     }
 
     /// Lets the command run while `ownership` is proved, and fences it when ownership is lost.
+    /// If no thread can be started for that, fences it now.
     pub fn follow(&self, ownership: Ownership) {
         let channel = Arc::clone(&self.channel);
-        std::thread::spawn(move || relay_ownership_proofs(&channel, &ownership));
+        let relay = move || relay_ownership_proofs(&channel, &ownership);
+        if threads::spawn("proofs", relay).is_err() {
+            self.fence();
+        }
     }
 
     /// Sends SIGTERM, and SIGKILL after the grace period. A frozen command is killed at once.
@@ -250,7 +258,7 @@ impl SupervisedCommand {
 
     fn with_family<T>(&self, act: impl FnOnce(&Family) -> T) -> T {
         let keeper = lock(&self.keeper);
-        act(&Family::new(keeper.unreaped_pid(), self.cgroup.clone()))
+        act(&self.family.with_keeper(keeper.unreaped_pid()))
     }
 
     fn send(&self, order: KeeperOrder) {

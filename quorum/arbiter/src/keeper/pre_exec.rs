@@ -5,9 +5,10 @@
 //! Hooks that prepare a child between fork and exec, and signal setup for the parent.
 
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl, open};
 use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
+use nix::sys::stat::Mode;
 use nix::sys::wait::waitpid;
 use nix::unistd::{Pid, getppid, setsid, write};
 use std::fs::File;
@@ -102,6 +103,22 @@ pub(crate) fn restore_file_limit(child: &mut Command) {
         // locks.
         unsafe { child.pre_exec(limit) };
     }
+}
+
+/// Sets the child's OOM score adjustment, if the child may do so.
+pub(crate) fn set_oom_adjustment(child: &mut Command, adjustment: &'static str) {
+    let adjust = move || {
+        let file = open(
+            crate::internal::oom::OWN_FILE,
+            OFlag::O_WRONLY,
+            Mode::empty(),
+        );
+        let _denied = file.and_then(|file| write(&file, adjustment.as_bytes()));
+        Ok(())
+    };
+    // SAFETY: the hook only makes system calls between fork and exec, and neither allocates nor
+    // locks. A short path is copied to the stack.
+    unsafe { child.pre_exec(adjust) };
 }
 
 /// Unblocks all signals in the child. A blocked signal, such as our SIGTERM, would stay blocked

@@ -7,6 +7,7 @@
 
 use super::pre_exec::restore_file_limit;
 use super::processes::{children, descendants};
+use crate::internal::oom::spawn_unprotected;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, waitid, waitpid};
@@ -40,7 +41,7 @@ impl SpawnedChild {
     pub fn start(command: &mut Command) -> io::Result<Self> {
         restore_file_limit(command);
         let mut started = lock_spawned_pids();
-        let child = command.spawn()?;
+        let child = spawn_unprotected(command)?;
         let pid = Pid::from_raw(child.id().cast_signed());
         started.insert(pid);
         drop(started);

@@ -174,6 +174,11 @@ impl Entry {
         })
     }
 
+    /// Frees the descriptors of a group that is completely gone.
+    pub(super) fn release_handles(&mut self) {
+        (self.notify_socket, self.kept) = (None, None);
+    }
+
     /// Returns whether both entries belong to the same cluster group and assignment.
     pub(super) fn is_sibling_of(&self, other: &Self) -> bool {
         let places = self.place.as_ref().zip(other.place.as_ref());

@@ -5,6 +5,7 @@ use super::hook_schedule::Hook;
 use crate::kinds::worker::{CHARGE, Charge, NOTIFY_PATH_VAR, ROLE};
 use crate::kinds::{Outcome, Place, Trouble, open};
 use quorum_arbiter::host::realtime::make_thread_preferred;
+use quorum_arbiter::internal::descriptors::make_room;
 use quorum_arbiter::keeper::{SpawnedChild, die_with_parent};
 use std::io;
 use std::path::PathBuf;
@@ -75,6 +76,7 @@ fn run_hooks(place: Place, requests: &Receiver<Hook>, on_done: &HookCallback) {
     let _best_effort = make_thread_preferred();
     let mut kind = open(place);
     while let Ok(hook) = requests.recv() {
+        make_room();
         let outcome = match &mut kind {
             Ok(kind) if hook == Hook::Restore => kind.restore(),
             Ok(kind) => kind.silence(),

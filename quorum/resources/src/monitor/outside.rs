@@ -11,6 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::{descriptors, threads};
 use quorum_arbiter::keeper::{Cgroup, Family, Freezing, children};
 use quorum_core::kinds::TypeFacts;
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -130,24 +131,13 @@ pub fn freeze(resources: &[StartedResource]) -> Vec<Outcome> {
     }
     // Hide the resources in parallel, so that a slow resource does not delay the removal of an
     // address.
-    std::thread::scope(|scope| {
-        let threads = resources.iter().map(|one| {
-            let thread = std::thread::Builder::new().name("silence".into());
-            (one, thread.spawn_scoped(scope, || one.silence()))
-        });
-        let threads: Vec<_> = threads.collect();
-        let outcomes = threads.into_iter().map(|(one, thread)| {
-            match thread.ok().and_then(|thread| thread.join().ok()) {
-                Some(outcome) => outcome?,
-                None => one.silence()?,
-            }
-            let is_unfrozen = unfrozen.iter().any(|(other, _)| other.name == one.name);
-            if is_unfrozen && !one.family.freeze() {
-                return Err(Trouble("some of its processes are still running".into()));
-            }
-            Ok(())
-        });
-        outcomes.collect()
+    threads::map_concurrently(resources, |one| {
+        one.silence()?;
+        let is_unfrozen = unfrozen.iter().any(|(other, _)| other.name == one.name);
+        if is_unfrozen && !one.family.freeze() {
+            return Err(Trouble("some of its processes are still running".into()));
+        }
+        Ok(())
     })
 }
 
@@ -162,6 +152,7 @@ impl StartedResource {
     }
 
     fn silence(&self) -> Outcome {
+        descriptors::make_room();
         let place = self.note.place.clone();
         let place = place.filter(|place| !TypeFacts::of(&place.kind).is_command());
         place.map_or(Ok(()), |place| open(place)?.silence())

@@ -15,6 +15,7 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
 use quorum_arbiter::host::realtime::make_thread_preferred;
+use quorum_arbiter::internal::{descriptors, memory, oom};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
 use quorum_arbiter::keeper::{CommandUpdate, catch_sigterm};
@@ -126,8 +127,11 @@ impl Monitor {
     /// Fails if another monitor has the socket, or the system denies a needed resource.
     pub fn new(settings: &Settings) -> io::Result<Self> {
         nix::sys::prctl::set_name(c"grp-monitor")?;
-        // Each group needs four descriptors.
+        // Each group needs several descriptors.
         raise_file_limit();
+        descriptors::reserve(descriptors::FOR_MANY_THREADS)?;
+        memory::lock(memory::Code::All);
+        oom::protect();
         let (places, listener) =
             MonitorLocations::claim_socket(&settings.socket, settings.with_cgroups)?;
         let term = catch_sigterm()?;
@@ -156,6 +160,7 @@ impl Monitor {
             shutdown: None,
             should_exit: false,
         };
+        let _unprivileged = monitor.deadline.lock_in_memory();
         monitor.adopt_leftovers()?;
         Ok(monitor)
     }
@@ -390,6 +395,8 @@ impl Monitor {
         if before.is_none() && self.groups.len() >= GROUPS_MAX && !self.drop_oldest_exited() {
             return Err(Refusal::TooMany);
         }
+        descriptors::reserve(descriptors::FOR_MANY_THREADS)
+            .map_err(|error| refusal_from_io_error(&error))?;
         self.count += 1;
         let number = self.count;
         let send_event = self
@@ -404,8 +411,12 @@ impl Monitor {
             .deadline
             .share()
             .map_err(|error| refusal_from_io_error(&error))?;
-        let entry = Entry::start(start, number, &self.places, deadline, on_fate, on_hook_done)?;
-        self.groups.insert(name, entry);
+        let entry = Entry::start(start, number, &self.places, deadline, on_fate, on_hook_done);
+        // A failed start must not look like a resource to the service or the next monitor.
+        if matches!(entry, Err(Refusal::System { .. })) && self.places.kill_leftovers(&name) {
+            self.places.remove_group_file(&name);
+        }
+        self.groups.insert(name, entry?);
         Ok(())
     }
 
@@ -462,7 +473,7 @@ impl Monitor {
         let result = act(entry, &self.places);
         if was_there && !entry.group.state.is_there() {
             self.places.remove_group_file(name);
-            entry.notify_socket = None;
+            entry.release_handles();
         }
         if entry.state_signature() != before || entry.take_due_report(now()) {
             let changed = Message::Changed(entry.status(name));

@@ -37,6 +37,7 @@ use crate::status::alerts::{AlertOrigin, Alerts};
 use crate::status::event_text;
 use crate::status::failures::LocalFailures;
 use quorum_arbiter::host::node_files::Places;
+use quorum_arbiter::internal::{memory, oom};
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Incarnation;
@@ -79,6 +80,8 @@ pub enum ServeError {
 pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeError> {
     let seat = Seat::read(&places.state)?.ok_or(ServeError::NoCluster)?;
     let identity = Identity::open(&places.config)?.ok_or(ServeError::NoKey)?;
+    memory::lock(memory::Code::All);
+    oom::protect();
     let identity = Arc::new(identity);
     std::fs::create_dir_all(&places.run)?;
     let (Some(cluster), Some(mode), Some(profile)) = (seat.id(), seat.mode(), seat.profile())

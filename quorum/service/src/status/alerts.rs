@@ -22,6 +22,7 @@ use delivery::{Deliveries, Shared};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::oom::spawn_unprotected;
 use quorum_core::database::Database;
 use quorum_core::ids::NodeNumber;
 use quorum_core::views::{Alert, is_chosen};
@@ -278,7 +279,7 @@ impl Agent {
 
 fn spawn(command: &mut Command) -> io::Result<Child> {
     command.env_remove("NOTIFY_SOCKET").current_dir("/");
-    command.stderr(Stdio::null()).process_group(0).spawn()
+    spawn_unprotected(command.stderr(Stdio::null()).process_group(0))
 }
 
 /// Waits for the child to exit, and kills it on timeout.

@@ -1,6 +1,7 @@
 //! The system calls of a cluster node's watchdog keeper.
 
 use super::{has_magic_close, ioctl, ipmi};
+use crate::internal::memory::{self, Code};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd};
@@ -77,6 +78,8 @@ pub fn take_stored_descriptor() -> io::Result<Option<File>> {
 /// Locks the process's memory and gives this thread real-time priority. Returns what was denied.
 pub fn make_thread_punctual() -> Vec<String> {
     use crate::host::realtime::{lock_memory, make_thread_urgent};
+    memory::lock(Code::All);
+    crate::internal::oom::protect();
     let denials = [lock_memory(), make_thread_urgent()]
         .into_iter()
         .filter_map(Result::err);

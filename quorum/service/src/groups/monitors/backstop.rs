@@ -16,6 +16,7 @@
 use super::links::{ConnectedMonitors, socket_in};
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::realtime::make_thread_preferred;
+use quorum_arbiter::internal::descriptors;
 use quorum_core::Instant;
 use quorum_core::times::ClusterTimes;
 use quorum_resources::monitor::{State, Status, outside};
@@ -75,6 +76,7 @@ impl Backstop {
         times: &ClusterTimes,
         report: impl Fn(String) + Send + 'static,
     ) -> std::io::Result<Self> {
+        descriptors::reserve(descriptors::FOR_MANY_THREADS)?;
         let shared = Arc::new(Shared {
             unconfirmed: Mutex::default(),
             monitors,
@@ -106,6 +108,8 @@ impl Backstop {
 
     /// Call this before a resource is started or thawed.
     pub(super) fn guard_resource(&self, monitor: &str, name: &str) {
+        // An earlier freeze may have used the spares.
+        let _still_short = descriptors::reserve(descriptors::FOR_MANY_THREADS);
         self.set_phase(monitor, name, Phase::Leased(Instant::ZERO));
     }
 
@@ -201,6 +205,10 @@ impl Shared {
     /// Freezes the overdue resources. Returns the text for the journal, if there were any.
     fn freeze_overdue(&self, at: Instant) -> Option<String> {
         let mut unconfirmed = self.lock();
+        if !descriptors::make_room() {
+            // Every resource would seem absent. They stay overdue, so the next pass tries again.
+            return None;
+        }
         let overdue = unconfirmed.take_overdue(at, self.monitors.common_deadline());
         let (mut resources, mut monitors) = (Vec::new(), Vec::new());
         for (monitor, names) in &overdue {

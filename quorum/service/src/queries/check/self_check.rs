@@ -4,6 +4,7 @@ use super::takeover::{self, Timing};
 use crate::disks::Finder;
 use crate::status::certificate::CertificateDates;
 use qlog::Storage;
+use quorum_arbiter::internal::{memory, threads};
 use quorum_arbiter::lun::Lun;
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::database::Database;
@@ -65,6 +66,8 @@ pub(crate) struct Look {
     pub(super) missing: BTreeSet<String>,
     /// Why the node cannot write to its state directory.
     pub(super) state_fault: Option<String>,
+    /// Why the node's service could not lock its memory.
+    pub(super) memory_lock_denial: Option<String>,
     /// Whether systemd would take over the node's watchdog at a forced reboot.
     pub(super) has_reboot_watchdog: bool,
     /// The node's HTTPS certificate, if access is open.
@@ -95,6 +98,7 @@ impl Task {
             profile: self.seat.profile.clone(),
             late_us: micros(measure_timer_lateness()),
             missing: programs.filter(|program| !is_installed(program)).collect(),
+            memory_lock_denial: memory::denial(),
             has_reboot_watchdog: views
                 .nodes
                 .get(&self.seat.own_name)
@@ -103,21 +107,13 @@ impl Task {
             ..Look::default()
         };
         let (disks, finder) = &self.disks;
-        let names: Vec<_> = std::thread::scope(|threads| {
-            let lookups = disks.iter();
-            let lookups = lookups.map(|place| threads.spawn(move || (place, finder.find(place))));
-            let lookups: Vec<_> = lookups.collect();
-            lookups
-                .into_iter()
-                .filter_map(|result| result.join().ok())
-                .collect()
-        });
+        let names = threads::map_concurrently(disks, |place| finder.find(place));
         let set = views.cluster.disks.as_ref();
         let mut voters = Vec::new();
         if set.is_none() {
             voters.push(("the quorum disk".to_owned(), finder.seat_disk()));
         }
-        for (place, name) in names {
+        for (place, name) in disks.iter().zip(names) {
             match name {
                 Ok(name) if set.is_some_and(|set| set.is_voter(&place.wwid)) => {
                     voters.push((place.short_name().to_string(), finder.seat_at(&name, place)));

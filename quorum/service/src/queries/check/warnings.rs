@@ -45,6 +45,7 @@ impl Comparison<'_> {
             .into_iter()
             .flatten()
             .chain(self.watchdog_warnings())
+            .chain(self.memory_warnings())
             .chain(self.duplicate_warnings());
         let others = others.chain(self.alert_warnings());
         let others = others.chain(super::unfenced::warnings(self.views));
@@ -65,6 +66,17 @@ impl Comparison<'_> {
                 "stop both groups, then change one of them: qctl resource set {other} KEY=VALUE"
             );
             warning("resources", text, next)
+        })
+    }
+
+    fn memory_warnings(&self) -> impl Iterator<Item = Finding> {
+        self.replies.iter().filter_map(|(node, reply)| {
+            let why = reply.self_check.memory_lock_denial.as_ref()?;
+            let text = format!(
+                "{node} cannot lock its memory, so a stalled system disk can keep it from freezing its groups: {why}"
+            );
+            let next = format!("give the service on {node} CAP_IPC_LOCK or LimitMEMLOCK=infinity, then reboot {node}");
+            Some(warning("memory", text, next))
         })
     }
 

@@ -1,0 +1,7 @@
+//! Keeps a process working on a host that is short of memory, descriptors or threads. Not part of
+//! the supported API.
+
+pub mod descriptors;
+pub mod memory;
+pub mod oom;
+pub mod threads;
