@@ -15,6 +15,7 @@
 //! no decision depends on it.
 
 use super::mounts::{Mount, Table, other_namespaces};
+use crate::internal::threads;
 use nix::unistd::Pid;
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -76,7 +77,8 @@ pub fn is_claimed(device: &Path) -> io::Result<bool> {
 pub fn describe_device_users(device: &Path) -> String {
     let (found_in, found) = channel();
     let device = device.to_owned();
-    std::thread::spawn(move || {
+    // Without a thread, the search finds nothing.
+    let _search = threads::spawn("device-users", move || {
         let _nobody_waits_any_more = found_in.send(find_device_users(&device));
     });
     let mut keepers = found.recv_timeout(SEARCH_TIMEOUT).unwrap_or_default();

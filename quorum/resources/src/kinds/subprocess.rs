@@ -11,6 +11,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
+use quorum_arbiter::internal::threads::{self, ReservedThread};
 use quorum_arbiter::keeper::{SpawnedChild, descendants, unblock_signals};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -195,9 +196,10 @@ impl RunningProcess {
             fcntl(pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         }
         let (exit_pipe, pipe_end) = io::pipe()?;
+        let waiter = ReservedThread::new("subprocess")?;
         let child = SpawnedChild::start(command)?;
         let pid = child.pid();
-        thread::spawn(move || {
+        waiter.run(move || {
             let ended = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
             while waitid(Id::Pid(pid), ended) == Err(Errno::EINTR) {}
             drop(pipe_end);
@@ -292,8 +294,12 @@ impl RunningProcess {
         }
         let hangs = self.is_alive();
         let mut child = self.child;
-        // Reap the child whenever it exits.
-        thread::spawn(move || child.wait());
+        if hangs {
+            // Without a thread, the child stays a zombie until this process exits.
+            let _reaper = threads::spawn("reaper", move || child.wait());
+        } else {
+            let _killed = child.wait();
+        }
         Trouble(if hangs {
             format!("{why}, but process {root} is stuck in the kernel")
         } else {

@@ -14,6 +14,7 @@
 use super::{CANNOT_RUN_HERE, CheckTrigger, Outcome, Place, Trouble, open};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use quorum_arbiter::internal::threads;
 use quorum_arbiter::keeper::catch_sigterm;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Write};
@@ -72,7 +73,8 @@ pub fn work(clear: bool) -> Outcome {
         let (event_sender, events) = channel();
         let patience = Duration::from_millis(charge.patience_ms);
         let guard = notifier.clone();
-        std::thread::spawn(move || run_watchdog(&events, patience, &guard));
+        threads::spawn("watchdog", move || run_watchdog(&events, patience, &guard))
+            .map_err(|why| Trouble(why.to_string()))?;
         let worker = Worker {
             notifier: notifier.clone(),
             watchdog: event_sender,

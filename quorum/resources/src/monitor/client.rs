@@ -8,6 +8,7 @@ use super::protocol::{
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
+use quorum_arbiter::internal::threads::{self, ReservedThread};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_arbiter::keeper::{SpawnedChild, begin_session};
 use quorum_core::Instant;
@@ -171,7 +172,9 @@ impl Client {
         let waiting = Arc::new(PendingReplies::default());
         let unanswered = Arc::default();
         let for_listener = (Arc::clone(&waiting), Arc::clone(&unanswered));
-        std::thread::spawn(move || listen(lines, &for_listener.0, &for_listener.1, notify));
+        threads::spawn("monitor-updates", move || {
+            listen(lines, &for_listener.0, &for_listener.1, notify);
+        })?;
         Ok(Self {
             monitor,
             stream: Mutex::new(stream),
@@ -394,9 +397,10 @@ fn start_monitor(program: &Path, socket: &Path) -> io::Result<()> {
         .current_dir("/")
         .stdin(Stdio::null());
     begin_session(&mut monitor);
+    let reaper = ReservedThread::new("reaper")?;
     let mut monitor = SpawnedChild::start(&mut monitor)?;
     // Reap the monitor if it exits before us.
-    std::thread::spawn(move || monitor.wait());
+    reaper.run(move || monitor.wait());
     Ok(())
 }
 

@@ -14,6 +14,7 @@ use crate::monitor::{outside, siblings};
 use nix::mount::{MntFlags, umount2};
 use quorum_arbiter::block::mounts::Table;
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads;
 use quorum_core::ids::Position;
 use rustix::fs::{Mode, OFlags, open};
 use std::os::fd::AsRawFd;
@@ -177,9 +178,12 @@ impl DrainControl for WholeNode {
 pub fn drain_all(socket: &Path, timeout: Duration) -> bool {
     let run_dir = socket.parent().unwrap_or(socket);
     let records = Record::list(run_dir).unwrap_or_default().into_iter();
-    let drains = records.map(|record| {
+    let drains = records.filter_map(|record| {
         let (run_dir, control) = (run_dir.to_owned(), WholeNode(socket.to_owned()));
-        thread::spawn(move || drain_storage(&run_dir, &record.group, &control))
+        threads::spawn("drain", move || {
+            drain_storage(&run_dir, &record.group, &control)
+        })
+        .ok()
     });
     let (drains, until): (Vec<_>, _) = (drains.collect(), now() + timeout);
     while now() < until && !drains.iter().all(thread::JoinHandle::is_finished) {

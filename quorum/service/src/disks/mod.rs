@@ -42,6 +42,7 @@ use crate::runtime::{Event, EventSender, clock};
 use crate::status::event_text;
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads;
 use quorum_core::coordination::give_up::RecoveryCoordinator;
 use quorum_core::disks::manager::{
     ArbiterOrder, DiskManager, LastSet, LogUpdate, Output, Slot, SlotEvent, Start,
@@ -253,6 +254,7 @@ impl Disks {
         if !self.is_released && self.seat_writer.take_retry() {
             self.write_seat(cx);
         }
+        self.ensure_quorum_disk_probe(cx);
         let marks = cx.node.key_marks(now());
         let Self { custody, slots, .. } = self;
         for (slot, one) in slots {
@@ -265,10 +267,15 @@ impl Disks {
 
     fn spawn_disk_search(&self, cx: &Context, slot: Slot, place: DiskPlace) {
         let (finder, inbox) = (self.finder(cx), cx.inbox_tx.clone());
-        std::thread::spawn(move || {
-            let name = finder.find(&place);
-            let _ended = inbox.send(Event::DiskFound(slot, Box::new(place), name));
+        let wanted = place.clone();
+        let started = threads::spawn("disk-search", move || {
+            let name = finder.find(&wanted);
+            let _ended = inbox.send(Event::DiskFound(slot, Box::new(wanted), name));
         });
+        if let Err(why) = started {
+            let failed = Event::DiskFound(slot, Box::new(place), Err(why.to_string()));
+            let _ended = cx.inbox_tx.send(failed);
+        }
     }
 
     /// Handles the result of a search for a disk.

@@ -19,6 +19,7 @@ use crate::status::event_text;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::code;
@@ -170,14 +171,27 @@ impl Disks {
         })
     }
 
-    /// Starts probing the quorum disk.
-    pub(crate) fn start_quorum_disk_probe(&mut self, cx: &Context) {
+    /// Keeps probing the quorum disk while this machine runs without it.
+    pub(crate) fn ensure_quorum_disk_probe(&mut self, cx: &Context) {
+        if cx.seat.without_disk && self.outage.probe_guard.is_none() {
+            self.start_quorum_disk_probe(cx);
+        }
+    }
+
+    fn start_quorum_disk_probe(&mut self, cx: &Context) {
         let probe_guard = Arc::new(());
         let seat = self.own_disk(cx);
         let (wanted, inbox) = (Arc::downgrade(&probe_guard), cx.inbox_tx.clone());
         self.outage.probe_guard = Some(probe_guard);
         self.outage.seat = Some(seat.clone());
-        std::thread::spawn(move || probe_until_responsive(&seat, &wanted, &inbox));
+        let probe = move || probe_until_responsive(&seat, &wanted, &inbox);
+        if let Err(why) = threads::spawn("disk-probe", probe) {
+            self.outage.probe_guard = None;
+            if let Some(ask) = self.outage.pending.take() {
+                ask.reply
+                    .fail(Problem::new(EXIT_TRY_AGAIN, why.to_string(), "try again"));
+            }
+        }
     }
 
     /// Handles the result of a probe of the quorum disk.

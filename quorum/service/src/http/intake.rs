@@ -15,6 +15,7 @@ use quorum_api::requests::{
     self, GetDescription, GetMetrics, ROUTES, Request, Route, match_path, openapi,
 };
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads;
 use quorum_core::change::code;
 use quorum_net::runtime;
 use std::collections::BTreeMap;
@@ -407,10 +408,13 @@ async fn finish_reply(
             let permits = (acquire(&throttle.streams)?, acquire(&intake.streams)?);
             let (lines, body) = mpsc::channel(LINES_MAX);
             // The thread exits when it finds that the client has stopped reading.
-            drop(tokio::task::spawn_blocking(move || {
+            let started = threads::spawn("stream", move || {
                 write(LineWriter(lines));
                 drop(permits);
-            }));
+            });
+            started.map_err(|why| {
+                Problem::new(2, why.to_string(), "try again, or ask another node")
+            })?;
             Ok(response(
                 StatusCode::OK,
                 JSON_LINES,

@@ -1,5 +1,6 @@
 //! Serves the administration interface on a Unix socket and over HTTPS, and the console.
 
+mod blocking;
 pub mod console;
 mod https;
 mod incoming;

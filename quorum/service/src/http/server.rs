@@ -260,7 +260,16 @@ async fn handle_request(
 
 /// Formats a user ID and the node as `anna@b`.
 async fn format_user_at_node(uid: u32, node: &str) -> String {
-    let lookup = tokio::task::spawn_blocking(move || User::from_uid(Uid::from_raw(uid)));
+    /// Limits the threads that can wait for an unresponsive directory service.
+    static LOOKUPS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(8);
+    let lookup = async {
+        let permit = LOOKUPS.acquire().await;
+        let find = move || {
+            let _permit = permit;
+            User::from_uid(Uid::from_raw(uid))
+        };
+        super::blocking::run("user-lookup", find).await
+    };
     match tokio::time::timeout(USER_LOOKUP_TIMEOUT, lookup).await {
         Ok(Ok(Ok(Some(user)))) => format!("{}@{node}", user.name),
         _ => format!("{uid}@{node}"),

@@ -156,9 +156,7 @@ impl Service {
         abort_on_panic();
         // Leases depend on this thread. The heartbeat thread reports a missing privilege.
         let _unprivileged = make_thread_preferred();
-        if self.cx.seat.without_disk {
-            self.disks.start_quorum_disk_probe(&self.cx);
-        }
+        self.disks.ensure_quorum_disk_probe(&self.cx);
         access::apply_access(&self.cx, &self.links, &self.https);
         self.guests.start_watching(&mut self.cx, &mut self.pending);
         self.execute_outputs();

@@ -9,6 +9,7 @@ use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Ownership, QuorumLog, Settings, StartError,
 };
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads::{self, ReservedThread};
 use quorum_arbiter::log::ExpectedCluster;
 use quorum_arbiter::lun::internal::on_disk;
 use quorum_arbiter::lun::{Lun, LunReader};
@@ -352,15 +353,17 @@ impl Worker {
     }
 
     fn begin_term(&mut self, manner: ContendOptions) {
-        let term = match self.start(manner) {
-            Ok(term) => term,
+        let relay =
+            ReservedThread::new("notices").map_err(|why| format!("cannot start a thread: {why}"));
+        let (relay, term) = match relay.and_then(|relay| Ok((relay, self.start(manner)?))) {
+            Ok(started) => started,
             Err(why) => return self.contention.on_start_failed(now(), why),
         };
         let notices = term.arbiter.notices();
         notices.skip_round_events();
         *lock(&self.current_term) = Some(term);
         let orders = self.orders.clone();
-        std::thread::spawn(move || {
+        relay.run(move || {
             while let Some(notice) = notices.next() {
                 if orders.send(ContenderOrder::Notice(notice)).is_err() {
                     return;
@@ -379,7 +382,7 @@ impl Worker {
         let lun = lock(&self.current_term)
             .as_ref()
             .map(|term| term.lun.clone());
-        std::thread::spawn(move || {
+        let started = threads::spawn("log-read", move || {
             // A node that is not contending does not have the disk open.
             let lun = lun.or_else(|| {
                 let opened = open(&seat, Purpose::Verb, OPEN_TIMEOUT, seat.times.command_bound);
@@ -389,6 +392,9 @@ impl Worker {
             let found = lun.and_then(|lun| read_log_state(&seat, &lun, &replica));
             let _ended = orders.send(ContenderOrder::LogRead(found));
         });
+        if started.is_err() {
+            let _ended = self.orders.send(ContenderOrder::LogRead(None));
+        }
     }
 
     fn start(&mut self, mut manner: ContendOptions) -> Result<Term, String> {

@@ -2,6 +2,7 @@
 
 use crate::runtime::{Context, Event, EventSender};
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
 use quorum_core::placement::Seen;
 use quorum_net::hosted::lock;
@@ -48,7 +49,7 @@ pub(super) struct Drain {
 }
 
 impl Drain {
-    pub(super) fn start(cx: &Context, group: &str) -> Arc<Self> {
+    pub(super) fn start(cx: &Context, group: &str) -> std::io::Result<Arc<Self>> {
         let drain = Arc::new(Self {
             progress: Mutex::default(),
             overdue_at: now() + DRAIN_TIMEOUT,
@@ -56,15 +57,15 @@ impl Drain {
             inbox: cx.inbox_tx.clone(),
         });
         let (this, run_dir, group) = (Arc::clone(&drain), cx.places.run.clone(), group.to_owned());
-        thread::spawn(move || {
+        threads::spawn("drain", move || {
             while let Err(why) = drain_storage(&run_dir, &group, this.as_ref()) {
                 this.progress().last_error = Some(why.to_string());
                 thread::sleep(RETRY_INTERVAL);
             }
             this.progress().is_done = true;
             let _ended = this.inbox.send(Event::StorageProgress);
-        });
-        drain
+        })?;
+        Ok(drain)
     }
 
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {

@@ -4,6 +4,7 @@ use super::drain::Drain;
 use super::{locations, log};
 use crate::runtime::{Context, Event, clock};
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::resource::{News, Order, StorageAccess, Undrained};
@@ -76,7 +77,8 @@ impl Entry {
         let access = self.access(cx);
         if self.preparing.is_none() && self.drain.is_none() {
             if matches!(access, StorageAccess::Ending | StorageAccess::Ended) {
-                self.drain = Some(Drain::start(cx, &self.group));
+                // If the drain gets no thread, the next call tries again.
+                self.drain = Drain::start(cx, &self.group).ok();
             } else if std::mem::take(&mut self.is_stale) {
                 self.start_preparing(cx);
             }
@@ -86,18 +88,21 @@ impl Entry {
         }
     }
 
-    fn start_preparing(&mut self, cx: &Context) {
+    fn start_preparing(&mut self, cx: &mut Context) {
         let Some(locations) = self.locations.clone() else {
             return;
         };
         let (sender, result) = channel();
-        self.preparing = Some(result);
         let (run_dir, inbox) = (cx.places.run.clone(), cx.inbox_tx.clone());
         let (group, assignment) = (self.group.clone(), self.assignment);
-        thread::spawn(move || {
+        let started = threads::spawn("prepare-storage", move || {
             let _ended = sender.send(Record::prepare(&run_dir, &group, assignment, locations));
             let _ended = inbox.send(Event::StorageProgress);
         });
+        match started {
+            Ok(_) => self.preparing = Some(result),
+            Err(why) => self.on_prepared(cx, Err(why)),
+        }
     }
 
     fn on_prepared(&mut self, cx: &mut Context, result: Prepared) {

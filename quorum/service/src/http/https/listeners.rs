@@ -4,6 +4,7 @@ use super::certificate::Certificate;
 use super::connection::{ConnectionLimiter, serve_connection};
 use super::gate::Gate;
 use super::{ListenSettings, Policy, State, Validity};
+use crate::http::blocking;
 use crate::runtime::clock;
 use crate::status::certificate::CertificateDates;
 use quorum_api::requests::Listening;
@@ -189,7 +190,12 @@ impl Listeners {
 
     async fn load_certificate(&mut self, listen: &ListenSettings) -> Result<Certificate, String> {
         let (directory, listen) = (self.directory.clone(), listen.clone());
-        let load = || tokio::task::spawn_blocking(move || Certificate::load(&directory, &listen));
+        let load = || {
+            let loaded = blocking::run("certificate", move || {
+                Certificate::load(&directory, &listen)
+            });
+            tokio::spawn(async move { loaded.await.unwrap_or_else(|why| Err(why.to_string())) })
+        };
         // Discard the result of a certificate load that finished late. It may be for different
         // settings.
         let pending = self.loading.take().filter(|task| !task.is_finished());

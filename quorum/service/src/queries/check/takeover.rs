@@ -7,6 +7,7 @@ use super::Finding;
 use super::findings::Comparison;
 use super::self_check::micros;
 use crate::disks::driver::{Seat, measure_disk_times};
+use quorum_arbiter::internal::threads::map_concurrently;
 use quorum_core::database::Database;
 use quorum_core::times::ClusterTimes;
 use serde::{Deserialize, Serialize};
@@ -45,13 +46,8 @@ pub(super) fn measure_disks(
         };
         Some((name, timing))
     };
-    std::thread::scope(|threads| {
-        let started = disks.into_iter();
-        let started = started.map(|(name, seat)| threads.spawn(move || measure(name, seat)));
-        let started: Vec<_> = started.collect();
-        let timings = started.into_iter().filter_map(|one| one.join().ok()?);
-        timings.collect()
-    })
+    let timings = map_concurrently(&disks, |(name, seat)| measure(name.clone(), seat.clone()));
+    timings.into_iter().flatten().collect()
 }
 
 impl Timing {

@@ -13,6 +13,7 @@ use crate::runtime::journal::{Event, time_text};
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{AlertTest, TestAlerts};
+use quorum_arbiter::internal::threads::map_concurrently;
 use quorum_core::change::code;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
@@ -87,12 +88,7 @@ impl Alerts {
             };
             // Run the alerts concurrently, so that a hung alert does not use up the time for the
             // other alerts.
-            std::thread::scope(|scope| {
-                let tests = chosen.map(|agent| scope.spawn(move || test(agent)));
-                let tests: Vec<_> = tests.collect();
-                let done = tests.into_iter().filter_map(|test| test.join().ok());
-                done.collect()
-            })
+            map_concurrently(&chosen.collect::<Vec<_>>(), |agent| test(agent))
         }
     }
 
