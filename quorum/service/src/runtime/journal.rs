@@ -14,6 +14,8 @@
 //! * logging an event never waits for the disk, and a full disk stops nothing;
 //! * files, memory and lines are bounded; the oldest events are dropped first.
 
+mod stored;
+
 pub use quorum_api::documents::Event;
 
 use quorum_api::extensible::Fields;
@@ -22,10 +24,12 @@ use serde_json::{Map, Value};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use stored::{FileEvents, StoredEvents};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
@@ -174,7 +178,7 @@ impl Journal {
         Reader {
             shared: self.shared.clone(),
             after: after.unwrap_or(0),
-            old: VecDeque::new(),
+            old: None,
         }
     }
 
@@ -221,8 +225,8 @@ impl Drop for WriterGuard {
 pub struct Reader {
     shared: Arc<Shared>,
     after: u64,
-    /// Events read from the files because they are no longer in memory.
-    old: VecDeque<Event>,
+    /// The next events, if they are no longer in memory.
+    old: Option<StoredEvents>,
 }
 
 impl Reader {
@@ -230,9 +234,13 @@ impl Reader {
     pub fn next(&mut self, within: Duration) -> Option<Event> {
         let until = Instant::now() + within;
         loop {
-            if let Some(event) = self.old.pop_front() {
-                self.after = event.number;
-                return Some(event);
+            if let Some(old) = &mut self.old {
+                if let Some(event) = old.next() {
+                    self.after = event.number;
+                    return Some(event);
+                }
+                self.after = old.wanted.end - 1;
+                self.old = None;
             }
             let mut state = self.shared.state();
             if state.last > self.after {
@@ -242,7 +250,7 @@ impl Reader {
                     .map_or(state.last + 1, |event| event.number);
                 if first > self.after + 1 {
                     drop(state);
-                    self.read_files(first);
+                    self.old = Some(StoredEvents::open(&self.shared.dir, self.after + 1..first));
                     continue;
                 }
                 let place = usize::try_from(self.after + 1 - first).ok()?;
@@ -257,22 +265,6 @@ impl Reader {
             let waited = self.shared.changed.wait_timeout(state, left);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
             drop(state);
-        }
-    }
-
-    /// Loads events from the files, up to the first event that is in memory.
-    fn read_files(&mut self, first: u64) {
-        // Read the newer file first, so that a rotation between the two reads hides no event. An
-        // unreadable file shows as a gap in the event numbers.
-        let newer = read_events(&self.shared.dir.join(FILE)).unwrap_or_default();
-        let mut older = read_events(&rotated_file_path(&self.shared.dir)).unwrap_or_default();
-        older.retain(|event| newer.first().is_none_or(|next| event.number < next.number));
-        let wanted = self.after + 1..first;
-        let events = older.into_iter().chain(newer);
-        self.old
-            .extend(events.filter(|event| wanted.contains(&event.number)));
-        if self.old.is_empty() {
-            self.after = first - 1;
         }
     }
 }
@@ -369,8 +361,8 @@ fn rotated_file_path(dir: &Path) -> PathBuf {
 fn prepare_for_append(dir: &Path) -> io::Result<u64> {
     std::fs::create_dir_all(dir)?;
     let path = dir.join(FILE);
-    let newest = match read_events(&path) {
-        Ok(events) => events.last().map(|event| event.number),
+    let newest = match FileEvents::open(&path) {
+        Ok(events) => events.last_number()?,
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             files::set_aside(&path, "unusable")?;
             None
@@ -378,9 +370,7 @@ fn prepare_for_append(dir: &Path) -> io::Result<u64> {
         Err(error) => return Err(error),
     };
     // A crash can leave a partial line. Terminate it, so that the next event starts on a new line.
-    if let Some(bytes) = files::read(&path, u64::MAX - 1)?
-        && bytes.last().is_some_and(|byte| *byte != b'\n')
-    {
+    if has_partial_line(&path) {
         OpenOptions::new()
             .append(true)
             .open(&path)?
@@ -388,20 +378,17 @@ fn prepare_for_append(dir: &Path) -> io::Result<u64> {
     }
     match newest {
         Some(number) => Ok(number),
-        None => Ok(read_events(&rotated_file_path(dir))?
-            .last()
-            .map_or(0, |event| event.number)),
+        None => Ok(FileEvents::open(&rotated_file_path(dir))?
+            .last_number()?
+            .unwrap_or(0)),
     }
 }
 
-/// Reads the events in a file, skipping invalid lines.
-fn read_events(path: &Path) -> io::Result<Vec<Event>> {
-    let bytes_max = ROTATE_AT_BYTES + (BATCH_MAX * LINE_BYTES_MAX) as u64;
-    let bytes = files::read(path, bytes_max)?.unwrap_or_default();
-    let lines = bytes.split(|byte| *byte == b'\n');
-    Ok(lines
-        .filter_map(|line| serde_json::from_slice(line).ok())
-        .collect())
+fn has_partial_line(path: &Path) -> bool {
+    let mut last = [0];
+    let read = File::open(path)
+        .and_then(|file| file.read_exact_at(&mut last, file.metadata()?.len().saturating_sub(1)));
+    read.is_ok() && last != *b"\n"
 }
 
 /// Formats milliseconds since 1970 like `format_time`.
