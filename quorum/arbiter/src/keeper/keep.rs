@@ -128,6 +128,8 @@ struct Keeper {
     terminal: Option<Terminal>,
     /// The command's PID, once started. The command leads its own process group.
     command: Option<Pid>,
+    /// Whether the command itself has exited.
+    has_exited: bool,
     family: Family,
     termination: Termination,
     freeze_state: FreezeState,
@@ -223,6 +225,7 @@ impl Keeper {
             at_the_end: charge.at_the_end,
             terminal,
             command: None,
+            has_exited: false,
             family: Family::prepared(Some(Pid::this()), cgroup),
             termination: Termination::NotRequested,
             freeze_state: FreezeState::Thawed,
@@ -287,6 +290,7 @@ impl Keeper {
                 ReapOutcome::Exited(ended, with) => {
                     if ended == pid {
                         status = Some(with);
+                        self.has_exited = true;
                     }
                     continue;
                 }
@@ -515,7 +519,10 @@ impl Keeper {
         }
         let check_at = at + FROZEN_CHECK_INTERVAL;
         self.freeze_state = FreezeState::Frozen { check_at };
-        self.send_report(Report::Frozen);
+        // The parent would take the leftovers of an exited command for one that can be thawed.
+        if !self.has_exited {
+            self.send_report(Report::Frozen);
+        }
         if matches!(self.termination, Termination::Freezing { .. }) {
             self.kill_now();
         }

@@ -160,7 +160,10 @@ impl Worker {
             event(WatchdogEvent::Busy);
             self.notifier.send("STATUS=", text);
         });
-        event(WatchdogEvent::Idle);
+        // After a failure the worker drops the resource, which can hang too.
+        if outcome.is_ok() {
+            event(WatchdogEvent::Idle);
+        }
         outcome
     }
 }
@@ -234,7 +237,8 @@ enum WatchdogEvent {
     Idle,
 }
 
-/// Terminates this process if an operation hangs.
+/// Terminates this process if an operation hangs. If the hung thread prevents the exit, the monitor
+/// acts on the reported reason.
 fn run_watchdog(events: &Receiver<WatchdogEvent>, patience: Duration, notifier: &Notifier) {
     let mut is_busy = false;
     loop {

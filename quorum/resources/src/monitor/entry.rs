@@ -7,7 +7,7 @@ use super::notify_socket::{Notification, NotifySocket};
 use super::output::Capture;
 use super::places::{MonitorLocations, Note};
 use super::protocol::{Refusal, Start, State, Status, instant, nanoseconds};
-use super::supervised::{DueAction, SupervisedGroup};
+use super::supervised::{DueAction, EXIT_TIMEOUT, SupervisedGroup};
 use crate::kinds::worker::NOTIFY_PATH_VAR;
 use crate::kinds::{HostFacts, Outcome, Place, RestoreStage, ShutdownStage};
 use quorum_arbiter::keeper::{CommandUpdate, DeadlineAction, Freezing, Job, SupervisedCommand};
@@ -42,6 +42,9 @@ pub(super) struct Entry {
     is_shutting_down: bool,
     status_text: Option<String>,
     why: Option<String>,
+    /// When a worker that has announced its failure must have exited. It cannot while one of its
+    /// threads is stuck in the kernel, and then its keeper notices nothing.
+    exit_by: Option<Instant>,
     /// When to report a changed status.
     report_at: Option<Instant>,
     reported_at: Instant,
@@ -169,6 +172,7 @@ impl Entry {
             is_shutting_down: false,
             status_text: None,
             why: None,
+            exit_by: None,
             report_at: None,
             reported_at: Instant::ZERO,
         })
@@ -319,6 +323,9 @@ impl Entry {
         name: &str,
         places: &MonitorLocations,
     ) {
+        if self.exit_by.take_if(|due| at >= *due).is_some() {
+            let _gone = self.kill(at);
+        }
         let was_freezing = self.group.state == State::Freezing;
         match self.group.take_due_action(at) {
             Some(DueAction::Freeze) => {
@@ -335,6 +342,14 @@ impl Entry {
             Some(DueAction::KillLeftovers) => self
                 .group
                 .handle_leftover_kill(at, places.kill_leftovers(name)),
+            Some(DueAction::ReportStuck) => {
+                let stuck = "one of its processes is stuck in the kernel";
+                self.why = Some(
+                    self.why
+                        .take()
+                        .map_or_else(|| stuck.to_owned(), |why| format!("{why}; {stuck}")),
+                );
+            }
             None => {}
         }
     }
@@ -386,7 +401,12 @@ impl Entry {
                     self.report_at
                         .get_or_insert(at.max(self.reported_at + STATUS_INTERVAL));
                 }
-                Notification::Failure(text) => self.why = Some(text),
+                Notification::Failure(text) => {
+                    self.why = Some(text);
+                    if self.hook_runner.is_some() {
+                        self.exit_by.get_or_insert(at + EXIT_TIMEOUT);
+                    }
+                }
             }
         }
     }
@@ -394,7 +414,12 @@ impl Entry {
     /// Returns when the next action is due.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let hooks = self.group.hooks.as_ref().and_then(HookSchedule::due);
-        let dues = [self.group.next_deadline(), hooks, self.report_at];
+        let dues = [
+            self.group.next_deadline(),
+            hooks,
+            self.report_at,
+            self.exit_by,
+        ];
         dues.into_iter().flatten().min()
     }
 

@@ -7,6 +7,8 @@
 //!  Starting ──deadline, freeze──┘
 //! ```
 //!
+//! Processes that survive the kill in the kernel also make the resource `LeftOver`.
+//!
 //! A command that has not started by its deadline is killed, not frozen. If it were frozen before
 //! its first instruction, the keeper process would keep waiting for it to start and would miss the
 //! thaw.
@@ -46,6 +48,10 @@ const PAUSE_OVERRUN_MAX: Duration = Duration::from_secs(4);
 /// leftover. Until then, other resources of its cluster group may still be using it.
 const CLEAR_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a process may take to exit, after it was killed or has announced its failure. After that
+/// it counts as stuck in the kernel.
+pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Interval between attempts to kill the leftovers of an earlier monitor.
 const LEFTOVER_KILL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -64,6 +70,8 @@ pub(super) struct SupervisedGroup {
     awaits_silence: bool,
     /// The monitor itself has begun freezing the processes.
     has_begun_freeze: bool,
+    /// The keeper has sent SIGKILL to all processes.
+    is_killed: bool,
     /// The resource's hooks, if it has state on the host besides its processes.
     pub(super) hooks: Option<HookSchedule>,
     /// The command's exit status, once it has exited.
@@ -81,6 +89,8 @@ pub(super) enum DueAction {
     KillKeeper,
     /// Kill the leftovers of an earlier monitor.
     KillLeftovers,
+    /// Report that killed processes have not exited.
+    ReportStuck,
 }
 
 impl SupervisedGroup {
@@ -93,6 +103,7 @@ impl SupervisedGroup {
             due: None,
             awaits_silence: false,
             has_begun_freeze: false,
+            is_killed: false,
             hooks,
             status: None,
         }
@@ -232,7 +243,8 @@ impl SupervisedGroup {
             // survives is stuck in the kernel.
             CommandUpdate::Told(Report::Killing { .. }) => {
                 self.state = State::Killing;
-                self.due = None;
+                self.is_killed = true;
+                self.due = Some(at + EXIT_TIMEOUT);
                 self.request_silence(at);
             }
             CommandUpdate::Told(Report::Ended { status }) => self.handle_exit(at, status),
@@ -334,8 +346,14 @@ impl SupervisedGroup {
         match hook {
             Hook::Silence if succeeded && self.awaits_silence => {
                 self.awaits_silence = false;
-                self.state = State::Frozen;
-                self.due = Some(at + FROZEN_KILL_TIMEOUT);
+                // A kill may have overtaken the hook.
+                if matches!(self.state, State::Freezing | State::Frozen) {
+                    self.state = State::Frozen;
+                    self.due = Some(at + FROZEN_KILL_TIMEOUT);
+                }
+            }
+            Hook::Restore if self.is_killed && self.status.is_none() => {
+                self.request_silence(at);
             }
             // If the thaw reaches the keeper process too late, the monitor hides the resource again
             // at the deadline.
@@ -424,6 +442,10 @@ impl SupervisedGroup {
             State::Running | State::Stopping | State::Freezing | State::Frozen => {
                 let _there = self.kill(at);
                 Some(DueAction::Kill)
+            }
+            State::Killing if self.is_killed => {
+                self.finish(State::LeftOver);
+                Some(DueAction::ReportStuck)
             }
             State::Killing => {
                 self.due = None;
