@@ -7,10 +7,6 @@ use std::thread::JoinHandle;
 /// this.
 const STACK_BYTES: usize = 1024 * 1024;
 
-/// Maximum number of blocking threads per runtime. Each event stream occupies one thread. User name
-/// lookups also use these threads.
-pub const BLOCKING_MAX: usize = 48;
-
 /// Runs one future to completion on its own thread.
 pub fn thread<F>(
     name: &str,
@@ -22,7 +18,6 @@ where
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .enable_time()
-        .max_blocking_threads(BLOCKING_MAX)
         .build()?;
     let run = move || {
         runtime.block_on(async { body().await });

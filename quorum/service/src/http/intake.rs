@@ -17,7 +17,6 @@ use quorum_api::requests::{
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::change::code;
-use quorum_net::runtime;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,7 +25,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Sleep;
 
 /// Maximum number of concurrent event streams, each of which has a thread.
-const STREAMS_MAX: usize = runtime::BLOCKING_MAX - 8;
+const STREAMS_MAX: usize = 40;
 
 /// Number of streams that only root and `administer` tokens can use.
 const STREAMS_RESERVED: usize = 8;

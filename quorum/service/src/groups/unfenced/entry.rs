@@ -9,9 +9,9 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::resource::{News, Order, StorageAccess, Undrained};
 use quorum_resources::unfenced::{Gate, Locations, Record};
+use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::{io, thread};
 
 type Prepared = io::Result<(Record, Option<Gate>)>;
 
