@@ -16,5 +16,7 @@ mod log;
 mod running;
 #[path = "common/schema.rs"]
 mod schema;
+#[path = "common/shortage.rs"]
+mod shortage;
 #[path = "common/shown.rs"]
 mod shown;

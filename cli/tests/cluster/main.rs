@@ -60,6 +60,9 @@ mod rolling;
 #[path = "../common/schema.rs"]
 mod schema;
 mod secrets;
+#[path = "../common/shortage.rs"]
+mod shortage;
+mod sick_host;
 mod ssh;
 mod strays;
 mod to_hosted_disks;

@@ -9,4 +9,5 @@ mod deaths;
 mod groups;
 mod priority;
 mod shutdown;
+mod sick_host;
 mod world;

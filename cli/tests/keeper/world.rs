@@ -44,10 +44,15 @@ impl World {
 
     /// Starts a monitor with a soft limit of `files` open files.
     pub(crate) fn with_open_file_limit(files: u32) -> Self {
+        Self::after_shell_command(&format!("ulimit -Sn {files}"))
+    }
+
+    /// Starts a monitor from a shell that first runs `command`.
+    pub(crate) fn after_shell_command(command: &str) -> Self {
         let folder = Folder::new();
         let mut shell = Command::new("sh");
-        let few = format!("ulimit -Sn {files}; exec \"$0\" \"$@\"");
-        shell.args(["-c", &few, env!("CARGO_BIN_EXE_qctl")]);
+        let script = format!("{command}; exec \"$0\" \"$@\"");
+        shell.args(["-c", &script, env!("CARGO_BIN_EXE_qctl")]);
         let monitor = spawn_monitor_command(shell, &folder.file("monitor"), &[]);
         Self { folder, monitor }
     }
@@ -81,7 +86,11 @@ impl World {
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.monitor.id().cast_signed()), signal).unwrap();
+        kill(self.monitor_pid(), signal).unwrap();
+    }
+
+    pub(crate) fn monitor_pid(&self) -> Pid {
+        Pid::from_raw(self.monitor.id().cast_signed())
     }
 
     /// Builds a start request with the deadline `until`. `$OUT` is a file named after the group.

@@ -599,6 +599,19 @@ mod tests {
     }
 
     #[test]
+    fn killed_resource_does_not_become_frozen_when_its_hook_ends() {
+        let mut group = running_with(Some(HookSchedule::new()));
+        for report in [Report::Frozen, Report::Killing { processes: 1 }] {
+            group.handle_keeper_report(at(10), CommandUpdate::Told(report));
+        }
+        assert_eq!(run_hook(&mut group, 11, true), Some(Hook::Silence));
+        assert_eq!(group.state, State::Killing);
+        let due = at(10) + super::EXIT_TIMEOUT;
+        assert_eq!(group.take_due_action(due), Some(DueAction::ReportStuck));
+        assert_eq!((group.state, group.is_silent()), (State::LeftOver, true));
+    }
+
+    #[test]
     fn a_resource_that_cannot_be_silenced_or_restored_is_ended() {
         let mut group = running_with(Some(HookSchedule::new()));
         group.handle_frozen(at(100));
