@@ -47,7 +47,7 @@ fn last_writes_travel_with_every_planned_move() {
         ("group restart web", "ab"),
         ("node pause b", "abb"),
         ("node resume b --failback", "abba"),
-        ("node leave --shutdown", "abbab"),
+        ("node leave", "abbab"),
     ] {
         world.run_line("b", command).done();
         until(command, || (stops(&world) == expected).then_some(()));
@@ -105,7 +105,7 @@ fn a_failed_restore_replaces_no_path() {
     let run = |line: &str| world.run_line("a", line);
     run("resource set web.service restarts_max=0").done();
     run("group stop web").done();
-    run("group set web only=b").done();
+    run("group set web only=b prefer=b").done();
     fs::write(world.file("etc/stops"), "local").unwrap();
     fs::remove_dir_all(world.file("var")).unwrap();
     std::os::unix::fs::symlink("nowhere", world.file("var")).unwrap();
