@@ -29,6 +29,8 @@ exec /busybox switch_root /root /init
 """
 # The lab reaches the service through socat, because each start of qctl is slow under emulation.
 RC = f"""#!/bin/sh
+# With random addresses, QEMU would translate a program again at each start.
+echo 0 >/proc/sys/kernel/randomize_va_space
 number=${{address##*.}}
 ip link set eth1 up; ip address add {FABRICS[1]}.$number/24 dev eth1
 ip link set eth2 up; ip address add {FABRICS[2]}.$number/24 dev eth2

@@ -1,5 +1,6 @@
 """A cluster with one group for each storage stack, and the record of what their writers synced."""
 
+import re
 from pathlib import Path
 
 from debian import Kernel
@@ -20,6 +21,7 @@ class DataSan(San):
         self.all_luns = sorted(self.luns | spares)
         self.synced = dict.fromkeys(names, 0)
         self.writers: dict[str, str] = {}
+        self.starts = 0
         self.losses: list[str] = []
         super().__init__(DataLuns(self.all_luns, packages), kernel, packages, program)
         self.active = self.nodes[1]
@@ -30,6 +32,7 @@ class DataSan(San):
                 self.synced[group] = max(self.synced[group], int(number))
                 self.writers[group] = node
             case ["found", group, node, number]:
+                self.starts += 1
                 if int(number) < self.synced[group]:
                     self.losses.append(f"{group} on {node} has {number} of {self.synced[group]}")
             case _:
@@ -43,12 +46,21 @@ class DataSan(San):
 
     def create_group(self, name: str) -> None:
         stack = self.stacks[name]
-        output = self.active.sh(f"""
+        self.active.sh(f"""
             cd /dev/mapper
             {stack.setup}
-            qctl group create {name} --wait 3m --prefer $host {stack.options} -- /bin/writer
+            qctl group create {name} --wait 0 --prefer $host {stack.options} -- /bin/writer
         """)
-        say(f"  {output.splitlines()[-1]}")
+        # An agent's check takes seconds under emulation.
+        agents = re.findall(r"heartbeat:(\S+)", stack.options.lower())
+        settings = {f"groups/{name}/moves_max": "60"} | {
+            f"groups/{name}/resources/{agent}/{check}_alive_s": "300"
+            for agent in agents
+            for check in ("looks", "is")
+        }
+        expect(self.active.client.request("/config", {"entries": settings}), f"set {settings}")
+        until(f"{name} to write", lambda: name in self.writers, PATIENCE_S)
+        say(f"  {name} writes")
 
     @property
     def standby(self) -> Host:
@@ -67,7 +79,24 @@ class DataSan(San):
         until("the groups to stop", lambda: states() == {"stopped"}, PATIENCE_S, 2)
 
     def set_lan(self, node: Host, is_plugged: bool) -> None:
-        run("ip", "link", "set", f"to-{node.name}", *(["master", "lan"] if is_plugged else ["nomaster"]))
+        bridge = ["master", "lan"] if is_plugged else ["nomaster"]
+        run("ip", "link", "set", f"to-{node.name}", *bridge)
+
+    def prefer(self, node: Host) -> None:
+        entries = {f"groups/{name}/prefer": node.name for name in self.stacks}
+        expect(node.client.request("/config", {"entries": entries}), f"set {entries}")
+
+    def reboot(self, node: Host) -> None:
+        node.sh("sync -f /")
+        node.take_power()
+        self.power_on(node)
+
+    def until_problem(self, viewer: Host, pattern: str) -> None:
+        def matches() -> list[str]:
+            problems = viewer.client.status().get("problems", [])
+            return [text for text in problems if re.search(pattern, text)]
+
+        say(f"  {until(f'status to say: {pattern}', matches, PATIENCE_S, 3)[0]}")
 
     def holders(self) -> dict[int, str]:
         """Returns the node that has each reserved LUN, according to the array."""
@@ -83,20 +112,34 @@ class DataSan(San):
         self.writers.clear()
         everywhere = dict.fromkeys(self.stacks, node.name)
         until(f"all writers on {node.name}", lambda: self.writers == everywhere, PATIENCE_S)
-        expect(not self.losses, f"synced writes were lost: {self.losses}")
+        expect(not self.losses, f"SAFETY VIOLATION: synced writes were lost: {self.losses}")
         expect(self.is_reserved(), f"{node.name} writes, and the holders are {self.holders()}")
 
     def until_clean(self, node: Host) -> None:
-        left = "grep /srv/ /proc/mounts; grep ^md /proc/mdstat; grep -E '^(LVM|CRYPT)' /sys/block/*/dm/uuid"
+        """Waits until nothing is left on a node except a ZFS pool."""
+        left = "grep '^/dev.* /srv/' /proc/mounts; grep ^md /proc/mdstat; "
+        left += "grep -sE '^(LVM|CRYPT)' /sys/block/*/dm/uuid"
         until(f"{node.name} to clean up", lambda: not node.run(left, check=False), PATIENCE_S, 3)
+
+    def recover(self, node: Host) -> None:
+        """Waits for a node's cleanup, and reboots it only if `status` names a suspended pool."""
+
+        def pool() -> str:
+            return node.sh("cat /proc/spl/kstat/zfs/*/state 2>/dev/null || true").strip()
+
+        self.until_clean(node)
+        until("an exported or suspended pool", lambda: pool() in ("", "SUSPENDED"), PATIENCE_S, 3)
+        if pool():
+            self.until_problem(self.other(node), f"is suspended on {node.name}")
+            self.reboot(node)
 
     def check(self) -> None:
         """Checks that the cluster is ready for the next fault."""
         self.until_writing_on(self.active)
-        self.until_clean(self.standby)
+        self.recover(self.standby)
         self.until_connected()
         for node in self.nodes:
             self.active.client.request(f"/nodes/{node.name}/clear", {})
-        self.until_healthy()
+        until("a healthy cluster", lambda: not self.problems(), PATIENCE_S, 3)
         tables = self.standby.sh("dmsetup table --target multipath").splitlines()
         expect(all("queue_if_no_path" in line for line in tables), f"queueing is off: {tables}")

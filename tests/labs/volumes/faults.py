@@ -1,11 +1,16 @@
 """The scenarios of volume-lab. Each begins and ends with all groups on one node."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from itertools import product
 
 from data_san import PATIENCE_S, DataSan
 from guests import PORTALS, Host
 from lab import expect, say, until
+from luns import ATTACHED_LUN, LUN_BYTES, serial, set_mapped
+
+# The block of 64 KiB on each LUN that the lost node tries to overwrite.
+RAW_BLOCK = (LUN_BYTES >> 16) - 16
 
 
 def move(san: DataSan) -> None:
@@ -21,82 +26,117 @@ def power_loss(san: DataSan) -> None:
 
 
 def standby_reboot(san: DataSan) -> None:
-    san.standby.sh("sync -f /")
-    san.standby.take_power()
-    san.power_on(san.standby)
+    san.reboot(san.standby)
 
 
 def lost_paths(san: DataSan) -> None:
     victim, survivor = san.active, san.standby
     for path in PORTALS:
         victim.pull(path)
-
-    def problems() -> list[str]:
-        found = survivor.client.status().get("problems", [])
-        return [text for text in found if text.startswith(f"{victim.name} has no path to naa.")]
-
-    say(f"  {until('status to show the loss', problems, PATIENCE_S, 2)[0]}")
+    san.until_problem(survivor, f"{victim.name} has no path to naa.")
     san.until_writing_on(survivor)
     san.until_clean(victim)
     for path in PORTALS:
         victim.plug(path)
 
 
-def growth(san: DataSan) -> None:
-    for lun, commands in filter(None, (stack.growth for stack in san.stacks.values())):
+def standby_without_luns(san: DataSan) -> None:
+    luns = [max(stack.luns) for stack in san.stacks.values() if ATTACHED_LUN not in stack.luns]
+    set_mapped(san.array, [san.standby], luns, False)
+    for lun in luns:
+        san.until_problem(san.active, f"{san.standby.name} has no path to naa.6001405{serial(lun)}")
+    for name in san.stacks.keys() - {"attached"}:
+        moved = san.active.client.request(f"/groups/{name}/move", {"to": san.standby.name})
+        expect(not moved, f"{name} was sent to a node without its disk")
+    set_mapped(san.array, [san.standby], luns, True)
+
+
+def lost_leg(san: DataSan) -> None:
+    """Each mirror loses a leg on both nodes, and moves without it."""
+    mirrors = {name: stack.leg for name, stack in san.stacks.items() if stack.leg}
+    legs = dict(mirrors.values())
+    for node, lun in product(san.nodes, legs):
+        node.sh(f"multipathd disablequeueing map lun{lun}")
+    set_mapped(san.array, san.nodes, legs, False)
+    san.luns -= legs.keys()
+    for name in mirrors:
+        san.until_problem(san.active, f"{name}: .* lacks a current")
+    move(san)
+    set_mapped(san.array, san.nodes, legs, True)
+    san.until_connected()
+    for node, lun in product(san.nodes, legs):
+        node.sh(f"multipathd restorequeueing map lun{lun}")
+    add_luns(san, legs.items())
+
+
+def add_luns(san: DataSan, steps: Iterable[tuple[int, str]]) -> None:
+    for lun, commands in steps:
         san.active.sh(f"cd /dev/mapper; {commands}")
         san.luns.add(lun)
-    until("the new LUNs to be reserved", san.is_reserved, PATIENCE_S, 2)
+    until("the new LUNs to be reserved", san.is_reserved, PATIENCE_S, 3)
+
+
+def growth(san: DataSan) -> None:
+    starts = san.starts
+    steps = [stack.growth for stack in san.stacks.values() if stack.growth]
+    add_luns(san, [step for step in steps if step[0] not in san.luns])
+    san.until_writing_on(san.active)
+    expect(san.starts == starts, "the growth has restarted a writer")
 
 
 def removal(san: DataSan) -> None:
-    """Takes the LUNs of `growth` out again."""
-    steps = {
-        4: "pvmove -i 1 /dev/mapper/lun4; vgreduce vg /dev/mapper/lun4",
-        9: "mdadm /dev/md0 --remove /dev/mapper/lun9",
-    }
-    if not san.luns & steps.keys():
-        growth(san)
-    for lun in san.luns & steps.keys():
-        san.active.sh(steps[lun])
+    growth(san)
+    for lun, commands in filter(None, (stack.removal for stack in san.stacks.values())):
+        san.active.sh(f"cd /dev/mapper; {commands}")
         san.luns.remove(lun)
-    until("the old LUNs to be released", san.is_reserved, PATIENCE_S, 2)
+    until("the old LUNs to be released", san.is_reserved, PATIENCE_S, 3)
 
 
 def write_marks(san: DataSan, node: Host, word: str, suffix: str = "") -> None:
     node.sh(f"yes {word} | head -c 65536 >/run/mark")
     for name in san.stacks:
-        node.sh(f"dd if=/run/mark of=/srv/{name}/mark bs=64k conv=notrunc,fsync >/dev/null 2>&1 {suffix}")
+        copy = f"dd if=/run/mark of=/srv/{name}/mark bs=64k conv=notrunc,fsync"
+        node.sh(f"{copy} >/dev/null 2>&1 {suffix}")
 
 
-def queued_marks(node: Host) -> int:
-    return len(node.run("/usr/bin/pgrep -f '^dd if=/run/mark'", check=False).split())
+def count_queued(node: Host) -> int:
+    return len(node.run("/usr/bin/pgrep -f '^/bin/dd if=/run/mark of=/dev'", check=False).split())
 
 
 @contextmanager
 def queued_writes(san: DataSan) -> Iterator[None]:
-    """Cuts the active node off during writes. Its paths return after the body, and then its LAN."""
+    """Cuts the active node off during a write to each file system and to each LUN.
+
+    Its paths return after the body. Its LAN returns last, so that only the disks can stop it.
+    """
+    luns = san.luns - {ATTACHED_LUN}
     victim, survivor = san.active, san.standby
     write_marks(san, victim, "first")
     for path in PORTALS:
         victim.pull(path)
     san.set_lan(victim, False)
     write_marks(san, victim, "old", "&")
+    for lun in luns:
+        copy = f"/bin/dd if=/run/mark of=/dev/mapper/lun{lun} bs=64k seek={RAW_BLOCK}"
+        victim.sh(f"{copy} conv=notrunc oflag=direct >/dev/null 2>&1 &")
     san.until_writing_on(survivor)
     write_marks(san, survivor, "new")
     yield
-    expect(queued_marks(victim) == len(san.stacks), "the writes are not queued")
+    expect(count_queued(victim) == len(luns), "the writes are not queued")
     for path in PORTALS:
         victim.plug(path)
-    until("the queued writes to end", lambda: not queued_marks(victim), PATIENCE_S, 3)
+    until("the queued writes to end", lambda: not count_queued(victim), PATIENCE_S, 3)
     san.set_lan(victim, True)
+    read = f"dd bs=64k skip={RAW_BLOCK} count=1 2>/dev/null"
+    hit = [lun for lun in luns if "old\nold" in san.array.sh(f"{read} </run/lun{lun} | head -c 8")]
+    expect(not hit, f"SAFETY VIOLATION: the lost node has written to the LUNs {hit}")
 
 
 def check_marks(san: DataSan) -> None:
     san.until_writing_on(san.active)
     for name in san.stacks:
         words = san.active.sh(f"dd if=/srv/{name}/mark bs=64k iflag=direct 2>/dev/null | uniq")
-        expect(words.split() == ["new"], f"the lost node has overwritten {name}: {words[:80]}")
+        expect(words.split() == ["new"], f"SAFETY VIOLATION: {name} has the mark {words[:80]}")
 
 
 def return_while_running(san: DataSan) -> None:
@@ -105,24 +145,28 @@ def return_while_running(san: DataSan) -> None:
     check_marks(san)
 
 
-def return_while_restarting(san: DataSan) -> None:
-    """With two nodes, a restart is the only move that the lost node can overlap."""
+def return_while_moving(san: DataSan) -> None:
+    """The writes arrive during a stop and start. Then the groups move to the node that had them."""
     with queued_writes(san):
+        starts = san.starts + len(san.stacks)
         san.command("restart")
+    until("the groups to restart", lambda: san.starts >= starts, PATIENCE_S)
+    san.check()
+    move(san)
     check_marks(san)
 
 
 def return_while_stopped(san: DataSan) -> None:
+    name = next(iter(san.stacks))
     with queued_writes(san):
         san.stop_groups()
-        expect(san.is_reserved(), f"the stop has opened disks: {san.holders()}")
-        name = next(iter(san.stacks))
         why = san.active.run(f"qctl why {name}", check=False)
-        expect(f"qctl group release {name} --node {san.standby.name}" in why, why)
-    until("the disks to be released", lambda: not san.holders(), PATIENCE_S, 2)
+    expect(f"qctl group release {name} --node {san.standby.name}" in why, why)
+    san.recover(san.standby)
+    # No node reaches the attached LUN while its group is stopped.
+    until("free disks", lambda: san.holders().keys() <= {ATTACHED_LUN}, PATIENCE_S, 3)
+    san.prefer(san.active)
     san.command("start")
-    until("the groups to start", lambda: not san.problems(), PATIENCE_S, 2)
-    san.command("move", to=san.active.name)
     check_marks(san)
 
 
@@ -133,7 +177,9 @@ SCENARIOS: dict[str, Callable[[DataSan], None]] = {
     "power-loss": power_loss,
     "lost-paths": lost_paths,
     "return-while-running": return_while_running,
-    "return-while-restarting": return_while_restarting,
+    "return-while-moving": return_while_moving,
+    "standby-without-luns": standby_without_luns,
+    "lost-leg": lost_leg,
     "removal": removal,
     "standby-reboot": standby_reboot,
 }

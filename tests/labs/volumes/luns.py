@@ -1,6 +1,9 @@
 """The data LUNs of the array, and the programs that the nodes need for them."""
 
+import re
 import shutil
+from collections.abc import Iterable
+from itertools import product
 from pathlib import Path
 
 import debian
@@ -19,6 +22,7 @@ LUN_BYTES = 80 << 20
 ATTACHED_LUN = 17
 ATTACHED_TARGET = "iqn.2026-01.test:attached"
 ATTACHED_DEVICE = f"/dev/disk/by-path/ip-{PORTALS[1]}:3260-iscsi-{ATTACHED_TARGET}-lun-0"
+LUKS_UUID = "00000001-0002-4003-8004-000000000005"
 TARGETS = "/sys/kernel/config/target/iscsi"
 # Overwrites one file in place, which spans all stripes. A start reports what it finds there.
 WRITER = """#!/bin/sh -e
@@ -29,7 +33,7 @@ echo found $QCTL_GROUP $QCTL_NODE ${number:=0}
 while number=$((number + 1)); do
     printf '%4095d\\n' $number $number | dd of=count bs=8k conv=notrunc,fsync 2>/dev/null
     echo synced $QCTL_GROUP $QCTL_NODE $number
-    sleep 3
+    sleep 5
 done
 """
 LVM_CONF = """global { system_id_source = "uname" }
@@ -63,6 +67,15 @@ def wwid(lun: int) -> str:
     return f"36001405{serial(lun)}"
 
 
+def set_mapped(array: Host, nodes: list[Host], luns: Iterable[int], is_mapped: bool) -> None:
+    """Shows or hides LUNs. The sessions stay connected."""
+    for node, lun, path in product(nodes, luns, PORTALS):
+        port = f"{TARGETS}/{Iscsi.TARGET}/tpgt_{path}"
+        entry = f"{port}/acls/iqn.2026-01.test:{node.name}/lun_{lun}"
+        show = f"mkdir {entry}; ln -s {port}/lun/lun_{lun} {entry}/lun"
+        array.sh(show if is_mapped else f"rm {entry}/lun; rmdir {entry}")
+
+
 class DataLuns(Iscsi):
     """Adds LUNs that appear as /dev/mapper/lunN."""
 
@@ -91,17 +104,26 @@ class DataLuns(Iscsi):
         self.files = Iscsi.files | {
             "etc/multipath.conf": Iscsi.files["etc/multipath.conf"] + maps,
             "bin/attach": Iscsi.files["bin/attach"] + boot,
+            # The agent iscsi cannot find iscsid with the ps of busybox.
+            "etc/iscsi/iscsid.conf": Iscsi.files["etc/iscsi/iscsid.conf"]
+            + "iscsid.startup = /bin/true\n",
             "bin/app": guests.APP.replace("/dev/acknowledged", "/run/writers"),
             "bin/writer": WRITER,
             "etc/lvm/lvm.conf": LVM_CONF,
-            "etc/luks.key": "the key of the lab",
+            "etc/luks.key": "the-key-of-the-lab",
             "etc/mdadm/mdadm.conf": "AUTO -all\n",
             "etc/md.conf": "DEVICE /dev/mapper/lun*\n"
             "ARRAY /dev/md0 UUID=00000001:00000002:00000003:00000004\n",
+            "lib/udev/rules.d/61-luks.rules": 'ENV{DM_NAME}=="lun6", '
+            f'SYMLINK+="disk/by-uuid/{LUKS_UUID}"\n',
             rules: (packages / rules).read_text(),
             "lib/udev/rules.d/61-attached.rules": f'ENV{{ID_SERIAL}}=="{wwid(ATTACHED_LUN)}", '
             f'SYMLINK+="{link}"\n',
         }
+
+    def live_paths(self, node: Host) -> int:
+        maps = node.sh("dmsetup status --target multipath").splitlines()
+        return min(len(re.findall(r"\d+:\d+ A ", line)) for line in maps)
 
     def export(self, array: Host, nodes: list[Host]) -> None:
         super().export(array, nodes)

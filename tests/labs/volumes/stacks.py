@@ -3,11 +3,13 @@
 from dataclasses import dataclass
 
 from guests import PORTALS
-from luns import ATTACHED_DEVICE, ATTACHED_LUN, ATTACHED_TARGET
+from luns import ATTACHED_DEVICE, ATTACHED_LUN, ATTACHED_TARGET, LUKS_UUID
 
 MKFS = "/sbin/mkfs.ext4 -q -E nodiscard"
 LUKS_FORMAT = "cryptsetup -q luksFormat --pbkdf pbkdf2 --pbkdf-force-iterations 1000 --offset 2048"
-CRYPT = "--ocf heartbeat:crypt crypt_type=luks2 key_file=/etc/luks.key"
+# Emulated machines are too slow for the time limits that the agents recommend.
+SLOW = "start-timeout=3min stop-timeout=1min monitor-timeout=3min"
+CRYPT = f"--ocf heartbeat:crypt {SLOW} crypt_type=luks2"
 
 
 @dataclass
@@ -43,17 +45,20 @@ STACKS = {
     ),
     "luks": Stack(
         [6],
-        f"""{LUKS_FORMAT} $PWD/lun6 /etc/luks.key
+        f"""{LUKS_FORMAT} --uuid {LUKS_UUID} $PWD/lun6 /etc/luks.key
         cryptsetup open --key-file /etc/luks.key $PWD/lun6 secret
-        {MKFS} secret 16M""",
-        f"{CRYPT} encrypted_dev=$PWD/lun6 crypt_dev=secret --disk $PWD/secret:/srv/luks",
+        {MKFS} secret 16M
+        qctl secret set key </etc/luks.key""",
+        f"{CRYPT} encrypted_dev={LUKS_UUID} crypt_dev=secret use_secrets=key "
+        "key_file=/run/qctl/secrets/luks/crypt/key --disk $PWD/secret:/srv/luks",
     ),
     "md": Stack(
         [7, 8],
         f"""mdadm --create /dev/md0 --run --level 1 -n 2 --size 16M --bitmap internal \
             --homehost any --uuid 00000001:00000002:00000003:00000004 $PWD/lun7 $PWD/lun8
         {MKFS} /dev/md0""",
-        "--ocf heartbeat:mdraid mdadm_conf=/etc/md.conf md_dev=/dev/md0 --disk /dev/md0:/srv/md",
+        f"--ocf heartbeat:mdraid {SLOW} mdadm_conf=/etc/md.conf md_dev=/dev/md0 "
+        "--disk /dev/md0:/srv/md",
         growth=(9, "mdadm --grow /dev/md0 -n 3 --add $PWD/lun9"),
         removal=(9, "mdadm /dev/md0 -f $PWD/lun9 -r $PWD/lun9; mdadm --grow /dev/md0 -n 2"),
         leg=(8, "mdadm /dev/md0 --re-add $PWD/lun8"),
@@ -62,7 +67,7 @@ STACKS = {
         [10, 11],
         """zpool create -o cachefile=none -m /srv/zfs tank mirror $PWD/lun10 $PWD/lun11
         zpool export tank""",
-        "--ocf heartbeat:ZFS pool=tank 'importargs=-d /dev/mapper'",
+        f"--ocf heartbeat:ZFS {SLOW} pool=tank 'importargs=-d /dev/mapper'",
         growth=(12, "zpool add tank log $PWD/lun12"),
         removal=(12, "zpool remove tank $PWD/lun12"),
         leg=(11, "zpool online tank $PWD/lun11"),
@@ -80,8 +85,9 @@ STACKS = {
         {LUKS_FORMAT} /dev/old/data /etc/luks.key
         cryptsetup open --key-file /etc/luks.key /dev/old/data inner
         {MKFS} inner; cryptsetup close inner""",
-        "--ocf heartbeat:LVM-activate vgname=old vg_access_mode=system_id "
-        f"{CRYPT} encrypted_dev=/dev/old/data crypt_dev=inner --disk $PWD/inner:/srv/luks-on-lvm",
+        f"--ocf heartbeat:LVM-activate {SLOW} vgname=old vg_access_mode=system_id "
+        f"{CRYPT} encrypted_dev=/dev/old/data crypt_dev=inner key_file=/etc/luks.key "
+        "--disk $PWD/inner:/srv/luks-on-lvm",
         growth=(
             16,
             """vgextend old $PWD/lun16; lvextend -L +8M old/data $PWD/lun16
@@ -91,7 +97,7 @@ STACKS = {
     "attached": Stack(
         [ATTACHED_LUN],
         "true",
-        f"--ocf heartbeat:iscsi portal={PORTALS[1]}:3260 target={ATTACHED_TARGET} "
+        f"--ocf heartbeat:iscsi {SLOW} portal={PORTALS[1]}:3260 target={ATTACHED_TARGET} "
         f"--disk {ATTACHED_DEVICE}:/srv/attached --format ext4",
     ),
 }
