@@ -316,7 +316,9 @@ impl Parts {
     fn plan_resources(&self) -> Result<Vec<PlannedResource>, Failure> {
         let guest = self.guest()?;
         let provides_disks = |part: &PlannedResource| {
-            !self.disks.is_empty() && (activates_volumes(&part.kind) || attaches_disks(&part.kind))
+            // A volume on a mirror comes after it.
+            let is_lowest = !self.disks.is_empty() || self.mirrors.is_empty();
+            is_lowest && (activates_volumes(&part.kind) || attaches_disks(&part.kind))
         };
         let (agents, services): (Vec<_>, Vec<_>) =
             self.services()?.into_iter().partition(provides_disks);
@@ -581,6 +583,21 @@ mod tests {
             ]
         );
         assert_eq!(parse_resources("-- sleep 1"), ["service command "]);
+    }
+
+    #[test]
+    fn storage_agents_come_before_their_users() {
+        assert_eq!(
+            parse_resources("--ocf heartbeat:ZFS pool=tank -- sleep 1"),
+            ["zfs ocf:heartbeat:ZFS ", "service command zfs"]
+        );
+        assert_eq!(
+            parse_resources("--disk /dev/vg/lv:/srv --ocf heartbeat:LVM-activate vgname=vg"),
+            [
+                "lvm-activate ocf:heartbeat:LVM-activate ",
+                "disk filesystem lvm-activate"
+            ]
+        );
     }
 
     #[test]

@@ -1,7 +1,9 @@
-//! Warns when a resource is added whose agent has never run against the real thing.
+//! Warns when a resource is added whose agent has never run against the real thing, or whose
+//! start changes metadata on a disk.
 
 use quorum_core::change::Verb;
 use quorum_core::kinds::TypeFacts;
+use quorum_core::resource::internal::VOLUME_GROUP;
 use quorum_core::views::Views;
 use std::collections::BTreeSet;
 
@@ -31,6 +33,11 @@ pub(crate) fn remarks_between(before: &Views, after: &Views) -> BTreeSet<String>
 
 /// No agent that works outside its group has been tested with the software that it controls.
 fn remark(kind: &str) -> Option<String> {
+    if kind == VOLUME_GROUP.name {
+        let text = "a start changes the volume group's metadata: it turns autoactivation off, and \
+                    replaces a system ID with that of the group's node";
+        return Some(text.to_owned());
+    }
     TypeFacts::of(kind).works_outside_group().then(|| {
         format!(
             "{kind} is experimental: qctl was never tested with the software that this agent \

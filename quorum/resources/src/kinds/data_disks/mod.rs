@@ -35,28 +35,16 @@ pub use store::Store;
 
 use super::Trouble;
 use super::standby::tool;
-use std::thread::{Builder, scope};
+use quorum_arbiter::internal::threads::map_concurrently;
 
 /// Maximum number of disks that are handled at once.
 const THREADS_MAX: usize = 64;
 
 /// Applies `act` to all items at once, and returns the results in their order.
 pub fn in_parallel<T: Sync, R: Send>(items: &[T], act: impl Fn(&T) -> R + Sync) -> Vec<R> {
-    let act = &act;
-    let batches = items.chunks(THREADS_MAX).flat_map(|batch| {
-        scope(|scope| {
-            let start = |item| (item, Builder::new().spawn_scoped(scope, move || act(item)));
-            let threads = Vec::from_iter(batch.iter().map(start));
-            Vec::from_iter(threads.into_iter().map(|(item, thread)| {
-                match thread {
-                    Ok(thread) => thread
-                        .join()
-                        .unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-                    Err(_) => act(item),
-                }
-            }))
-        })
-    });
+    let batches = items
+        .chunks(THREADS_MAX)
+        .flat_map(|batch| map_concurrently(batch, &act));
     batches.collect()
 }
 

@@ -31,12 +31,13 @@ use nix::sys::signal::{Signal, kill};
 use quorum_arbiter::block::in_use::{self, describe_process, pids};
 use quorum_arbiter::block::mounts::{Mount, Table, other_namespaces};
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads;
 use rustix::fs::{Mode, OFlags, openat, syncfs};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
-use std::thread::{self, sleep};
+use std::thread::sleep;
 use std::time::Duration;
 
 /// Interval between unmount attempts.
@@ -349,7 +350,7 @@ fn unmount_in_namespace(process: u32, file_system: u64) -> io::Result<RemainingM
     let namespace = File::open(format!("/proc/{process}/ns/mnt"))?;
     // Use a separate thread, because the thread enters the other mount namespace and never leaves
     // it.
-    let unmounted = thread::spawn(move || {
+    let unmounted = threads::spawn("unmount", move || {
         // /proc may not be visible in the other namespace.
         let own = File::open("/proc/thread-self")?;
         unshare(CloneFlags::CLONE_FS)?;
@@ -376,5 +377,5 @@ fn unmount_in_namespace(process: u32, file_system: u64) -> io::Result<RemainingM
         io::Result::Ok(left)
     });
     let died = |_| io::Error::other("the unmount thread panicked");
-    unmounted.join().map_err(died)?
+    unmounted?.join().map_err(died)?
 }

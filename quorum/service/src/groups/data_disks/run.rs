@@ -63,6 +63,7 @@ impl RunHandle {
             inspected: None,
             inspect_from: now(),
             inspect_by: now(),
+            verify_at: now() + INSPECTION_INTERVAL,
             last_warning: None,
         };
         let mut state = shared.state();
@@ -109,6 +110,7 @@ pub(super) struct Run {
     inspected: Option<Fingerprint>,
     inspect_from: Instant,
     inspect_by: Instant,
+    verify_at: Instant,
     last_warning: Option<String>,
 }
 
@@ -139,9 +141,8 @@ impl Run {
 
     fn inspect_if_due(&mut self) {
         let (began, views) = (now(), self.shared.views());
-        let is_running = |group: &&Group| {
-            !group.held && group.assignment.as_ref().is_some_and(|one| !one.released)
-        };
+        let is_running =
+            |group: &&Group| group.assignment.as_ref().is_some_and(|one| !one.released);
         let Some(group) = views.groups.get(&self.holdings.group).filter(is_running) else {
             return;
         };
@@ -157,7 +158,15 @@ impl Run {
         });
         let seen = self.fingerprint(group);
         let has_changed = self.inspected.as_ref() != Some(&seen);
-        if is_cut_off || began < self.inspect_from || !has_changed && began < self.inspect_by {
+        // A guest waits for a disk that is plugged in.
+        let is_urgent = self
+            .inspected
+            .as_ref()
+            .is_some_and(|old| old.guest_disks != seen.guest_disks);
+        if is_cut_off
+            || began < self.inspect_from && !is_urgent
+            || !has_changed && began < self.inspect_by
+        {
             return;
         }
         let found = self.inspect(&views, group, &seen.resources);
@@ -242,16 +251,27 @@ impl Run {
             faults.extend(self.stray_list_entry());
         }
         faults.extend(self.members.values().filter_map(|one| one.defect.clone()));
+        self.verify_if_due(views, group)
+            .or_else(|| faults.into_iter().next())
+    }
+
+    /// Describes a lost reservation. Opening a disk can raise a device event, so this must not
+    /// follow each one.
+    fn verify_if_due(&mut self, views: &Views, group: &Group) -> Option<String> {
+        if group.held || now() < self.verify_at {
+            return None;
+        }
         let in_use = self.holdings.disks.values().filter(|held| {
             !held.sources.is_empty() && self.holdings.taken.contains(&held.disk.wwid)
         });
         let checks = in_parallel(&Vec::from_iter(in_use), |held| {
             self.fence(views, &held.disk).check_and_repair()
         });
-        let lost = checks.into_iter().filter_map(Result::err);
+        let lost = checks.into_iter().find_map(Result::err);
+        if lost.is_none() {
+            self.verify_at = now() + INSPECTION_INTERVAL;
+        }
         lost.map(|why| format!("{why}: qctl group restart {}", group.name))
-            .chain(faults)
-            .next()
     }
 
     /// Gives up the disks that have certainly left the stack.

@@ -88,7 +88,8 @@ impl GroupFence {
     fn present(&self) -> Result<&Fence, Trouble> {
         let missing = || {
             Trouble(format!(
-                "this node has no path to the disk {}",
+                "this node has no path to the disk {}; if it is gone for good, see `qctl group \
+                 forget-disk`",
                 self.fence.disk
             ))
         };
