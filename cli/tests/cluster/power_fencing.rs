@@ -292,7 +292,13 @@ fn adding_a_device_names_the_weaknesses_of_its_agent() {
 /// Kills b, which runs a group without a failover target, and asserts that the risk does not end.
 fn assert_outage_ends_no_risk(world: &World) {
     let control = World::cluster(&["a", "b"]);
+    // Only a failure has a risk announced promptly.
+    world.kill_host("c");
     world.wait_for_event("a", "the cluster is at risk");
+    world.run_line("c", "cluster start").done();
+    until("c to return", || {
+        (world.run_line("a", "status").document["nodes"][2]["state"] != "offline").then_some(())
+    });
     world.kill_host("b");
     until("the outage", || {
         (world.run_line("a", "status").document["state"] == "down").then_some(())
@@ -320,10 +326,10 @@ fn a_group_that_awaits_a_power_off_ends_no_risk() {
 
 #[test]
 fn a_group_that_has_lost_its_last_node_ends_no_risk() {
-    let world = World::cluster(&["a", "b", "c", "d"]);
+    let world = World::cluster(&["a", "b", "c"]);
     world
         .run_line("a", "group create mail --only b,c --prefer b -- sleep 600")
         .done();
-    world.kill_host("c");
+    world.run_line("a", "node pause c").done();
     assert_outage_ends_no_risk(&world);
 }
