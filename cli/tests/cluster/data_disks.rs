@@ -56,9 +56,7 @@ fn the_disk_is_reserved_until_the_group_stops() {
     };
     // The service restarts under the new name, and must still know its holdings.
     world.run("a", &["node", "set", "b", "name=c"]).done();
-    world.until_stored("b");
-    world.kill_service("b");
-    let _service = world.serve("b");
+    world.wait_for_event("a", "the service on c has restarted");
     for verb in ["stop", "start", "stop"] {
         world.run("a", &["resource", verb, "files.disk"]).done();
     }
