@@ -20,7 +20,7 @@ mod source;
 mod status;
 mod update;
 
-pub use crate::node::storage::{resource_states, set_reserving};
+pub use crate::node::storage::{report_overdue_teardowns, resource_states, set_reserving};
 pub use chores::{Chore, chores, is_release_due, watches};
 pub use holdings::{HeldDisk, Holdings};
 pub use record::{Disk, Holder, NodeId, Reach, Record, records, records_of};

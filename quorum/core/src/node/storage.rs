@@ -4,7 +4,9 @@ use super::{Node, Now};
 use crate::Instant;
 use crate::followed::Tracker;
 use crate::ids::Position;
+use crate::resource::internal::set_overdue_teardowns;
 use crate::resource::{State, StorageAccess, Undrained};
+use std::collections::BTreeSet;
 
 #[doc(hidden)]
 impl Node {
@@ -52,6 +54,15 @@ pub fn resource_states<'a>(
 pub fn poll_files(node: &mut Node, now: Now, tracker: &mut Tracker) -> bool {
     let database = node.local_replica.replica().database();
     let has_changed = tracker.poll(now.at, database, &mut node.runner);
+    if has_changed {
+        node.propagate_outputs(now);
+    }
+    has_changed
+}
+
+/// Calls [`set_overdue_teardowns`], and publishes a change. Returns whether there was one.
+pub fn report_overdue_teardowns(node: &mut Node, now: Now, groups: BTreeSet<String>) -> bool {
+    let has_changed = set_overdue_teardowns(&mut node.runner, groups);
     if has_changed {
         node.propagate_outputs(now);
     }

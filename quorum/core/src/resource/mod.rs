@@ -106,6 +106,8 @@ pub struct Runner {
     undrained: BTreeMap<String, Undrained>,
     /// The groups whose stop is not reported yet, because the driver has disks to give back.
     reserving: BTreeSet<String>,
+    /// The groups whose volumes the driver has not managed to remove in time.
+    overdue_teardowns: BTreeSet<String>,
     /// The groups whose stop is not reported until their followed files are stored, each with the
     /// resources whose files have yet to be read.
     unsaved_files: BTreeMap<String, BTreeSet<String>>,
@@ -150,6 +152,7 @@ impl Runner {
             leftovers: BTreeMap::new(),
             undrained: BTreeMap::new(),
             reserving: BTreeSet::new(),
+            overdue_teardowns: BTreeSet::new(),
             unsaved_files: BTreeMap::new(),
             unfit: BTreeMap::new(),
             held_back: BTreeSet::new(),

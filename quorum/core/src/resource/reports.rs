@@ -95,7 +95,9 @@ impl Runner {
     pub(super) fn known_groups(&self) -> BTreeSet<&String> {
         let leftovers = self.leftovers.keys().map(|(group, _)| group);
         let known = self.runs.keys().chain(self.named.groups.keys());
-        let known = known.chain(self.undrained.keys());
+        let known = known
+            .chain(self.undrained.keys())
+            .chain(&self.overdue_teardowns);
         known.chain(leftovers).chain(self.unfit.keys()).collect()
     }
 

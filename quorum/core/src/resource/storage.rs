@@ -118,10 +118,12 @@ impl Runner {
         })
     }
 
-    /// Builds the report for a group that has moved away, and whose drain is still running.
+    /// Builds the report for a group that has moved away, and whose cleanup is still running.
     pub(super) fn cleanup_report(&self, group: &str) -> Option<Report> {
         let has_moved = !self.named.groups.contains_key(group) && !self.runs.contains_key(group);
-        (has_moved && self.undrained.contains_key(group))
+        let has_remains =
+            self.undrained.contains_key(group) || self.overdue_teardowns.contains(group);
+        (has_moved && has_remains)
             .then(|| Report::for_unrunnable_group(Position::START, CLEANING_UP.to_owned()))
     }
 
@@ -132,4 +134,13 @@ impl Runner {
         let assignment = named.map_or(Position::START, |named| named.assignment);
         Some(Report::for_unrunnable_group(assignment, problem))
     }
+}
+
+/// Sets the groups that must not return to this node, because their volumes are still active.
+/// Returns whether that is a change.
+pub fn set_overdue_teardowns(runner: &mut Runner, groups: BTreeSet<String>) -> bool {
+    let before = std::mem::replace(&mut runner.overdue_teardowns, groups);
+    let changed = before.symmetric_difference(&runner.overdue_teardowns);
+    runner.dirty.extend(changed.cloned());
+    before != runner.overdue_teardowns
 }

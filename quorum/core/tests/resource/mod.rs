@@ -331,6 +331,10 @@ impl goldenscript::Runner for Harness {
                 self.runner
                     .set_undrained(self.now, first_argument(command)?, state);
             }
+            "overdue-teardowns" => {
+                let groups = words(command).map(Into::into).collect();
+                quorum_core::resource::internal::set_overdue_teardowns(&mut self.runner, groups);
+            }
             "writes-lost" => {
                 self.runner.on_writes_lost(first_argument(command)?);
             }

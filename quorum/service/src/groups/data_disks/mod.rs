@@ -21,8 +21,8 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::resource::internal::{
-    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, resource_states, set_reserving,
-    sources_before, sources_of,
+    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, report_overdue_teardowns,
+    resource_states, set_reserving, sources_before, sources_of,
 };
 use quorum_core::resource::{News, Order, State, StorageAccess, Unit};
 use quorum_core::views::Group;
@@ -309,7 +309,11 @@ impl DataDisks {
             .held_stops
             .extract_if(.., |(group, _)| !self.releasing.contains_key(group));
         ready.extend(stops.map(|(_, order)| order));
-        !done.is_empty()
+        let overdue = self.runs.iter().filter(|(group, run)| {
+            run.access == StorageAccess::Ended && !self.releasing.contains_key(*group)
+        });
+        let overdue = overdue.map(|(group, _)| group.clone()).collect();
+        report_overdue_teardowns(&mut cx.node, clock(), overdue) || !done.is_empty()
     }
 }
 
