@@ -26,6 +26,7 @@ LUKS_UUID = "00000001-0002-4003-8004-000000000005"
 TARGETS = "/sys/kernel/config/target/iscsi"
 # Overwrites one file in place, which spans all stripes. A start reports what it finds there.
 WRITER = """#!/bin/sh -e
+grep -q " /srv/$QCTL_GROUP " /proc/mounts
 cd /srv/$QCTL_GROUP
 exec >>/run/writers
 number=$(sort -un count | head -n 1)

@@ -131,16 +131,20 @@ impl Update {
                 format!("{node} has no more writes for disks of {group}")
             }
             Self::Released(wwid, _) => format!("the disk {wwid} is free"),
-            Self::Reach(wwid, node, reach) => {
+            Self::Reach(wwids, node, reach) => {
+                let disks = match &wwids[..] {
+                    [one] => format!("the disk {one}"),
+                    all => format!("{} data disks", all.len()),
+                };
                 let node = node.find(views).map_or("a node", |node| &node.name);
                 match reach {
-                    Reach::Present => format!("{node} no longer lacks the disk {wwid}"),
-                    Reach::Lost => format!("{node} has no path to the disk {wwid}"),
-                    Reach::Overdue => format!("{node} still has no path to the disk {wwid}"),
+                    Reach::Present => format!("{node} no longer lacks {disks}"),
+                    Reach::Lost => format!("{node} has no path to {disks}"),
+                    Reach::Overdue => format!("{node} still has no path to {disks}"),
                 }
             }
             Self::Fault(group, _, Some(text)) => format!("{group}: {text}"),
-            Self::Fault(group, _, None) => format!("the disks of {group} are fenced again"),
+            Self::Fault(group, _, None) => format!("the disks of {group} are in order again"),
         }
     }
 }

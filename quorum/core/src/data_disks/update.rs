@@ -36,9 +36,9 @@ pub enum Update {
     /// The disk with this WWID has no key of this or an earlier assignment.
     #[n(3)]
     Released(#[n(0)] String, #[n(1)] Position),
-    /// A node's paths to the disk with this WWID have changed.
+    /// A node's paths to the disks with these WWIDs have changed.
     #[n(4)]
-    Reach(#[n(0)] String, #[n(1)] NodeId, #[n(2)] Reach),
+    Reach(#[n(0)] Vec<String>, #[n(1)] NodeId, #[n(2)] Reach),
     /// This assignment of a group has a gap in its protection, or no longer has one.
     #[n(5)]
     Fault(#[n(0)] String, #[n(1)] Position, #[n(2)] Option<String>),
@@ -99,12 +99,14 @@ impl Update {
                     None => edit.delete(record.key()),
                 }
             }
-            Self::Reach(wwid, node, reach) => {
-                let mut record = find(wwid)?;
+            Self::Reach(wwids, node, reach) => {
                 let node = node.find(views).ok_or("unknown node")?;
-                record.lost.insert(node.number.0, *reach);
-                record.lost.retain(|_, reach| *reach != Reach::Present);
-                record.write(edit);
+                for wwid in wwids {
+                    let mut record = find(wwid)?;
+                    record.lost.insert(node.number.0, *reach);
+                    record.lost.retain(|_, reach| *reach != Reach::Present);
+                    record.write(edit);
+                }
             }
             Self::Fault(group, assignment, text) => {
                 running(views, group, *assignment)?;

@@ -51,7 +51,7 @@ pub(crate) fn run(world: &mut World, words: &Words) -> Result<String, String> {
                 "overdue" => Reach::Overdue,
                 other => return Err(format!("unknown state {other}")),
             };
-            Update::Reach(words.at(2)?.into(), NodeId::of(node), reach)
+            Update::Reach(vec![words.at(2)?.into()], NodeId::of(node), reach)
         }
         "chores" => return do_chores(world, words.at(1)?, words.has("--dirty")),
         "status" => return Ok(status(world)),

@@ -164,7 +164,10 @@ fn make_data_disk_record() -> Vec<u8> {
         is_legacy: true,
         disks: vec![held_disk()],
     };
-    for update in [hold, Update::Reach("naa1".into(), node, Reach::Overdue)] {
+    for update in [
+        hold,
+        Update::Reach(vec!["naa1".into()], node, Reach::Overdue),
+    ] {
         let effects =
             Change::from(update.to_verb()).validate(&database, &Seen::default(), assignment);
         database = database.with(&effects.expect("it is valid"));

@@ -102,8 +102,7 @@ impl Resources {
             self.on_monitor_event(cx, versions, MonitorEvent::News(failure));
         }
         for update in progress.updates {
-            let (who, reason) = (cx.name_of(cx.me), update.describe(cx.node.views()));
-            pending.propose(cx, update.to_verb(), who, reason);
+            self.data_disks.propose(cx, pending, update);
         }
         has_changed
     }

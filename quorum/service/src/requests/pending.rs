@@ -282,10 +282,26 @@ impl PendingRequests {
 
     /// Sends one of this node's own changes to the owner.
     pub(crate) fn propose(&mut self, cx: &mut Context, verb: Verb, who: String, reason: String) {
+        self.propose_with_ticket(cx, verb, who, reason);
+    }
+
+    /// Returns whether the request with this ticket has no answer yet.
+    pub(crate) fn is_waiting(&self, ticket: u64) -> bool {
+        self.waiting.contains_key(&ticket)
+    }
+
+    pub(crate) fn propose_with_ticket(
+        &mut self,
+        cx: &mut Context,
+        verb: Verb,
+        who: String,
+        reason: String,
+    ) -> u64 {
         let request = cx.new_request(verb, who, reason, false, None);
         let completion = Completion::new(Until::Answered, None);
         let ticket = self.insert(PendingChange::new(Requester::Internal, completion));
         cx.node.ask(clock(), ticket, request);
+        ticket
     }
 
     /// Queues a change for the owner. `remarks` are included in the reply once the change is done.

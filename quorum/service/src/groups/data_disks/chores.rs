@@ -24,6 +24,9 @@ pub(super) const RESEND_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after which a release is repeated.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Limits the size of a change. The remaining disks follow in the next one.
+const DISKS_PER_CHANGE_MAX: usize = 64;
+
 #[derive(Default)]
 pub(super) struct Chores {
     /// The disks without a path, once that is known.
@@ -116,16 +119,29 @@ impl Chores {
         due
     }
 
-    fn path_changes(&self, cx: &Context, me: &Node) -> impl Iterator<Item = Update> {
-        let views = cx.node.views();
-        records(views).filter_map(move |record| {
-            let lost = self.lost.as_ref()?.get(&record.disk.wwid);
-            let reach = *lost
-                .filter(|_| watches(views, record, me))
-                .unwrap_or(&Reach::Present);
-            (reach != record.reach(me))
-                .then(|| Update::Reach(record.disk.wwid.clone(), NodeId::of(me), reach))
-        })
+    /// Returns one change for each new state, because a node usually loses many disks at once.
+    fn path_changes(&self, cx: &Context, me: &Node) -> Vec<Update> {
+        let (views, mut changed) = (cx.node.views(), HashMap::<_, Vec<_>>::new());
+        let Some(lost) = &self.lost else {
+            return Vec::new();
+        };
+        for record in records(views) {
+            let reach = lost
+                .get(&record.disk.wwid)
+                .filter(|_| watches(views, record, me));
+            let reach = *reach.unwrap_or(&Reach::Present);
+            if reach != record.reach(me) {
+                changed
+                    .entry(reach)
+                    .or_default()
+                    .push(record.disk.wwid.clone());
+            }
+        }
+        let updates = changed.into_iter().map(|(reach, mut wwids)| {
+            wwids.truncate(DISKS_PER_CHANGE_MAX);
+            Update::Reach(wwids, NodeId::of(me), reach)
+        });
+        updates.collect()
     }
 }
 

@@ -14,6 +14,7 @@ mod run;
 mod shared;
 mod taking;
 
+use crate::requests::pending::PendingRequests;
 use crate::runtime::{Context, clock};
 use crate::status::event_text;
 use quorum_arbiter::host::now;
@@ -28,7 +29,7 @@ use quorum_core::resource::{News, Order, State, StorageAccess, Unit};
 use quorum_core::views::Group;
 use run::{RunHandle, Task};
 use shared::Shared;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,6 +82,8 @@ pub(crate) struct DataDisks {
     /// The stops that would detach disks before they are released, each with its group.
     held_stops: Vec<(String, Order)>,
     chores: chores::Chores,
+    /// The ticket of each change that the owner may not have answered yet.
+    proposed: HashMap<Update, u64>,
     /// Whether the database, a resource or a thread has changed anything since the last poll.
     is_dirty: bool,
 }
@@ -105,6 +108,7 @@ impl DataDisks {
             releasing: BTreeMap::new(),
             held_stops: Vec::new(),
             chores: chores::Chores::default(),
+            proposed: HashMap::new(),
             is_dirty: true,
         })
     }
@@ -191,6 +195,21 @@ impl DataDisks {
         self.advance_starts(&mut progress);
         progress.has_changed |= self.advance_stops(cx, &mut progress.orders);
         progress
+    }
+
+    /// Requests a change unless it is still on its way. Repeats would pile up at a slow owner.
+    pub(crate) fn propose(
+        &mut self,
+        cx: &mut Context,
+        pending: &mut PendingRequests,
+        update: Update,
+    ) {
+        self.proposed
+            .retain(|_, ticket| pending.is_waiting(*ticket));
+        self.proposed.entry(update).or_insert_with_key(|update| {
+            let (who, reason) = (cx.name_of(cx.me), update.describe(cx.node.views()));
+            pending.propose_with_ticket(cx, update.to_verb(), who, reason)
+        });
     }
 
     /// Gives a run to each group that is about to use disks, or has done so since before level 4.

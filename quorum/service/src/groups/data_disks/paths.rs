@@ -34,13 +34,13 @@ fn run(shared: &Shared) {
         if seen != events || now() >= read_by {
             (table, events, read_by) = (PathTable::read(), seen, now() + TABLE_INTERVAL);
         }
-        let mut lost = BTreeMap::new();
+        let (mut lost, time) = (BTreeMap::new(), now());
         for record in records(&views) {
             let wwid = &record.disk.wwid;
             if record.disk.is_in_sysfs && !table.reaches(wwid) {
-                let since = *lost_at.entry(wwid.clone()).or_insert_with(now);
+                let since = *lost_at.entry(wwid.clone()).or_insert(time);
                 let wait = views.groups.get(&record.group).map(lost_disk_wait);
-                let is_overdue = now() >= since + wait.unwrap_or_default();
+                let is_overdue = time >= since + wait.unwrap_or_default();
                 lost.insert(
                     wwid.clone(),
                     if is_overdue {

@@ -287,7 +287,7 @@ impl World {
                 (true, Reach::Overdue) | (false, Reach::Present) => continue,
             };
             updates.push(Update::Reach(
-                record.disk.wwid.clone(),
+                vec![record.disk.wwid.clone()],
                 NodeId::of(me),
                 reach,
             ));
