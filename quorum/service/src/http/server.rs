@@ -261,7 +261,7 @@ async fn handle_request(
 /// Formats a user ID and the node as `anna@b`.
 async fn format_user_at_node(uid: u32, node: &str) -> String {
     /// Limits the threads that can wait for an unresponsive directory service.
-    static LOOKUPS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(8);
+    static LOOKUPS: Semaphore = Semaphore::const_new(8);
     let lookup = async {
         let permit = LOOKUPS.acquire().await;
         let find = move || {
