@@ -7,7 +7,7 @@ use super::notify_socket::{Notification, NotifySocket};
 use super::output::Capture;
 use super::places::{MonitorLocations, Note};
 use super::protocol::{Refusal, Start, State, Status, instant, nanoseconds};
-use super::supervised::{DueAction, EXIT_TIMEOUT, SupervisedGroup};
+use super::supervised::{DueAction, SupervisedGroup};
 use crate::kinds::worker::NOTIFY_PATH_VAR;
 use crate::kinds::{HostFacts, Outcome, Place, RestoreStage, ShutdownStage};
 use quorum_arbiter::keeper::{CommandUpdate, DeadlineAction, Freezing, Job, SupervisedCommand};
@@ -20,6 +20,9 @@ use std::time::Duration;
 
 /// Minimum interval between reports of a group's status text.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a worker may take to exit after announcing its failure.
+const WORKER_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Entry {
     pub(super) group: SupervisedGroup,
@@ -404,7 +407,7 @@ impl Entry {
                 Notification::Failure(text) => {
                     self.why = Some(text);
                     if self.hook_runner.is_some() {
-                        self.exit_by.get_or_insert(at + EXIT_TIMEOUT);
+                        self.exit_by.get_or_insert(at + WORKER_EXIT_TIMEOUT);
                     }
                 }
             }

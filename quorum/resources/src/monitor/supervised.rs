@@ -48,9 +48,9 @@ const PAUSE_OVERRUN_MAX: Duration = Duration::from_secs(4);
 /// leftover. Until then, other resources of its cluster group may still be using it.
 const CLEAR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a process may take to exit, after it was killed or has announced its failure. After that
-/// it counts as stuck in the kernel.
-pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a killed process may take to exit before it counts as stuck in the kernel. A large one
+/// needs seconds to free its memory.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between attempts to kill the leftovers of an earlier monitor.
 const LEFTOVER_KILL_INTERVAL: Duration = Duration::from_millis(10);

@@ -210,6 +210,8 @@ struct TrackedUnit {
     has_leftovers: bool,
     /// Whether the unit was instructed to stop, and was frozen instead.
     is_forced: bool,
+    /// Whether the last report said that the unit's processes were being killed.
+    is_dying: bool,
     /// Why the supervisor is terminating the unit.
     why: Option<String>,
     /// The program that was to be started, for messages.
@@ -230,6 +232,7 @@ impl TrackedUnit {
             last_message: None,
             has_leftovers: false,
             is_forced: false,
+            is_dying: false,
             why: None,
             program: "it".to_owned(),
         }

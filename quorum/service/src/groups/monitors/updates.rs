@@ -60,6 +60,8 @@ impl Supervisor {
             let news = News::Silent(tracked.unit.clone(), STOP_TIMED_OUT.into());
             (self.emit)(MonitorEvent::LogOnly(news));
         }
+        let was_dying =
+            std::mem::replace(&mut tracked.is_dying, status.state == MonitorState::Killing);
         let program = tracked.program.clone();
         let why = || exit_reason(status, &program);
         match status.state {
@@ -98,7 +100,8 @@ impl Supervisor {
                 self.on_failure(&status.group, &why(), is_unfit(status));
             }
             MonitorState::LeftOver => {
-                self.on_failure(&status.group, &why(), false);
+                // A restart on this node would wait for the process that has survived the kill.
+                self.on_failure(&status.group, &why(), was_dying);
                 self.report_leftovers(&status.group, &why(), is_silent);
             }
             MonitorState::Ended { .. } | MonitorState::NotStarted { .. } => {
