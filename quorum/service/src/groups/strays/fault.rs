@@ -46,7 +46,7 @@ impl Fault {
 
 impl Describe for Fault {
     fn topic(&self) -> &str {
-        "strays"
+        "resources"
     }
 
     fn describe(&self, node: &str) -> String {
