@@ -84,6 +84,8 @@ fn a_group_stays_with_files_that_cannot_be_stored() {
     world.wait_for_event("b", "web starts again on a with its local files");
     world.wait_for_event("b", "are not being replicated");
     assert_eq!(run("status").code, 36);
+    let findings = run("cluster check").document.to_string();
+    assert!(findings.contains("not being replicated"), "{findings}");
     run("group move web b").refused(107, "exceed 128 KiB");
 
     wait_until_ready(&world);

@@ -20,7 +20,7 @@ impl Fault {
 
 impl Describe for Fault {
     fn topic(&self) -> &str {
-        "files"
+        "resources"
     }
 
     fn describe(&self, node: &str) -> String {
@@ -37,7 +37,7 @@ impl Describe for Fault {
         let name = self.name();
         new_event(
             "trouble",
-            &[self.topic(), &name, &self.group],
+            &["files", &name, &self.group],
             self.problem(node),
         )
     }
