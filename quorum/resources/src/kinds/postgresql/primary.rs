@@ -10,6 +10,7 @@ use crate::kinds::{CheckTrigger, Kind, Outcome, Place, Trouble};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::Pid;
+use quorum_arbiter::internal::threads;
 use quorum_arbiter::keeper::{Cgroup, children, descendants};
 use rustix::process::{PidfdFlags, pidfd_open};
 use std::os::fd::AsFd;
@@ -105,7 +106,8 @@ impl Primary {
         let process = rustix::process::Pid::from_raw(pid.as_raw());
         let process = process.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
         if let Some((process, ring)) = process.zip(self.ring.clone()) {
-            std::thread::spawn(move || {
+            // Without the thread, the next periodic check notices the exit.
+            let _is_optional = threads::spawn("postgres exit", move || {
                 let mut ended = [PollFd::new(process.as_fd(), PollFlags::POLLIN)];
                 while poll(&mut ended, PollTimeout::NONE) == Err(Errno::EINTR) {}
                 ring();

@@ -7,6 +7,7 @@ use crate::kinds::standby::{files, tool};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, User, setfsgid, setfsuid};
+use quorum_arbiter::internal::threads::ReservedThread;
 use quorum_arbiter::keeper::{SpawnedChild, children, descendants};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -332,11 +333,13 @@ impl Server {
         }
         // The server writes this file when it has accepted its settings.
         files::remove(&self.file("postmaster.opts"))?;
+        let cannot = |why: std::io::Error| Trouble(format!("cannot run postgres: {why}"));
+        let waiter = ReservedThread::new("postgres").map_err(cannot)?;
         let started = SpawnedChild::start(&mut command);
-        let mut child = started.map_err(|why| Trouble(format!("cannot run postgres: {why}")))?;
+        let mut child = started.map_err(cannot)?;
         let (pid, ended) = (child.pid(), Arc::new(OnceLock::new()));
         let end = Arc::clone(&ended);
-        std::thread::spawn(move || {
+        waiter.run(move || {
             let status = child.wait();
             end.get_or_init(|| status.map_or_else(|why| why.to_string(), |it| it.to_string()));
         });

@@ -2,6 +2,7 @@
 
 use super::server::{RunningServer, Server};
 use crate::kinds::Trouble;
+use quorum_arbiter::internal::threads::ReservedThread;
 use quorum_arbiter::keeper::SpawnedChild;
 use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader, PipeWriter, Read, Write};
@@ -61,9 +62,10 @@ impl Session {
         command.stdin(their_input);
         command.stdout(their_output.try_clone().map_err(cannot)?);
         command.stderr(their_output);
+        let reader = ReservedThread::new("psql").map_err(cannot)?;
         let child = SpawnedChild::start(&mut command).map_err(cannot)?;
         let (line_in, lines) = sync_channel(LINES_MAX);
-        std::thread::spawn(move || {
+        reader.run(move || {
             let (mut output, mut line) = (BufReader::new(output), Vec::new());
             while matches!(
                 (&mut output).take(LINE_MAX).read_until(b'\n', &mut line),

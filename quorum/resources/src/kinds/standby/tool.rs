@@ -4,6 +4,7 @@ use crate::kinds::subprocess::{SEARCH_PATH, last_line};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
+use quorum_arbiter::internal::threads::ReservedThread;
 use quorum_arbiter::keeper::{SpawnedChild, die_with_parent, unblock_signals};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -95,9 +96,10 @@ fn run_to_file(
     command.stderr(output.try_clone().map_err(cannot)?);
     // The tool must not still be running when the service restarts.
     die_with_parent(command);
+    let waiter = ReservedThread::new("tool").map_err(cannot)?;
     let mut child = SpawnedChild::start(command).map_err(cannot)?;
     let (pid, (ended, end)) = (child.pid(), channel());
-    std::thread::spawn(move || ended.send(child.wait()));
+    waiter.run(move || ended.send(child.wait()));
     let status = loop {
         match end.recv_timeout(REPORT_EVERY) {
             Ok(status) => break status.map_err(cannot)?,
