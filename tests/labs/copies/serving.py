@@ -4,6 +4,7 @@ import contextlib
 import json
 import shutil
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -168,14 +169,19 @@ class Serving(Unrecorded):
         return "a trigger that refuses local logins did not prevent a failover"
 
     def login_warning(self, _: Status) -> str:
-        primary, standby = self.well()
+        primary, _standby = self.well()
         update = "UPDATE pg_database SET datcollversion = {} WHERE datname = 'postgres'"
         before = "SELECT quote_nullable(datcollversion) FROM pg_database WHERE datname = 'postgres'"
         before = self.sql(primary, before)
+        self.lab.qctl(primary, "resource", "set", "db.postgresql", "is_alive_s=1")
+        server = self.postmaster(primary)
         self.execute(primary, update.format("'1'"))
-        self.group("move", standby)
-        self.execute(standby, update.format(before))
-        return "a warning at each login did not prevent a move"
+        # A check that passes leaves no trace to wait for.
+        time.sleep(4)
+        self.lab.expect(self.postmaster(primary) == server, "the primary was restarted")
+        self.execute(primary, update.format(before))
+        self.lab.qctl(primary, "resource", "set", "db.postgresql", "is_alive_s=")
+        return "a warning at each login did not fail the primary's checks"
 
     def held_standby(self, _: Status) -> str:
         _primary, standby = self.well()
