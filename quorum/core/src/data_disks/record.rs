@@ -97,7 +97,8 @@ pub struct Record {
     /// That group's last assignment that took the disk.
     #[n(2)]
     pub assignment: Position,
-    /// Other group names whose keys may be on the disk, each with its last assignment.
+    /// Other group names whose keys may be on the disk, each with its last assignment. The group's
+    /// own name stands for its key from before a recovery of the log.
     #[n(3)]
     pub former: BTreeMap<String, Position>,
     /// The settings that lead to the disk. Empty once the disk has left the device stack.

@@ -137,6 +137,18 @@ pub fn check_claim(views: &Views, group: &Group, disk: &Disk) -> Result<(), Stri
     if places.chain(single).any(|wwid| *wwid == disk.wwid) {
         return Err(format!("{name} is a quorum disk; choose another disk"));
     }
+    let repeats_key = |record: &Record| {
+        let (old, new) = (record.assignment, group.assignment.as_ref());
+        record.group == group.name
+            && record.taken_by.is_some()
+            && new.is_some_and(|new| new.at != old && new.at.place == old.place)
+    };
+    if Record::of(views, &disk.wwid).is_some_and(repeats_key) {
+        return Err(format!(
+            "{name} already has this assignment's key, from before a recovery; stop and start {}",
+            group.name
+        ));
+    }
     let is_others = |record: &&Record| {
         let is_running = record
             .holders
@@ -191,6 +203,12 @@ fn with_holder(
             "{} has not torn down its previous run",
             holder.name
         ));
+    }
+    if record.taken_by.is_some() && holder.assignment.place < record.assignment.place {
+        // A recovered log counts from 1 again, so the key on the disk looks like a later one.
+        record
+            .former
+            .insert(record.group.clone(), record.assignment);
     }
     record.pass_to(&group.name);
     (record.disk, record.sources) = (held.disk.clone(), held.sources.clone());

@@ -48,7 +48,7 @@ const ATTENTIONS_MAX: u32 = 8;
 pub(super) struct Fence {
     disk: String,
     assignment: Assignment,
-    /// The last assignments of other group names that had the disk.
+    /// The last assignments that had the disk under other names, or before a recovery of the log.
     former: Vec<Assignment>,
     /// Returns whether this node may still register.
     permit: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -245,6 +245,7 @@ impl Fence {
         let had_it =
             |one: &Assignment| matches!(one.relation(key), Relation::Same | Relation::Earlier);
         match self.assignment.relation(key) {
+            Relation::Later if self.former.iter().any(|one| one.key() == key) => Relation::Earlier,
             Relation::Foreign if self.former.iter().any(had_it) => Relation::Earlier,
             relation @ (Relation::Same
             | Relation::Earlier

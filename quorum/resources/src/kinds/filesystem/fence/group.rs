@@ -50,6 +50,7 @@ impl GroupFence {
                 .iter()
                 .chain([(&record.group, &record.assignment)]);
             fence.former = names
+                .filter(|(_, former)| **former <= at)
                 .map(|(name, at)| Assignment::new(cluster, name, *at))
                 .collect();
         }
