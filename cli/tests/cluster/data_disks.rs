@@ -130,12 +130,17 @@ fn time_to_take_many_disks() {
         )
     };
     let targets = Vec::from_iter((0..32).map(serve));
-    for (round, count) in [32, 1, 32, 1, 32, 1, 32].into_iter().enumerate() {
+    for (round, count) in [32, 32, 32, 32, 32, 32, 1, 1, 1, 1, 1]
+        .into_iter()
+        .enumerate()
+    {
+        // The first round reserves all disks, and each later one preempts the other host.
+        let host = ["iqn.2026-01.test:a", "iqn.2026-01.test:b"][round % 2];
         let at = format!("1.{}", round + 1);
         let fences = Vec::from_iter(
             targets[..count]
                 .iter()
-                .map(|one| fence(one.disk.clone(), &at)),
+                .map(|one| fence(one.disk.clone(), &at).with_initiator(host)),
         );
         let began = Instant::now();
         in_parallel(&fences, |one| one.inspect().unwrap());

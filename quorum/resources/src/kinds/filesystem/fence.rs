@@ -47,6 +47,7 @@ const ATTENTIONS_MAX: u32 = 8;
 /// The fence that reserves one disk for one assignment.
 pub(super) struct Fence {
     disk: String,
+    initiator: Option<&'static str>,
     assignment: Assignment,
     /// The last assignments that had the disk under other names, or before a recovery of the log.
     former: Vec<Assignment>,
@@ -80,6 +81,7 @@ impl Fence {
         Self {
             disk,
             assignment,
+            initiator: None,
             former: Vec::new(),
             permit: Arc::new(|| true),
             timeout,
@@ -255,7 +257,7 @@ impl Fence {
     }
 
     fn open(&self) -> Result<OpenDisk, Trouble> {
-        OpenDisk::open(&self.disk, self.timeout)
+        OpenDisk::open_as(self.initiator, &self.disk, self.timeout)
     }
 
     fn check_held(&self, state: &PersistentState) -> Outcome {

@@ -20,7 +20,17 @@ impl OpenDisk {
     /// Opens the disk `name`, or its parent if it is a partition. `timeout` applies to each
     /// command.
     pub(super) fn open(name: &str, timeout: Duration) -> Result<Self, Trouble> {
+        Self::open_as(None, name, timeout)
+    }
+
+    /// Like [`Self::open`], with the initiator name that an `iscsi://` disk needs.
+    pub(super) fn open_as(
+        initiator: Option<&str>,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<Self, Trouble> {
         let options = Options {
+            initiator,
             bound: timeout,
             ..Options::default()
         };

@@ -76,6 +76,14 @@ impl GroupFence {
         self
     }
 
+    /// Lets a measurement use an `iscsi://` disk. A group cannot, because the reservation of such a
+    /// session would lock out the kernel's.
+    #[must_use]
+    pub const fn with_initiator(mut self, name: &'static str) -> Self {
+        self.fence.initiator = Some(name);
+        self
+    }
+
     /// Identifies a disk that sysfs does not describe.
     pub(in crate::kinds) fn identify(name: &str) -> Result<Disk, Trouble> {
         let wwid = OpenDisk::open(name, COMMAND_TIMEOUT)?.disk.identity.wwid;
