@@ -14,7 +14,8 @@ pub struct Circumstances {
     pub comparison: Option<Comparison>,
     /// Whether an operator's hold keeps this standby from being started.
     pub is_held: bool,
-    /// On a primary that acknowledges nothing alone: the synchronous copies whose nodes are away.
+    /// On a primary that acknowledges nothing alone: the synchronous copies whose nodes are away,
+    /// or have not reported that they detached. A detached copy must be stale to follow again.
     pub absent_under_strict: BTreeSet<String>,
 }
 

@@ -110,8 +110,10 @@ impl ResourceCopy {
         let others = input.contents.iter();
         let others = others.map(|(node, all)| (node.clone(), all.of(resource)));
         let is_strict = site.is_strict && observed.is_wait_in_force;
-        let peers = site.peers.iter();
-        let absent = peers.filter(|peer| is_strict && !peer.is_present && !peer.is_asynchronous);
+        let peers = site.peers.iter().filter(|peer| !peer.is_asynchronous);
+        // A connection often ends before the cluster misses the node, whose last report then says
+        // that it follows.
+        let absent = peers.filter(|peer| is_strict && (!peer.is_present || peer.is_following));
         // Reconnecting a mirror or a running standby starts nothing.
         let is_running = observed.is_vouched || TypeFacts::of(&self.place.kind).is_mirrored();
         Circumstances {

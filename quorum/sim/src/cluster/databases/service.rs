@@ -41,6 +41,7 @@ struct Report {
     /// For a primary: its assignment, whether it is open to clients, and its history.
     leads: Option<(Position, bool, Lineage)>,
     content: Option<Content>,
+    is_following: bool,
     asks: Option<QueryId>,
     answers: Option<(QueryId, Option<Lineage>)>,
 }
@@ -120,7 +121,10 @@ impl Databases {
         }
         let modes = &group.replication;
         let is_absent = |name: &&String| {
-            modes.is_strict && !modes.is_asynchronous(name) && !duty.present.contains(*name)
+            let mut reports = server.service.peer_reports.iter();
+            let follows = reports.any(|(of, one)| node_name(*of) == **name && one.is_following);
+            let is_away = !duty.present.contains(*name);
+            modes.is_strict && !modes.is_asynchronous(name) && (is_away || follows)
         };
         let mut record = duty.record.iter();
         let is_decided =
@@ -242,6 +246,7 @@ impl Databases {
         let closed = holder.leads.filter(|_| !is_open);
         copy.closed_primary = closed.map(|(.., lineage)| lineage);
         let report = &mut server.service.report;
+        report.is_following = role == Role::Follows(at);
         report.content = Some(server.disk.content());
         (report.asks, report.leads) = (None, None);
         if let Some(worker) = worker {
