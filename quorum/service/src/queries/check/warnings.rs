@@ -76,7 +76,7 @@ impl Comparison<'_> {
                 "{node} cannot lock its memory, so a stalled system disk can keep it from freezing its groups: {why}"
             );
             let next = format!("give the service on {node} CAP_IPC_LOCK or LimitMEMLOCK=infinity, then reboot {node}");
-            Some(warning("memory", text, next))
+            Some(warning("fencing", text, next))
         })
     }
 
