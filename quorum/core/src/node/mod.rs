@@ -441,6 +441,10 @@ impl Node {
 
     /// Sets the groups that cannot run here because something is missing, each with the reason.
     pub fn set_unfit_groups(&mut self, now: Now, groups: BTreeMap<String, String>) {
+        let all = &self.views().groups;
+        let is_reader = |name: &&String| all.get(*name).is_some_and(|one| one.standby_of.is_some());
+        let readers = groups.keys().filter(is_reader).cloned().collect();
+        self.runner.unfit_readers = readers;
         self.runner.set_unfit_groups(now.at, groups);
         self.propagate_outputs(now);
     }

@@ -113,6 +113,9 @@ pub struct Runner {
     unsaved_files: BTreeMap<String, BTreeSet<String>>,
     /// The groups that this node cannot run because it lacks something, each with the reason.
     unfit: BTreeMap<String, String>,
+    /// The unfit groups that run beside a standby. They report what they lack even while they are
+    /// online, because none of their resources would fail for it.
+    pub(crate) unfit_readers: BTreeSet<String>,
     /// The groups that are waiting for another group to start first.
     held_back: BTreeSet<String>,
     /// The groups whose guests must not start, because they may be running outside the cluster's
@@ -155,6 +158,7 @@ impl Runner {
             overdue_teardowns: BTreeSet::new(),
             unsaved_files: BTreeMap::new(),
             unfit: BTreeMap::new(),
+            unfit_readers: BTreeSet::new(),
             held_back: BTreeSet::new(),
             barred: BTreeSet::new(),
             withheld: BTreeMap::new(),

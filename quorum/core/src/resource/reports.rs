@@ -197,7 +197,8 @@ impl Runner {
             GroupStage::Pending
         };
         let lacks = self.unfit.get(&run.group);
-        let lacks = lacks.filter(|_| stage == GroupStage::Failed);
+        let is_reader = self.unfit_readers.contains(&run.group);
+        let lacks = lacks.filter(|_| stage == GroupStage::Failed || is_reader);
         let resources = run
             .states()
             .map(|(name, state)| (name.clone(), state.clone()));
