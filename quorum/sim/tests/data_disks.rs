@@ -5,7 +5,7 @@ use quorum_sim::cluster::internal::{Mistake, run_with_data_disks};
 /// `DATA_DISK_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn no_disk_is_open_to_queued_writes_and_all_become_free() {
-    let range = std::env::var("DATA_DISK_SEEDS").unwrap_or_else(|_| "0..12".into());
+    let range = std::env::var("DATA_DISK_SEEDS").unwrap_or_else(|_| "0..14".into());
     let (from, end) = range.split_once("..").unwrap();
     let (mut released, mut failures, mut timeline) = (0, Vec::new(), Vec::new());
     for seed in from.parse().unwrap()..end.parse().unwrap() {

@@ -9,7 +9,7 @@ use crate::rng::Rng;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
+use quorum_core::node::{Guards, Node};
 use std::time::Duration;
 
 /// Simulates the cluster generated from `seed`, with a data disk for each group.
@@ -81,6 +81,14 @@ fn check_disks_become_free(world: &mut World) {
         world.run(world.times.lease);
         if world.data_disks.reservations.is_empty() {
             return world.count("all data disks free");
+        }
+        // A node that left before it could report its teardown does so when it returns.
+        for host in world.host_numbers() {
+            let has_left = world.hosts[&host].node.as_ref().is_none_or(Node::has_left);
+            if has_left && world.is_cluster_node(host) {
+                world.stop_service(host);
+                world.join(host);
+            }
         }
     }
     let left = &world.data_disks.reservations;
