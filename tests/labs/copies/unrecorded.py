@@ -154,6 +154,8 @@ class Unrecorded(Upkeep):
 
     def major_upgrade(self, programs: str) -> str:
         """The recipe in docs/replication.md, with pg_upgrade itself."""
+        # Single-user mode gave this table an OID of the system, which pg_upgrade cannot keep.
+        self.lab.ask("DROP TABLE adopted")
         self.delete()
         lab, old = self.lab, ["-b", self.lab.programs, "-d", self.lab.config]
         with self.config("b").open("a") as file:
@@ -161,7 +163,10 @@ class Unrecorded(Upkeep):
         lab.programs, lab.data = programs, f"{lab.data}-new"
         lab.config = lab.data
         self.tool("b", "initdb", "--no-sync", "--wal-segsize=1", "-D", lab.data)
-        lab.as_postgres("b", "env", "-C", "/mnt", f"{programs}/pg_upgrade", *old, "-D", lab.data)
+        words = ["env", "-C", "/mnt", f"{programs}/pg_upgrade", *old, "-D", lab.data]
+        said = lab.as_postgres("b", *words, check=False)
+        logs = [log.read_text()[-3000:] for log in self.path("b").glob("pg_upgrade_*/*/log/*.log")]
+        lab.expect("Upgrade Complete" in said, "\n".join([said, *logs]))
         sockets = "unix_socket_directories = '/run/postgresql'"
         self.config("b").write_text(f"port = {lab.port}\n{sockets}\n")
         self.config("b", "pg_hba.conf").write_text("host all postgres 192.0.2.100/32 trust\n")
