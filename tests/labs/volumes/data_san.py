@@ -10,7 +10,7 @@ from luns import DataLuns, unit
 from san import San
 from stacks import STACKS
 
-PATIENCE_S = 300
+PATIENCE_S = 600
 
 
 class DataSan(San):
@@ -68,8 +68,9 @@ class DataSan(San):
 
     def command(self, verb: str, **body: str) -> None:
         """Requests the same change for all groups."""
+        terms = {"at_once": True, **body}
         for name in self.stacks:
-            expect(self.active.client.request(f"/groups/{name}/{verb}", body), f"{verb} {name}")
+            expect(self.active.client.request(f"/groups/{name}/{verb}", terms), f"{verb} {name}")
 
     def stop_groups(self) -> None:
         def states() -> set[str]:

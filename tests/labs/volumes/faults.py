@@ -69,6 +69,21 @@ def lost_leg(san: DataSan) -> None:
     add_luns(san, legs.items())
 
 
+def wrong_settings(san: DataSan) -> None:
+    fence = "qctl resource set --wait 0 plain.disk fence=/dev/mapper/lun1"
+    cache, multihost = "mkdir -p /etc/zfs; zpool set cachefile=", "zpool set multihost="
+    for name, mistake, problem, repair in [
+        ("plain", f"{fence},/dev/mapper/lun2", "lists /dev/mapper/lun2", fence),
+        ("zfs", f"{cache}/etc/zfs/zpool.cache tank", "cache", f"{cache}none tank"),
+        ("zfs", f"{multihost}on tank", "multihost", f"{multihost}off tank"),
+    ]:
+        if name in san.stacks:
+            san.active.sh(mistake)
+            san.until_problem(san.standby, problem)
+            san.active.sh(repair)
+    until("the listed LUN to be released", san.is_reserved, PATIENCE_S, 3)
+
+
 def add_luns(san: DataSan, steps: Iterable[tuple[int, str]]) -> None:
     for lun, commands in steps:
         san.active.sh(f"cd /dev/mapper; {commands}")
@@ -112,6 +127,9 @@ def queued_writes(san: DataSan) -> Iterator[None]:
     luns = san.luns - {ATTACHED_LUN}
     victim, survivor = san.active, san.standby
     write_marks(san, victim, "first")
+    # A working service would discard the queued writes after a minute.
+    service = victim.sh("/usr/bin/pgrep -of ' serve$'").strip()
+    victim.sh(f"kill -STOP {service}")
     for path in PORTALS:
         victim.pull(path)
     san.set_lan(victim, False)
@@ -126,6 +144,7 @@ def queued_writes(san: DataSan) -> Iterator[None]:
     for path in PORTALS:
         victim.plug(path)
     until("the queued writes to end", lambda: not count_queued(victim), PATIENCE_S, 3)
+    victim.sh(f"kill -CONT {service}")
     san.set_lan(victim, True)
     read = f"dd bs=64k skip={RAW_BLOCK} count=1 2>/dev/null"
     hit = [lun for lun in luns if "old\nold" in san.array.sh(f"{read} </run/lun{lun} | head -c 8")]
@@ -171,6 +190,7 @@ def return_while_stopped(san: DataSan) -> None:
 
 
 SCENARIOS: dict[str, Callable[[DataSan], None]] = {
+    "wrong-settings": wrong_settings,
     "move": move,
     "growth": growth,
     "return-while-stopped": return_while_stopped,
