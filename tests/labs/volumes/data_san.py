@@ -10,7 +10,7 @@ from luns import DataLuns, unit
 from san import San
 from stacks import STACKS
 
-PATIENCE_S = 600
+PATIENCE_S = 300
 
 
 class DataSan(San):

@@ -6,7 +6,7 @@ from itertools import product
 
 from data_san import PATIENCE_S, DataSan
 from guests import PORTALS, Host
-from lab import expect, say, until
+from lab import expect, until
 from luns import ATTACHED_LUN, LUN_BYTES, serial, set_mapped
 
 # The block of 64 KiB on each LUN that the lost node tries to overwrite.
@@ -115,7 +115,7 @@ def write_marks(san: DataSan, node: Host, word: str, suffix: str = "") -> None:
 
 
 def count_queued(node: Host) -> int:
-    return len(node.run("/usr/bin/pgrep -f '^/bin/dd if=/run/mark of=/dev'", check=False).split())
+    return len(node.run("/usr/bin/pgrep -f '^/bin/dd .*/dev/mapper/'", check=False).split())
 
 
 @contextmanager
@@ -127,9 +127,6 @@ def queued_writes(san: DataSan) -> Iterator[None]:
     luns = san.luns - {ATTACHED_LUN}
     victim, survivor = san.active, san.standby
     write_marks(san, victim, "first")
-    # A working service would discard the queued writes after a minute.
-    service = victim.sh("/usr/bin/pgrep -of ' serve$'").strip()
-    victim.sh(f"kill -STOP {service}")
     for path in PORTALS:
         victim.pull(path)
     san.set_lan(victim, False)
@@ -144,7 +141,6 @@ def queued_writes(san: DataSan) -> Iterator[None]:
     for path in PORTALS:
         victim.plug(path)
     until("the queued writes to end", lambda: not count_queued(victim), PATIENCE_S, 3)
-    victim.sh(f"kill -CONT {service}")
     san.set_lan(victim, True)
     read = f"dd bs=64k skip={RAW_BLOCK} count=1 2>/dev/null"
     hit = [lun for lun in luns if "old\nold" in san.array.sh(f"{read} </run/lun{lun} | head -c 8")]

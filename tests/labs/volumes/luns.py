@@ -91,6 +91,8 @@ class DataLuns(Iscsi):
         shared = [lun for lun in luns if lun != ATTACHED_LUN]
         aliases = "".join(f"multipath {{\nwwid {wwid(n)}\nalias lun{n}\n}}\n" for n in shared)
         maps = f"blacklist {{\nwwid {wwid(ATTACHED_LUN)}\n}}\nmultipaths {{\n{aliases}}}\n"
+        # The built-in settings for LIO take precedence over `defaults`, and queue for a minute.
+        maps += "overrides {\nno_path_retry queue\n}\n"
         # Only one process can open the port to the lab.
         boot = f"""
             for lun in {" ".join(map(str, shared))}; do
