@@ -35,7 +35,14 @@ def lost_paths(san: DataSan) -> None:
         victim.pull(path)
     san.until_problem(survivor, f"{victim.name} has no path to naa.")
     san.until_writing_on(survivor)
+    # A scan that waits for a disk outside the groups keeps their volumes open.
+    unused = set(san.all_luns) - san.luns
+    for name in "mpatha", *(f"lun{lun}" for lun in unused):
+        victim.sh(f"multipathd disablequeueing map {name}")
     san.until_clean(victim)
+    victim.sh("multipathd restorequeueing map mpatha")
+    for lun in unused:
+        victim.sh(f"multipathd restorequeueing map lun{lun}")
     for path in PORTALS:
         victim.plug(path)
 

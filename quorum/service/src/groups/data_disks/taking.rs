@@ -209,8 +209,7 @@ impl Run {
             }
             for why in members.unreservable.iter().filter(|_| !is_vouched) {
                 if source.is_activated() {
-                    let text =
-                        format!("{why}. The volume itself needs proof=power or proof=lease");
+                    let text = format!("{why}. The volume itself needs proof=power or proof=lease");
                     pass.add_gap(&source, false, &text);
                 } else {
                     pass.add_gap(&source, members.disks.is_empty(), why);
