@@ -60,7 +60,11 @@ STACKS = {
         f"--ocf heartbeat:mdraid {SLOW} mdadm_conf=/etc/md.conf md_dev=/dev/md0 "
         "--disk /dev/md0:/srv/md",
         growth=(9, "mdadm --grow /dev/md0 -n 3 --add $PWD/lun9"),
-        removal=(9, "mdadm /dev/md0 -f $PWD/lun9 -r $PWD/lun9; mdadm --grow /dev/md0 -n 2"),
+        removal=(
+            9,
+            """mdadm /dev/md0 --fail $PWD/lun9; mdadm --grow /dev/md0 -n 2
+            mdadm /dev/md0 --remove $PWD/lun9""",
+        ),
         leg=(8, "mdadm /dev/md0 --re-add $PWD/lun8"),
     ),
     "zfs": Stack(

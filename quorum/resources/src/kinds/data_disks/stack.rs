@@ -85,6 +85,14 @@ impl Block {
         Self::listed_in(&self.0.join("slaves"))
     }
 
+    /// Omits the legs that md has failed, which stay attached until an operator removes them.
+    fn working_slaves(&self) -> Vec<Self> {
+        let state = |leg: &Self| self.read(&format!("md/dev-{}/state", leg.kernel_name()));
+        let mut slaves = self.slaves();
+        slaves.retain(|leg| !state(leg).contains("faulty"));
+        slaves
+    }
+
     pub(super) fn wwid(&self) -> Option<String> {
         if self.is_multipath() {
             return self.slaves().iter().find_map(Self::wwid);
@@ -108,7 +116,7 @@ impl Block {
         let below = |one: &Self| match one.0.parent() {
             Some(disk) if one.is_partition() => vec![Self(disk.to_owned())],
             _ if one.is_multipath() || one.kernel_name().starts_with("drbd") => Vec::new(),
-            _ => one.slaves(),
+            _ => one.working_slaves(),
         };
         let all = self.closure(below).into_iter();
         all.filter(|one| below(one).is_empty())
@@ -201,6 +209,9 @@ mod tests {
         assert_eq!(block("sdb").disks(), [block("map")].into());
         assert_eq!(block("map").wwid().as_deref(), Some("naa.1"));
         assert!(block("sdc").and_above().contains(&block("luks")));
+        create_dir_all(top.join("lv/md/dev-map")).unwrap();
+        write(top.join("lv/md/dev-map/state"), "faulty\n").unwrap();
+        assert_eq!(block("luks").disks(), [block("sdc")].into());
         remove_dir_all(&top).unwrap();
     }
 }
