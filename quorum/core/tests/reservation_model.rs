@@ -68,12 +68,12 @@ impl State {
         step(true, &|s| s.assigned = None);
         for (n, node) in self.nodes.into_iter().enumerate() {
             step(self.assignment < ASSIGNMENTS, &|s| {
-                (s.assignment, s.assigned) = (s.assignment + 1, Some(n))
+                (s.assignment, s.assigned) = (s.assignment + 1, Some(n));
             });
             let runs = self.assigned == Some(n);
             let may_hold = unless(Rule::TearDownBeforeRetaking, node.holder.is_none());
             step(runs && may_hold, &|s| {
-                (s.nodes[n].holder, s.recorded) = (current, s.assignment)
+                (s.nodes[n].holder, s.recorded) = (current, s.assignment);
             });
             let is_logged = unless(Rule::LogBeforeTaking, node.holder == current);
             let may_take = runs && is_logged && node.release.is_none();
@@ -93,18 +93,18 @@ impl State {
             let is_unheld = self.nodes.iter().all(|one| one.holder.is_none());
             let is_due = self.assigned.is_none() && unless(Rule::ReleaseWithoutHolders, is_unheld);
             step(is_due && node.release.is_none(), &|s| {
-                s.nodes[n].release = Some((s.recorded, false))
+                s.nodes[n].release = Some((s.recorded, false));
             });
             let Some((key, has_read)) = node.release else {
                 continue;
             };
             let is_ours = self.nodes.iter().all(|one| one.key <= Some(key));
             step(unless(Rule::ReleaseSparesLaterKeys, is_ours), &|s| {
-                s.nodes[n].release = Some((key, true))
+                s.nodes[n].release = Some((key, true));
             });
             step(has_read && node.key == Some(key), &Self::clear);
             step(has_read, &|s| {
-                (s.nodes[n].key, s.nodes[n].release) = (Some(key), Some((key, false)))
+                (s.nodes[n].key, s.nodes[n].release) = (Some(key), Some((key, false)));
             });
             step(true, &|s| s.nodes[n].release = None);
         }

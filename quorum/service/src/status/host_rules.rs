@@ -89,7 +89,7 @@ fn check(volumes: &[(String, Source)]) -> Vec<Fault> {
 
 impl Describe for Fault {
     fn topic(&self) -> &str {
-        "data disks"
+        "resources"
     }
 
     fn describe(&self, node: &str) -> String {

@@ -54,7 +54,7 @@ pub fn members(place: &Place, source: &Source, phase: Phase) -> Result<Members, 
     match (source, phase) {
         (Source::Crypt(..), Phase::Starting) => found.advice = luks::advice(&devices[0]),
         (Source::Array(config, device), Phase::Running) => {
-            found.defect = md::defect(config, device)
+            found.defect = md::defect(config, device);
         }
         (Source::Pool(name), Phase::Running) => found.defect = zfs::defect(name),
         _ => {}

@@ -95,7 +95,7 @@ struct Unknown;
 
 impl Describe for Unknown {
     fn topic(&self) -> &str {
-        "node"
+        "nodes"
     }
 
     fn describe(&self, node: &str) -> String {
