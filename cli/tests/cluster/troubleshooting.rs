@@ -87,7 +87,10 @@ fn warnings(world: &World, host: &str) -> Vec<Value> {
     let check = world.run_line(host, "cluster check").document;
     let findings = check["findings"].as_array().unwrap().iter();
     let warnings = findings.filter(|one| one["good"] == true && !one["next"].is_null());
-    warnings.cloned().collect()
+    // This one depends on the limits of the user who runs the tests. `sick_host` covers it.
+    let is_about_locking = |one: &Value| one["next"].as_str().unwrap().contains("CAP_IPC_LOCK");
+    let others = warnings.filter(|one| !is_about_locking(one));
+    others.cloned().collect()
 }
 
 #[test]
