@@ -23,7 +23,7 @@ pub struct Finding {
     /// `alerts` or `fencing`.
     #[schemars(extend("enum" = [
         "nodes", "disk", "times", "clocks", "networks", "versions", "programs", "resources", "alerts",
-        "fencing"
+        "fencing", "watchdog"
     ]))]
     pub about: String,
     /// Whether the check passed.
