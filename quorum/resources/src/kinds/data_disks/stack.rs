@@ -1,5 +1,6 @@
 //! Walks the kernel's stack of block devices. Reads only sysfs, so a lost disk cannot block it.
 
+use quorum_arbiter::block::mounts::Table;
 use quorum_core::resource::internal::Disk;
 use std::collections::BTreeSet;
 use std::fs;
@@ -165,10 +166,16 @@ pub fn device_events() -> Option<Vec<u8>> {
     fs::read("/sys/kernel/uevent_seqnum").ok()
 }
 
-/// Returns whether no volume on this host maps the disk.
+/// Returns whether this host neither maps nor mounts the disk. A link such as those in `by-uuid`
+/// can turn to a clone while the original is mounted.
 #[must_use]
 pub fn is_unused(disk: &Disk) -> bool {
-    Block::of(disk).is_none_or(|block| !block.and_above().iter().any(Block::is_volume))
+    let is_used = |block: &Block| {
+        let node = PathBuf::from(block.node());
+        let lacks = |table: Table| table.iter().all(|one| one.is_of(&node) != Some(true));
+        block.is_volume() || !Table::own().is_ok_and(lacks)
+    };
+    Block::of(disk).is_none_or(|block| !block.and_above().iter().any(is_used))
 }
 
 #[cfg(test)]

@@ -234,11 +234,12 @@ impl Run {
         }
         let started = &mut self.holdings.started;
         started.retain(|name, _| group.resources.contains_key(name) || states.contains_key(name));
-        started.extend(
-            online
-                .iter()
-                .map(|one| (one.name.clone(), sources_of(views, group, one))),
-        );
+        for resource in online {
+            let sources = started.entry(resource.name.clone()).or_default();
+            // A held resource continues with its previous settings.
+            sources.retain(|_| group.held);
+            sources.extend(sources_of(views, group, resource));
+        }
         let mut faults = Vec::from_iter(gaps.into_iter().map(|gap| gap.text));
         let is_steady = |state: &State| {
             !matches!(
