@@ -23,7 +23,7 @@ mod update;
 pub use crate::node::storage::{report_overdue_teardowns, resource_states, set_reserving};
 pub use chores::{Chore, chores, is_release_due, watches};
 pub use holdings::{HeldDisk, Holdings};
-pub use record::{Disk, Holder, NodeId, Reach, Record, records, records_of};
+pub use record::{Disk, Holder, NodeId, Reach, Record, may_reserve_itself, records, records_of};
 pub(crate) use record::{ROOT, Records, is_legacy_run, records_with_lost_paths};
 pub(crate) use source::{GroupDisks, fence_list, is_unprotected};
 pub use source::{

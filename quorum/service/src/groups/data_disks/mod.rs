@@ -22,7 +22,7 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::resource::internal::{
-    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, report_overdue_teardowns,
+    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, may_reserve_itself, report_overdue_teardowns,
     resource_states, set_reserving, sources_before, sources_of,
 };
 use quorum_core::resource::{News, Order, State, StorageAccess, Unit};
@@ -227,15 +227,15 @@ impl DataDisks {
                 continue;
             }
             let is_starting = self.starts.values().any(|one| one.unit.group == group.name);
-            let is_legacy = disk_users(cx, group).any(|(_, state)| *state == State::Online);
+            let is_online = disk_users(cx, group).any(|(_, state)| *state == State::Online);
             let access = || cx.node.storage_access(now(), &group.name, assignment.at);
-            if !is_legacy && !is_starting || access() == StorageAccess::Ending {
+            if !is_online && !is_starting || access() == StorageAccess::Ending {
                 continue;
             }
             let holdings = Holdings {
                 group: group.name.clone(),
                 assignment: assignment.at,
-                is_legacy,
+                is_legacy: is_online && may_reserve_itself(views, group),
                 ..Holdings::default()
             };
             match RunHandle::start(&self.shared, holdings) {
