@@ -63,7 +63,7 @@ fn runs(group: &Group) -> bool {
     group.assignment.as_ref().is_some_and(|one| !one.released)
 }
 
-fn allows(group: &Group, node: &Node) -> bool {
+pub(super) fn allows(group: &Group, node: &Node) -> bool {
     group.only.is_empty() || group.only.contains(&node.name)
 }
 

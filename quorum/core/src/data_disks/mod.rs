@@ -15,6 +15,7 @@
 
 mod chores;
 mod holdings;
+mod outages;
 mod record;
 mod source;
 mod status;
@@ -23,6 +24,7 @@ mod update;
 pub use crate::node::storage::{report_overdue_teardowns, resource_states, set_reserving};
 pub use chores::{Chore, chores, is_release_due, watches};
 pub use holdings::{HeldDisk, Holdings};
+pub use outages::Outages;
 pub use record::{Disk, Holder, NodeId, Reach, Record, may_reserve_itself, records, records_of};
 pub(crate) use record::{ROOT, Records, is_legacy_run, records_with_lost_paths};
 pub(crate) use source::{GroupDisks, fence_list, is_unprotected};

@@ -4,16 +4,19 @@
 //! data hold G WWID [--legacy]    the node of G asks to take the disk
 //! data retire WWID               the disk leaves its group's stack
 //! data reach N WWID HOW          N reports its paths: present, lost or overdue
+//! data finds N WWID HOW          N finds its paths so, and decides what to report
 //! data chores N [--dirty]        N does what is due; with `--dirty` it has torn nothing down
 //! data status                    prints warnings, problems and records
 //! ```
 
 use super::world::World;
+use quorum_core::Instant;
 use quorum_core::resource::internal::{
     Chore, Disk, HeldDisk, Holdings, NodeId, Reach, Record, Update, chores, problems, records,
     sources_of, warnings,
 };
 use quorum_sim::typed::{Words, format_refusal};
+use std::time::Duration;
 
 pub(crate) fn run(world: &mut World, words: &Words) -> Result<String, String> {
     let views = &world.database.views().clone();
@@ -43,14 +46,22 @@ pub(crate) fn run(world: &mut World, words: &Words) -> Result<String, String> {
             let record = Record::of(views, words.at(1)?).ok_or("which disk?")?;
             Update::Retire(record.disk.wwid.clone(), record.assignment)
         }
-        "reach" => {
+        verb @ ("reach" | "finds") => {
             let node = views.nodes.get(words.at(1)?).ok_or("which node?")?;
-            let reach = match words.at(3)? {
+            let mut reach = match words.at(3)? {
                 "present" => Reach::Present,
                 "lost" => Reach::Lost,
                 "overdue" => Reach::Overdue,
                 other => return Err(format!("unknown state {other}")),
             };
+            if verb == "finds" {
+                let record = Record::of(views, words.at(2)?).ok_or("which disk?")?;
+                let mut others = Vec::from_iter(views.nodes.values());
+                others.retain(|one| one.name != node.name && world.seen.is_member(&one.name));
+                let now = Instant::ZERO + Duration::from_millis(world.clock.wall_ms);
+                let outages = world.outages.entry(node.name.clone()).or_default();
+                reach = outages.reach_to_report(now, views, record, reach, &others);
+            }
             Update::Reach(vec![words.at(2)?.into()], NodeId::of(node), reach)
         }
         "chores" => return do_chores(world, words.at(1)?, words.has("--dirty")),

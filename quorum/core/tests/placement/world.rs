@@ -10,6 +10,7 @@ use quorum_core::ids::{ClusterId, Incarnation, NodeNumber, Position};
 use quorum_core::placement::{
     Clock, Guards, ObservedFailure, ObservedNode, Order, Seen, next_disk_owner_with, plan_with,
 };
+use quorum_core::resource::internal::Outages;
 use quorum_core::views::Views;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,6 +30,7 @@ pub(crate) struct World {
     /// Nodes that cannot take the quorum disk.
     pub(crate) diskless: BTreeSet<String>,
     pub(crate) probes: super::probes::Probes,
+    pub(crate) outages: BTreeMap<String, Outages>,
     pub(crate) violations: Vec<String>,
     /// Each node's replica of the database.
     replicas: BTreeMap<String, Database>,
@@ -51,6 +53,7 @@ impl World {
             brief: BTreeMap::new(),
             diskless: BTreeSet::new(),
             probes: super::probes::Probes::default(),
+            outages: BTreeMap::new(),
             violations: Vec::new(),
             replicas: BTreeMap::new(),
             incarnations: BTreeMap::new(),

@@ -8,7 +8,7 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::{
-    Chore, Holder, NodeId, Reach, Record, Update, chores, is_release_due, records, records_of,
+    Chore, Holder, NodeId, Outages, Reach, Record, Update, chores, is_release_due, records, records_of,
     watches,
 };
 use quorum_core::views::Node;
@@ -32,6 +32,7 @@ pub(super) struct Chores {
     /// The disks without a path, once that is known.
     pub(super) lost: Option<BTreeMap<String, Reach>>,
     is_watching: bool,
+    outages: Outages,
     queued: Vec<Update>,
     sent_at: HashMap<Update, Instant>,
     /// When each recent release ended, by WWID and assignment.
@@ -65,6 +66,8 @@ impl Chores {
             if let Some(me) = own_node(cx).filter(|_| now() < cx.node.lease().acts_until) {
                 due = self.advance(cx, shared, me);
                 due.extend(self.path_changes(cx, me));
+            } else {
+                self.outages = Outages::default();
             }
         }
         self.sent_at.retain(|_, at| now() < *at + RESEND_INTERVAL);
@@ -120,16 +123,20 @@ impl Chores {
     }
 
     /// Returns one change for each new state, because a node usually loses many disks at once.
-    fn path_changes(&self, cx: &Context, me: &Node) -> Vec<Update> {
+    fn path_changes(&mut self, cx: &Context, me: &Node) -> Vec<Update> {
         let (views, mut changed) = (cx.node.views(), HashMap::<_, Vec<_>>::new());
         let Some(lost) = &self.lost else {
             return Vec::new();
         };
+        let members = cx.members();
+        let others = views.nodes.values();
+        let others = Vec::from_iter(others.filter(|node| members.contains(&node.number)));
         for record in records(views) {
             let reach = lost
                 .get(&record.disk.wwid)
                 .filter(|_| watches(views, record, me));
-            let reach = *reach.unwrap_or(&Reach::Present);
+            let own = *reach.unwrap_or(&Reach::Present);
+            let reach = self.outages.reach_to_report(now(), views, record, own, &others);
             if reach != record.reach(me) {
                 changed
                     .entry(reach)
