@@ -35,6 +35,17 @@ impl PathTable {
     }
 }
 
+/// Returns the kernel's names for the working paths of a disk.
+#[must_use]
+pub fn working_paths(disk: &Disk) -> BTreeSet<String> {
+    let paths = match disk.is_in_sysfs.then(|| Block::of(disk)).flatten() {
+        Some(map) if map.is_multipath() => map.slaves(),
+        single => Vec::from_iter(single),
+    };
+    let working = paths.iter().filter(|path| has_path(path));
+    working.map(Block::kernel_name).collect()
+}
+
 /// Returns whether this is a disk without a working path. `failed` is from [`failed_maps`].
 pub(super) fn is_cut_off(block: &Block, failed: &BTreeSet<String>) -> bool {
     (block.is_multipath() || block.wwid().is_some())

@@ -4,7 +4,7 @@
 //!
 //! | file | thread |
 //! |---|---|
-//! | `run`, `taking` | one for each group with disks, from its first start to its teardown |
+//! | `run`, `taking`, `verifying` | one for each group with disks, until its teardown |
 //! | `paths` | one that watches the paths to all recorded disks |
 //! | `chores` | one for each release |
 
@@ -13,6 +13,7 @@ mod paths;
 mod run;
 mod shared;
 mod taking;
+mod verifying;
 
 use crate::requests::pending::PendingRequests;
 use crate::runtime::{Context, clock};

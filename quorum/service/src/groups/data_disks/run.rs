@@ -2,6 +2,7 @@
 
 use super::DiskEvent;
 use super::shared::{RunState, Shared};
+use super::verifying::Verification;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
@@ -12,7 +13,7 @@ use quorum_core::resource::{State, StorageAccess};
 use quorum_core::views::{Group, Resource, Views};
 use quorum_resources::kinds::Place;
 use quorum_resources::kinds::internal::{
-    Members, Phase, device_events, guest_fingerprint, in_parallel, is_unused, remove_mappings,
+    Members, Phase, device_events, guest_fingerprint, is_unused, remove_mappings,
     source_fingerprint,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,11 +26,11 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest time between two inspections of a running group.
-const INSPECTION_INTERVAL: Duration = Duration::from_mins(1);
+pub(super) const INSPECTION_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Time until an inspection is repeated after a change or a fault. A device event can precede the
 /// change that it announces.
-const RECHECK_DELAY: Duration = Duration::from_secs(5);
+pub(super) const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 /// The pause after an inspection, as a multiple of its duration. Some hosts have a steady stream of
 /// device events.
@@ -63,7 +64,7 @@ impl RunHandle {
             inspected: None,
             inspect_from: now(),
             inspect_by: now(),
-            verify_at: now() + INSPECTION_INTERVAL,
+            verification: Verification::new(),
             last_warning: None,
         };
         let mut state = shared.state();
@@ -100,6 +101,7 @@ struct Fingerprint {
     sources: Vec<Vec<String>>,
     guest_disks: Vec<Vec<String>>,
     resources: BTreeMap<String, State>,
+    has_lost_reservation: bool,
 }
 
 pub(super) struct Run {
@@ -110,7 +112,7 @@ pub(super) struct Run {
     inspected: Option<Fingerprint>,
     inspect_from: Instant,
     inspect_by: Instant,
-    verify_at: Instant,
+    pub(super) verification: Verification,
     last_warning: Option<String>,
 }
 
@@ -146,6 +148,8 @@ impl Run {
         let Some(group) = views.groups.get(&self.holdings.group).filter(is_running) else {
             return;
         };
+        let seen = self.fingerprint(group);
+        self.verify_if_due(&views, group);
         // Reading metadata from a disk without a path would block.
         let node = group.node().and_then(|name| views.nodes.get(name));
         let is_cut_off = records_of(&views, &group.name).any(|record| {
@@ -156,7 +160,6 @@ impl Run {
                     .any(|one| matches!(one, Source::VolumeGroup(_)))
                 && !is_unused(&record.disk)
         });
-        let seen = self.fingerprint(group);
         let has_changed = self.inspected.as_ref() != Some(&seen);
         // A guest waits for a disk that is plugged in.
         let is_urgent = self
@@ -215,10 +218,11 @@ impl Run {
                 .filter_map(|place| guest_fingerprint(&place))
                 .collect(),
             resources: resources.unwrap_or_default(),
+            has_lost_reservation: self.verification.fault.is_some(),
         }
     }
 
-    /// Takes new disks, gives up old ones and checks the reservations. Returns the first fault.
+    /// Takes new disks and gives up old ones. Returns the first fault.
     fn inspect(
         &mut self,
         views: &Views,
@@ -252,27 +256,8 @@ impl Run {
             faults.extend(self.stray_list_entry());
         }
         faults.extend(self.members.values().filter_map(|one| one.defect.clone()));
-        self.verify_if_due(views, group)
-            .or_else(|| faults.into_iter().next())
-    }
-
-    /// Describes a lost reservation. Opening a disk can raise a device event, so this must not
-    /// follow each one.
-    fn verify_if_due(&mut self, views: &Views, group: &Group) -> Option<String> {
-        if group.held || now() < self.verify_at {
-            return None;
-        }
-        let in_use = self.holdings.disks.values().filter(|held| {
-            !held.sources.is_empty() && self.holdings.taken.contains(&held.disk.wwid)
-        });
-        let checks = in_parallel(&Vec::from_iter(in_use), |held| {
-            self.fence(views, &held.disk).check_and_repair()
-        });
-        let lost = checks.into_iter().find_map(Result::err);
-        if lost.is_none() {
-            self.verify_at = now() + INSPECTION_INTERVAL;
-        }
-        lost.map(|why| format!("{why}: qctl group restart {}", group.name))
+        let lost = self.verification.fault.clone();
+        lost.or_else(|| faults.into_iter().next())
     }
 
     /// Gives up the disks that have certainly left the stack.
