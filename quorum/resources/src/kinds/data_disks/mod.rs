@@ -29,7 +29,7 @@ pub use super::volume_group::volume_group_of;
 pub use host_rules::{BrokenRule, broken_rules};
 pub use mappings::remove_mappings;
 pub use members::{Members, Phase, foreign_use, guest_fingerprint, members, source_fingerprint};
-pub use multipath::{PathTable, fail_queued_writes, working_paths};
+pub use multipath::{PathTable, fail_queued_writes, failed_maps, working_paths};
 pub use stack::{device_events, is_unused};
 pub use store::Store;
 

@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct PathTable(BTreeMap<String, Vec<Block>>);
 
 impl PathTable {
-    /// Lists all disks of this host.
+    /// Lists all disks of this host. `failed` is from [`failed_maps`].
     #[must_use]
-    pub fn read() -> Self {
-        let (mut table, failed) = (Self::default(), failed_maps());
+    pub fn read(failed: &BTreeSet<String>) -> Self {
+        let mut table = Self::default();
         for path in Block::all().into_iter().filter(|one| !one.is_multipath()) {
             if let Some(wwid) = path.wwid()
                 && (failed.is_empty()
@@ -65,12 +65,15 @@ fn has_path(block: &Block) -> bool {
 
 /// Returns the multipath maps whose paths have all failed. Only this shows the loss of a LUN that
 /// the array has unmapped, since its paths stay connected.
-pub(super) fn failed_maps() -> BTreeSet<String> {
+///
+/// # Errors
+/// Fails if `dmsetup` fails, or hangs for a minute.
+pub fn failed_maps() -> Result<BTreeSet<String>, Trouble> {
     if !Block::all().iter().any(Block::is_multipath) {
-        return BTreeSet::new();
+        return Ok(BTreeSet::new());
     }
     let status = run("dmsetup", &["status", "--noflush", "--target", "multipath"]);
-    parse_failed_maps(&status.unwrap_or_default())
+    Ok(parse_failed_maps(&status?))
 }
 
 fn parse_failed_maps(status: &str) -> BTreeSet<String> {

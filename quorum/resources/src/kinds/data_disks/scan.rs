@@ -19,7 +19,7 @@ impl Devices {
     pub(in crate::kinds) fn list() -> Self {
         let (all, failed) = (
             Block::listed_in(Path::new("/sys/class/block")),
-            failed_maps(),
+            failed_maps().unwrap_or_default(),
         );
         let is_path = |block: &Block| block.clone().with_all_paths() != *block;
         let (paths, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_path);

@@ -9,11 +9,14 @@
 //! | `chores` | one for each release |
 
 mod chores;
+mod faults;
 mod paths;
 mod run;
 mod shared;
 mod taking;
 mod verifying;
+
+pub(crate) use faults::Fault;
 
 use crate::requests::pending::PendingRequests;
 use crate::runtime::{Context, clock};
@@ -87,6 +90,7 @@ pub(crate) struct DataDisks {
     proposed: HashMap<Update, u64>,
     /// Whether the database, a resource or a thread has changed anything since the last poll.
     is_dirty: bool,
+    next_report: Instant,
 }
 
 impl DataDisks {
@@ -111,6 +115,7 @@ impl DataDisks {
             chores: chores::Chores::default(),
             proposed: HashMap::new(),
             is_dirty: true,
+            next_report: Instant::ZERO,
         })
     }
 
@@ -195,6 +200,7 @@ impl DataDisks {
         progress.has_changed = self.follow_runs(cx, is_dirty);
         self.advance_starts(&mut progress);
         progress.has_changed |= self.advance_stops(cx, &mut progress.orders);
+        self.report_faults(cx);
         progress
     }
 

@@ -6,9 +6,11 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::{Disk, Reach, lost_disk_wait, records};
-use quorum_resources::kinds::internal::{PathTable, device_events, fail_queued_writes};
-use std::collections::BTreeMap;
+use quorum_resources::kinds::Trouble;
+use quorum_resources::kinds::internal::{PathTable, device_events, fail_queued_writes, failed_maps};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread::{Builder, sleep};
 use std::time::Duration;
 
@@ -16,6 +18,45 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest time for which the list of paths is trusted without a device event.
 const TABLE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How long a round waits for `dmsetup`, before it continues with the previous result.
+const QUERY_WAIT: Duration = Duration::from_secs(3);
+
+/// The list of paths. `dmsetup` runs on another thread, so that sysfs is read even while it hangs.
+#[derive(Default)]
+struct Paths {
+    table: PathTable,
+    failed_maps: BTreeSet<String>,
+    query: Option<Receiver<Result<BTreeSet<String>, Trouble>>>,
+    /// The device events when the last query began.
+    events: Option<Vec<u8>>,
+    valid_until: Instant,
+}
+
+impl Paths {
+    /// Reads the list again if it is outdated. Returns whether `dmsetup` has confirmed it.
+    fn refresh(&mut self) -> bool {
+        let events = device_events();
+        if events == self.events && now() < self.valid_until {
+            return true;
+        }
+        self.valid_until = Instant::ZERO;
+        let query = self.query.take().unwrap_or_else(|| {
+            self.events = events;
+            let (sender, result) = channel();
+            let thread = Builder::new().name("failed maps".into());
+            let _disconnects_on_failure = thread.spawn(move || drop(sender.send(failed_maps())));
+            result
+        });
+        match query.recv_timeout(QUERY_WAIT) {
+            Ok(Ok(maps)) => (self.failed_maps, self.valid_until) = (maps, now() + TABLE_INTERVAL),
+            Err(RecvTimeoutError::Timeout) => self.query = Some(query),
+            Ok(Err(_)) | Err(RecvTimeoutError::Disconnected) => {}
+        }
+        self.table = PathTable::read(&self.failed_maps);
+        now() < self.valid_until
+    }
+}
 
 /// Starts the thread.
 pub(super) fn watch(shared: Arc<Shared>) -> std::io::Result<()> {
@@ -27,17 +68,17 @@ pub(super) fn watch(shared: Arc<Shared>) -> std::io::Result<()> {
 
 fn run(shared: &Shared) {
     let mut lost_at: BTreeMap<String, Instant> = BTreeMap::new();
-    let (mut table, mut events, mut read_by) = (PathTable::default(), None, now());
+    let mut paths = Paths::default();
     let mut last_outcome = Ok(());
     while !shared.state().is_closed {
-        let (views, seen) = (shared.views(), device_events());
-        if seen != events || now() >= read_by {
-            (table, events, read_by) = (PathTable::read(), seen, now() + TABLE_INTERVAL);
+        let views = shared.views();
+        if paths.refresh() {
+            shared.state().paths_awaited_since = None;
         }
         let (mut lost, time) = (BTreeMap::new(), now());
         for record in records(&views) {
             let wwid = &record.disk.wwid;
-            if record.disk.is_in_sysfs && !table.reaches(wwid) {
+            if record.disk.is_in_sysfs && !paths.table.reaches(wwid) {
                 let since = *lost_at.entry(wwid.clone()).or_insert(time);
                 let wait = views.groups.get(&record.group).map(lost_disk_wait);
                 let is_overdue = time >= since + wait.unwrap_or_default();

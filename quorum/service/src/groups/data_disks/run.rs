@@ -78,6 +78,8 @@ impl RunHandle {
                 holdings,
                 access,
                 resources,
+                awaited_since: None,
+                teardown_error: None,
             },
         );
         Ok(Self {
@@ -121,17 +123,21 @@ impl Run {
         loop {
             let task = inbox.recv_timeout(POLL_INTERVAL);
             let access = self.shared.state().access(&self.holdings.group);
+            let mut teardown_error = None;
             match (task, access) {
                 (Err(RecvTimeoutError::Disconnected), _) => return,
                 (Ok(Task::Prepare(starts)), _) => self.prepare(&starts),
                 (_, StorageAccess::Ended) => match self.tear_down() {
                     Ok(()) => return self.shared.send(DiskEvent::TornDown(self.holdings.group)),
-                    Err(why) => self.warn(format!("cannot clean up: {why}")),
+                    Err(why) => teardown_error = Some(why.0),
                 },
                 // An agent cannot stop while the metadata is out of reach, and is tried again.
                 (Err(_), StorageAccess::Ending) => drop(remove_mappings(&self.holdings.activated)),
                 (Err(_), StorageAccess::Granted) => self.inspect_if_due(),
                 (Ok(Task::Check), _) | (_, StorageAccess::Suspended) => {}
+            }
+            if let Some(run) = self.shared.state().runs.get_mut(&self.holdings.group) {
+                (run.awaited_since, run.teardown_error) = (None, teardown_error);
             }
         }
     }

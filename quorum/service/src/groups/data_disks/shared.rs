@@ -28,6 +28,8 @@ pub(super) struct SharedState {
     pub(super) runs: BTreeMap<String, RunState>,
     /// The WWIDs of the disks that this node is releasing. They are not taken meanwhile.
     pub(super) releasing: BTreeSet<String>,
+    /// Since when the node has waited for the next complete check of the paths.
+    pub(super) paths_awaited_since: Option<Instant>,
     /// Whether the service has stopped.
     pub(super) is_closed: bool,
 }
@@ -36,6 +38,9 @@ pub(super) struct RunState {
     pub(super) holdings: Holdings,
     pub(super) access: StorageAccess,
     pub(super) resources: BTreeMap<String, State>,
+    /// Since when the node has waited for the run's thread to finish a step.
+    pub(super) awaited_since: Option<Instant>,
+    pub(super) teardown_error: Option<String>,
 }
 
 impl SharedState {
@@ -64,6 +69,7 @@ impl Shared {
                 lease_end: Instant::ZERO,
                 runs: BTreeMap::new(),
                 releasing: BTreeSet::new(),
+                paths_awaited_since: None,
                 is_closed: false,
             }),
             changed: Condvar::new(),

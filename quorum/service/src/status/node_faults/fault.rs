@@ -12,6 +12,7 @@ pub(crate) enum Reporter {
     Delegations,
     FollowedFiles,
     HostRules,
+    DataDisks,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,6 +22,7 @@ pub(crate) enum NodeFault {
     FollowedFiles(crate::groups::followed::Fault),
     Stray(crate::groups::strays::Fault),
     HostRule(crate::status::host_rules::Fault),
+    DataDisks(crate::groups::data_disks::Fault),
     /// A fault that a later version reports.
     Unknown,
 }
@@ -32,6 +34,7 @@ impl NodeFault {
             Self::FollowedFiles(fault) => fault,
             Self::Stray(fault) => fault,
             Self::HostRule(fault) => fault,
+            Self::DataDisks(fault) => fault,
             Self::Unknown => &Unknown,
         }
     }
