@@ -2,12 +2,12 @@
 //!
 //! They prevent no start: the reservation protects the data, and a failover is worth trying.
 
-use super::node_faults::{Describe, NodeFault, Reporter};
+use super::node_faults::{Describe, NodeFault, Reporter, compare_host_id};
 use crate::runtime::Context;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::resource::internal::{Source, records};
-use quorum_resources::kinds::internal::{BrokenRule, broken_rules};
+use quorum_resources::kinds::internal::{BrokenRule, broken_rules, host_id};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -23,15 +23,19 @@ const VALIDITY: Duration = Duration::from_mins(1);
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Fault {
     Broken { group: String, rule: BrokenRule },
+    SameHostId { other: String },
     Stalled,
 }
+
+/// The faults, and the host ID if a pool needs one.
+type Findings = (Vec<Fault>, Option<u32>);
 
 #[derive(Default)]
 pub(crate) struct HostRules {
     next_check: Instant,
     /// When the oldest check without a result was due.
     waiting_since: Option<Instant>,
-    check: Option<JoinHandle<Vec<Fault>>>,
+    check: Option<JoinHandle<Findings>>,
 }
 
 /// Starts a check if one is due, and reports the result of the previous one.
@@ -54,7 +58,7 @@ pub(crate) fn poll(cx: &mut Context) {
         };
         let volumes = Vec::from_iter(volumes.into_iter().filter(may_run_here));
         if volumes.is_empty() {
-            found = Some(Vec::new());
+            found = Some(Findings::default());
         } else {
             let thread = Builder::new().name("host rules".into());
             state.check = thread.spawn(move || check(&volumes)).ok();
@@ -66,9 +70,10 @@ pub(crate) fn poll(cx: &mut Context) {
         .waiting_since
         .is_some_and(|since| now() > since + VALIDITY)
     {
-        found = Some(vec![Fault::Stalled]);
+        found = Some((vec![Fault::Stalled], None));
     }
-    if let Some(faults) = found {
+    if let Some((mut faults, id)) = found {
+        faults.extend(compare_host_id(cx, id).map(|other| Fault::SameHostId { other }));
         cx.node_faults.set(
             Reporter::HostRules,
             faults.into_iter().map(NodeFault::HostRule),
@@ -76,7 +81,7 @@ pub(crate) fn poll(cx: &mut Context) {
     }
 }
 
-fn check(volumes: &[(String, Source)]) -> Vec<Fault> {
+fn check(volumes: &[(String, Source)]) -> Findings {
     let faults = volumes.iter().flat_map(|(group, source)| {
         let rules = broken_rules(Path::new("/"), source).into_iter();
         rules.map(|rule| Fault::Broken {
@@ -84,7 +89,8 @@ fn check(volumes: &[(String, Source)]) -> Vec<Fault> {
             rule,
         })
     });
-    faults.collect()
+    let has_pool = volumes.iter().any(|(_, one)| matches!(one, Source::Pool(_)));
+    (faults.collect(), host_id(Path::new("/")).filter(|_| has_pool))
 }
 
 impl Describe for Fault {
@@ -93,8 +99,12 @@ impl Describe for Fault {
     }
 
     fn describe(&self, node: &str) -> String {
-        let Self::Broken { group, rule } = self else {
-            return format!("{node} cannot check its settings for volumes");
+        let (group, rule) = match self {
+            Self::Broken { group, rule } => (group, rule),
+            Self::SameHostId { other } => {
+                return format!("{node} has the host ID of {other}, so ZFS cannot tell them apart");
+            }
+            Self::Stalled => return format!("{node} cannot check its settings for volumes"),
         };
         match rule {
             BrokenRule::InCrypttab { .. } => {
@@ -114,8 +124,10 @@ impl Describe for Fault {
     }
 
     fn next_step(&self, node: &str) -> String {
-        let Self::Broken { rule, .. } = self else {
-            return format!("look for a stalled system disk on {node}");
+        let rule = match self {
+            Self::Broken { rule, .. } => rule,
+            Self::SameHostId { .. } => return format!("zgenhostid -f   (on {node})"),
+            Self::Stalled => return format!("look for a stalled system disk on {node}"),
         };
         match rule {
             BrokenRule::InCrypttab { name } => format!("remove {name} from its /etc/crypttab"),

@@ -182,18 +182,25 @@ fn check_zfs(root: &Path, pool: &str) -> Vec<BrokenRule> {
         .join("zfs-import.target.wants/zfs-import-scan.service")
         .is_symlink()
         && !is_masked;
-    let has_id = read(&root.join("etc/hostid")).iter().any(|byte| *byte != 0)
-        || !["", "0"]
-            .contains(&read_text(&root.join("sys/module/spl/parameters/spl_hostid")).trim());
     let broken = [
         (state.trim() == "SUSPENDED").then_some(BrokenRule::PoolSuspended),
         is_cached.then(|| BrokenRule::PoolCached {
             pool: pool.to_owned(),
         }),
         scans.then_some(BrokenRule::ImportScan),
-        (!has_id).then_some(BrokenRule::NoHostId),
+        host_id(root).is_none().then_some(BrokenRule::NoHostId),
     ];
     broken.into_iter().flatten().collect()
+}
+
+/// Returns the ID by which ZFS knows the host. The module's parameter overrides the file.
+#[must_use]
+pub fn host_id(root: &Path) -> Option<u32> {
+    let parameter = read_text(&root.join("sys/module/spl/parameters/spl_hostid"));
+    let file = read(&root.join("etc/hostid"));
+    let stored = file.first_chunk().copied().map(u32::from_ne_bytes);
+    let ids = [parameter.trim().parse().ok(), stored];
+    ids.into_iter().flatten().find(|id| *id != 0)
 }
 
 /// Searches an XDR name-value list for the pair `name` with one string, the pool's name.

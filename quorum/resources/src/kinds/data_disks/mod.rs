@@ -26,7 +26,7 @@ mod zfs;
 pub use super::filesystem::fence::group::{DiskUsers, GroupFence};
 pub use super::filesystem::precheck::check_mountable;
 pub use super::volume_group::volume_group_of;
-pub use host_rules::{BrokenRule, broken_rules};
+pub use host_rules::{BrokenRule, broken_rules, host_id};
 pub use mappings::remove_mappings;
 pub use members::{Members, Phase, foreign_use, guest_fingerprint, members, source_fingerprint};
 pub use multipath::{PathTable, fail_queued_writes, failed_maps, working_paths};

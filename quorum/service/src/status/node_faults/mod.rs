@@ -1,8 +1,8 @@
 //! Shares the faults that each node finds on its own host.
 //!
 //! A node sends its [`Report`] directly to every peer when the report changes, and on each new
-//! connection. The report therefore needs no owner and no log, and a healthy cluster sends none.
-//! Older programs ignore it. It informs operators only: no decision depends on it.
+//! connection. The report therefore needs no owner and no log, and older programs ignore it.
+//! It informs operators only: no decision depends on it.
 
 mod fault;
 
@@ -40,12 +40,15 @@ pub(crate) struct Report {
     number: u64,
     #[serde(deserialize_with = "fault::deserialize_all")]
     faults: Vec<NodeFault>,
+    /// The host ID of a node that may import a ZFS pool.
+    host_id: Option<u32>,
 }
 
 /// This node's faults, and the reports of all nodes.
 #[derive(Default)]
 pub(crate) struct NodeFaults {
     own: BTreeMap<Reporter, Vec<NodeFault>>,
+    host_id: Option<u32>,
     has_changed: bool,
     next_send: Instant,
     reports: BTreeMap<NodeNumber, Report>,
@@ -77,6 +80,7 @@ pub(crate) fn poll(cx: &mut Context) {
             incarnation: state.life.0,
             number: last.map_or(0, |last| last.number + 1),
             faults: cx.node_faults.own.values().flatten().cloned().collect(),
+            host_id: cx.node_faults.host_id,
         };
         on_report(cx, cx.me, report);
         cx.node_faults.has_changed = false;
@@ -129,15 +133,27 @@ pub(crate) fn on_report(cx: &mut Context, from: NodeNumber, mut report: Report) 
     cx.node_faults.reports.insert(from, report);
 }
 
-/// Returns the faults of the nodes that are running, each with its node's name.
-pub(crate) fn current(cx: &Context) -> impl Iterator<Item = (String, &NodeFault)> {
-    let reports = cx.node_faults.reports.iter().filter(|(node, report)| {
+/// Publishes this node's host ID, and returns the name of a lower-numbered node that has it too.
+pub(crate) fn compare_host_id(cx: &mut Context, id: Option<u32>) -> Option<String> {
+    cx.node_faults.has_changed |= cx.node_faults.host_id != id;
+    cx.node_faults.host_id = id;
+    current_reports(cx)
+        .find(|(node, report)| **node < cx.me && id.is_some() && report.host_id == id)
+        .map(|(node, _)| cx.name_of(*node))
+}
+
+fn current_reports(cx: &Context) -> impl Iterator<Item = (&NodeNumber, &Report)> {
+    cx.node_faults.reports.iter().filter(|(node, report)| {
         **node == cx.me
             || cx.node.peer(**node).is_some_and(|peer| {
                 peer.is_there && peer.life.is_some_and(|life| life.0 == report.incarnation)
             })
-    });
-    reports.flat_map(move |(node, report)| {
+    })
+}
+
+/// Returns the faults of the nodes that are running, each with its node's name.
+pub(crate) fn current(cx: &Context) -> impl Iterator<Item = (String, &NodeFault)> {
+    current_reports(cx).flat_map(move |(node, report)| {
         report
             .faults
             .iter()
