@@ -1,7 +1,8 @@
 //! Describes the state of data disks for the operator.
 
+use super::source::has_private_disks;
 use super::{
-    Reach, Update, is_legacy_run, is_unprotected, records, records_of, records_with_lost_paths,
+    Reach, Update, is_legacy_run, is_release_due, is_unprotected, records, records_of, records_with_lost_paths,
     sources_of, watches,
 };
 use crate::kinds::TypeFacts;
@@ -62,7 +63,16 @@ pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> 
 /// Returns the remarks that follow the group's name, and do not make the cluster degraded.
 pub fn warnings(views: &Views, group: &Group) -> impl Iterator<Item = String> + use<> {
     let gap = old_fencing(views, group).or_else(|| unprotected_volume(views, group));
-    gap.into_iter().chain(kept_reservation(views, &group.name))
+    let kept = kept_reservation(views, &group.name).or_else(|| detached_disk(views, group));
+    gap.into_iter().chain(kept)
+}
+
+fn detached_disk(views: &Views, group: &Group) -> Option<String> {
+    let record = records_of(views, &group.name).find(|one| is_release_due(views, one))?;
+    (!group.wanted && has_private_disks(views, group)).then(|| {
+        let wwid = &record.disk.wwid;
+        format!("leaves {wwid} reserved while no node is connected to it; a start and a stop free it")
+    })
 }
 
 fn unprotected_volume(views: &Views, group: &Group) -> Option<String> {

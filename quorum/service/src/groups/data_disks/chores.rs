@@ -37,6 +37,8 @@ pub(super) struct Chores {
     sent_at: HashMap<Update, Instant>,
     /// When each recent release ended, by WWID and assignment.
     released_at: BTreeMap<(String, Position), Instant>,
+    /// The assignment whose failed release has been logged, by WWID.
+    warned: BTreeMap<String, Position>,
 }
 
 impl Chores {
@@ -54,7 +56,11 @@ impl Chores {
         self.released_at.insert((wwid.clone(), at), now());
         match outcome {
             Ok(()) => self.request(Update::Released(wwid, at)),
-            Err(why) => warn(cx, format!("cannot release {wwid} yet: {why}")),
+            Err(why) => {
+                if self.warned.insert(wwid.clone(), at) != Some(at) {
+                    warn(cx, format!("cannot release {wwid} yet: {why}"));
+                }
+            }
         }
     }
 
