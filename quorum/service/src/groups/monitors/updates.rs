@@ -234,7 +234,7 @@ fn exit_reason(status: &Status, program: &str) -> String {
         }
         // If a clean stop was in progress, the unit's last message says what blocked the stop.
         _ => {
-            let said = status.said.clone();
+            let said = status.said.clone().filter(|text| !text.is_empty());
             said.unwrap_or_else(|| "it was not fully cleaned up".into())
         }
     }
