@@ -1,7 +1,7 @@
 //! Tests of when a group's disks are reserved. The file system is on a loop device, and `fence`
 //! names an emulated disk. `tests/labs/volume-lab` has real LUNs.
 
-use crate::mount::{LoopDevice, loop_device, unshare_mounts};
+use crate::mount::{LoopDevice, create_files_group, loop_device, unshare_mounts};
 use crate::world::{Target, World, until};
 use quorum_core::resource::internal::Disk;
 use quorum_resources::kinds::internal::{GroupFence, in_parallel};
@@ -12,7 +12,7 @@ fn lun(world: &World) -> String {
     format!("emu:{}?nexus=hosts&size=1M", world.file("lun").display())
 }
 
-fn is_reserved(world: &World) -> bool {
+pub(crate) fn is_reserved(world: &World) -> bool {
     let mut disk = scsi::disk::open(&lun(world), &scsi::disk::Options::default()).unwrap();
     until("the state of the disk", || {
         let read = disk.paths[0]
@@ -89,6 +89,22 @@ fn a_lost_holder_keeps_the_disk_reserved_over_a_rename_and_a_delete() {
         .run("a", &["group", "release", "docs", "--node=b", "--yes"])
         .done();
     until("a free disk", || (!is_reserved(&world)).then_some(()));
+}
+
+#[test]
+fn a_running_group_that_gets_its_first_fence_is_fully_protected() {
+    unshare_mounts();
+    let world = World::cluster(&["a"]);
+    let Some(_device) = create_files_group(&world, 8) else {
+        return;
+    };
+    let run = |line: &str| world.run("a", &Vec::from_iter(line.split(' '))).done();
+    // The file system stays online until its user has stopped.
+    run("resource set files.command needs=disk");
+    run(&format!("resource set files.disk fence={}", lun(&world)));
+    until("a reserved disk", || is_reserved(&world).then_some(()));
+    run("resource stop files.disk");
+    assert!(is_reserved(&world));
 }
 
 fn fence(name: String, assignment: &str) -> GroupFence {

@@ -70,6 +70,7 @@ mod topology;
 mod troubleshooting;
 mod upgrading;
 mod virtual_server;
+mod volumes;
 mod watchdog;
 mod watching;
 mod without_disk;

@@ -50,7 +50,7 @@ pub(crate) fn loop_device(world: &World) -> Option<LoopDevice> {
 
 /// Creates the group `files` on node `a`, with an unfenced file system. Returns `None` if this
 /// machine does not allow mounting.
-fn create_files_group(world: &World, stop_s: u32) -> Option<LoopDevice> {
+pub(crate) fn create_files_group(world: &World, stop_s: u32) -> Option<LoopDevice> {
     let device = loop_device(world)?;
     let create = ["group", "create", "files", "--prefer", "a", "--"];
     world

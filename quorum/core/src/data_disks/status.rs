@@ -2,8 +2,8 @@
 
 use super::source::has_private_disks;
 use super::{
-    Reach, Update, is_legacy_run, is_release_due, is_unprotected, records, records_of, records_with_lost_paths,
-    sources_of, watches,
+    Reach, Update, is_legacy_run, is_release_due, is_unprotected, records, records_of,
+    records_with_lost_paths, sources_of, watches,
 };
 use crate::kinds::TypeFacts;
 use crate::level::Level;
@@ -71,7 +71,9 @@ fn detached_disk(views: &Views, group: &Group) -> Option<String> {
     let record = records_of(views, &group.name).find(|one| is_release_due(views, one))?;
     (!group.wanted && has_private_disks(views, group)).then(|| {
         let wwid = &record.disk.wwid;
-        format!("leaves {wwid} reserved while no node is connected to it; a start and a stop free it")
+        format!(
+            "leaves {wwid} reserved while no node is connected to it; a start and a stop free it"
+        )
     })
 }
 

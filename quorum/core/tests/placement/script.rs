@@ -20,6 +20,7 @@
 //! owner N                        N becomes the owner of the quorum disk
 //! disk                           performs a pending hand-over of the disk, if allowed
 //! diskless N                     N cannot take the quorum disk
+//! data …                         see `data_disks.rs`
 //! wait D                         advances time, such as by 5m or 2h
 //! clock-back D                   sets the clock back
 //! clock-at HH:MM                 changes only the local time, as daylight saving does

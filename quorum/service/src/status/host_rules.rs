@@ -89,8 +89,13 @@ fn check(volumes: &[(String, Source)]) -> Findings {
             rule,
         })
     });
-    let has_pool = volumes.iter().any(|(_, one)| matches!(one, Source::Pool(_)));
-    (faults.collect(), host_id(Path::new("/")).filter(|_| has_pool))
+    let has_pool = volumes
+        .iter()
+        .any(|(_, one)| matches!(one, Source::Pool(_)));
+    (
+        faults.collect(),
+        host_id(Path::new("/")).filter(|_| has_pool),
+    )
 }
 
 impl Describe for Fault {

@@ -8,8 +8,8 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::{
-    Chore, Holder, NodeId, Outages, Reach, Record, Update, chores, is_release_due, records, records_of,
-    watches,
+    Chore, Holder, NodeId, Outages, Reach, Record, Update, chores, is_release_due, records,
+    records_of, watches,
 };
 use quorum_core::views::Node;
 use quorum_resources::kinds::internal::GroupFence;
@@ -142,7 +142,9 @@ impl Chores {
                 .get(&record.disk.wwid)
                 .filter(|_| watches(views, record, me));
             let own = *reach.unwrap_or(&Reach::Present);
-            let reach = self.outages.reach_to_report(now(), views, record, own, &others);
+            let reach = self
+                .outages
+                .reach_to_report(now(), views, record, own, &others);
             if reach != record.reach(me) {
                 changed
                     .entry(reach)

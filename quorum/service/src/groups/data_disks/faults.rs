@@ -58,7 +58,9 @@ impl Describe for Fault {
     fn describe(&self, node: &str) -> String {
         match self {
             Self::PathsUnknown => format!("{node} cannot check its paths to the data disks"),
-            Self::Stalled { group } => format!("a command for the disks of {group} hangs on {node}"),
+            Self::Stalled { group } => {
+                format!("a command for the disks of {group} hangs on {node}")
+            }
             Self::NotTornDown { group, .. } => format!("{node} cannot clean up after {group}"),
         }
     }

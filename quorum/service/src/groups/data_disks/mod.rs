@@ -26,8 +26,8 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::resource::internal::{
-    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, may_reserve_itself, report_overdue_teardowns,
-    resource_states, set_reserving, sources_before, sources_of,
+    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, may_reserve_itself,
+    report_overdue_teardowns, resource_states, set_reserving, sources_before, sources_of,
 };
 use quorum_core::resource::{News, Order, State, StorageAccess, Unit};
 use quorum_core::views::Group;

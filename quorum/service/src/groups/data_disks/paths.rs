@@ -7,7 +7,9 @@ use quorum_core::Instant;
 use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::{Disk, Reach, lost_disk_wait, records};
 use quorum_resources::kinds::Trouble;
-use quorum_resources::kinds::internal::{PathTable, device_events, fail_queued_writes, failed_maps};
+use quorum_resources::kinds::internal::{
+    PathTable, device_events, fail_queued_writes, failed_maps,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};

@@ -1,0 +1,132 @@
+//! Tests of volumes whose tools misbehave. The agents, the tools and `/sys/block` are imitations in
+//! the test's own mount namespace, and each volume group is on the emulated disk of its name.
+
+use crate::data_disks::is_reserved;
+use crate::world::{World, until};
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+const AGENT: &str = r#"case $1 in
+meta-data) echo '<resource-agent name="it"><parameters><parameter name="vgname"/></parameters></resource-agent>';;
+start) touch "$OCF_RESOURCE_INSTANCE";;
+stop) while [ -e hang ]; do sleep 0.2; done; rm -f "$OCF_RESOURCE_INSTANCE";;
+monitor) [ -e "$OCF_RESOURCE_INSTANCE" ] || exit 7;;
+esac"#;
+
+const LVM: &str = r#"while [ -e hang ]; do sleep 0.2; done
+for word; do case $word in vg_name=*) name=${word#*=};; esac; done
+echo >>"$name.scans"
+echo "emu:$PWD/$name?nexus=hosts&size=1M|uuid|""#;
+
+const DMSETUP: &str = r#"while [ -e hang ]; do sleep 0.2; done; [ "$1" = status ]"#;
+
+fn write(world: &World, name: &str, text: &str) {
+    let path = world.file(name);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, text).unwrap();
+    fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
+}
+
+fn run(world: &World, line: &str) {
+    world.run("a", &Vec::from_iter(line.split(' '))).done();
+}
+
+/// Creates a cluster whose group `db` has the volume group `lun`.
+fn create() -> Option<World> {
+    let (world, none) = (World::new(), None::<&str>);
+    for (name, body) in [
+        ("ocf/resource.d/heartbeat/LVM-activate", AGENT),
+        ("sbin/lvm", LVM),
+        ("sbin/dmsetup", DMSETUP),
+    ] {
+        let script = format!("#!/bin/sh\ncd {}\n{body}\n", world.file("").display());
+        write(&world, name, &script);
+    }
+    write(&world, "block/map/dm/uuid", "mpath-1");
+    let bind = |from, to: &str| mount(Some(&world.file(from)), to, none, MsFlags::MS_BIND, none);
+    let mounted = unshare(CloneFlags::CLONE_NEWNS)
+        .and_then(|()| mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none))
+        .and_then(|()| bind("ocf", "/usr/lib/ocf"))
+        .and_then(|()| bind("sbin", "/usr/local/sbin"))
+        .and_then(|()| bind("block", "/sys/block"));
+    if mounted.is_err() {
+        test_support::skip("it needs root and resource-agents");
+        return None;
+    }
+    world.create("a", "alpha").done();
+    run(&world, "group create db");
+    run(
+        &world,
+        "resource add db.vg ocf:heartbeat:LVM-activate vgname=lun stop_s=2",
+    );
+    Some(world)
+}
+
+fn until_problem(world: &World, words: &str) {
+    until(words, || {
+        let status = world.run("a", &["status"]).document;
+        status["problems"].to_string().contains(words).then_some(())
+    });
+}
+
+fn until_healthy(world: &World) {
+    until("a healthy cluster", || {
+        (world.run("a", &["status"]).code == 0).then_some(())
+    });
+}
+
+#[test]
+fn hung_tools_make_the_cluster_degraded() {
+    let Some(world) = create() else { return };
+    write(&world, "hang", "");
+    // A new service checks everything at once.
+    world.kill_service("a");
+    let _service = world.serve("a");
+    until_problem(&world, "a cannot check its paths");
+    until_problem(&world, "the disks of db hangs on a");
+    fs::remove_file(world.file("hang")).unwrap();
+    until_healthy(&world);
+}
+
+#[test]
+fn a_mapping_that_cannot_be_removed_keeps_its_disk_reserved() {
+    let Some(world) = create() else { return };
+    write(&world, "block/lv/slaves/map", "");
+    write(&world, "block/lv/dm/name", "lun-data");
+    write(&world, "block/lv/dm/uuid", "LVM-1");
+    run(&world, "group stop db");
+    until_problem(&world, "a cannot clean up after db: /dev/lv is in use");
+    assert!(is_reserved(&world));
+    fs::remove_dir_all(world.file("block/lv")).unwrap();
+    until("a free disk", || (!is_reserved(&world)).then_some(()));
+    run(&world, "group start db");
+    until_healthy(&world);
+}
+
+#[test]
+fn a_held_group_keeps_the_disks_of_its_previous_settings() {
+    let Some(world) = create() else { return };
+    run(&world, "group hold db");
+    run(&world, "resource set db.vg vgname=other --wait=0");
+    world.kill_service("a");
+    let _service = world.serve("a");
+    until("a second inspection", || {
+        (fs::read(world.file("other.scans")).ok()?.len() > 1).then_some(())
+    });
+    assert!(is_reserved(&world));
+    run(&world, "group unhold db");
+    until("a free disk", || (!is_reserved(&world)).then_some(()));
+}
+
+#[test]
+fn an_agent_that_does_not_stop_is_reported_with_a_reason() {
+    let Some(world) = create() else { return };
+    write(&world, "hang", "");
+    run(&world, "group stop db --wait=0");
+    world.wait_for_event("a", "has not stopped cleanly: it was not fully cleaned up");
+    assert!(is_reserved(&world));
+    fs::remove_file(world.file("hang")).unwrap();
+    until("a free disk", || (!is_reserved(&world)).then_some(()));
+}
