@@ -43,6 +43,8 @@ const BOOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to wait, after a guest's process has exited, for libvirt to log the reason.
 const EXIT_REASON_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long libvirt may clean up after it has logged a guest's exit.
+const CLEANUP_WINDOW: Duration = Duration::from_mins(1);
 /// How long another node may take to report a guest that was migrated there manually.
 const MIGRATION_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a boot waits for its briefing. The service of an older version writes none.
@@ -115,6 +117,19 @@ impl Machine {
     fn is_idle_in_libvirt(&self) -> bool {
         let control = self.virsh.run_on_guest("domcontrol", &[]);
         control.is_ok_and(|state| state.trim() == "ok")
+    }
+
+    /// Like `remove`, but also waits until libvirt accepts a new guest of this name.
+    ///
+    /// After it has deleted the status file, libvirt still runs its `release` hook with the old
+    /// guest locked. A boot or a migration that waits for this lock then fails with "is already
+    /// being removed". A lookup waits for the same lock, and its failure is harmless.
+    pub(super) fn make_room(&self) -> Outcome {
+        self.remove()?;
+        if self.qemu.has_logged_within(CLEANUP_WINDOW) {
+            let _no_guest = self.virsh.run_on_guest("domstate", &[]);
+        }
+        Ok(())
     }
 
     /// Kills the group's guest on this host, and has libvirt forget it.
@@ -321,7 +336,7 @@ impl Guest {
             machine.notes.set_holder(&self.holder)?;
             // Remove any guest that a migration left behind. Its memory is stale unless a record
             // refers to it.
-            machine.remove()?;
+            machine.make_room()?;
         }
         let locked = "is locked, probably by the guest's previous host";
         if let Some(image) = images::first_locked_image(&machine.settings.definition) {
@@ -468,6 +483,10 @@ impl Guest {
         Ok(())
     }
 
+    fn has_moved_away(&self) -> bool {
+        self.migration_verdict() == Some(Some(Verdict::Left))
+    }
+
     fn is_holder(&self) -> bool {
         self.machine.notes.is_held_by(&self.holder)
     }
@@ -551,6 +570,9 @@ impl Kind for Guest {
 
     /// Shuts the guest down. The monitor forces the stop when the timeout expires.
     fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        if self.has_moved_away() {
+            return self.clear();
+        }
         let Machine { qemu, virsh, .. } = &self.machine;
         // Never resume a paused guest just so that it can shut down, because a copy of it may exist
         // elsewhere.
@@ -589,10 +611,14 @@ impl Kind for Guest {
         if !self.is_holder() {
             return Ok(());
         }
-        self.machine.remove()?;
+        // A guest that has moved away may already have been migrated back by hand.
+        let Machine { qemu, notes, .. } = &self.machine;
+        if !(self.has_moved_away() && qemu.started_at() > notes.sent_at()) {
+            self.machine.remove()?;
+        }
         // Keep the disks after a migration, because the target node is taking them over right now.
         // The next start removes any other leftover reservation key.
-        if self.migration_verdict() == Some(Some(Verdict::Left)) {
+        if self.has_moved_away() {
             self.machine.notes.release_after_move();
             return Ok(());
         }

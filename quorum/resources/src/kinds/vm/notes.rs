@@ -207,6 +207,11 @@ impl Notes {
         self.get("sent")
     }
 
+    /// Returns when the last migration began, or ended if it has a verdict.
+    pub(super) fn sent_at(&self) -> Option<SystemTime> {
+        metadata(self.path("sent")).ok()?.modified().ok()
+    }
+
     pub(super) fn note_sent_migration(&self, sent: &Sent) -> Outcome {
         self.put("sent", sent)
     }

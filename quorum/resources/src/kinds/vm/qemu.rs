@@ -129,15 +129,16 @@ impl Qemu {
 
     /// Returns whether libvirt is between the two processes of a `snapshot-revert`.
     pub(super) fn is_reverting(&self) -> bool {
-        let is_recent = || {
-            let at = metadata(self.log()).and_then(|log| log.modified());
-            at.is_ok_and(|at| at.elapsed().unwrap_or_default() < REVERT_TIMEOUT)
-        };
         // A status file without the job of a start belongs to a process that has ended later.
         let is_starting = |status: Status| status.job.as_deref() == Some("start");
         self.read_status_file().is_none_or(is_starting)
-            && is_recent()
+            && self.has_logged_within(REVERT_TIMEOUT)
             && self.exit_reason(0).as_deref() == Some(REVERT_REASON)
+    }
+
+    pub(super) fn has_logged_within(&self, span: Duration) -> bool {
+        let at = metadata(self.log()).and_then(|log| log.modified());
+        at.is_ok_and(|at| at.elapsed().unwrap_or_default() < span)
     }
 
     /// Like `exit_reason`, but ignores an exit after which the guest has continued.

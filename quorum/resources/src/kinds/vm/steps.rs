@@ -64,7 +64,7 @@ impl Machine {
         self.check_prerequisites()?;
         self.can_hand_over_tpm()?;
         self.notes.set_holder(&own)?;
-        self.remove()
+        self.make_room()
     }
 
     /// Checks that the TPM can be migrated. Older versions of swtpm keep the shared TPM state
