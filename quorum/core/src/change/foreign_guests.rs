@@ -104,7 +104,7 @@ impl Validator<'_> {
             if let Some(why) = &process.objection {
                 return Err(format!("the guest on {node} {why}"));
             }
-            if let Some(image) = process.images.first().filter(|_| !yes) {
+            if let Some(image) = process.images.iter().find(|one| !one.is_backup && !yes) {
                 let (target, image) = (&image.target, &image.name);
                 return Err(format!(
                     "its disk {target} is {image}, which the definition does not name. If that \

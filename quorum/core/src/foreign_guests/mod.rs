@@ -35,6 +35,9 @@ pub struct Image {
     /// The source and the format, in libvirt's XML.
     #[n(2)]
     pub xml: String,
+    /// Whether the file belongs to a backup, and so never has newer data. Only its name is known.
+    #[n(3)]
+    pub is_backup: bool,
 }
 
 /// The process of a foreign guest.

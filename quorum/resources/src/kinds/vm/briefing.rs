@@ -38,13 +38,15 @@ impl Machine {
             return Ok(());
         };
         let images = foreign_images(group, &guest.name).into_iter();
+        let (backups, images): (Vec<_>, Vec<_>) = images.partition(|one| one.is_backup);
+        let backups = backups.into_iter().map(|one| one.name);
         let running = guest.running().and_then(Running::parse).unwrap_or_default();
         let briefing = Briefing {
             assignment: present.at.to_string(),
             foreign_node: blocking_node(views, group, me).map(str::to_owned),
             adopt: process_to_adopt(group, &guest.name, me),
-            foreign_images: images.map(|one| (one.target, one.xml)).collect(),
-            backups: running.files.backups,
+            foreign_images: images.into_iter().map(|one| (one.target, one.xml)).collect(),
+            backups: backups.chain(running.files.backups).collect(),
         };
         if self.notes.briefing(&briefing.assignment).as_ref() == Some(&briefing) {
             return Ok(());

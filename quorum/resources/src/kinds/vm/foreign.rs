@@ -3,6 +3,7 @@
 use super::Machine;
 use super::census::GuestUuidCache;
 use super::definition::plain_uuid;
+use super::file_roles::backup_files;
 use super::qemu::Qemu;
 use super::rules::cookie_hazard;
 use super::running::{target_of, to_definition_disk};
@@ -32,6 +33,7 @@ fn images_of(live: &Element) -> Vec<Image> {
             target: target_of(&disk).to_owned(),
             name: storage::source_of(holder)?.1,
             xml: xml.to_string(),
+is_backup: false,
         })
     };
     [&disk]
@@ -85,6 +87,8 @@ impl Machine {
                 .images
                 .extend(images.filter(|one| one.name != stored.name));
         }
+        let backups = status.iter().flat_map(backup_files);
+        process.images.extend(backups.map(|name| Image { target: String::new(), name, xml: String::new(), is_backup: true }));
         process.objection = difference.map(|what| format!("{what}: shut it down with virsh"));
         if qemu
             .read_status_file()
