@@ -9,7 +9,7 @@
 /// Items for this project's own crates. They may change in any release.
 pub mod internal {
     pub use crate::foreign_guests::{
-        Image, Process, Update, blocking_node, due_updates, foreign_images, is_adopting,
+        Image, Origin, Process, is_departure_logged, missing_from, Update, blocking_node, due_updates, foreign_images, is_adopting,
         process_to_adopt, unreported_guests,
     };
 }

@@ -4,7 +4,7 @@
 use super::code;
 use super::moves::release_to;
 use super::validator::{Validated, Validator, refuse};
-use crate::foreign_guests::{Record, Sighting, Update};
+use crate::foreign_guests::{Record, Sighting, Update, describe_missing, missing_from};
 use crate::level::Level;
 use crate::placement::State;
 use crate::views::Group;
@@ -21,13 +21,17 @@ impl Validator<'_> {
         self.write_foreign_guests(name, &record)
     }
 
-    /// Handles `group release`, which ends everything that the log holds against the node.
+    /// Handles `group release`, which ends everything that the log holds against the node. A
+    /// missing guest is released separately, because it runs elsewhere.
     pub(super) fn release_group(&self, name: &str, node: &str, yes: bool) -> Validated {
+        let group = self.views().groups.get(name);
+        if let Some(group) = group.filter(|group| missing_from(group) == Some(node)) {
+            return self.release_missing_guest(group, node, yes);
+        }
         let others = self
             .release_holder(name, node, yes)
             .unwrap_or_else(|| self.confirm_released(name, node, yes));
         let is_there = |one: &Sighting| one.name(self.views()) == node;
-        let group = self.views().groups.get(name);
         let Some(group) = group.filter(|group| group.sightings().any(is_there)) else {
             return others;
         };
@@ -50,6 +54,20 @@ impl Validator<'_> {
         let mut effects = others.unwrap_or_default();
         effects.extend(self.write_foreign_guests(name, &record)?);
         Ok(effects)
+    }
+
+    fn release_missing_guest(&self, group: &Group, node: &str, yes: bool) -> Validated {
+        let name = &group.name;
+        if !yes {
+            let text = format!(
+                "if the guest that was migrated from {node} still runs on any host, {name} will \
+                 run twice and lose data. Make sure that it has ended, then add --yes"
+            );
+            return Err(refuse(code::REFUSED, text));
+        }
+        let mut record = Record::of(group);
+        record.give_up_missing(node);
+        self.write_foreign_guests(name, &record)
     }
 
     /// Starts the group on the node of its foreign guest, and lets it take that process over.
@@ -117,6 +135,9 @@ impl Validator<'_> {
 
     /// Refuses to delete a record that no node could report again to a new group.
     pub(super) fn check_no_unreported_guest(&self, group: &Group) -> Validated<()> {
+        if let Some(text) = describe_missing(group) {
+            return Err(refuse(code::REFUSED, text));
+        }
         let mut nodes = group.sightings().map(|one| one.name(self.views()));
         let Some(node) = nodes.find(|node| !self.seen.is_member(node)) else {
             return Ok(());

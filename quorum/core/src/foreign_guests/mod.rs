@@ -5,11 +5,15 @@
 //! Invariants:
 //! * A [`Sighting`] blocks every start until its node reports the end or is confirmed off, or an
 //!   operator releases it. A node that has rebooted reports the end.
+//! * A guest that was migrated by hand blocks every start until it is sighted or released.
 //! * An adopted guest blocks every node but its own, until the resource there controls it.
 //! * Images that only such a guest wrote are remembered until the cluster's own guest runs.
 
+mod departure;
 mod update;
 
+pub(crate) use departure::describe_missing;
+pub use departure::{Origin, is_departure_logged, missing_from};
 pub use update::{Update, due_updates};
 
 use crate::data_disks::NodeId;
@@ -91,6 +95,8 @@ pub(crate) struct Record {
     /// The images of the guests that have ended, each with its resource.
     #[n(1)]
     images: BTreeSet<(String, Image)>,
+    #[n(2)]
+    departures: Vec<departure::Departure>,
 }
 
 impl Record {
@@ -121,6 +127,10 @@ impl Record {
 }
 
 impl Group {
+    pub(crate) fn has_foreign_guest(&self) -> bool {
+        self.sightings().next().is_some() || missing_from(self).is_some()
+    }
+
     pub(crate) fn sightings(&self) -> impl Iterator<Item = &Sighting> {
         self.foreign.iter().flat_map(|record| &record.sightings)
     }
@@ -158,6 +168,7 @@ pub fn foreign_images(group: &Group, resource: &str) -> BTreeSet<Image> {
 pub fn unreported_guests(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> {
     let mut texts = Vec::new();
     for group in views.groups_with_foreign_guest() {
+        texts.extend(describe_missing(group));
         let (name, nodes) = (&group.name, group.sightings().map(|one| one.name(views)));
         texts.extend(nodes.filter(|node| !is_member(node)).map(|node| {
             format!(

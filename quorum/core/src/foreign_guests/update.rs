@@ -1,7 +1,7 @@
 //! The changes that nodes request. Each can arrive late or twice, so a node keeps comparing the
 //! record with its host.
 
-use super::{Image, Process, Record, Sighting};
+use super::{Image, Origin, Process, Record, Sighting};
 use crate::change::Verb;
 use crate::data_disks::NodeId;
 use crate::level::Level;
@@ -22,6 +22,9 @@ pub enum Update {
     /// The cluster's own guest has run since these images were recorded.
     #[n(2)]
     Superseded(#[n(0)] String, #[n(1)] BTreeSet<Image>),
+    /// The guest was migrated away from the node by hand.
+    #[n(3)]
+    Departed(#[n(0)] String, #[n(1)] NodeId, #[n(2)] Origin),
 }
 
 impl Update {
@@ -36,12 +39,13 @@ impl Update {
     #[must_use]
     pub fn describe(&self, views: &Views, group: &str) -> String {
         let (node, verb) = match self {
-            Self::Seen(_, node, _) => (node, "runs"),
-            Self::Ended(_, node, _) => (node, "no longer runs"),
+            Self::Seen(_, node, _) => (node, "runs on"),
+            Self::Ended(_, node, _) => (node, "no longer runs on"),
+Self::Departed(_, node, _) => (node, "was migrated from"),
             Self::Superseded(..) => return format!("the images of {group} are no longer in doubt"),
         };
         let node = node.find(views).map_or("a node", |node| &node.name);
-        format!("a guest of {group} {verb} on {node} outside the cluster's control")
+        format!("a guest of {group} {verb} {node} outside the cluster's control")
     }
 
     pub(crate) fn apply(self, views: &Views, record: &mut Record) {
@@ -50,6 +54,7 @@ impl Update {
                 let Some(node_name) = node.find(views).map(|node| node.name.clone()) else {
                     return;
                 };
+                record.arrive(&node, &resource, process.id);
                 let is_same = |one: &Sighting| one.node == node && one.resource == resource;
                 record.end(|one| is_same(one) && one.process.id != process.id);
                 if let Some(known) = record.sightings.iter_mut().find(|one| is_same(one)) {
@@ -69,6 +74,11 @@ impl Update {
                     one.node == node && one.resource == resource && one.process.id == id
                 });
             }
+            Self::Departed(resource, node, origin) => {
+                if let Some(node) = node.find(views) {
+                    record.depart(node, resource, origin);
+                }
+            }
             Self::Superseded(resource, images) => {
                 record
                     .images
@@ -80,11 +90,13 @@ impl Update {
 
 /// Returns the next change that the node `me` should request for each group. `found` has the
 /// foreign guests on its host by group and resource, from a scan for all guests in `views`.
+/// `departed` has the guests that were migrated away by hand, and whose departure is not logged.
 #[must_use]
 pub fn due_updates(
     views: &Views,
     me: &Node,
     found: &BTreeMap<(String, String), Process>,
+    departed: &BTreeMap<(String, String), Origin>,
 ) -> BTreeMap<String, Update> {
     let mut due = BTreeMap::new();
     if !views.cluster.has_level(Level::FOUR) || me.power.is_confirmed_off() {
@@ -115,6 +127,10 @@ pub fn due_updates(
             let update = Update::Seen(resource.clone(), NodeId::of(me), process.clone());
             due.insert(name.clone(), update);
         }
+    }
+    // A departure replaces the report that its process has ended, which would allow a boot.
+    for ((name, resource), origin) in departed {
+        due.insert(name.clone(), Update::Departed(resource.clone(), NodeId::of(me), *origin));
     }
     due
 }

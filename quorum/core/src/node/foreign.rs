@@ -5,6 +5,7 @@
 //! under an existing assignment.
 
 use super::{Node, Now};
+use crate::foreign_guests::missing_from;
 use crate::membership::Role;
 use crate::views::{Group, Subset};
 use std::collections::BTreeSet;
@@ -39,7 +40,7 @@ impl Node {
         let views = &self.views.views;
         for group in views.groups_with_foreign_guest().filter(boots) {
             let me = views.nodes.values().find(|node| node.number == self.me);
-            if me.is_none_or(|me| group.sightings().any(|one| one.blocks(me))) {
+            if missing_from(group).is_some() || me.is_none_or(|me| group.sightings().any(|one| one.blocks(me))) {
                 barred.insert(group.name.clone());
             }
         }

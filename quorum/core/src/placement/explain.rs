@@ -39,6 +39,8 @@ pub enum Wait {
     Room(String),
     /// The group was stopped to make room for the named group, and no node has room for it.
     Displaced(String),
+    /// The group's guest was migrated by hand from the named node, and no node reports it.
+    MissingGuest(String),
 }
 
 /// The state of a group.
@@ -252,6 +254,7 @@ impl fmt::Display for Wait {
             Self::Room(node) => write!(f, "other groups to make room on {node}"),
             Self::Displaced(group) => write!(f, "a node with room, after {group} displaced it"),
             Self::Hold => f.write_str("its hold to end"),
+            Self::MissingGuest(node) => write!(f, "a node to report the guest that was migrated by hand from {node}"),
             Self::ForeignGuest(node) => {
                 write!(f, "the manually started guest on {node} to stop")
             }

@@ -3,6 +3,7 @@
 use super::board::Board;
 use super::{Clock, Facts, Guard, Guards, Wait};
 use crate::database::Database;
+use crate::foreign_guests::missing_from;
 use crate::guest::Notice;
 use crate::views::Group;
 use std::collections::BTreeSet;
@@ -45,6 +46,9 @@ impl Board<'_> {
     /// Returns the first node on which the group's guest runs outside the cluster's control.
     pub(super) fn waits_for_foreign_guest(&self, group: &Group) -> Option<Wait> {
         group.guests().next()?;
+        if let Some(node) = missing_from(group) {
+            return Some(Wait::MissingGuest(node.to_owned()));
+        }
         let reported = self.seen.notices(Notice::Foreign, &group.name);
         let logged = group.sightings().map(|one| one.name(self.views));
         let mut nodes = logged.chain(reported.iter().map(|(node, _)| *node));

@@ -94,7 +94,7 @@ impl Subsets {
             .chain(group.node().map(|node| Selector::Node(node.into())))
             .chain(disks_on.map(|node| Selector::DisksOn(node.into())))
             .chain(has_volumes.then_some(Selector::WithVolumes))
-            .chain(group.sightings().next().map(|_| Selector::ForeignGuest))
+            .chain(group.has_foreign_guest().then_some(Selector::ForeignGuest))
             .chain(guests.map(|name| Selector::Guest(name.into())));
         for selector in selectors {
             insert_or_remove(

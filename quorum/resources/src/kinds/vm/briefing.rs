@@ -4,7 +4,7 @@
 use super::Machine;
 use super::running::Running;
 use crate::kinds::Outcome;
-use quorum_core::guest::internal::{blocking_node, foreign_images, process_to_adopt};
+use quorum_core::guest::internal::{blocking_node, foreign_images, missing_from, process_to_adopt};
 use quorum_core::views::{Group, Node, Resource, Views};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,8 @@ pub(super) struct Briefing {
     pub(super) assignment: String,
     /// A node on which the guest runs outside the cluster's control.
     pub(super) foreign_node: Option<String>,
+    /// Whether the guest was migrated by hand to an unknown host.
+    pub(super) is_missing: bool,
     /// The ID of a process to take over instead of booting.
     pub(super) adopt: Option<i32>,
     /// The images that foreign guests have written, as the disk's target and XML.
@@ -44,6 +46,7 @@ impl Machine {
         let briefing = Briefing {
             assignment: present.at.to_string(),
             foreign_node: blocking_node(views, group, me).map(str::to_owned),
+            is_missing: missing_from(group).is_some(),
             adopt: process_to_adopt(group, &guest.name, me),
             foreign_images: images.into_iter().map(|one| (one.target, one.xml)).collect(),
             backups: backups.chain(running.files.backups).collect(),

@@ -106,8 +106,12 @@ impl Machine {
         })
     }
 
-    /// Describes a foreign guest that the log has recorded since this start was ordered.
+    /// Describes a foreign guest that the log has recorded since this start was ordered, or is
+    /// about to record.
     fn logged_foreign_guest(&self, briefing: &Briefing) -> Option<String> {
+        if briefing.is_missing || self.departure().is_some() {
+            return Some("the guest was migrated by hand, and no node reports it".to_owned());
+        }
         let here = briefing.adopt.map(|_| &self.place.node);
         let node = briefing.foreign_node.as_ref().or(here)?;
         Some(format!("the guest was started by hand on {node}"))
@@ -615,6 +619,9 @@ impl Kind for Guest {
         let Machine { qemu, notes, .. } = &self.machine;
         if !(self.has_moved_away() && qemu.started_at() > notes.sent_at()) {
             self.machine.remove()?;
+        }
+        if self.machine.departure().is_none() {
+            notes.forget_watched();
         }
         // Keep the disks after a migration, because the target node is taking them over right now.
         // The next start removes any other leftover reservation key.

@@ -16,6 +16,7 @@
 //! | `file_roles` | which files were images, and which belong to backups |
 //! | `briefing` | what the log knows that a boot depends on |
 //! | `census`, `foreign` | the guests on this host that the cluster did not start |
+//! | `departure` | a guest that was migrated away by hand |
 //! | `running`, `follower`, `hotplug` | syncs the stored definition with the running guest |
 //! | `handover` | takes a guest from libvirt, and gives it back |
 //! | `virsh`, `remote` | requests to libvirt |
@@ -34,6 +35,7 @@ mod briefing;
 mod census;
 mod conflicts;
 mod definition;
+mod departure;
 mod fence;
 mod file_roles;
 mod follower;
@@ -64,6 +66,7 @@ pub use StatusFileWatch as Records;
 pub use census::GuestUuidCache;
 pub use conflicts::{ImageOwners, check_not_outdated};
 pub use definition::Definition;
+pub use departure::stop_tracking;
 pub use fence::ClaimedDisks;
 pub use follower::{Findings, Follower, Record, Task};
 pub use guest::MOVED_LIVE;

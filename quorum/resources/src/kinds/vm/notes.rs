@@ -2,6 +2,7 @@
 //! together with the guest.
 
 use super::briefing::Briefing;
+use super::departure::Watched;
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::guest::digest;
@@ -143,6 +144,18 @@ impl Notes {
 
     pub(super) fn note_foreign_start(&self, at: SystemTime) -> Outcome {
         self.put("foreign", &at)
+    }
+
+    pub(super) fn watched(&self) -> Option<Watched> {
+        self.get("watched")
+    }
+
+    pub(super) fn note_watched(&self, watched: &Watched) -> Outcome {
+        self.put("watched", watched)
+    }
+
+    pub(super) fn forget_watched(&self) {
+        let _was_gone = remove_file(self.path("watched"));
     }
 
     pub(super) fn briefing(&self, assignment: &str) -> Option<Briefing> {

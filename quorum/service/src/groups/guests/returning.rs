@@ -80,6 +80,9 @@ pub(super) fn return_to_libvirt(
 ) -> Vec<String> {
     let (mut events, node) = (Vec::new(), &snapshot.node);
     for guest in group.guests() {
+        if let Some(name) = guest.parameters.get("name") {
+            vm::stop_tracking(name);
+        }
         let origin = guest.parameters.get(ORIGIN);
         let Some((origin, definition)) = origin.zip(Definition::of(&guest.parameters).ok()) else {
             continue;

@@ -11,7 +11,7 @@
 //! threads.
 
 use quorum_core::guest::Notice;
-use quorum_core::guest::internal::{Image, Process, Update, due_updates, foreign_images};
+use quorum_core::guest::internal::{Image, Process, Update, due_updates, foreign_images, is_departure_logged};
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Resource, Views};
@@ -364,10 +364,20 @@ impl Watcher {
                 self.foreign.insert(name.clone(), process);
             }
         }
-        if let Some(me) = known.views.nodes.get(&known.node) {
-            for (group, update) in due_updates(&known.views, me, &self.foreign) {
-                (self.report)(Report::Foreign(group, update));
-            }
+        let views = &known.views;
+        let me = views.nodes.get(&known.node);
+        let Some(me) = me.filter(|_| views.cluster.has_level(Level::FOUR)) else {
+            return;
+        };
+        // This comes second, so that a process is never reported as ended when it has migrated.
+        let departed = self.machines.iter().filter_map(|(name, machine)| {
+            let group = views.groups.get(&name.0)?;
+            let is_logged = |origin| is_departure_logged(group, me, origin);
+            let origin = machine.track_departure(self.foreign.contains_key(name), is_logged)?;
+            Some((name.clone(), origin))
+        });
+        for (group, update) in due_updates(views, me, &self.foreign, &departed.collect()) {
+            (self.report)(Report::Foreign(group, update));
         }
     }
 

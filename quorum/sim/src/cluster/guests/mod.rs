@@ -70,6 +70,8 @@ struct HostGuestState {
     qemu: Option<Qemu>,
     /// Whether an administrator has started the guest manually on this host.
     has_foreign: bool,
+    /// Whether an administrator has migrated the guest away from this host.
+    has_departure: bool,
     /// The worker that is responsible for freezing and terminating the guest's QEMU process.
     holder: Option<Unit>,
     /// The last outgoing migration, and its outcome.

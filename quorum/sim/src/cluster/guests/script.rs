@@ -15,6 +15,7 @@
 //! stall N D | restart N   N's service stalls for D, or restarts
 //! exit N                  N's service exits until `boot`
 //! by-hand N on|off        an administrator starts or stops the guest on N with virsh
+//! migrate N M             an administrator migrates the guest from N to M with virsh
 //! crash N                 the cluster's guest process on N dies
 //! disk silent|answers     whether the quorum disk responds
 //! wait D                  advances time
@@ -151,6 +152,14 @@ impl World {
             "go" => self.guests.holds_at = None,
             "break" => self.break_migration(words.at(0).is_ok()),
             "by-hand" => self.set_foreign_guest(node()?, words.at(1)? == "on"),
+            "migrate" => {
+                self.set_foreign_guest(parse_node_number(words.at(1)?)?, true);
+                self.guests.host_state_mut(node()?).has_departure = true;
+                self.set_foreign_guest(node()?, false);
+                // The worker delays its report of the exit.
+                self.run(SCAN_INTERVAL);
+                return self.run_guest_command("crash", words);
+            }
             "crash" => {
                 self.guests.host_state_mut(node()?).qemu = None;
                 self.poll_guest_workers();
