@@ -12,9 +12,9 @@ const BACKUP_BYTES_MAX: usize = 8 * 1024;
 #[serde(default)]
 pub(super) struct FileRoles {
     /// The checksums of the names of the images that the guest has written, oldest first.
-    images: Vec<u32>,
+    pub(super) images: Vec<u32>,
     /// Those of them that the guest had when it last ran.
-    present: Vec<u32>,
+    pub(super) present: Vec<u32>,
     /// Whether `images` has every image that the cluster has followed.
     pub(super) is_complete: bool,
     /// The scratch files and targets of backups, oldest first. They can name an image as their
@@ -28,7 +28,7 @@ impl FileRoles {
     }
 
     pub(super) fn is_abandoned(&self, image: &str) -> bool {
-        let sum = crc32fast::hash(image.as_bytes());
+        let sum = checksum(image);
         self.images.contains(&sum) && !self.present.contains(&sum)
     }
 
@@ -37,7 +37,7 @@ impl FileRoles {
         self.present.clear();
         for image in disks.flat_map(storage::of_disk).filter(Storage::is_written) {
             self.backups.retain(|file| *file != image.name);
-            let sum = crc32fast::hash(image.name.as_bytes());
+            let sum = checksum(&image.name);
             self.present.push(sum);
             if !self.images.contains(&sum) {
                 self.images.push(sum);
@@ -59,6 +59,10 @@ impl FileRoles {
             self.backups.remove(0);
         }
     }
+}
+
+pub(super) fn checksum(image: &str) -> u32 {
+    crc32fast::hash(image.as_bytes())
 }
 
 /// Returns the files of the running backup, from the root of libvirt's status file.

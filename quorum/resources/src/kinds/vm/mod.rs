@@ -13,7 +13,7 @@
 //! | `prerequisites` | what a node needs to run the guest |
 //! | `fence` | which disks are reserved |
 //! | `images` | whether an image has a newer overlay, or is locked |
-//! | `file_roles` | which files were images, and which belong to backups |
+//! | `file_roles`, `image_history` | which files were images, and which belong to backups |
 //! | `briefing` | what the log knows that a boot depends on |
 //! | `census`, `foreign` | the guests on this host that the cluster did not start |
 //! | `departure` | a guest that was migrated away by hand |
@@ -43,6 +43,7 @@ mod foreign;
 mod guest;
 mod handover;
 mod hotplug;
+mod image_history;
 mod images;
 mod move_obstacle;
 mod notes;
@@ -72,6 +73,7 @@ pub use follower::{Findings, Follower, Record, Task};
 pub use guest::MOVED_LIVE;
 pub use handover::HandOver;
 pub use handover::define_in_libvirt;
+pub use image_history::{objection_to_images, remember_images};
 pub use move_obstacle::recorded_move_obstacle;
 pub use records::StatusFileWatch;
 

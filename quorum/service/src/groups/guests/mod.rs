@@ -5,9 +5,11 @@
 //! |---|---|
 //! | `watch` | the threads that watch libvirt on this host |
 //! | `following` | forwards the findings of those threads |
+//! | `image_history` | keeps the record of a guest's images beyond its deletion |
 //! | `returning` | gives a deleted guest back to libvirt |
 
 pub(crate) mod following;
+mod image_history;
 mod returning;
 mod watch;
 

@@ -10,6 +10,7 @@
 //! delay its report of a guest that was started by hand. A node without guests runs no watcher
 //! threads.
 
+use super::image_history::{self, Groups};
 use quorum_core::guest::Notice;
 use quorum_core::guest::internal::{Image, Process, Update, due_updates, foreign_images, is_departure_logged};
 use quorum_core::ids::Position;
@@ -72,16 +73,20 @@ enum Input {
 }
 
 /// The service's handle to the libvirt watcher. Dropping it stops the watcher's threads.
-pub(super) struct Watch(Sender<Input>);
+pub(super) struct Watch {
+inputs: Sender<Input>,
+history: Sender<Groups>,
+}
 
 impl Watch {
     pub(super) fn start(report: Reporter) -> io::Result<Self> {
         let (inputs, inbox) = channel();
+        let history = image_history::start(Arc::clone(&report))?;
         let watcher = Watcher::new(inputs.clone(), report);
         Builder::new()
             .name("guests".into())
             .spawn(move || watcher.run(&inbox))?;
-        let watch = Self(inputs.clone());
+        let watch = Self { inputs: inputs.clone(), history };
         Builder::new()
             .name("libvirt".into())
             .spawn(move || trigger_scans(&inputs))?;
@@ -89,13 +94,14 @@ impl Watch {
     }
 
     pub(super) fn update(&self, known: Snapshot) {
-        let _ended = self.0.send(Input::Snapshot(Box::new(known)));
+        let _ended = self.history.send(known.views.groups.clone());
+let _ended = self.inputs.send(Input::Snapshot(Box::new(known)));
     }
 }
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let _ended = self.0.send(Input::Stop);
+        let _ended = self.inputs.send(Input::Stop);
     }
 }
 

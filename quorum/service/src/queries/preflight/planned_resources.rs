@@ -368,8 +368,7 @@ impl Prospect {
             place.parameters.insert(STRICT.to_owned(), "yes".to_owned());
         }
         let objection = || {
-            let is_new_guest = self.is_guest() && !self.exists;
-            let why = is_new_guest.then(|| Machine::new(place.clone()).ok()?.objection())??;
+            let why = self.is_guest().then(|| self.objection_to_guest(&place))??;
             Some((
                 why,
                 "fix that, then repeat the command; nothing has changed".to_owned(),
@@ -386,6 +385,14 @@ impl Prospect {
             missing: self.missing_everywhere_refusal(place),
             remarks: Vec::new(),
         }
+    }
+
+    fn objection_to_guest(&self, place: &Place) -> Option<String> {
+        let images = |before| kinds::vm::objection_to_images(before, &self.parameters);
+        if self.exists {
+            return images(Some(self.before.as_ref()?));
+        }
+        Machine::new(place.clone()).ok()?.objection().or_else(|| images(None))
     }
 
     /// Inspects a timer. As with a service, the change is refused if any node cannot use it.
