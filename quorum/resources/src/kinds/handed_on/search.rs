@@ -20,7 +20,8 @@ const SHELLS: &str = "sh bash dash ash ksh zsh . source";
 /// Programs that run some of their arguments as a command.
 const WRAPPERS: &str = "exec eval command time env sudo doas su sg runuser setpriv nohup setsid nice \
                         ionice chrt taskset numactl prlimit timeout flock stdbuf xargs chronic tini \
-                        dumb-init systemd-cat systemd-inhibit systemd-run busybox ocf_run";
+                        dumb-init systemd-cat systemd-inhibit systemd-run busybox ocf_run gosu \
+                        daemon daemonize start-stop-daemon";
 
 /// The directories of the distribution's scripts. Some of them, such as `apachectl`, call systemd
 /// only when they are run by hand.

@@ -19,7 +19,7 @@ const CONTAINERS: Syntax = Syntax {
              -p --project-name --project-directory --profile --env-file --ansi --parallel \
              --progress -n --namespace -a --address --url --connection --identity",
     nouns: "container compose stack service task tasks pod kube",
-    starts: "run start restart unpause up deploy scale play",
+    starts: "run start restart unpause up deploy scale play watch",
 };
 const MACHINES: Syntax = Syntax {
     valued: "-c --connect -d --debug -l --log -k -K --project",
@@ -76,7 +76,7 @@ pub(super) fn detect_engine(program: &str, arguments: &[String]) -> Option<Deleg
         names.any(|name| is_among("-r --remote --url -c --connection", name))
     };
     let (syntax, by, instead) = match program {
-        "docker" | "docker-compose" => (CONTAINERS, "dockerd", CONTAINER_ADVICE),
+        "docker" | "docker-compose" | "docker-compose-v1" | "docker.compose" => (CONTAINERS, "dockerd", CONTAINER_ADVICE),
         "nerdctl" | "ctr" => (CONTAINERS, "containerd", CONTAINER_ADVICE),
         "podman-remote" => (CONTAINERS, "podman's service", CONTAINER_ADVICE),
         "podman" if is_remote() => (CONTAINERS, "podman's service", CONTAINER_ADVICE),
