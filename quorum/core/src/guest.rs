@@ -9,8 +9,8 @@
 /// Items for this project's own crates. They may change in any release.
 pub mod internal {
     pub use crate::foreign_guests::{
-        Image, Origin, Process, is_departure_logged, missing_from, Update, blocking_node, due_updates, foreign_images, is_adopting,
-        process_to_adopt, unreported_guests,
+        Image, Origin, Process, Update, blocking_node, due_updates, foreign_images, is_adopting,
+        is_departure_logged, missing_from, process_to_adopt, unreported_guests,
     };
 }
 

@@ -40,7 +40,8 @@ impl Record {
             return;
         }
         self.end(|one| one.node.is(node) && one.process.id == origin.id);
-        self.departures.retain(|one| !one.node.is(node) || one.resource != resource);
+        self.departures
+            .retain(|one| !one.node.is(node) || one.resource != resource);
         let is_missing = self.sightings.iter().all(|one| one.resource != resource);
         self.departures.push(Departure {
             node: NodeId::of(node),
@@ -53,7 +54,11 @@ impl Record {
 
     /// Takes a reported process for the missing guest, unless it is the one that was left behind.
     pub(super) fn arrive(&mut self, node: &NodeId, resource: &str, id: i32) {
-        for one in self.departures.iter_mut().filter(|one| one.resource == resource) {
+        for one in self
+            .departures
+            .iter_mut()
+            .filter(|one| one.resource == resource)
+        {
             one.is_missing &= one.node == *node && one.origin.id == id;
         }
     }
@@ -65,14 +70,19 @@ impl Record {
     }
 
     fn has_departure(&self, node: &Node, origin: Origin) -> bool {
-        self.departures.iter().any(|one| one.node.is(node) && one.origin == origin)
+        self.departures
+            .iter()
+            .any(|one| one.node.is(node) && one.origin == origin)
     }
 }
 
 /// Returns whether the log has this departure from `node`.
 #[must_use]
 pub fn is_departure_logged(group: &Group, node: &Node, origin: Origin) -> bool {
-    group.foreign.iter().any(|record| record.has_departure(node, origin))
+    group
+        .foreign
+        .iter()
+        .any(|record| record.has_departure(node, origin))
 }
 
 /// Returns the node from which a guest was migrated by hand, if no node has reported it since.

@@ -41,7 +41,7 @@ impl Update {
         let (node, verb) = match self {
             Self::Seen(_, node, _) => (node, "runs on"),
             Self::Ended(_, node, _) => (node, "no longer runs on"),
-Self::Departed(_, node, _) => (node, "was migrated from"),
+            Self::Departed(_, node, _) => (node, "was migrated from"),
             Self::Superseded(..) => return format!("the images of {group} are no longer in doubt"),
         };
         let node = node.find(views).map_or("a node", |node| &node.name);
@@ -130,7 +130,10 @@ pub fn due_updates(
     }
     // A departure replaces the report that its process has ended, which would allow a boot.
     for ((name, resource), origin) in departed {
-        due.insert(name.clone(), Update::Departed(resource.clone(), NodeId::of(me), *origin));
+        due.insert(
+            name.clone(),
+            Update::Departed(resource.clone(), NodeId::of(me), *origin),
+        );
     }
     due
 }

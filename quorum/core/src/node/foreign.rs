@@ -40,7 +40,9 @@ impl Node {
         let views = &self.views.views;
         for group in views.groups_with_foreign_guest().filter(boots) {
             let me = views.nodes.values().find(|node| node.number == self.me);
-            if missing_from(group).is_some() || me.is_none_or(|me| group.sightings().any(|one| one.blocks(me))) {
+            if missing_from(group).is_some()
+                || me.is_none_or(|me| group.sightings().any(|one| one.blocks(me)))
+            {
                 barred.insert(group.name.clone());
             }
         }

@@ -254,7 +254,10 @@ impl fmt::Display for Wait {
             Self::Room(node) => write!(f, "other groups to make room on {node}"),
             Self::Displaced(group) => write!(f, "a node with room, after {group} displaced it"),
             Self::Hold => f.write_str("its hold to end"),
-            Self::MissingGuest(node) => write!(f, "a node to report the guest that was migrated by hand from {node}"),
+            Self::MissingGuest(node) => write!(
+                f,
+                "a node to report the guest that was migrated by hand from {node}"
+            ),
             Self::ForeignGuest(node) => {
                 write!(f, "the manually started guest on {node} to stop")
             }

@@ -76,7 +76,9 @@ pub(super) fn detect_engine(program: &str, arguments: &[String]) -> Option<Deleg
         names.any(|name| is_among("-r --remote --url -c --connection", name))
     };
     let (syntax, by, instead) = match program {
-        "docker" | "docker-compose" | "docker-compose-v1" | "docker.compose" => (CONTAINERS, "dockerd", CONTAINER_ADVICE),
+        "docker" | "docker-compose" | "docker-compose-v1" | "docker.compose" => {
+            (CONTAINERS, "dockerd", CONTAINER_ADVICE)
+        }
         "nerdctl" | "ctr" => (CONTAINERS, "containerd", CONTAINER_ADVICE),
         "podman-remote" => (CONTAINERS, "podman's service", CONTAINER_ADVICE),
         "podman" if is_remote() => (CONTAINERS, "podman's service", CONTAINER_ADVICE),

@@ -48,7 +48,10 @@ impl Machine {
             foreign_node: blocking_node(views, group, me).map(str::to_owned),
             is_missing: missing_from(group).is_some(),
             adopt: process_to_adopt(group, &guest.name, me),
-            foreign_images: images.into_iter().map(|one| (one.target, one.xml)).collect(),
+            foreign_images: images
+                .into_iter()
+                .map(|one| (one.target, one.xml))
+                .collect(),
             backups: backups.chain(running.files.backups).collect(),
         };
         if self.notes.briefing(&briefing.assignment).as_ref() == Some(&briefing) {

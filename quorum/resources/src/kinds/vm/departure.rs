@@ -21,7 +21,11 @@ pub(super) struct Watched {
 
 impl Machine {
     /// Notes the guest's present process, or returns its departure until that is logged.
-    pub fn track_departure(&self, is_foreign: bool, is_logged: impl Fn(Origin) -> bool) -> Option<Origin> {
+    pub fn track_departure(
+        &self,
+        is_foreign: bool,
+        is_logged: impl Fn(Origin) -> bool,
+    ) -> Option<Origin> {
         let Some(pid) = self.qemu.pid() else {
             let departure = self.departure().filter(|origin| !is_logged(*origin));
             if departure.is_none() {
@@ -50,7 +54,12 @@ impl Machine {
     /// Returns the watched process if a migration by hand has ended it. libvirt logs the reason
     /// before it kills the process.
     pub(super) fn departure(&self) -> Option<Origin> {
-        let Watched { id, started_s, assignment, log_length } = self.notes.watched()?;
+        let Watched {
+            id,
+            started_s,
+            assignment,
+            log_length,
+        } = self.notes.watched()?;
         let has_migrated = self.qemu.exit_reason(log_length)? == "migrated";
         let is_own_move = self.notes.sent_migration().is_some_and(|sent| {
             let verdict = sent.verdict.as_deref().and_then(Verdict::of);

@@ -33,7 +33,7 @@ fn images_of(live: &Element) -> Vec<Image> {
             target: target_of(&disk).to_owned(),
             name: storage::source_of(holder)?.1,
             xml: xml.to_string(),
-is_backup: false,
+            is_backup: false,
         })
     };
     [&disk]
@@ -88,7 +88,12 @@ impl Machine {
                 .extend(images.filter(|one| one.name != stored.name));
         }
         let backups = status.iter().flat_map(backup_files);
-        process.images.extend(backups.map(|name| Image { target: String::new(), name, xml: String::new(), is_backup: true }));
+        process.images.extend(backups.map(|name| Image {
+            target: String::new(),
+            name,
+            xml: String::new(),
+            is_backup: true,
+        }));
         process.objection = difference.map(|what| format!("{what}: shut it down with virsh"));
         if qemu
             .read_status_file()

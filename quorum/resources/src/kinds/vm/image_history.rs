@@ -24,7 +24,9 @@ struct History {
 }
 
 fn directory() -> PathBuf {
-    host_files().map_or_else(state_dir, |root| root.join("state")).join("guest-images")
+    host_files()
+        .map_or_else(state_dir, |root| root.join("state"))
+        .join("guest-images")
 }
 
 fn file(guest: &Definition) -> PathBuf {
@@ -53,7 +55,10 @@ pub fn remember_images(parameters: &Parameters, running: &str) -> Outcome {
         return Ok(());
     }
     files::create_directory(&directory())?;
-    files::put_durably(&file(&guest), &serde_json::to_string(&after).unwrap_or_default())
+    files::put_durably(
+        &file(&guest),
+        &serde_json::to_string(&after).unwrap_or_default(),
+    )
 }
 
 /// Objects to parameters that replace an image by one that the guest has left, unless `boot_from`
@@ -61,17 +66,28 @@ pub fn remember_images(parameters: &Parameters, running: &str) -> Outcome {
 #[must_use]
 pub fn objection_to_images(before: Option<&Parameters>, after: &Parameters) -> Option<String> {
     // A guest that is handed over already runs on its images.
-    let settings = Settings::new(after).ok().filter(|_| !after.contains_key(ADOPT))?;
+    let settings = Settings::new(after)
+        .ok()
+        .filter(|_| !after.contains_key(ADOPT))?;
     let history = load(&settings.definition)?;
     let before = before.and_then(|before| Settings::new(before).ok());
     let kept = BTreeSet::from_iter(written_images(&settings).flat_map(checksums));
     let is_accepted = |image: &str| {
-        let mut chosen = before.iter().chain([&settings]).flat_map(|one| &one.boot_from);
+        let mut chosen = before
+            .iter()
+            .chain([&settings])
+            .flat_map(|one| &one.boot_from);
         chosen.any(|one| Path::new(one) == choice_for(image))
-            || before.iter().flat_map(written_images).any(|one| one == image)
+            || before
+                .iter()
+                .flat_map(written_images)
+                .any(|one| one == image)
     };
     let old = written_images(&settings).find(|image| {
-        checksums(image).iter().any(|sum| history.abandoned.contains(sum)) && !is_accepted(image)
+        checksums(image)
+            .iter()
+            .any(|sum| history.abandoned.contains(sum))
+            && !is_accepted(image)
     })?;
     (!history.present.is_subset(&kept)).then(|| {
         format!(
@@ -85,7 +101,8 @@ pub fn objection_to_images(before: Option<&Parameters>, after: &Parameters) -> O
 
 fn written_images(settings: &Settings) -> impl Iterator<Item = &str> {
     let all = settings.definition.storage.iter();
-    all.filter(|one| one.is_written()).map(|one| one.name.as_str())
+    all.filter(|one| one.is_written())
+        .map(|one| one.name.as_str())
 }
 
 /// Returns the checksums of a name as it is written, and with its links resolved.

@@ -19,7 +19,9 @@ pub(super) fn start(report: Reporter) -> io::Result<Sender<Groups>> {
         for groups in inbox {
             for name in groups.changed_since(&before) {
                 for guest in groups.get(name).into_iter().flat_map(Group::guests) {
-                    let known = before.get(name).and_then(|of| of.resources.get(&guest.name));
+                    let known = before
+                        .get(name)
+                        .and_then(|of| of.resources.get(&guest.name));
                     if let Some(running) = guest.running()
                         && known.is_none_or(|known| known.running() != Some(running))
                         && let Err(why) = remember_images(&guest.parameters, running)

@@ -12,7 +12,9 @@
 
 use super::image_history::{self, Groups};
 use quorum_core::guest::Notice;
-use quorum_core::guest::internal::{Image, Process, Update, due_updates, foreign_images, is_departure_logged};
+use quorum_core::guest::internal::{
+    Image, Process, Update, due_updates, foreign_images, is_departure_logged,
+};
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Resource, Views};
@@ -74,8 +76,8 @@ enum Input {
 
 /// The service's handle to the libvirt watcher. Dropping it stops the watcher's threads.
 pub(super) struct Watch {
-inputs: Sender<Input>,
-history: Sender<Groups>,
+    inputs: Sender<Input>,
+    history: Sender<Groups>,
 }
 
 impl Watch {
@@ -86,7 +88,10 @@ impl Watch {
         Builder::new()
             .name("guests".into())
             .spawn(move || watcher.run(&inbox))?;
-        let watch = Self { inputs: inputs.clone(), history };
+        let watch = Self {
+            inputs: inputs.clone(),
+            history,
+        };
         Builder::new()
             .name("libvirt".into())
             .spawn(move || trigger_scans(&inputs))?;
@@ -95,7 +100,7 @@ impl Watch {
 
     pub(super) fn update(&self, known: Snapshot) {
         let _ended = self.history.send(known.views.groups.clone());
-let _ended = self.inputs.send(Input::Snapshot(Box::new(known)));
+        let _ended = self.inputs.send(Input::Snapshot(Box::new(known)));
     }
 }
 

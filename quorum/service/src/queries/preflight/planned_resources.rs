@@ -392,7 +392,10 @@ impl Prospect {
         if self.exists {
             return images(Some(self.before.as_ref()?));
         }
-        Machine::new(place.clone()).ok()?.objection().or_else(|| images(None))
+        Machine::new(place.clone())
+            .ok()?
+            .objection()
+            .or_else(|| images(None))
     }
 
     /// Inspects a timer. As with a service, the change is refused if any node cannot use it.

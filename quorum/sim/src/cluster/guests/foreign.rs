@@ -4,7 +4,9 @@ use super::GROUP;
 use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use quorum_core::guest::Notice;
-use quorum_core::guest::internal::{Origin, Process, due_updates, is_departure_logged, process_to_adopt};
+use quorum_core::guest::internal::{
+    Origin, Process, due_updates, is_departure_logged, process_to_adopt,
+};
 use quorum_core::migration::GUEST;
 
 impl World {
@@ -22,10 +24,19 @@ impl World {
         let has_left = self.guests.host_state_mut(number).has_departure;
         let due = self.hosts[&number].node.as_ref().and_then(|node| {
             let me = node.views().nodes.get(&node_name(number))?;
-            let origin = Origin { id: 0, started_s: 0 };
-            let is_new = has_left && !is_departure_logged(node.views().groups.get(GROUP)?, me, origin);
+            let origin = Origin {
+                id: 0,
+                started_s: 0,
+            };
+            let is_new =
+                has_left && !is_departure_logged(node.views().groups.get(GROUP)?, me, origin);
             let departed = is_new.then(|| ((GROUP.to_owned(), GUEST.to_owned()), origin));
-            Some(due_updates(node.views(), me, &found, &departed.into_iter().collect()))
+            Some(due_updates(
+                node.views(),
+                me,
+                &found,
+                &departed.into_iter().collect(),
+            ))
         });
         for (group, update) in due.unwrap_or_default() {
             self.request_change(number, update.to_verb(&group));
