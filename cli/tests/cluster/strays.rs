@@ -197,3 +197,20 @@ fn wrapper_script_is_refused_when_new_and_reported_when_existing() {
             .contains("can run twice")
     );
 }
+
+#[test]
+fn helpers_that_outlive_a_clean_stop_are_no_timeout() {
+    let world = World::cluster(&["a"]);
+    let run = |args: &[&str]| world.run("a", args);
+    let script = "for n in $(seq 50); do setsid sleep 1000 & done; exec sleep 1000";
+    run(&["group", "create", "pod", "--", "sh", "-c", script]).done();
+    let mut events = world.watch("a", &["events", "--follow", "--of", "pod.service"]);
+    run(&["group", "stop", "pod"]).done();
+    loop {
+        let event = events.next().to_string();
+        assert!(!event.contains("resource-left"), "{event}");
+        if event.contains("resource-offline") {
+            break;
+        }
+    }
+}

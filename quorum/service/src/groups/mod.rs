@@ -152,6 +152,7 @@ impl Resources {
                 cx.node.on_monitor_event(clock(), news);
                 self.failures.update(cx, &group);
             }
+            MonitorEvent::Unlogged(news) => cx.node.on_monitor_event(clock(), news),
             MonitorEvent::LogOnly(news) => event_text::report_resource_event(cx, self, &news),
             MonitorEvent::Hung(units, why) => {
                 cx.journal

@@ -69,6 +69,8 @@ pub(crate) enum MonitorEvent {
     Error(String),
     /// An update that the node no longer needs, but that is logged for the operator.
     LogOnly(News),
+    /// An update that only the node needs.
+    Unlogged(News),
 }
 
 enum SupervisorEvent {
@@ -200,6 +202,8 @@ struct TrackedUnit {
     thaw_deadline: Option<Instant>,
     /// The stop timeout.
     stop_within: Duration,
+    /// When that timeout expires, if this service has ordered the stop.
+    stop_by: Option<Instant>,
     /// The maximum time between progress messages, and the current deadline. Set only while the
     /// unit is running but has not reported readiness.
     starting: Option<(Duration, Instant)>,
@@ -228,6 +232,7 @@ impl TrackedUnit {
             frozen: false,
             thaw_deadline: None,
             stop_within: unknown_spec().stop_within,
+            stop_by: None,
             starting: None,
             last_message: None,
             has_leftovers: false,
@@ -498,6 +503,7 @@ impl Supervisor {
                 };
                 tracked.last_order = LastOrder::Stop;
                 tracked.stop_within = within;
+                tracked.stop_by.get_or_insert_with(|| now() + within);
                 if !self.cancel_pending(&name) {
                     self.with_unit(&name, |client| client.stop(&name, within));
                 }

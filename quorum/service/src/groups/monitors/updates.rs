@@ -92,9 +92,15 @@ impl Supervisor {
                 (self.emit)(MonitorEvent::News(News::Frozen(group, assignment)));
             }
             MonitorState::Killing if tracked.last_order == LastOrder::Stop && is_silent => {
+                // A command that exits in time can leave helpers behind, as podman does.
+                let is_in_time = !tracked.is_forced && tracked.stop_by.is_some_and(|at| now() < at);
                 (tracked.has_leftovers, tracked.is_forced) = (true, false);
                 let news = News::Silent(tracked.unit.clone(), STOP_TIMED_OUT.into());
-                (self.emit)(MonitorEvent::News(news));
+                (self.emit)(if is_in_time {
+                    MonitorEvent::Unlogged(news)
+                } else {
+                    MonitorEvent::News(news)
+                });
             }
             MonitorState::Clearing { .. } => {
                 self.on_failure(&status.group, &why(), is_unfit(status));
