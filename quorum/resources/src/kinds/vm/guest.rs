@@ -124,14 +124,10 @@ impl Machine {
     }
 
     /// Like `remove`, but also waits until libvirt accepts a new guest of this name.
-    ///
-    /// After it has deleted the status file, libvirt still runs its `release` hook with the old
-    /// guest locked. A boot or a migration that waits for this lock then fails with "is already
-    /// being removed". A lookup waits for the same lock, and its failure is harmless.
     pub(super) fn make_room(&self) -> Outcome {
         self.remove()?;
         if self.qemu.has_logged_within(CLEANUP_WINDOW) {
-            let _no_guest = self.virsh.run_on_guest("domstate", &[]);
+            self.virsh.await_cleanup();
         }
         Ok(())
     }

@@ -113,6 +113,7 @@ impl HandOver {
 pub fn define_in_libvirt(definition: &Definition, owner: &str) -> Outcome {
     let xml = definition.domain_to_boot(owner).to_string();
     let virsh = virsh(definition.name());
+    virsh.await_cleanup();
     virsh.run(LOCAL_URI, &["define", STDIN_PATH], &xml, REPLY_TIMEOUT)?;
     virsh.run_on_guest("autostart", &["--disable"]).map(drop)
 }

@@ -80,6 +80,15 @@ impl Virsh {
         self.run(LOCAL_URI, &words, "", within)
     }
 
+    /// Waits until libvirt has cleaned up after an earlier process of the guest.
+    ///
+    /// After it has deleted the status file, libvirt still runs its `release` hook with the old
+    /// guest locked. A boot, a migration or a definition that waits for this lock then fails with
+    /// "is already being removed". A lookup waits for the same lock, and its failure is harmless.
+    pub(super) fn await_cleanup(&self) {
+        let _no_guest = self.run_on_guest("domstate", &[]);
+    }
+
     /// Checks that the hypervisor at `uri` has the machine type of this domain.
     pub(super) fn check_machine_type(&self, uri: &str, domain: &Element) -> Outcome {
         let words = [
