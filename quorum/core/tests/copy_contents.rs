@@ -25,12 +25,20 @@ fn a_log_contains_only_what_ended_before_its_fork() {
 }
 
 #[test]
-fn a_longer_log_proves_nothing_about_another_primary_of_its_timeline() {
-    let longer = log(90, "a/0", "1/0", ManualPrimary);
-    assert!(longer.contains(&log(50, "a/0", "1/0", Standby)));
-    assert!(!longer.contains(&log(91, "a/0", "1/0", Standby)));
-    assert!(!longer.contains(&log(50, "a/0", "1/0", ClusterPrimary)));
-    assert!(!longer.contains(&log(50, "a/0", "1/0", ManualPrimary)));
+fn a_manual_primary_may_be_a_backup_from_after_its_last_start() {
+    let longer = log(90, "a/0 b/40", "1/0", ManualPrimary);
+    for last_run in [Standby, ClusterPrimary] {
+        assert!(longer.contains(&log(40, "a/0", "1/0", last_run)));
+        assert!(!longer.contains(&log(41, "a/0 b/40", "1/0", last_run)));
+    }
+}
+
+#[test]
+fn an_adopted_primary_contains_only_a_standby_that_is_behind() {
+    let primary = log(90, "1/0", "1/0", ManualPrimary);
+    assert!(primary.contains(&log(50, "1/0", "1/0", Standby)));
+    assert!(!primary.contains(&log(91, "1/0", "1/0", Standby)));
+    assert!(!primary.contains(&log(50, "1/0", "1/0", ManualPrimary)));
 }
 
 #[test]

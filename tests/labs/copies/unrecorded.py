@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 from admin import Round, Status
@@ -9,11 +10,14 @@ from upkeep import Upkeep
 
 
 class Unrecorded(Upkeep):
-    def delete(self) -> None:
-        """Deletes the group while b is its primary. A new group tries a first."""
+    def move_to_b(self) -> None:
         if self.well()[0] != "b":
             self.group("move", "b")
             self.well()
+
+    def delete(self) -> None:
+        """Deletes the group while b is its primary. A new group tries a first."""
+        self.move_to_b()
         self.lab.ask("SET client_min_messages = error; DROP TABLE IF EXISTS on_a, on_b")
         self.group("delete", "--yes")
         for node in self.lab.nodes:
@@ -41,10 +45,43 @@ class Unrecorded(Upkeep):
 
     def created_again(self, _: Status) -> str:
         self.delete()
-        self.write_by_hand("b")
         self.create()
-        self.expect_writes_of("b")
+        self.lab.expect(self.well()[0] == "b", "the group has started on the former standby")
         return "a group that was created again started on the newest copy"
+
+    def create_from(self, node: str) -> None:
+        """Creates the group, which must change no copy until the operator chooses this one."""
+        controls = [self.path(one, "global/pg_control") for one in self.lab.nodes]
+        before = [file.read_bytes() for file in controls]
+        said = self.create()
+        self.lab.expect("--from NODE --yes" in said, said)
+        said = self.group("start", "--from", node, check=False)
+        self.lab.expect("add --yes" in said, said)
+        after = [file.read_bytes() for file in controls]
+        self.lab.expect(after == before, "a copy was changed without consent")
+        self.group("start", "--from", node, "--yes")
+
+    def overtake_standby(self, save: Callable[[str], object]) -> None:
+        """An earlier state of b is run by hand until its log is longer than that of a."""
+        self.move_to_b()
+        save("b")
+        self.lab.until_writes()
+        end = self.lab.ask("SELECT pg_current_wal_lsn() + (4 << 20)")[0]
+        self.delete()
+        self.put_back("b")
+        self.by_hand("b", "start")
+        write = "pg_logical_emit_message(false, 'fill', repeat('x', 4 << 20))"
+        self.until_sql("b", f"SELECT {write} > '{end}'", "t")
+        self.by_hand("b", "stop")
+        self.create_from("a")
+
+    def longer_backup(self, _: Status) -> str:
+        self.overtake_standby(self.backup)
+        return "a backup with a longer log did not overwrite the newer standby"
+
+    def longer_snapshot(self, _: Status) -> str:
+        self.overtake_standby(self.snapshot)
+        return "a snapshot with a longer log did not overwrite the newer standby"
 
     def applied_again(self, _: Status) -> str:
         self.well()
@@ -74,14 +111,7 @@ class Unrecorded(Upkeep):
     def choose_between_diverged(self) -> None:
         for node in self.lab.nodes:
             self.write_by_hand(node)
-        before = [self.path(node, "global/pg_control").read_bytes() for node in self.lab.nodes]
-        said = self.create()
-        self.lab.expect("--from NODE --yes" in said, said)
-        said = self.group("start", "--from", "b", check=False)
-        self.lab.expect("add --yes" in said, said)
-        after = [self.path(node, "global/pg_control").read_bytes() for node in self.lab.nodes]
-        self.lab.expect(after == before, "a copy was changed without consent")
-        self.group("start", "--from", "b", "--yes")
+        self.create_from("b")
         self.expect_writes_of("b")
 
     def diverged(self, _: Status) -> str:
@@ -180,6 +210,8 @@ class Unrecorded(Upkeep):
             self.created_again,
             self.applied_again,
             self.adopted_pair,
+            self.longer_backup,
+            self.longer_snapshot,
             self.diverged,
             self.diverged_on_one_timeline,
             self.added_and_kept,

@@ -62,16 +62,26 @@ impl LogHistory {
         let (own_end, their_end) = (self.starts.position, other.starts.position);
         let reaches_end = match other.last_run {
             LastRun::Standby => own_end >= their_end,
-            LastRun::ClusterPrimary => {
-                // Without a promotion, a manual start may have begun before the other log's end.
-                let was_promoted = self.timelines.starts.last() != other.timelines.starts.last();
-                own_end > their_end && (was_promoted || self.last_run != LastRun::ManualPrimary)
-            }
+            LastRun::ClusterPrimary => own_end > their_end,
             LastRun::ManualPrimary => false,
         };
+        // A primary and its standby that no cluster has run are taken for a working pair.
+        let is_adopted =
+            other.last_run == LastRun::Standby && other.starts.starts == [(Lineage::FIRST, 0)];
         reaches_end
+            && (is_adopted || their_end <= self.certain_until())
             && other.starts.is_prefix_of(&self.starts)
             && other.timelines.is_prefix_of(&self.timelines)
+    }
+
+    /// Returns the position up to which the starts and timelines identify the log. A manual primary
+    /// may be a backup or a snapshot from any time after the last of them.
+    fn certain_until(&self) -> u64 {
+        let last_began = |of: &Lineage| of.starts.last().map_or(0, |(_, began)| *began);
+        match self.last_run {
+            LastRun::Standby | LastRun::ClusterPrimary => self.starts.position,
+            LastRun::ManualPrimary => last_began(&self.starts).max(last_began(&self.timelines)),
+        }
     }
 }
 
