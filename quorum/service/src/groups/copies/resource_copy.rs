@@ -105,7 +105,7 @@ impl ResourceCopy {
             is_recorded(record, &input.duty.me)
                 || self.joined.as_ref() == Some(&input.incarnation)
                 || self.pending_refill(input).is_some()
-                || input.has_older_primary
+                || input.has_older_primary && self.may_follow_older_primary(input, observed)
         });
         let others = input.contents.iter();
         let others = others.map(|(node, all)| (node.clone(), all.of(resource)));
@@ -124,6 +124,15 @@ impl ResourceCopy {
             is_held: input.is_held && !is_running,
             absent_under_strict: absent.map(|peer| peer.name.clone()).collect(),
         }
+    }
+
+    /// Returns whether the copy may follow a primary that has started without comparing the copies.
+    /// Such a primary reports at most its starts.
+    fn may_follow_older_primary(&self, input: &WorkerInput, observed: &CopyObservation) -> bool {
+        let theirs = input.lineage(&self.place.resource);
+        let both = observed.lineage.as_ref().zip(theirs);
+        both.is_none_or(|(own, theirs)| own.is_prefix_of(&theirs))
+            || self.has_missed_data_loss(input)
     }
 
     fn history(&self) -> Option<Position> {
