@@ -29,6 +29,10 @@ pub(super) fn content(config: &Path) -> Option<Content> {
         text.extend([included.as_deref().unwrap_or(line), "\n"]);
     }
     let setting = |name: &str| text.lines().rev().find_map(|line| value_of(line, name));
+    if setting("include").is_some() {
+        // A pattern or a nested file was not read, and may name another directory.
+        return Some(Content::Opaque);
+    }
     let directory = Path::new(setting("dir").filter(|path| path.starts_with('/'))?);
     let path = |name: &str, default: &str| directory.join(setting(name).unwrap_or(default));
     let logs = fs::read_dir(path("appenddirname", "appendonlydir"));
