@@ -168,6 +168,49 @@ class Serving(Unrecorded):
             self.fail_over()
         return "a trigger that refuses local logins did not prevent a failover"
 
+    def default_role(self, _: Status) -> str:
+        self.lab.ask("GRANT ALL ON numbers TO barred; ALTER DATABASE postgres SET role = barred")
+        self.group("move", self.well()[1])
+        self.lab.ask("SET ROLE NONE; ALTER DATABASE postgres RESET role")
+        return "a default role without privileges did not prevent a move"
+
+    def close_database(self, node: str) -> None:
+        self.execute(node, "ALTER DATABASE postgres ALLOW_CONNECTIONS false", "template1")
+
+    def reopen_database(self, node: str) -> None:
+        self.execute(node, "ALTER DATABASE postgres ALLOW_CONNECTIONS true", "template1")
+
+    def closed_database(self, _: Status) -> str:
+        primary, standby = self.well()
+        self.close_database(primary)
+        self.group("restart")
+        self.until_fault(primary, "not currently accepting connections")
+        self.group("move", standby)
+        self.reopen_database(standby)
+        return "the group restarted and moved while the database postgres refused connections"
+
+    def dropped_database(self, _: Status) -> str:
+        primary, standby = self.well()
+        self.close_database(primary)
+        sessions = "pg_stat_activity WHERE datname = 'postgres'"
+        for sql in (
+            f"SELECT pg_terminate_backend(pid) FROM {sessions}",
+            "CREATE DATABASE saved TEMPLATE postgres",
+            "DROP DATABASE postgres WITH (FORCE)",
+        ):
+            self.execute(primary, sql, "template1")
+        self.until_fault(standby, "does not exist")
+        self.lab.lose(primary)
+        self.lab.until("a failover", lambda: self.copy_on(standby).get("primary"))
+        self.lab.bring(primary)
+        self.lab.until("a standby", lambda: self.copy_on(primary, standby)["state"] == "current")
+        self.execute(standby, "ALTER DATABASE saved RENAME TO postgres", "template1")
+        self.well()
+        # This fails while any other session is in template1.
+        self.execute(standby, "CREATE DATABASE other")
+        self.execute(standby, "DROP DATABASE other")
+        return "the group failed over and got a standby without the database postgres"
+
     def login_warning(self, _: Status) -> str:
         primary, _standby = self.well()
         update = "UPDATE pg_database SET datcollversion = {} WHERE datname = 'postgres'"
@@ -252,6 +295,9 @@ class Serving(Unrecorded):
             self.forbidding_trigger,
             self.login_trigger,
             self.login_warning,
+            self.default_role,
+            self.closed_database,
+            self.dropped_database,
             self.subscription,
             self.missing_locale,
             self.missing_collation,

@@ -5,6 +5,7 @@ use super::config::Config;
 use super::copy::DatabaseCopy;
 use super::links::QUERY_TIMEOUT;
 use super::server::{AUTO_CONF_FILE, RunningServer};
+use super::session::refusal_reason;
 use super::slots::FAILOVER_SLOTS_FACT;
 use super::{layout, role, wal};
 use crate::kinds::standby::{CopyObservation, Facts, Site, Stand, files, gate};
@@ -249,6 +250,7 @@ impl DatabaseCopy {
         audit: &mut Audit,
     ) -> Outcome {
         files::remove(&self.server.file("backup_label.old"))?;
+        let has_database = self.examine_own_database(running, audit);
         let theirs = self.server.config_in(&self.server.settings.config());
         let mut has_changed = self.examine_files(site, running, &theirs, audit)?;
         let (has_new_rules, wrong) = self.admit_clients(site, running)?;
@@ -278,9 +280,11 @@ impl DatabaseCopy {
             let folder = self.server.directory.clone();
             if gate::has_reached_running(&folder) {
                 self.with_session(running, |session, _| role::repair(session, &folder))?;
-                let refusal =
-                    self.with_session(running, |session, _| role::grant_rights(session))?;
-                audit.faults.extend(refusal);
+                if has_database {
+                    let refusal =
+                        self.with_session(running, |session, _| role::grant_rights(session))?;
+                    audit.faults.extend(refusal);
+                }
             }
         } else if let Some(primary) = site.primary() {
             audit
@@ -310,6 +314,22 @@ impl DatabaseCopy {
             ));
         }
         Ok(())
+    }
+
+    /// Returns whether the session is in the database `postgres`, and reports a fault otherwise.
+    fn examine_own_database(&mut self, running: &RunningServer, audit: &mut Audit) -> bool {
+        let Some((_, session)) = &mut self.session else {
+            return false;
+        };
+        let returned = session.leave_spare_database(&self.server, running, QUERY_TIMEOUT);
+        if let Err(Trouble(why)) = &returned {
+            audit.faults.push(format!(
+                "rewinds need the database postgres: {}. Allow connections to it, or run: CREATE \
+                 DATABASE postgres TEMPLATE template0",
+                refusal_reason(why)
+            ));
+        }
+        returned.is_ok()
     }
 
     /// Saves the configuration as a fallback if it is valid. Switches back from the fallback once

@@ -4,7 +4,7 @@
 //! database from time to time. A thread does that, because a database may be slow to respond.
 
 use super::server::{RunningServer, Server};
-use super::session::Session;
+use super::session::{Session, refusal_reason};
 use crate::kinds::Trouble;
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
@@ -87,7 +87,7 @@ fn check_server(server: &Server, running: &RunningServer) -> Result<Findings, Tr
                 true => (&mut findings.warnings, "check"),
                 false => (&mut findings.faults, "serve"),
             };
-            let why = why.rsplit("FATAL:  ").next().unwrap_or(&why);
+            let why = refusal_reason(&why);
             list.push(format!("cannot {verb} the database {name}: {why}"));
             list.truncate(FINDINGS_MAX);
         }

@@ -1,14 +1,14 @@
 //! Queries to the local server, through one `psql` that stays connected.
 
 use super::server::{RunningServer, Server};
-use crate::kinds::Trouble;
+use crate::kinds::{Outcome, Trouble};
 use quorum_arbiter::internal::threads::ReservedThread;
 use quorum_arbiter::keeper::SpawnedChild;
 use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader, PipeWriter, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The marker line that follows each result.
 const END_OF_RESULT_MARKER: &str = "qctl: end of the answer";
@@ -18,21 +18,29 @@ const LINES_MAX: usize = 1024;
 /// They also ignore the administrator's session defaults, since a standby refuses serializable
 /// transactions.
 const OPTIONS: &str = "-c synchronous_commit=local -c client_min_messages=error -c search_path=pg_catalog \
-     -c idle_session_timeout=0 -c lock_timeout=0 -c statement_timeout=0 \
+     -c idle_session_timeout=0 -c lock_timeout=0 -c statement_timeout=0 -c role=none \
      -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed";
-/// The first version with triggers on login, and with the setting that turns them off.
+/// The first version with triggers on login, the setting that turns them off, and a time limit for
+/// transactions.
 const LOGIN_TRIGGERS_VERSION: u32 = 17;
+/// The database of the cluster's statements while `postgres` is missing or refuses connections.
+pub(super) const SPARE_DATABASE: &str = "template1";
 
 pub(super) struct Session {
     child: SpawnedChild,
     input: PipeWriter,
     lines: Receiver<String>,
     is_connected: bool,
+    /// The server, if a refused login is to be repeated in [`SPARE_DATABASE`].
+    fallback: Option<(Server, RunningServer)>,
+    is_in_spare_database: bool,
 }
 
 impl Session {
     pub(super) fn open(server: &Server, running: &RunningServer) -> Result<Self, Trouble> {
-        Self::open_database(server, running, b"postgres")
+        let mut session = Self::open_database(server, running, b"postgres")?;
+        session.fallback = Some((server.clone(), running.clone()));
+        Ok(session)
     }
 
     pub(super) fn open_database(
@@ -47,7 +55,7 @@ impl Session {
             .parse()
             .is_ok_and(|version: u32| version >= LOGIN_TRIGGERS_VERSION)
         {
-            options += " -c event_triggers=off";
+            options += " -c event_triggers=off -c transaction_timeout=0";
         }
         let cannot = |error: io::Error| Trouble(format!("cannot run psql: {error}"));
         let (their_input, input) = io::pipe().map_err(cannot)?;
@@ -83,15 +91,47 @@ impl Session {
             input,
             lines,
             is_connected: false,
+            fallback: None,
+            is_in_spare_database: false,
         })
+    }
+
+    /// Waits for the login, and skips its warnings, such as one about the version of a collation.
+    fn log_in(&mut self, within: Duration) -> Outcome {
+        self.is_connected = true;
+        let began = Instant::now();
+        let Err(refusal) = self.query("", within) else {
+            return Ok(());
+        };
+        let Some((server, running)) = self.fallback.take().filter(|_| began.elapsed() < within)
+        else {
+            return Err(refusal);
+        };
+        *self = Self::open_database(&server, &running, SPARE_DATABASE.as_bytes())?;
+        self.is_in_spare_database = true;
+        self.log_in(within).or(Err(refusal))
+    }
+
+    /// Returns to the database `postgres`. The session remains usable if that fails.
+    pub(super) fn leave_spare_database(
+        &mut self,
+        server: &Server,
+        running: &RunningServer,
+        within: Duration,
+    ) -> Outcome {
+        if self.is_in_spare_database {
+            let mut session = Self::open_database(server, running, b"postgres")?;
+            session.log_in(within)?;
+            *self = session;
+        }
+        Ok(())
     }
 
     /// Runs `sql` and returns the rows, with `|` between columns. The session is unusable after an
     /// error.
     pub(super) fn query(&mut self, sql: &str, within: Duration) -> Result<Vec<String>, Trouble> {
-        if !std::mem::replace(&mut self.is_connected, true) {
-            // Skip the warnings of the login, such as one about the version of a collation.
-            self.query("", within)?;
+        if !self.is_connected {
+            self.log_in(within)?;
         }
         // If psql has exited, its error message is read below.
         let _has_ended = writeln!(self.input, "{sql}\n\\echo '{END_OF_RESULT_MARKER}'");
@@ -113,6 +153,11 @@ impl Session {
             .map_or("the connection was closed", String::as_str);
         Err(Trouble(format!("PostgreSQL: {why}")))
     }
+}
+
+/// Returns the server's own reason within the error of a refused login.
+pub(super) fn refusal_reason(error: &str) -> &str {
+    error.rsplit("FATAL:  ").next().unwrap_or(error)
 }
 
 impl Drop for Session {

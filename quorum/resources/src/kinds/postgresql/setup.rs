@@ -19,6 +19,7 @@
 use super::config::{Config, Line, quoted};
 use super::links::AwaitedStandbys;
 use super::server::{AUTO_CONF_FILE, ROLE, Server};
+use super::session::SPARE_DATABASE;
 use super::slots::SLOT_SYNC_KEY;
 use crate::kinds::standby::{Site, files};
 use crate::kinds::{Outcome, Trouble};
@@ -234,11 +235,12 @@ primary_slot_name = ''
             );
         }
         text += &format!("host all,replication {ROLE} all reject\n");
-        if closed.is_none() {
-            // The rule for checking the other databases comes last, so it overrides none of theirs.
-            let user = &self.server.settings.user;
-            let _ = writeln!(text, "{theirs}\nlocal all \"{user}\" peer");
-        }
+        let user = &self.server.settings.user;
+        let _ = match closed {
+            // The rule for the other databases comes last, so it overrides none of theirs.
+            None => writeln!(text, "{theirs}\nlocal all \"{user}\" peer"),
+            Some(_) => writeln!(text, "local {SPARE_DATABASE} \"{user}\" peer"),
+        };
         self.set_note("pg_hba.conf", Some(&text))
     }
 }
