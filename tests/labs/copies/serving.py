@@ -86,6 +86,21 @@ class Serving(Unrecorded):
             self.until_fault(standby, "/mnt/extra")
         return "a standby without a function's library was reported"
 
+    def unchecked_standby(self, _: Status) -> str:
+        primary, standby = self.well()
+
+        def is_checked() -> bool:
+            status = self.lab.status(primary)
+            self.lab.expect(not status.get("healthy"), "healthy before the standby's first check")
+            return "/mnt/extra" in json.dumps(status)
+
+        self.lab.lose(standby)
+        with self.library_on(primary):
+            self.lab.until_writes()
+            self.lab.bring(standby)
+            self.lab.until("the first check", is_checked, 0.05)
+        return "a standby that returned without a new library was never called healthy"
+
     def other_port(self, _: Status) -> str:
         _primary, standby = self.well()
         with self.setting("port = 5439", standby):
@@ -302,6 +317,7 @@ class Serving(Unrecorded):
             self.missing_locale,
             self.missing_collation,
             self.missing_extension,
+            self.unchecked_standby,
             self.other_port,
             self.unmounted_tablespace,
             self.mounted_log,

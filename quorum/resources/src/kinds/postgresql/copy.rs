@@ -324,6 +324,7 @@ impl Standby for DatabaseCopy {
         // These findings outlast the connection to the primary, because a failover depends on them.
         let faults = self.readiness.findings.faults.iter();
         sight.cannot_serve = faults.chain(&self.audit.cannot_serve).cloned().collect();
+        sight.is_unchecked = self.readiness.is_unchecked();
         self.hand_over_log(site, &mut sight);
         self.publish_altered_settings(site, &mut sight);
         Ok(sight)

@@ -139,6 +139,7 @@ impl DatabaseCopy {
                 Some("WAL replay has stalled, possibly because of a long-running query".into());
         }
         if is_attached {
+            self.readiness.check_first(&self.server, running);
             self.audit(site, running, &mut sight);
         }
         Ok(sight)

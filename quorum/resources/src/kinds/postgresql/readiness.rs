@@ -6,13 +6,20 @@
 use super::server::{RunningServer, Server};
 use super::session::{Session, refusal_reason};
 use crate::kinds::Trouble;
-use std::thread::{Builder, JoinHandle};
+use quorum_arbiter::internal::threads;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// The shortest pause between two checks.
 const PAUSE_MIN: Duration = Duration::from_secs(15);
 /// The pause grows by this much for each database, which bounds the load of the checks.
 const PAUSE_PER_DATABASE: Duration = Duration::from_millis(500);
+/// The pause after a check that has failed as a whole.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// The number of such failures in a row after which the last findings are no evidence.
+const FAILURES_MAX: u32 = 5;
+/// How long a standby waits for its first check, so that it is rarely reported as unchecked.
+const FIRST_CHECK_WAIT: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of faults, and of warnings, that one check reports.
 const FINDINGS_MAX: usize = 5;
@@ -39,34 +46,62 @@ pub(super) struct Findings {
 pub(super) struct Readiness {
     pub(super) findings: Findings,
     checked_at: Option<Instant>,
-    thread: Option<JoinHandle<Result<Findings, Trouble>>>,
+    has_findings: bool,
+    /// The number of checks that have failed since the last findings.
+    failures: u32,
+    pending: Option<Receiver<Result<Findings, Trouble>>>,
 }
 
 impl Readiness {
     /// Collects the result of a finished check, and begins the next one when it is due.
     pub(super) fn poll(&mut self, server: &Server, running: &RunningServer) {
-        if let Some(thread) = self.thread.take_if(|thread| thread.is_finished()) {
-            let panicked = |_| Err(Trouble("the check has crashed".into()));
-            self.record(thread.join().unwrap_or_else(panicked));
-        }
-        let pause = PAUSE_MIN.max(PAUSE_PER_DATABASE * self.findings.databases);
-        if self.thread.is_some() || self.checked_at.is_some_and(|at| at.elapsed() < pause) {
+        self.collect(Duration::ZERO);
+        let pause = match self.failures {
+            0 => PAUSE_MIN.max(PAUSE_PER_DATABASE * self.findings.databases),
+            _ => RETRY_PAUSE,
+        };
+        if self.pending.is_some() || self.checked_at.is_some_and(|at| at.elapsed() < pause) {
             return;
         }
         let (server, running) = (server.clone(), running.clone());
-        let thread = Builder::new().name("readiness".into());
-        match thread.spawn(move || check_server(&server, &running)) {
-            Ok(thread) => self.thread = Some(thread),
+        let (sender, result) = channel();
+        let check = move || drop(sender.send(check_server(&server, &running)));
+        match threads::spawn("readiness", check) {
+            Ok(_) => self.pending = Some(result),
             Err(why) => self.record(Err(Trouble(why.to_string()))),
+        }
+    }
+
+    /// Begins the first check unless it has begun, and waits briefly for its result.
+    pub(super) fn check_first(&mut self, server: &Server, running: &RunningServer) {
+        if self.checked_at.is_none() && self.pending.is_none() {
+            self.poll(server, running);
+            self.collect(FIRST_CHECK_WAIT);
+        }
+    }
+
+    /// Returns whether no recent check shows what this node can serve.
+    pub(super) const fn is_unchecked(&self) -> bool {
+        !self.has_findings || self.failures >= FAILURES_MAX
+    }
+
+    fn collect(&mut self, within: Duration) {
+        match self.pending.as_ref().map(|one| one.recv_timeout(within)) {
+            Some(Ok(result)) => self.record(result),
+            Some(Err(RecvTimeoutError::Disconnected)) => {
+                self.record(Err(Trouble("the check has crashed".into())));
+            }
+            Some(Err(RecvTimeoutError::Timeout)) | None => {}
         }
     }
 
     /// Stores a result. A check that has failed as a whole clears no fault.
     fn record(&mut self, result: Result<Findings, Trouble>) {
-        self.checked_at = Some(Instant::now());
+        (self.checked_at, self.pending) = (Some(Instant::now()), None);
         match result {
-            Ok(findings) => self.findings = findings,
+            Ok(findings) => (self.findings, self.has_findings, self.failures) = (findings, true, 0),
             Err(Trouble(why)) => {
+                self.failures = self.failures.saturating_add(1);
                 self.findings.warnings = vec![format!("cannot check its databases: {why}")];
             }
         }

@@ -194,6 +194,8 @@ pub struct CopyObservation {
     pub is_wait_in_force: bool,
     /// What clients would miss if this copy served them. The copy stays current.
     pub cannot_serve: Vec<String>,
+    /// Whether `cannot_serve` lacks the result of a recent check.
+    pub is_unchecked: bool,
     /// Why the copy cannot be filled anew.
     pub refill_obstacle: Option<String>,
     /// Problems that make the group unhealthy.
@@ -220,6 +222,7 @@ impl CopyObservation {
             content: None,
             is_wait_in_force: false,
             cannot_serve: Vec::new(),
+            is_unchecked: false,
             refill_obstacle: None,
             faults: Vec::new(),
             warnings: Vec::new(),

@@ -62,11 +62,16 @@ impl Replication {
             warnings.extend(missing_protection(cx, group));
         }
         let trouble = report.trouble.as_ref().filter(|_| is_named);
+        let mut faults: Vec<String> = trouble.into_iter().cloned().chain(report.faults).collect();
+        let is_standby = report.leads.is_none() && leader.is_some_and(|one| one.leads.is_some());
+        if report.is_unchecked && is_standby && state == "current" {
+            faults.push("is still checking whether it can serve".to_owned());
+        }
         DataCopy::from(Fields::<DataCopy> {
             lag_bytes: leader.and_then(|leader| leader.lags.get(&node.name).copied()),
             timeline: report.timeline,
             asynchronous: group.replication.is_asynchronous(&node.name) && !is_named,
-            faults: trouble.into_iter().cloned().chain(report.faults).collect(),
+            faults,
             warnings,
             group: group.name.clone(),
             node: node.name.clone(),

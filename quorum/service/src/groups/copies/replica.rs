@@ -661,6 +661,7 @@ impl Replica {
                 .collect::<Vec<String>>()
         };
         report.faults = lines(|observation| &observation.cannot_serve);
+        report.is_unchecked = observations.iter().any(|one| one.is_unchecked);
         report.cannot_serve = report.faults.first().cloned();
         report
             .faults

@@ -65,6 +65,8 @@ pub(crate) struct Report {
     pub(super) contents: Option<Contents>,
     /// The first of the faults that clients would notice if the copies served them.
     pub(super) cannot_serve: Option<String>,
+    /// Whether `cannot_serve` lacks the result of a recent check.
+    pub(super) is_unchecked: bool,
     /// Why the copies cannot be filled anew.
     pub(super) refill_obstacle: Option<String>,
 }
