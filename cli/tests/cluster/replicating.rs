@@ -42,28 +42,12 @@ fn was_program_called(world: &World, begin: &str, input: &str) -> bool {
 #[test]
 fn a_stale_copy_is_promoted_only_when_an_operator_accepts_the_loss() {
     let world = World::cluster(&["a", "b"]);
-    let program = world.file("mirrored");
-    std::fs::write(&program, MOCK_MIRROR_SCRIPT).unwrap();
-    let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(&program, executable).unwrap();
     let run = |args: &[&str]| world.run("b", args);
     run(&[
         "group", "create", "db", "--prefer", "a", "--", "sleep", "600",
     ])
     .done();
-    let command = format!("command={}", program.display());
-    until("the nodes to know that both can replicate", || {
-        let added = run(&[
-            "resource",
-            "add",
-            "db.data",
-            "program",
-            &command,
-            "standbys=yes",
-        ]);
-        let message = added.document["error"].to_string();
-        (!message.contains("has not confirmed")).then(|| added.done())
-    });
+    add_replicated_resource(&world, MOCK_MIRROR_SCRIPT);
     let until_copies = |wanted: [&str; 2]| {
         until(wanted[1], || (copies(&world, "b") == wanted).then_some(()));
     };
@@ -113,26 +97,35 @@ fn a_stale_copy_is_promoted_only_when_an_operator_accepts_the_loss() {
 
 /// Creates the group on `only`, with `script` as its replicated resource.
 fn create_group(world: &World, script: &str, only: &str) {
+    let run = |args: &[&str]| world.run("b", args).done();
+    run(&[
+        "group", "create", "db", "--only", only, "--", "sleep", "600",
+    ]);
+    run(&["group", "stop", "db"]);
+    add_replicated_resource(world, script);
+}
+
+fn add_replicated_resource(world: &World, script: &str) {
     let program = world.file("mirrored");
     if !program.exists() {
         std::fs::write(&program, script).unwrap();
         let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&program, executable).unwrap();
     }
+    let run = |args: &[&str]| world.run("b", args);
     let command = format!("command={}", program.display());
-    let run = |args: &[&str]| world.run("b", args).done();
-    run(&[
-        "group", "create", "db", "--only", only, "--", "sleep", "600",
-    ]);
-    run(&["group", "stop", "db"]);
-    run(&[
-        "resource",
-        "add",
-        "db.data",
-        "program",
-        &command,
-        "standbys=yes",
-    ]);
+    until("the nodes to know that both can replicate", || {
+        let added = run(&[
+            "resource",
+            "add",
+            "db.data",
+            "program",
+            &command,
+            "standbys=yes",
+        ]);
+        let message = added.document["error"].to_string();
+        (!message.contains("has not confirmed")).then(|| added.done())
+    });
 }
 
 fn until_both_are_current(world: &World) {
