@@ -18,6 +18,7 @@ mod refusals;
 mod replica;
 mod report;
 mod resource_copy;
+mod worker_input;
 
 pub(crate) use refusals::{location_refusal, missing_reply_refusal, stored_consent_refusal};
 pub(crate) use report::Reports;
@@ -41,12 +42,12 @@ use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
 use quorum_resources::kinds::Place;
 use quorum_resources::kinds::standby::{Peer, Site};
-use replica::{WorkerInput, WorkerMessage};
 use report::Report;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
+use worker_input::{WorkerInput, WorkerMessage};
 
 /// The author name used for every change to a group's record of current copies.
 pub(crate) const AUTHOR: &str = "copies";

@@ -8,7 +8,8 @@
 //! | `refilled`, durable | the last refill request that was carried out |
 //! | one below `joined`, never removed | the incarnation of the group that the copy belongs to |
 
-use super::replica::{WorkerInput, one_line};
+use super::replica::one_line;
+use super::worker_input::WorkerInput;
 use data_encoding::HEXLOWER;
 use quorum_core::copies::internal::{
     Circumstances, Comparison, Content, is_recorded, set_circumstances,

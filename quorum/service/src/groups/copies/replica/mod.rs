@@ -1,25 +1,27 @@
 //! The thread of one replicated group. It inspects this node's copies, asks the replica controller
 //! ([`ReplicaController`]) for the next action, and performs it.
 
+mod link;
+mod reporting;
+
 use super::CopyEvent;
 use super::contents::Contents;
-use super::report::{Keys, Report};
 use super::resource_copy::ResourceCopy;
+use super::worker_input::{WorkerInput, WorkerMessage};
+use link::{End, ServiceLink};
 use quorum_arbiter::host::node_files::Places;
-use quorum_core::copies::internal::{Content, circumstances};
 use quorum_core::copies::{
-    Action, Data, Inspection, Lineage, MissingMarkReason, Phase, Question, ReplicaController,
-    ReplicationContext, Role,
+    Action, Data, Inspection, Question, ReplicaController, ReplicationContext, Role,
 };
 use quorum_core::ids::Position;
 use quorum_resources::kinds::standby::gate::{self, Permission};
-use quorum_resources::kinds::standby::{CopyObservation, Progress, Site, files};
-use quorum_resources::kinds::{Outcome, Place, Trouble};
+use quorum_resources::kinds::standby::{Progress, files};
+use quorum_resources::kinds::{Outcome, Trouble};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
 /// Interval between inspections while the group runs on another node.
@@ -35,9 +37,6 @@ const GATE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Interval at which the recorded marks advance to keep up with writes. A mark is a point in the
 /// data's history that every current copy contains.
 const MARK_ADVANCE_INTERVAL: Duration = Duration::from_mins(1);
-/// Interval between updates of the reported lags. Updates are rate-limited because each one goes to
-/// all nodes.
-const LAG_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout after which an unanswered proposal is made again.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The initial pause after a failed step. It doubles up to `PAUSE_MAX`.
@@ -47,62 +46,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// errors.
 const REPORT_ERROR_AFTER: Duration = Duration::from_secs(5);
 const TEXT_MAX: usize = 400;
-
-/// The state that the service passes to a group's thread.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct WorkerInput {
-    pub(super) duty: ReplicationContext,
-    pub(super) site: Site,
-    /// Whether an operator has put the group on hold.
-    pub(super) is_held: bool,
-    /// The replicated resources.
-    pub(super) places: Vec<Place>,
-    /// The replication passwords of the primaries that are open to clients, on the node that runs
-    /// the group.
-    pub(super) keys: Keys,
-    /// The replication passwords of the primaries that are running but not yet open to clients, on
-    /// the node that runs the group.
-    pub(super) closed_keys: Keys,
-    /// The histories of all primaries on the group's node.
-    pub(super) lineages: BTreeMap<String, String>,
-    /// The id of the current query from the group's node.
-    pub(super) query: Option<String>,
-    /// The last reply of each other node: the query's id, and that node's histories by resource.
-    pub(super) answers: BTreeMap<String, (String, BTreeMap<String, String>)>,
-    /// What the copies of each other node hold.
-    pub(super) contents: BTreeMap<String, Contents>,
-    /// Whether the primary runs under a qctl version that does not report its content.
-    pub(super) has_older_primary: bool,
-    /// Distinguishes this group from earlier ones of the same name, also of another cluster.
-    pub(super) incarnation: String,
-}
-
-impl WorkerInput {
-    pub(super) fn assignment(&self) -> Option<Position> {
-        self.duty.assignment.as_ref().map(|one| one.at)
-    }
-
-    /// Returns the group's assignment as text, if the group is assigned to this node.
-    pub(super) fn own_assignment(&self) -> Option<String> {
-        let assignment = self.duty.assignment.as_ref();
-        let own = assignment.filter(|one| one.node == self.duty.me);
-        own.map(|one| one.at.to_string())
-    }
-
-    /// The history of this resource's primary on another node.
-    pub(super) fn lineage(&self, resource: &str) -> Option<Lineage> {
-        self.lineages.get(resource)?.parse().ok()
-    }
-}
-
-pub(super) enum WorkerMessage {
-    Input(Box<WorkerInput>),
-    /// The reply to a proposal: the proposal's number and the position of its log entry. The
-    /// position is `None` if the proposal was refused.
-    Reply(u64, Option<Position>),
-    /// This node no longer keeps a copy.
-    Retire,
-}
 
 /// Starts the thread. When the sender is dropped, the thread exits and leaves the copies unchanged.
 pub(super) fn start(
@@ -122,102 +65,13 @@ pub(super) fn start(
         if let Ok(Ok(lock)) = &lock {
             let _or_without = lock.lock();
         }
-        let link = ServiceLink {
-            inbox,
-            emit: Box::new(emit),
-            input,
-            answer: None,
-            end: None,
-            report: Report {
-                is_answering: true,
-                ..Report::default()
-            },
-            sent: None,
-            filling: None,
-        };
+        let link = ServiceLink::new(inbox, Box::new(emit), input);
         Replica::new(link, state_dir, joined_dir).run();
     };
     std::thread::Builder::new()
         .name("copies".into())
         .spawn(run)?;
     Ok(sender)
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
-    Leave,
-    Retire,
-}
-
-/// The thread's connection to the service.
-struct ServiceLink {
-    inbox: Receiver<WorkerMessage>,
-    emit: Box<dyn Fn(CopyEvent)>,
-    input: WorkerInput,
-    answer: Option<(u64, Option<Position>)>,
-    end: Option<End>,
-    report: Report,
-    sent: Option<Report>,
-    /// When this copy was first seen receiving the primary's data, and its progress at that time.
-    filling: Option<(Instant, u16)>,
-}
-
-impl ServiceLink {
-    /// Drains the inbox, waiting at most `within` for the first message. Returns whether there was
-    /// any.
-    fn drain_inbox(&mut self, mut within: Duration) -> bool {
-        let mut has_message = false;
-        while self.end.is_none() {
-            match self.inbox.recv_timeout(std::mem::take(&mut within)) {
-                Ok(WorkerMessage::Input(input)) => self.input = *input,
-                Ok(WorkerMessage::Reply(number, entry)) => self.answer = Some((number, entry)),
-                Ok(WorkerMessage::Retire) => self.end = Some(End::Retire),
-                Err(RecvTimeoutError::Disconnected) => self.end = Some(End::Leave),
-                Err(RecvTimeoutError::Timeout) => return has_message,
-            }
-            has_message = true;
-        }
-        true
-    }
-
-    fn send_report(&mut self) {
-        if self.sent.as_ref() != Some(&self.report) {
-            self.sent = Some(self.report.clone());
-            (self.emit)(CopyEvent::Report(Box::new(self.report.clone())));
-        }
-    }
-
-    /// Records the progress of copying the primary's data, in thousandths, and estimates the
-    /// remaining time.
-    fn record_fill_progress(&mut self, filled: Option<u16>) {
-        let first = filled.map(|filled| {
-            let earlier = self.filling.filter(|(_, first)| *first <= filled);
-            earlier.unwrap_or((Instant::now(), filled))
-        });
-        self.filling = first;
-        self.report.percent = filled.and_then(|filled| u8::try_from(filled / 10).ok());
-        self.report.left_s = first.zip(filled).and_then(|((since, first), filled)| {
-            let rest = since.elapsed() * u32::from(1000u16.saturating_sub(filled));
-            Some(rest.checked_div(u32::from(filled - first))?.as_secs())
-        });
-    }
-
-    /// Reports the progress of a long action, and aborts the action if the group has moved.
-    fn report_progress(
-        &mut self,
-        began: Option<Position>,
-        doing: &str,
-        filled: Option<u16>,
-    ) -> Outcome {
-        self.drain_inbox(Duration::ZERO);
-        self.report.doing = Some(one_line(doing));
-        self.record_fill_progress(filled);
-        self.send_report();
-        match self.end.is_none() && self.input.assignment() == began {
-            true => Ok(()),
-            false => Err(Trouble("the group has moved in the meantime".into())),
-        }
-    }
 }
 
 struct Replica {
@@ -555,143 +409,6 @@ impl Replica {
         Ok(copies)
     }
 
-    fn report_roles(&mut self, input: &WorkerInput, copies: &[Inspection]) {
-        let (own, report) = (input.own_assignment(), &mut self.link.report);
-        let keys = |is_meant: fn(&Inspection) -> bool| {
-            let meant = self
-                .parts
-                .iter()
-                .zip(copies)
-                .filter(|(_, copy)| is_meant(copy));
-            let key = |(part, copy): (&ResourceCopy, &Inspection)| {
-                Some((copy.resource.clone(), gate::key(&part.dir, own.as_ref()?)?))
-            };
-            Keys(meant.filter_map(key).collect())
-        };
-        report.keys = keys(Inspection::is_open);
-        report.closed_keys = keys(|copy| copy.phase == Phase::Closed);
-        report.leads = own.clone().filter(|_| !report.keys.0.is_empty());
-        report.closed = own.filter(|_| !report.closed_keys.0.is_empty());
-        let history = |copy: &Inspection| {
-            let mut lineage = copy
-                .lineage
-                .clone()
-                .filter(|_| copy.look.role == Role::Primary)?;
-            // Omit the position, which changes constantly. Standbys need only the list of primary
-            // starts.
-            lineage.position = 0;
-            Some((copy.resource.clone(), lineage.to_string()))
-        };
-        report.lineages = copies.iter().filter_map(history).collect();
-        let looks = || copies.iter().map(|copy| &copy.look);
-        let follows = input.assignment();
-        let follows = follows.filter(|_| looks().all(|look| look.role == Role::Follows(follows)));
-        report.follows = follows.map(|at| at.to_string());
-        report.has_looked = true;
-        report.has_data = looks().any(|look| look.data == Data::Whole);
-        report.is_whole = looks().all(|look| look.data == Data::Whole);
-        report.is_partial = looks().any(|look| matches!(look.data, Data::Empty | Data::Partial));
-        report.doing = None;
-    }
-
-    fn report_contents(
-        &mut self,
-        input: &WorkerInput,
-        copies: &[Inspection],
-        observations: &[CopyObservation],
-    ) {
-        let contents = self.link.report.contents.get_or_insert_default();
-        let record = input.duty.record.as_ref();
-        contents.leading.clear();
-        if record.is_some_and(|record| record.accepted.is_some()) {
-            contents.initial.clear();
-        }
-        for (copy, observation) in copies.iter().zip(observations) {
-            let content = observation.content.clone().unwrap_or(Content::Opaque);
-            if copy.is_open() {
-                contents
-                    .leading
-                    .insert(copy.resource.clone(), content.into());
-            } else if record.is_none()
-                && (copy.phase == Phase::Steady || input.own_assignment().is_none())
-            {
-                contents
-                    .initial
-                    .insert(copy.resource.clone(), content.into());
-            }
-        }
-    }
-
-    fn report_health(
-        &mut self,
-        input: &WorkerInput,
-        copies: &[Inspection],
-        observations: Vec<CopyObservation>,
-    ) {
-        self.link.record_fill_progress(
-            observations
-                .iter()
-                .filter_map(|observation| observation.filled)
-                .min(),
-        );
-        let (record, report) = (input.duty.record.as_ref(), &mut self.link.report);
-        let lack = |copy: &Inspection| {
-            let lineage = copy
-                .lineage
-                .as_ref()
-                .filter(|_| copy.look.role != Role::Primary)?;
-            lineage.lacks(record?.marks.get(&copy.resource)?)
-        };
-        let is_named = record.is_some_and(|record| record.is_current_on(&input.duty.me));
-        let mut lacks = copies.iter().filter_map(lack);
-        let lack = lacks.find(|lack| is_named || *lack == MissingMarkReason::OtherData);
-        report.is_foreign = lack == Some(MissingMarkReason::OtherData);
-        let flaw = observations
-            .iter()
-            .find_map(|observation| observation.flaw.as_deref());
-        report.flaw = flaw
-            .map(one_line)
-            .or(lack.map(|lack| format!("the copy {lack}")))
-            .or_else(|| copies.iter().find_map(|copy| why_left_alone(input, copy)));
-        let lines = |of: fn(&CopyObservation) -> &Vec<String>| {
-            observations
-                .iter()
-                .flat_map(of)
-                .map(|text| one_line(text))
-                .collect::<Vec<String>>()
-        };
-        report.faults = lines(|observation| &observation.cannot_serve);
-        report.is_unchecked = observations.iter().any(|one| one.is_unchecked);
-        report.cannot_serve = report.faults.first().cloned();
-        report
-            .faults
-            .extend(lines(|observation| &observation.faults));
-        report.refill_obstacle = observations
-            .iter()
-            .find_map(|one| one.refill_obstacle.clone());
-        report.warnings = lines(|observation| &observation.warnings);
-        report.timeline = observations
-            .iter()
-            .find_map(|observation| observation.timeline);
-        let mut lags = BTreeMap::new();
-        for (node, (_, lag)) in observations
-            .iter()
-            .flat_map(|observation| &observation.replayed)
-        {
-            *lags.entry(node.clone()).or_default() += *lag;
-        }
-        let is_due = self
-            .lags_at
-            .is_none_or(|at| at.elapsed() > LAG_REPORT_INTERVAL);
-        if is_due || !lags.keys().eq(report.lags.keys()) {
-            (report.lags, self.lags_at) = (lags, Some(Instant::now()));
-        }
-        let facts = copies.iter().zip(observations);
-        report.facts = facts
-            .map(|(copy, observation)| (copy.resource.clone(), observation.facts))
-            .collect();
-    }
-
     /// Performs an action. Returns whether the next action may follow soon.
     fn perform(&mut self, input: &WorkerInput, action: Action) -> Result<bool, Trouble> {
         let (site, began, link) = (&input.site, input.assignment(), &mut self.link);
@@ -771,26 +488,6 @@ impl Replica {
         self.backoff = Some((at, Instant::now() + self.pause));
         followed.map(|()| true)
     }
-}
-
-/// Explains why a copy does not follow the open primary, if that needs an operator.
-fn why_left_alone(input: &WorkerInput, copy: &Inspection) -> Option<String> {
-    let is_apart = copy.look.role == Role::Apart && input.keys.0.contains_key(&copy.resource);
-    let primary = &input.site.primary().filter(|_| is_apart)?.name;
-    let (group, me) = (&input.duty.group, &input.duty.me);
-    if circumstances(copy).is_held {
-        return Some(format!(
-            "it is not started during a hold; run: qctl group unhold {group}"
-        ));
-    }
-    let comparison = circumstances(copy).comparison.as_ref()?;
-    (!comparison.is_contained_in(primary)).then(|| {
-        format!(
-            "it may have writes that {primary} lacks, and was left unchanged. To discard it: qctl \
-             group refill {group} --on {me} --yes. To keep only this copy, stop {group} and run: \
-             qctl group start {group} --from {me} --yes"
-        )
-    })
 }
 
 /// Converts a tool's output to a single line of limited length.

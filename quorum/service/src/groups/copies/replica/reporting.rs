@@ -1,0 +1,174 @@
+//! Turns an inspection of a group's copies into the report for the other nodes.
+
+use super::{Replica, one_line};
+use crate::groups::copies::report::Keys;
+use crate::groups::copies::resource_copy::ResourceCopy;
+use crate::groups::copies::worker_input::WorkerInput;
+use quorum_core::copies::internal::{Content, circumstances};
+use quorum_core::copies::{Data, Inspection, MissingMarkReason, Phase, Role};
+use quorum_resources::kinds::standby::{CopyObservation, gate};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// Interval between updates of the reported lags. Updates are rate-limited because each one goes to
+/// all nodes.
+const LAG_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Replica {
+    pub(super) fn report_roles(&mut self, input: &WorkerInput, copies: &[Inspection]) {
+        let (own, report) = (input.own_assignment(), &mut self.link.report);
+        let keys = |is_meant: fn(&Inspection) -> bool| {
+            let meant = self
+                .parts
+                .iter()
+                .zip(copies)
+                .filter(|(_, copy)| is_meant(copy));
+            let key = |(part, copy): (&ResourceCopy, &Inspection)| {
+                Some((copy.resource.clone(), gate::key(&part.dir, own.as_ref()?)?))
+            };
+            Keys(meant.filter_map(key).collect())
+        };
+        report.keys = keys(Inspection::is_open);
+        report.closed_keys = keys(|copy| copy.phase == Phase::Closed);
+        report.leads = own.clone().filter(|_| !report.keys.0.is_empty());
+        report.closed = own.filter(|_| !report.closed_keys.0.is_empty());
+        let history = |copy: &Inspection| {
+            let mut lineage = copy
+                .lineage
+                .clone()
+                .filter(|_| copy.look.role == Role::Primary)?;
+            // Omit the position, which changes constantly. Standbys need only the list of primary
+            // starts.
+            lineage.position = 0;
+            Some((copy.resource.clone(), lineage.to_string()))
+        };
+        report.lineages = copies.iter().filter_map(history).collect();
+        let looks = || copies.iter().map(|copy| &copy.look);
+        let follows = input.assignment();
+        let follows = follows.filter(|_| looks().all(|look| look.role == Role::Follows(follows)));
+        report.follows = follows.map(|at| at.to_string());
+        report.has_looked = true;
+        report.has_data = looks().any(|look| look.data == Data::Whole);
+        report.is_whole = looks().all(|look| look.data == Data::Whole);
+        report.is_partial = looks().any(|look| matches!(look.data, Data::Empty | Data::Partial));
+        report.doing = None;
+    }
+
+    pub(super) fn report_contents(
+        &mut self,
+        input: &WorkerInput,
+        copies: &[Inspection],
+        observations: &[CopyObservation],
+    ) {
+        let contents = self.link.report.contents.get_or_insert_default();
+        let record = input.duty.record.as_ref();
+        contents.leading.clear();
+        if record.is_some_and(|record| record.accepted.is_some()) {
+            contents.initial.clear();
+        }
+        for (copy, observation) in copies.iter().zip(observations) {
+            let content = observation.content.clone().unwrap_or(Content::Opaque);
+            if copy.is_open() {
+                contents
+                    .leading
+                    .insert(copy.resource.clone(), content.into());
+            } else if record.is_none()
+                && (copy.phase == Phase::Steady || input.own_assignment().is_none())
+            {
+                contents
+                    .initial
+                    .insert(copy.resource.clone(), content.into());
+            }
+        }
+    }
+
+    pub(super) fn report_health(
+        &mut self,
+        input: &WorkerInput,
+        copies: &[Inspection],
+        observations: Vec<CopyObservation>,
+    ) {
+        self.link.record_fill_progress(
+            observations
+                .iter()
+                .filter_map(|observation| observation.filled)
+                .min(),
+        );
+        let (record, report) = (input.duty.record.as_ref(), &mut self.link.report);
+        let lack = |copy: &Inspection| {
+            let lineage = copy
+                .lineage
+                .as_ref()
+                .filter(|_| copy.look.role != Role::Primary)?;
+            lineage.lacks(record?.marks.get(&copy.resource)?)
+        };
+        let is_named = record.is_some_and(|record| record.is_current_on(&input.duty.me));
+        let mut lacks = copies.iter().filter_map(lack);
+        let lack = lacks.find(|lack| is_named || *lack == MissingMarkReason::OtherData);
+        report.is_foreign = lack == Some(MissingMarkReason::OtherData);
+        let flaw = observations
+            .iter()
+            .find_map(|observation| observation.flaw.as_deref());
+        report.flaw = flaw
+            .map(one_line)
+            .or(lack.map(|lack| format!("the copy {lack}")))
+            .or_else(|| copies.iter().find_map(|copy| why_left_alone(input, copy)));
+        let lines = |of: fn(&CopyObservation) -> &Vec<String>| {
+            observations
+                .iter()
+                .flat_map(of)
+                .map(|text| one_line(text))
+                .collect::<Vec<String>>()
+        };
+        report.faults = lines(|observation| &observation.cannot_serve);
+        report.is_unchecked = observations.iter().any(|one| one.is_unchecked);
+        report.cannot_serve = report.faults.first().cloned();
+        report
+            .faults
+            .extend(lines(|observation| &observation.faults));
+        report.refill_obstacle = observations
+            .iter()
+            .find_map(|one| one.refill_obstacle.clone());
+        report.warnings = lines(|observation| &observation.warnings);
+        report.timeline = observations
+            .iter()
+            .find_map(|observation| observation.timeline);
+        let mut lags = BTreeMap::new();
+        for (node, (_, lag)) in observations
+            .iter()
+            .flat_map(|observation| &observation.replayed)
+        {
+            *lags.entry(node.clone()).or_default() += *lag;
+        }
+        let is_due = self
+            .lags_at
+            .is_none_or(|at| at.elapsed() > LAG_REPORT_INTERVAL);
+        if is_due || !lags.keys().eq(report.lags.keys()) {
+            (report.lags, self.lags_at) = (lags, Some(Instant::now()));
+        }
+        let facts = copies.iter().zip(observations);
+        report.facts = facts
+            .map(|(copy, observation)| (copy.resource.clone(), observation.facts))
+            .collect();
+    }
+}
+
+/// Explains why a copy does not follow the open primary, if that needs an operator.
+fn why_left_alone(input: &WorkerInput, copy: &Inspection) -> Option<String> {
+    let is_apart = copy.look.role == Role::Apart && input.keys.0.contains_key(&copy.resource);
+    let primary = &input.site.primary().filter(|_| is_apart)?.name;
+    let (group, me) = (&input.duty.group, &input.duty.me);
+    if circumstances(copy).is_held {
+        return Some(format!(
+            "it is not started during a hold; run: qctl group unhold {group}"
+        ));
+    }
+    let comparison = circumstances(copy).comparison.as_ref()?;
+    (!comparison.is_contained_in(primary)).then(|| {
+        format!(
+            "it may have writes that {primary} lacks, and was left unchanged. To discard it: qctl \
+             group refill {group} --on {me} --yes. To keep only this copy, stop {group} and run: \
+             qctl group start {group} --from {me} --yes"
+        )
+    })
+}
