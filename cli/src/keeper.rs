@@ -8,6 +8,7 @@ use clap::Parser;
 use quorum::keeper::{self, DeadlineAction, KeeperArgs, keep};
 use quorum::kinds::worker;
 use quorum::monitor::{self, Monitor, Settings, end_everything};
+use quorum_arbiter::internal::template;
 use quorum_resources::kinds::CANNOT_RUN_HERE;
 use quorum_resources::{check_program, launch, watchdog};
 use quorum_service::hook::runner;
@@ -23,6 +24,9 @@ pub(crate) enum Role {
     /// The keeper that supervises a command for qctl
     #[command(name = keeper::ROLE, hide = true)]
     Keeper(Args),
+    /// The process from which a monitor forks its keepers
+    #[command(skip)]
+    Template(RawFd),
     /// The monitor of the groups that a cluster node runs
     #[command(name = monitor::ROLE, hide = true)]
     Monitor(MonitorArgs),
@@ -63,6 +67,10 @@ impl Role {
     /// the full parser, which would dominate a helper process's time and memory use. A node runs
     /// one helper process for each resource.
     pub(crate) fn from_arguments(arguments: &[OsString]) -> Option<Self> {
+        // A parser would leave gaps all over the heap, and each keeper would copy those pages.
+        if let Some(socket) = template::requested_socket(arguments) {
+            return Some(Self::Template(socket));
+        }
         let first = arguments.get(1)?;
         [
             keeper::ROLE,
@@ -84,6 +92,9 @@ impl Role {
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         match self {
             Self::Keeper(args) => args.run(),
+            Self::Template(socket) => template::serve(socket)
+                .map(|()| Exit::Done)
+                .map_err(|error| io_failure("cannot supervise the command", &error)),
             Self::Monitor(args) => args.run(),
             Self::Watchdog(args) => args.run(),
             Self::Worker(args) => args.run(),
@@ -194,7 +205,11 @@ impl MonitorArgs {
         let mut settings = Settings::new(self.socket);
         settings.with_cgroups = !self.without_cgroups;
         let monitor = Monitor::new(&settings);
-        let ended = monitor.and_then(Monitor::run);
+        let ended = monitor.and_then(|monitor| {
+            // Without a template, keepers only need more memory.
+            let _best_effort = template::start();
+            monitor.run()
+        });
         ended.map_err(|error| io_failure("cannot supervise groups", &error))?;
         Ok(Exit::Done)
     }

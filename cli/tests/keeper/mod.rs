@@ -10,4 +10,5 @@ mod groups;
 mod priority;
 mod shutdown;
 mod sick_host;
+mod template;
 mod world;

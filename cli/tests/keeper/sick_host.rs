@@ -1,5 +1,6 @@
 //! Freezing needs nothing that can run out, and a process that is stuck in the kernel is reported.
 
+use super::template::template_of;
 use super::world::{
     Service, World, deadline_in_ms, distant_deadline, freezer_options, parent, state, until,
 };
@@ -14,6 +15,7 @@ use quorum_resources::kinds::{Place, worker};
 
 /// Starts a group of one process, and returns that process.
 fn start_sleeper(world: &World, service: &Service, name: &str, deadline: Instant) -> i32 {
+    template_of(world);
     service.start_group(&world.start_request(name, "echo $$ > $OUT; exec sleep 1000", deadline));
     world.wait_for_number_in_file(name)
 }
@@ -100,6 +102,7 @@ fn lack_of_threads_fails_one_start_and_no_other_group() {
     let world = World::new(&[]);
     let service = world.service();
     let bystander = start_sleeper(&world, &service, "web", distant_deadline());
+    let template_limit = TaskLimit::new(template_of(&world), 0);
     for spare in [1, 0] {
         let Some(_limit) = TaskLimit::new(world.monitor_pid(), spare) else {
             return;
@@ -112,6 +115,7 @@ fn lack_of_threads_fails_one_start_and_no_other_group() {
             "{started:?}"
         );
     }
+    drop(template_limit);
     assert_eq!(service.status("web").unwrap().processes, [bystander]);
     start_sleeper(&world, &service, "mail", distant_deadline());
 }

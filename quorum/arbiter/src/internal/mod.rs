@@ -5,3 +5,8 @@ pub mod descriptors;
 pub mod memory;
 pub mod oom;
 pub mod threads;
+
+/// The process from which a monitor forks its keepers.
+pub mod template {
+    pub use crate::keeper::template::{requested_socket, serve, start, stop};
+}

@@ -112,7 +112,15 @@ pub struct KeeperArgs {
 /// Fails if the system denies a resource that the keeper needs. The command has not been started in
 /// that case.
 pub fn keep(charge: KeeperArgs) -> io::Result<()> {
-    Keeper::new(&charge)?.run(&charge)
+    keep_with_environment(&charge, &[])
+}
+
+/// Like [`keep`], with additional variables for the command.
+pub(super) fn keep_with_environment(
+    charge: &KeeperArgs,
+    environment: &[(OsString, OsString)],
+) -> io::Result<()> {
+    Keeper::new(charge)?.run(charge, environment)
 }
 
 struct Keeper {
@@ -232,14 +240,14 @@ impl Keeper {
         })
     }
 
-    fn run(mut self, charge: &KeeperArgs) -> io::Result<()> {
+    fn run(mut self, charge: &KeeperArgs, environment: &[(OsString, OsString)]) -> io::Result<()> {
         if !self.may_start() {
             self.send_report(Report::NotStarted {
                 errno: DEADLINE_EXPIRED_ERRNO,
             });
             return Ok(());
         }
-        let pid = match start_command(charge) {
+        let pid = match start_command(charge, environment) {
             Ok(pid) => pid,
             Err(error) => {
                 let errno = error.raw_os_error().unwrap_or(0);
@@ -577,10 +585,11 @@ fn clock() -> Duration {
 }
 
 /// Starts the command in its own process group. The kernel kills the command if the keeper dies.
-fn start_command(charge: &KeeperArgs) -> io::Result<Pid> {
+fn start_command(charge: &KeeperArgs, environment: &[(OsString, OsString)]) -> io::Result<Pid> {
     let (program, arguments) = charge.command.split_first().ok_or(Errno::EINVAL)?;
     let mut child = Command::new(program);
     child.args(arguments).process_group(0);
+    child.envs(environment.iter().map(|(name, value)| (name, value)));
     if let Some(directory) = &charge.directory {
         child.current_dir(directory);
     }

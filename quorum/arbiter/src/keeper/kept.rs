@@ -8,6 +8,7 @@ use super::keep::DeadlineAction;
 use super::message::{KeeperOrder, Report, nanoseconds};
 use super::pre_exec::pass_descriptors;
 use super::spawned::{SpawnedChild, kill_orphans, wait_for_exit};
+use super::template::fork_keeper;
 use crate::arbiter::Ownership;
 use crate::internal::threads::{self, ReservedThread};
 use nix::unistd::Pid;
@@ -28,18 +29,21 @@ const SEND_TIMEOUT: Duration = Duration::from_millis(10);
 /// Interval between attempts to kill the processes that a dead keeper left behind.
 const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Size of the buffer for a keeper's reports. A monitor locks one for each resource.
+const REPORT_BUFFER_BYTES: usize = 128;
+
 /// What to run, and for how long.
 #[derive(Debug)]
 pub struct Job {
-    command: Vec<OsString>,
-    until: Instant,
-    at_the_end: DeadlineAction,
-    environment: Vec<(OsString, OsString)>,
-    directory: Option<PathBuf>,
-    cgroup: Option<Cgroup>,
-    locks: Vec<OwnedFd>,
-    deadline: Option<OwnedFd>,
-    output: Option<OwnedFd>,
+    pub(super) command: Vec<OsString>,
+    pub(super) until: Instant,
+    pub(super) at_the_end: DeadlineAction,
+    pub(super) environment: Vec<(OsString, OsString)>,
+    pub(super) directory: Option<PathBuf>,
+    pub(super) cgroup: Option<Cgroup>,
+    pub(super) locks: Vec<OwnedFd>,
+    pub(super) deadline: Option<OwnedFd>,
+    pub(super) output: Option<OwnedFd>,
 }
 
 impl Job {
@@ -138,58 +142,10 @@ impl SupervisedCommand {
     /// Fails if the keeper cannot be started.
     pub fn start(job: Job, notify: impl FnMut(CommandUpdate) + Send + 'static) -> io::Result<Self> {
         nix::sys::prctl::set_child_subreaper(true)?;
-        let (ours, theirs) = UnixStream::pair()?;
-        ours.set_write_timeout(Some(SEND_TIMEOUT))?;
         let listener = ReservedThread::new("keeper-reports")?;
         let family = Family::prepared(None, job.cgroup.clone());
-        let mut keeper = Command::new("/proc/self/exe");
-        // Give the keeper a distinct process name. If this program is killed by name, the keeper
-        // then survives and can kill the command.
-        keeper
-            .arg0("cmd-keeper")
-            .arg(ROLE)
-            .arg(format!("--channel={}", theirs.as_raw_fd()))
-            .arg(format!(
-                "--until-ns={}",
-                nanoseconds(job.until.elapsed_since_zero())
-            ));
-        match job.at_the_end {
-            DeadlineAction::Stop { grace } => {
-                keeper.arg(format!("--loss-grace-ns={}", nanoseconds(grace)));
-            }
-            DeadlineAction::Freeze => {
-                keeper.arg("--freeze");
-            }
-        }
-        if let Some(deadline) = &job.deadline {
-            keeper.arg(format!("--deadline={}", deadline.as_raw_fd()));
-        }
-        if let Some(directory) = &job.directory {
-            keeper.arg("--directory").arg(directory);
-        }
-        if let Some(cgroup) = &job.cgroup {
-            keeper.arg("--cgroup").arg(cgroup.directory());
-        }
-        keeper
-            .arg("--")
-            .args(&job.command)
-            // systemd's variables are meant for this process; the command has no watchdog to feed.
-            .env_remove("NOTIFY_SOCKET")
-            .env_remove("WATCHDOG_USEC")
-            .env_remove("WATCHDOG_PID")
-            .envs(job.environment)
-            .process_group(0);
-        if let Some(output) = job.output {
-            keeper.stdout(output.try_clone()?).stderr(output);
-        }
-        let mut handed = job.locks;
-        handed.push(theirs.into());
-        handed.extend(job.deadline);
-        pass_descriptors(&mut keeper, handed);
-        let process = SpawnedChild::start(&mut keeper)?;
-        // The `Command` owns the descriptors passed to the child. Only our end of the socket may
-        // stay open here.
-        drop(keeper);
+        let left = Family::new(None, job.cgroup.clone());
+        let (process, ours) = fork_keeper(&job).map_or_else(|| execute_keeper(job), Ok)?;
         let channel = Arc::new(ours);
         let keeper = Arc::new(Mutex::new(process));
         let kept = Self {
@@ -197,7 +153,6 @@ impl SupervisedCommand {
             keeper: Arc::clone(&keeper),
             family,
         };
-        let left = Family::new(None, job.cgroup);
         listener.run(move || listen_for_reports(&channel, &keeper, &left, notify));
         Ok(kept)
     }
@@ -266,6 +221,64 @@ impl SupervisedCommand {
     }
 }
 
+/// Returns this process's end of a new channel, and the keeper's.
+pub(super) fn new_channel() -> io::Result<(UnixStream, UnixStream)> {
+    let (ours, theirs) = UnixStream::pair()?;
+    ours.set_write_timeout(Some(SEND_TIMEOUT))?;
+    Ok((ours, theirs))
+}
+
+/// Returns the command that runs this program as a keeper, without its options.
+pub(super) fn keeper_command() -> Command {
+    let mut keeper = Command::new("/proc/self/exe");
+    // Give the keeper a distinct process name. If this program is killed by name, the keeper then
+    // survives and can kill the command.
+    keeper.arg0("cmd-keeper").arg(ROLE).process_group(0);
+    // systemd's variables are meant for this process; the command has no watchdog to feed.
+    for name in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"] {
+        keeper.env_remove(name);
+    }
+    keeper
+}
+
+/// Starts a keeper with the job on its command line, and returns it with its channel.
+fn execute_keeper(job: Job) -> io::Result<(SpawnedChild, UnixStream)> {
+    let (ours, theirs) = new_channel()?;
+    let mut keeper = keeper_command();
+    keeper
+        .arg(format!("--channel={}", theirs.as_raw_fd()))
+        .arg(format!(
+            "--until-ns={}",
+            nanoseconds(job.until.elapsed_since_zero())
+        ));
+    match job.at_the_end {
+        DeadlineAction::Stop { grace } => {
+            keeper.arg(format!("--loss-grace-ns={}", nanoseconds(grace)));
+        }
+        DeadlineAction::Freeze => {
+            keeper.arg("--freeze");
+        }
+    }
+    if let Some(deadline) = &job.deadline {
+        keeper.arg(format!("--deadline={}", deadline.as_raw_fd()));
+    }
+    if let Some(directory) = &job.directory {
+        keeper.arg("--directory").arg(directory);
+    }
+    if let Some(cgroup) = &job.cgroup {
+        keeper.arg("--cgroup").arg(cgroup.directory());
+    }
+    keeper.arg("--").args(&job.command).envs(job.environment);
+    if let Some(output) = job.output {
+        keeper.stdout(output.try_clone()?).stderr(output);
+    }
+    let mut handed = job.locks;
+    handed.push(theirs.into());
+    handed.extend(job.deadline);
+    pass_descriptors(&mut keeper, handed);
+    Ok((SpawnedChild::start(&mut keeper)?, ours))
+}
+
 /// Forwards each proof of ownership to the keeper, and finally the loss of ownership.
 fn relay_ownership_proofs(channel: &UnixStream, ownership: &Ownership) {
     let mut proved_until = ownership.proved_until();
@@ -301,7 +314,7 @@ fn listen_for_reports(
     mut notify: impl FnMut(CommandUpdate),
 ) {
     let mut final_report = None;
-    for line in BufReader::new(channel).lines() {
+    for line in BufReader::with_capacity(REPORT_BUFFER_BYTES, channel).lines() {
         let Some(report) = line.ok().as_deref().and_then(Report::parse) else {
             break;
         };

@@ -27,6 +27,7 @@
 mod cgroup;
 pub mod deadline;
 pub mod family;
+mod job_transfer;
 mod keep;
 mod kept;
 mod message;
@@ -34,6 +35,7 @@ pub mod pre_exec;
 mod processes;
 mod spawned;
 pub mod task;
+pub(crate) mod template;
 mod terminal;
 
 #[doc(hidden)]

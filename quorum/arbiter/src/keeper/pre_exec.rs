@@ -144,10 +144,10 @@ pub(crate) fn pass_descriptors(child: &mut Command, descriptors: Vec<OwnedFd>) {
     unsafe { child.pre_exec(keep_open) };
 }
 
-/// Takes ownership of a descriptor that was inherited from the parent.
+/// Takes ownership of a descriptor that was inherited or received from the parent.
 pub(crate) fn take_inherited_fd(number: RawFd) -> nix::Result<OwnedFd> {
-    // SAFETY: the parent opened this descriptor for us and left it open across exec, and nothing
-    // else in this process owns it.
+    // SAFETY: the parent has passed this descriptor across exec or over a socket, and nothing else
+    // in this process owns it.
     let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
     fcntl(&descriptor, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
     Ok(descriptor)
@@ -170,32 +170,16 @@ pub(crate) fn enter_cgroup(child: &mut Command, procs_file: File) {
 pub(crate) fn spawn_in_cgroup(child: &mut Command, group: &File) -> io::Result<Option<Pid>> {
     /// Since Linux 5.7.
     const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
-    /// Size of `struct clone_args` in 64-bit words. Only the flags, exit signal and cgroup are set.
-    const CLONE_ARGS_WORDS: usize = 11;
-    const EXIT_SIGNAL_INDEX: usize = 4;
-    const CGROUP_INDEX: usize = 10;
-    let mut arguments = [0_u64; CLONE_ARGS_WORDS];
-    arguments[0] = CLONE_INTO_CGROUP;
-    arguments[EXIT_SIGNAL_INDEX] = Signal::SIGCHLD as u64;
-    arguments[CGROUP_INDEX] = u64::try_from(group.as_raw_fd()).map_err(io::Error::other)?;
+    let cgroup = u64::try_from(group.as_raw_fd()).map_err(io::Error::other)?;
     let (mut ours, mut theirs) = UnixStream::pair()?;
-    // SAFETY: the call only reads the live array, whose size is passed with it. Like fork, it gives
-    // the child its own copy of this process, which has no other thread.
-    let pid = unsafe {
-        libc::syscall(
-            libc::SYS_clone3,
-            &raw const arguments,
-            size_of_val(&arguments),
-        )
-    };
-    match i32::try_from(pid) {
-        Ok(0) => {
+    match clone_process(CLONE_INTO_CGROUP, Signal::SIGCHLD as u64, cgroup) {
+        Some(0) => {
             let errno = child.exec().raw_os_error().unwrap_or(libc::EIO);
             let _ignored = theirs.write_all(&errno.to_be_bytes());
             // SAFETY: `_exit` terminates the child at once, without running more of this program.
             unsafe { libc::_exit(127) }
         }
-        Ok(pid) if pid > 0 => {
+        Some(pid) => {
             drop(theirs);
             let mut errno = [0; 4];
             if ours.read_exact(&mut errno).is_err() {
@@ -205,8 +189,37 @@ pub(crate) fn spawn_in_cgroup(child: &mut Command, group: &File) -> io::Result<O
             let _status = waitpid(Pid::from_raw(pid), None);
             Err(io::Error::from_raw_os_error(i32::from_be_bytes(errno)))
         }
-        Ok(_) | Err(_) => Ok(None),
+        None => Ok(None),
     }
+}
+
+/// Forks this single-threaded process, and makes the copy a child of this process's parent. Returns
+/// what [`clone_process`] does.
+pub(super) fn fork_sibling() -> Option<i32> {
+    // The copy inherits the exit signal.
+    clone_process(libc::CLONE_PARENT.cast_unsigned().into(), 0, 0)
+}
+
+/// Returns zero in the new process and its PID in the caller, or `None` if the kernel refuses.
+fn clone_process(flags: u64, exit_signal: u64, cgroup: u64) -> Option<i32> {
+    /// Size of `struct clone_args` in 64-bit words. Only the flags, exit signal and cgroup are set.
+    const CLONE_ARGS_WORDS: usize = 11;
+    const EXIT_SIGNAL_INDEX: usize = 4;
+    const CGROUP_INDEX: usize = 10;
+    let mut arguments = [0_u64; CLONE_ARGS_WORDS];
+    arguments[0] = flags;
+    arguments[EXIT_SIGNAL_INDEX] = exit_signal;
+    arguments[CGROUP_INDEX] = cgroup;
+    // SAFETY: the call only reads the live array, whose size is passed with it. Like fork, it gives
+    // the child its own copy of this process, which has no other thread.
+    let pid = unsafe {
+        libc::syscall(
+            libc::SYS_clone3,
+            &raw const arguments,
+            size_of_val(&arguments),
+        )
+    };
+    i32::try_from(pid).ok().filter(|pid| *pid >= 0)
 }
 
 /// Makes the child a session leader, so that the end of our session does not affect it.

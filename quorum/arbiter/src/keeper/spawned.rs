@@ -10,10 +10,11 @@ use super::processes::{children, descendants};
 use crate::internal::oom::spawn_unprotected;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{Id, WaitPidFlag, waitid, waitpid};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
 use std::io;
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitStatus};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -28,7 +29,8 @@ fn lock_spawned_pids() -> MutexGuard<'static, BTreeSet<Pid>> {
 /// does not kill the child.
 #[derive(Debug)]
 pub struct SpawnedChild {
-    child: Child,
+    /// `None` for a child that the template has forked.
+    child: Option<Child>,
     pid: Pid,
     is_reaped: bool,
 }
@@ -46,10 +48,24 @@ impl SpawnedChild {
         started.insert(pid);
         drop(started);
         Ok(Self {
-            child,
+            child: Some(child),
             pid,
             is_reaped: false,
         })
+    }
+
+    /// Records the child that `fork` creates, before it can be taken for an orphan.
+    pub(super) fn register(
+        fork: impl FnOnce() -> io::Result<Option<Pid>>,
+    ) -> io::Result<Option<Self>> {
+        let mut started = lock_spawned_pids();
+        let pid = fork()?;
+        started.extend(pid);
+        Ok(pid.map(|pid| Self {
+            child: None,
+            pid,
+            is_reaped: false,
+        }))
     }
 
     /// Returns the child's PID.
@@ -66,7 +82,7 @@ impl SpawnedChild {
     /// Sends SIGKILL to the child, unless it has been reaped.
     pub fn kill(&mut self) {
         // The child may have exited already.
-        let _gone = self.child.kill();
+        let _gone = self.unreaped_pid().map(|pid| kill(pid, Signal::SIGKILL));
     }
 
     /// Waits for the child to exit.
@@ -78,10 +94,24 @@ impl SpawnedChild {
         // Once the child is reaped, an orphan can reuse its PID, so reap the child and remove the
         // PID under the same lock.
         let mut started = lock_spawned_pids();
-        let status = self.child.wait();
+        let status = match &mut self.child {
+            Some(child) => child.wait(),
+            None => reap(self.pid),
+        };
         started.remove(&self.pid);
         self.is_reaped = true;
         status
+    }
+}
+
+fn reap(child: Pid) -> io::Result<ExitStatus> {
+    let status = waitpid(child, None)?;
+    if let WaitStatus::Exited(_, code) = status {
+        Ok(ExitStatus::from_raw(code << 8))
+    } else if let WaitStatus::Signaled(_, signal, _) = status {
+        Ok(ExitStatus::from_raw(signal as i32))
+    } else {
+        Err(Errno::ECHILD.into())
     }
 }
 

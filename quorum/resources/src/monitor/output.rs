@@ -12,7 +12,7 @@
 
 use nix::errno::Errno;
 use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -66,15 +66,18 @@ impl Capture {
 }
 
 /// Forwards all input, and returns its tail.
-fn relay(mut from: impl Read, mut to: impl FnMut(&[u8])) -> Vec<u8> {
-    let (mut tail, mut chunk) = (Vec::new(), [0; 16 * 1024]);
+fn relay(from: impl Read, mut to: impl FnMut(&[u8])) -> Vec<u8> {
+    // Unlike a zeroed array, this buffer occupies locked memory only as far as it is used.
+    let (mut tail, mut from) = (Vec::new(), BufReader::with_capacity(16 * 1024, from));
     loop {
-        match from.read(&mut chunk) {
+        match from.fill_buf() {
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Ok(0) | Err(_) => return tail,
-            Ok(count) => {
-                to(&chunk[..count]);
-                tail.extend_from_slice(&chunk[count.saturating_sub(TAIL_BYTES)..count]);
+            Ok([]) | Err(_) => return tail,
+            Ok(chunk) => {
+                let count = chunk.len();
+                to(chunk);
+                tail.extend_from_slice(&chunk[count.saturating_sub(TAIL_BYTES)..]);
+                from.consume(count);
                 tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
             }
         }

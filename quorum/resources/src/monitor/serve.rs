@@ -15,7 +15,7 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
 use quorum_arbiter::host::realtime::make_thread_preferred;
-use quorum_arbiter::internal::{descriptors, memory, oom};
+use quorum_arbiter::internal::{descriptors, memory, oom, template};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
 use quorum_arbiter::keeper::{CommandUpdate, catch_sigterm};
@@ -219,6 +219,8 @@ impl Monitor {
             let done = now();
             self.timers_paused_until = done + done.saturating_since(at);
         }
+        // The template would keep the monitor's cgroup from being removed.
+        template::stop();
         self.places.clean_up();
         Ok(())
     }
