@@ -184,3 +184,13 @@ fn persistent_timer_repeats_no_run() {
 fn timer_must_name_its_service_and_outlives_a_failed_run() {
     assert_passes_on_host("timers::timer_must_name_its_service_and_outlives_a_failed_run");
 }
+
+#[test]
+fn service_stays_frozen_without_a_new_thread() {
+    assert_passes_on_host("on_host::service_stays_frozen_without_a_new_thread");
+}
+
+#[test]
+fn late_job_is_frozen_without_a_new_thread() {
+    assert_passes_on_host("timers::late_job_is_frozen_without_a_new_thread");
+}

@@ -450,3 +450,33 @@ fn adoption_names_the_unit_that_starts_the_service_at_boot() {
     systemctl(&["disable", "umbrella"]);
     adopt_service("beats").unwrap();
 }
+
+/// Silences a resource as a monitor does that can start no more threads.
+pub(super) fn silence_without_threads(kind: &mut dyn Kind) {
+    quorum_arbiter::internal::periodic::reserve().unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            // The kernel denies new threads to a thread that has unshared its PID namespace.
+            nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWPID).unwrap();
+            assert!(std::thread::Builder::new().spawn(|| ()).is_err());
+            kind.silence().unwrap();
+        });
+    });
+}
+
+#[test]
+#[ignore = "another test runs it on a host of its own"]
+fn service_stays_frozen_without_a_new_thread() {
+    let stubborn = HEARTBEAT_UNIT.replace("'while", "'trap : TERM; while");
+    install_unit("beats.service", &stubborn);
+    let mut service = service_resource("beats");
+    start(&mut *service);
+    wait_for_heartbeat();
+    silence_without_threads(&mut *service);
+    let before = read_heartbeats().len();
+    systemctl(&["kill", "beats"]);
+    until("a scan has killed it", || {
+        systemctl(&["is-active", "beats"]) != "active"
+    });
+    assert_eq!(read_heartbeats().len(), before);
+}

@@ -1,8 +1,8 @@
 //! Tests of the type `timer` that run on the test host.
 
 use super::on_host::{
-    install_unit, is_frozen, read_command_log, read_heartbeats, start, systemctl, until,
-    wait_for_heartbeat,
+    install_unit, is_frozen, read_command_log, read_heartbeats, silence_without_threads, start,
+    systemctl, until, wait_for_heartbeat,
 };
 use quorum::kinds::unit::{release, stop_stray_service};
 use quorum::kinds::{Kind, Place, open};
@@ -143,11 +143,21 @@ fn run_that_is_due_during_a_freeze_follows_the_thaw() {
 #[test]
 #[ignore = "another test runs it on a host of its own"]
 fn job_admitted_just_before_a_freeze_is_frozen() {
+    assert_late_job_is_frozen(|timer| timer.silence().unwrap());
+}
+
+#[test]
+#[ignore = "another test runs it on a host of its own"]
+fn late_job_is_frozen_without_a_new_thread() {
+    assert_late_job_is_frozen(silence_without_threads);
+}
+
+fn assert_late_job_is_frozen(silence: fn(&mut dyn Kind)) {
     // Without the assertion, systemd acts as if it had tested it before the freeze.
     fs::create_dir("/etc/systemd/system/report.service.d").unwrap();
     install_unit("report.service.d/zzz.conf", "[Unit]\nAssertPathExists=\n");
     let mut timer = started_timer("OnActiveSec=1h", ENDLESS_JOB);
-    timer.silence().unwrap();
+    silence(&mut *timer);
     systemctl(&["start", "--no-block", "report"]);
     until("the job has started", || {
         property("report", "ActiveState") != "inactive"

@@ -4,6 +4,7 @@
 pub mod descriptors;
 pub mod memory;
 pub mod oom;
+pub mod periodic;
 pub mod threads;
 
 /// The process from which a monitor forks its keepers.

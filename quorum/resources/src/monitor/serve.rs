@@ -15,7 +15,7 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
 use quorum_arbiter::host::realtime::make_thread_preferred;
-use quorum_arbiter::internal::{descriptors, memory, oom, template};
+use quorum_arbiter::internal::{descriptors, memory, oom, periodic, template};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
 use quorum_arbiter::keeper::{CommandUpdate, catch_sigterm};
@@ -130,6 +130,7 @@ impl Monitor {
         // Each group needs several descriptors.
         raise_file_limit();
         descriptors::reserve(descriptors::FOR_MANY_THREADS)?;
+        periodic::reserve()?;
         memory::lock(memory::Code::All);
         oom::protect();
         let (places, listener) =

@@ -20,12 +20,12 @@
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::{descriptors, periodic};
 use quorum_arbiter::keeper::{Cgroup, Family};
 use std::fs::{create_dir, metadata, read_to_string, write};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{Builder, sleep};
 use std::time::Duration;
 
 /// The name of our child cgroup. (Earlier versions used a different name, and watch for that.)
@@ -245,29 +245,29 @@ impl FreezeGuard {
         let guard = Self {
             is_active: Arc::clone(&is_active),
         };
-        let watch = move || {
-            let mut is_ending = false;
-            let mut empty_scans = 0;
-            while empty_scans < EMPTY_SCANS {
-                let began = now();
-                let is_active = is_active.lock().unwrap_or_else(PoisonError::into_inner);
-                if !*is_active || tree.inode() != number {
-                    return;
-                }
-                tree.freeze();
-                is_ending = is_ending || tree.has_pending_stop(signal);
-                let is_empty = if is_ending {
-                    tree.kill()
-                } else {
-                    tree.family().members().is_empty()
-                };
-                empty_scans = if is_empty { empty_scans + 1 } else { 0 };
-                drop(is_active);
-                let took = now().saturating_since(began);
-                sleep(SCAN_INTERVAL.max(took * PAUSE_FACTOR));
+        let (mut is_ending, mut empty_scans) = (false, 0);
+        let scan = move || {
+            let began = now();
+            let is_active = is_active.lock().unwrap_or_else(PoisonError::into_inner);
+            if !*is_active || tree.inode() != number {
+                return None;
             }
+            // Without descriptors, the service would seem to have ended.
+            if !descriptors::make_room() {
+                return Some(SCAN_INTERVAL);
+            }
+            tree.freeze();
+            is_ending = is_ending || tree.has_pending_stop(signal);
+            let is_empty = if is_ending {
+                tree.kill()
+            } else {
+                tree.family().members().is_empty()
+            };
+            empty_scans = if is_empty { empty_scans + 1 } else { 0 };
+            let took = now().saturating_since(began);
+            (empty_scans < EMPTY_SCANS).then(|| SCAN_INTERVAL.max(took * PAUSE_FACTOR))
         };
-        Builder::new().name("still".to_owned()).spawn(watch)?;
+        periodic::repeat("still", scan)?;
         Ok(guard)
     }
 }

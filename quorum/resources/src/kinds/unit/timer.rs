@@ -8,10 +8,10 @@ use super::adopt::{detect_delegation, try_adopt, unit_exists};
 use super::part::{Part, freeze_parts};
 use super::systemd::{Systemd, SystemdError};
 use super::{Kind, Outcome, Place, REPLY_TIMEOUT, Service, Trouble, boot, name};
+use quorum_arbiter::internal::periodic;
 use quorum_core::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{Builder, sleep};
 use std::time::Duration;
 
 /// The interval and the number of scans for a job that starts just after a freeze.
@@ -280,24 +280,20 @@ impl LateStartGuard {
     fn start(job: Part) -> Result<Self, Trouble> {
         let shared = Arc::new(Mutex::new(Some(job)));
         let guard = Self(Arc::clone(&shared));
+        let mut scans = 0..LATE_SCANS;
         let scan = move || {
-            for _ in 0..LATE_SCANS {
-                sleep(LATE_SCAN_INTERVAL);
-                let mut locked = shared.lock().unwrap_or_else(PoisonError::into_inner);
-                let Some(job) = locked.as_mut() else {
-                    return;
-                };
-                let has_started = job.has_processes();
-                // Another process may have restarted or released the resource.
-                if job.drop_in.is_allowed() || !job.drop_in.is_standalone() {
-                    return;
-                }
-                if has_started && freeze_parts(std::slice::from_mut(job)).is_ok() {
-                    return;
-                }
+            scans.next()?;
+            let mut locked = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let job = locked.as_mut()?;
+            let has_started = job.has_processes();
+            // Another process may have restarted or released the resource.
+            if job.drop_in.is_allowed() || !job.drop_in.is_standalone() {
+                return None;
             }
+            let is_frozen = has_started && freeze_parts(std::slice::from_mut(job)).is_ok();
+            (!is_frozen).then_some(LATE_SCAN_INTERVAL)
         };
-        let spawned = Builder::new().name("late-start".into()).spawn(scan);
+        let spawned = periodic::repeat("late-start", scan);
         spawned.map_err(|why| Trouble(format!("cannot watch the timer's service: {why}")))?;
         Ok(guard)
     }

@@ -16,7 +16,7 @@
 use super::links::{ConnectedMonitors, socket_in};
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::realtime::make_thread_preferred;
-use quorum_arbiter::internal::descriptors;
+use quorum_arbiter::internal::{descriptors, periodic};
 use quorum_core::Instant;
 use quorum_core::times::ClusterTimes;
 use quorum_resources::monitor::{State, Status, outside};
@@ -77,6 +77,7 @@ impl Backstop {
         report: impl Fn(String) + Send + 'static,
     ) -> std::io::Result<Self> {
         descriptors::reserve(descriptors::FOR_MANY_THREADS)?;
+        periodic::reserve()?;
         let shared = Arc::new(Shared {
             unconfirmed: Mutex::default(),
             monitors,
