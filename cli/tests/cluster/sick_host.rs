@@ -39,7 +39,10 @@ fn unprivileged_node_works_and_is_reported() {
         let world = World::with_networks(&["a"]);
         world.create_workload("a", "web").done();
         let instance = world.wait_for_active_instance("web");
-        assert!(check(&world).contains(DENIAL));
+        let findings = check(&world);
+        assert!(findings.contains(DENIAL), "{findings}");
+        // Root of a user namespace must not even try, or a higher limit would fail later mappings.
+        assert!(findings.contains("requires CAP_IPC_LOCK"), "{findings}");
         let command = Pid::from_raw(instance.split_once(' ').unwrap().1.parse().unwrap());
         assert_eq!(oom_adjustment(command), RAISED_OOM_ADJUSTMENT);
         assert!(!may_lower || oom_adjustment(world.service("a").unwrap()) == 0);

@@ -24,6 +24,7 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
 use nix::time::ClockId;
 use std::cell::Cell;
 use std::hint::black_box;
+use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 /// The SCHED_FIFO priority, which is below that of the kernel's own real-time threads (50).
@@ -59,7 +60,8 @@ pub(crate) fn lock_memory() -> Result<(), MissingPrivilege> {
     let unlimited = raise_memlock_limit().unwrap_or(false);
     // If locked memory is limited, MCL_FUTURE could make a later mapping fail in the middle of a
     // reservation check.
-    if !unlimited && !has_capability(CAP_IPC_LOCK) {
+    let is_exempt = has_capability(CAP_IPC_LOCK) && is_in_initial_user_namespace();
+    if !unlimited && !is_exempt {
         return Err(refused(String::from(
             "requires CAP_IPC_LOCK or an unlimited RLIMIT_MEMLOCK (LimitMEMLOCK=infinity)",
         )));
@@ -67,6 +69,14 @@ pub(crate) fn lock_memory() -> Result<(), MissingPrivilege> {
     let on_fault = MlockAllFlags::from_bits_retain(libc::MCL_ONFAULT);
     let flags = MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE | on_fault;
     mlockall(flags).map_err(|errno| refused(errno.to_string()))
+}
+
+/// Returns whether capabilities apply to the host. Those of an unprivileged container do not lift
+/// the limit on locked memory.
+fn is_in_initial_user_namespace() -> bool {
+    /// The kernel's fixed inode number for that namespace.
+    const INITIAL_INODE: u64 = 0xEFFF_FFFD;
+    !std::fs::metadata("/proc/self/ns/user").is_ok_and(|own| own.ino() != INITIAL_INODE)
 }
 
 /// Raises the soft limit on locked memory to the hard limit, and returns whether it is now
