@@ -5,6 +5,9 @@
 
 use crate::world::{World, until};
 use std::fs;
+use std::io::Read;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 
 /// Runs web on a. It appends its node's name to `etc/stops` on SIGTERM, and then runs `on_stop`.
 fn cluster_with_web(hosts: &[&str], on_stop: &str) -> World {
@@ -37,6 +40,33 @@ fn wait_until_ready(world: &World) {
 
 fn stops(world: &World) -> String {
     fs::read_to_string(world.file("etc/stops")).unwrap_or_default()
+}
+
+/// Blocks every attempt to open a file, until it is dropped.
+struct FileLease(Child);
+
+impl FileLease {
+    fn take(path: &Path) -> Self {
+        // 1024 is F_SETLEASE. The kernel sends SIGIO when another process opens the file.
+        let script = "$| = 1; $SIG{IO} = sub { print 1 }; open F, '+<', shift or die; \
+            fcntl F, 1024, 1 or die; print 0; sleep 60 for 1..9";
+        let mut perl = Command::new("perl");
+        perl.args(["-e", script]).arg(path).stdout(Stdio::piped());
+        let mut lease = Self(perl.spawn().unwrap());
+        lease.wait_for_event();
+        lease
+    }
+
+    fn wait_for_event(&mut self) {
+        let output = self.0.stdout.as_mut().unwrap();
+        output.read_exact(&mut [0]).unwrap();
+    }
+}
+
+impl Drop for FileLease {
+    fn drop(&mut self) {
+        let _gone = (self.0.kill(), self.0.wait());
+    }
 }
 
 #[test]
@@ -120,4 +150,38 @@ fn a_failed_restore_replaces_no_path() {
     run("group start web").done();
     assert_eq!(stops(&world), "a");
     assert!(world.file("etc.before-cluster/large").exists());
+}
+
+#[test]
+fn a_hung_restore_fails_the_start_and_replaces_nothing_later() {
+    let world = cluster_with_web(&["a", "b"], ":");
+    let run = |line: &str| world.run_line("a", line);
+    run("group stop web").done();
+    run("resource set web.service start_s=1").done();
+    run("group set web only=b prefer=b").done();
+    fs::write(world.file("etc/stops"), "local").unwrap();
+    let lease = FileLease::take(&world.file("etc/stops"));
+    run("group start web").missed_its_goal("restoring its files took longer");
+
+    // The restore has seen other files than the stored ones, and would set these aside.
+    fs::remove_file(world.file("etc/stops")).unwrap();
+    fs::write(world.file("etc/stops"), "a").unwrap();
+    drop(lease);
+    run("resource set web.service start_s=60").done();
+    run("group start web").done();
+    assert!(!world.file("etc.before-cluster").exists());
+}
+
+#[test]
+fn a_group_leaves_a_node_whose_restore_hangs() {
+    let world = cluster_with_web(&["a", "b"], ":");
+    let run = |line: &str| world.run_line("a", line);
+    run("resource set web.service start_s=3").done();
+    // Reading b's baseline blocks, as on a stalled system disk.
+    let baseline = world.file("b/state/followed/web.service");
+    nix::unistd::mkfifo(&baseline, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    run("group move web b").missed_its_goal("restoring its files took longer");
+    wait_until_ready(&world);
+    run("group stop web").done();
+    assert_eq!(stops(&world), "aa");
 }

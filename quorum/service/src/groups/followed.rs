@@ -13,6 +13,7 @@
 mod attributes;
 mod fault;
 mod packed;
+mod restores;
 mod swap;
 mod worker;
 
@@ -31,6 +32,7 @@ use quorum_core::resource::internal::followed::{
     Action, Reading, Request, Tracker, poll_files, stored_files, unstored,
 };
 use quorum_core::resource::{News, Order, State, Unit};
+use restores::{PendingRestores, Permit};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
@@ -45,6 +47,7 @@ pub(crate) struct Follower {
     has_current_views: bool,
     /// A thread for each group and resource, so that a hung file system blocks no other files.
     workers: BTreeMap<(String, String), Worker>,
+    restores: PendingRestores,
     /// The unanswered requests, by ticket.
     requests: BTreeMap<u64, (Unit, Request)>,
     /// The failures that were last reported, by group and resource.
@@ -59,6 +62,7 @@ impl Follower {
             tracker: Tracker::default(),
             has_current_views: false,
             workers: BTreeMap::new(),
+            restores: PendingRestores::default(),
             requests: BTreeMap::new(),
             failures: BTreeMap::new(),
         })
@@ -76,7 +80,8 @@ impl Follower {
             self.workers
                 .retain(|(group, name), worker| worker.paths == paths_of(cx, group, name));
         }
-        let mut has_changed = poll_files(&mut cx.node, clock(), &mut self.tracker);
+        let mut has_changed = self.fail_overdue_starts(cx);
+        has_changed |= poll_files(&mut cx.node, clock(), &mut self.tracker);
         while let Some((unit, action)) = self.tracker.poll_output() {
             match action {
                 Action::Read { is_final } => {
@@ -98,6 +103,22 @@ impl Follower {
             }
         }
         self.report_failures(cx) || has_changed
+    }
+
+    /// Fails the starts whose restore hangs. Returns whether there were any.
+    fn fail_overdue_starts(&mut self, cx: &mut Context) -> bool {
+        let overdue = self.restores.take_overdue(now());
+        for unit in &overdue {
+            let paths = paths_of(cx, &unit.group, &unit.resource).join(", ");
+            let why = format!(
+                "restoring its files took longer than start_s; check the storage of {paths}"
+            );
+            // A restart in place would only queue behind the hung restore.
+            for news in [News::Unfit(unit.clone(), why), News::Cleared(unit.clone())] {
+                cx.node.on_monitor_event(clock(), news);
+            }
+        }
+        !overdue.is_empty()
     }
 
     pub(crate) fn owns_ticket(&self, ticket: u64) -> bool {
@@ -129,7 +150,8 @@ impl Follower {
 
     /// Takes a start whose files must be restored first. Returns any other order.
     fn intercept(&mut self, cx: &Context, order: Order) -> Option<Order> {
-        let Order::Start(unit, _) = &order else {
+        self.restores.on_order(&order);
+        let Order::Start(unit, spec) = &order else {
             return Some(order);
         };
         let (group, name) = (&unit.group, &unit.resource);
@@ -142,13 +164,15 @@ impl Follower {
         if keeps_local && self.workers.contains_key(&(group.clone(), name.clone())) {
             return Some(order);
         }
+        let permit = self.restores.begin(unit.clone(), now() + spec.start_within);
         let job = Job::Restore {
+            permit: permit.clone(),
             start: order.clone(),
             stored: stored.to_vec(),
             keeps_local,
         };
         if let Err(why) = self.submit(cx, unit, job) {
-            let event = FilesEvent::Restored(order, Err(why));
+            let event = FilesEvent::Restored(order, permit, Err(why));
             let _ended = cx.inbox_tx.send(Event::Files(Box::new(event)));
         }
         None
@@ -217,21 +241,26 @@ impl Resources {
                     self.follower.tracker.on_reading(&unit, reading);
                 }
             }
-            FilesEvent::Restored(order, restored) => self.on_files_restored(cx, order, restored),
+            FilesEvent::Restored(order, permit, restored) => {
+                self.on_files_restored(cx, order, &permit, restored);
+            }
         }
     }
 
     /// Starts the resource after its files have been restored, if it should still start.
     fn on_files_restored(
-        &self,
+        &mut self,
         cx: &mut Context,
         order: Order,
+        permit: &Permit,
         restored: Result<Option<String>, String>,
     ) {
         let Order::Start(unit, _) = &order else {
             return;
         };
-        if local_resource_state(cx, unit) != Some(&State::Starting) {
+        if !self.follower.restores.finish(unit, permit)
+            || local_resource_state(cx, unit) != Some(&State::Starting)
+        {
             return;
         }
         match restored {

@@ -194,11 +194,13 @@ fn choose_step(local: &[u8], baseline: Option<&[u8]>, stored: &[u8]) -> Step {
 
 /// Restores the cluster's files on this node. Returns a warning about files that were changed both
 /// locally and in the cluster. With `keeps_local`, restores them only if no local file exists.
+/// Replaces nothing once `is_wanted` returns false.
 pub(super) fn restore(
     paths: &[String],
     stored: &[u8],
     baseline_path: &Path,
     keeps_local: bool,
+    is_wanted: &dyn Fn() -> bool,
 ) -> Result<Option<String>, String> {
     let baseline = read(baseline_path, FILES_BYTES_MAX as u64).ok().flatten();
     // Files that cannot be packed differ from every state that was ever stored.
@@ -211,7 +213,13 @@ pub(super) fn restore(
     let (mut aside, mut report) = (Vec::new(), Vec::new());
     let keeps_old = step == Step::RestoreKeepingLocal;
     for roots in layers(paths) {
-        aside.extend(replace_trees(&roots, &entries, keeps_old, &mut report)?);
+        aside.extend(replace_trees(
+            &roots,
+            &entries,
+            keeps_old,
+            is_wanted,
+            &mut report,
+        )?);
     }
     save_baseline(baseline_path, stored)?;
     if !aside.is_empty() {
@@ -244,8 +252,15 @@ fn replace_trees(
     roots: &[&String],
     entries: &[Entry],
     keeps_old: bool,
+    is_wanted: &dyn Fn() -> bool,
     report: &mut Vec<String>,
 ) -> Result<Vec<String>, String> {
+    let check_wanted = || {
+        is_wanted()
+            .then_some(())
+            .ok_or_else(|| "the start was abandoned".to_owned())
+    };
+    check_wanted()?;
     let mut pairs = Vec::new();
     let built = roots.iter().try_for_each(|name| {
         // Strip any trailing slash, which would put the temporary name inside the directory.
@@ -261,6 +276,7 @@ fn replace_trees(
         pairs.push((root, new));
         built.map_err(|why| format!("{name}: {why}"))
     });
+    let built = built.and_then(|()| check_wanted());
     if built.is_ok() {
         swap_all(&pairs, !keeps_old)?;
     }
@@ -410,16 +426,22 @@ mod tests {
 
         // Simulate another node, which has none of the files.
         fs::remove_dir_all(&etc).unwrap();
-        assert_eq!(restore(&paths, &stored, &baseline_path, false), Ok(None));
+        assert_eq!(
+            restore(&paths, &stored, &baseline_path, false, &|| true),
+            Ok(None)
+        );
         assert_eq!(pack(&paths).unwrap(), stored);
 
         // A user changes a file on the simulated node while the resource is offline. Then the
         // cluster's files change too.
         fs::write(etc.join("sub/key"), "mine").unwrap();
-        assert_eq!(restore(&paths, &stored, &baseline_path, false), Ok(None));
+        assert_eq!(
+            restore(&paths, &stored, &baseline_path, false, &|| true),
+            Ok(None)
+        );
         assert_eq!(fs::read_to_string(etc.join("sub/key")).unwrap(), "mine");
         save_baseline(&baseline_path, b"older").unwrap();
-        let report = restore(&paths, &stored, &baseline_path, false)
+        let report = restore(&paths, &stored, &baseline_path, false, &|| true)
             .unwrap()
             .unwrap();
         assert!(report.contains("etc.before-cluster"), "{report}");

@@ -1,6 +1,7 @@
 //! The thread that reads and restores one resource's files.
 
 use super::packed::{NO_FILES, pack, restore, save_baseline};
+use super::restores::Permit;
 use crate::runtime::{Context, Event};
 use quorum_arbiter::host::boot_id;
 use quorum_core::resource::internal::followed::Reading;
@@ -20,6 +21,7 @@ pub(super) enum Job {
     },
     Baseline(Vec<u8>),
     Restore {
+        permit: Permit,
         start: Order,
         stored: Vec<u8>,
         /// Whether the log records that the local files are newer.
@@ -33,7 +35,7 @@ pub(crate) enum FilesEvent {
     /// These paths were read.
     Read(Unit, Vec<String>, Reading),
     /// The files for this start are restored, possibly with a warning.
-    Restored(Order, Result<Option<String>, String>),
+    Restored(Order, Permit, Result<Option<String>, String>),
 }
 
 pub(super) struct Worker {
@@ -93,16 +95,24 @@ impl LocalFiles {
                 None
             }
             Job::Restore {
+                permit,
                 start,
                 stored,
                 keeps_local,
             } => {
                 let keeps_local = keeps_local || self.is_used_by(&unit);
-                let restored = restore(&self.paths, &stored, &self.baseline, keeps_local);
-                if restored.is_ok() {
+                let is_wanted = || permit.is_valid();
+                let restored = restore(
+                    &self.paths,
+                    &stored,
+                    &self.baseline,
+                    keeps_local,
+                    &is_wanted,
+                );
+                if restored.is_ok() && is_wanted() {
                     self.mark_used(&unit);
                 }
-                Some(FilesEvent::Restored(start, restored))
+                Some(FilesEvent::Restored(start, permit, restored))
             }
         }
     }
