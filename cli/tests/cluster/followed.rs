@@ -3,15 +3,21 @@
 //! All nodes share this machine's files. A node that starts with older files from the log therefore
 //! visibly replaces the newer ones.
 
+use crate::namespace::run_in_namespace;
 use crate::world::{World, until};
+use nix::mount::{MsFlags, mount, umount};
 use std::fs;
 use std::io::Read;
+use std::os::unix::fs::{MetadataExt, lchown, symlink};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// Runs web on a. It appends its node's name to `etc/stops` on SIGTERM, and then runs `on_stop`.
 fn cluster_with_web(hosts: &[&str], on_stop: &str) -> World {
-    let world = World::cluster(hosts);
+    with_web(World::cluster(hosts), on_stop)
+}
+
+fn with_web(world: World, on_stop: &str) -> World {
     for directory in ["etc", "var/lib"] {
         fs::create_dir_all(world.file(directory)).unwrap();
     }
@@ -140,7 +146,7 @@ fn a_failed_restore_replaces_no_path() {
     run("group set web only=b prefer=b").done();
     fs::write(world.file("etc/stops"), "local").unwrap();
     fs::remove_dir_all(world.file("var")).unwrap();
-    std::os::unix::fs::symlink("nowhere", world.file("var")).unwrap();
+    symlink("nowhere", world.file("var")).unwrap();
     run("group start web").missed_its_goal("var/lib");
     assert_eq!(stops(&world), "local");
 
@@ -184,4 +190,67 @@ fn a_group_leaves_a_node_whose_restore_hangs() {
     wait_until_ready(&world);
     run("group stop web").done();
     assert_eq!(stops(&world), "aa");
+}
+
+#[test]
+fn a_file_that_vanishes_during_a_scan_is_no_fault() {
+    let world = cluster_with_web(&["a"], ":");
+    fs::write(world.file("temporary"), "").unwrap();
+    let mut lease = FileLease::take(&world.file("temporary"));
+    fs::rename(world.file("temporary"), world.file("etc/temporary")).unwrap();
+    lease.wait_for_event();
+    fs::remove_file(world.file("etc/temporary")).unwrap();
+    drop(lease);
+    world.run_line("a", "group stop web").done();
+    let events = fs::read_to_string(world.file("a/state/events")).unwrap();
+    assert!(!events.contains("etc/temporary"), "{events}");
+}
+
+#[test]
+fn a_link_keeps_its_owner() {
+    let world = cluster_with_web(&["a"], ":");
+    let link = world.file("etc/link");
+    symlink("nowhere", &link).unwrap();
+    if lchown(&link, Some(7), None).is_err() {
+        return test_support::skip("giving a link away needs root");
+    }
+    world.run_line("a", "group stop web").done();
+    for directory in ["etc", "var"] {
+        fs::remove_dir_all(world.file(directory)).unwrap();
+    }
+    world.run_line("a", "group start web").done();
+    assert_eq!(fs::symlink_metadata(link).unwrap().uid(), 7);
+}
+
+#[test]
+fn a_restore_does_not_empty_a_mount() {
+    run_in_namespace("followed::a_restore_does_not_empty_a_mount", || {
+        let world = with_web(World::with_networks(&["a"]), ":");
+        let run = |line: &str| world.run_line("a", line);
+        let (source, target) = (world.file("keys"), world.file("etc/keys"));
+        for directory in [&source, &target] {
+            fs::create_dir(directory).unwrap();
+        }
+        fs::write(source.join("key"), "").unwrap();
+        let none = None::<&str>;
+        mount(Some(&source), &target, none, MsFlags::MS_BIND, none).unwrap();
+        run("resource set web.service restarts_max=0").done();
+        run("group stop web").done();
+        let baseline = world.file("a/state/followed/web.service");
+        run("group start web").done();
+        wait_until_ready(&world);
+        let older = fs::read(&baseline).unwrap();
+        run("group stop web").done();
+        until("a new baseline", || {
+            (fs::read(&baseline).unwrap() != older).then_some(())
+        });
+
+        // Put the node back by one run, as if that run had been on another node.
+        fs::write(&baseline, older).unwrap();
+        fs::write(world.file("etc/stops"), "a").unwrap();
+        let started = run("group start web");
+        assert!(source.join("key").exists());
+        started.missed_its_goal("is a mount point");
+        umount(&target).unwrap();
+    });
 }

@@ -2,7 +2,7 @@
 //! them.
 
 use super::attributes::{Attribute, attributes_of, set_attributes};
-use super::swap::{exists, swap_all, unused_name};
+use super::swap::{exists, mount_within, swap_all, unused_name};
 use minicbor::{Decode, Encode};
 use nix::unistd::{Gid, Uid, chown};
 use quorum_core::views::FILES_BYTES_MAX;
@@ -10,7 +10,7 @@ use quorum_net::files::{self, read, with_suffix};
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
 /// Maximum number of files and directories.
@@ -100,7 +100,10 @@ fn pack_subtree(
             return Err(too_large_error());
         }
         let limit = FILES_BYTES_MAX as u64;
-        Content::File(read(&path, limit).map_err(report)?.unwrap_or_default())
+        let Some(content) = read(&path, limit).map_err(report)? else {
+            return Ok(());
+        };
+        Content::File(content)
     } else {
         // Skip sockets and other special files; the programs that need them create them.
         return Ok(());
@@ -135,7 +138,13 @@ fn pack_subtree(
         let mut names: Vec<_> = names.collect::<io::Result<_>>().map_err(report)?;
         names.sort();
         for name in names {
-            pack_subtree(root, &below.join(name), entries, bytes)?;
+            let (child, count) = (below.join(&name), entries.len());
+            let packed = pack_subtree(root, &child, entries, bytes);
+            // A running program may remove a temporary file while it is being read.
+            match fs::symlink_metadata(path.join(name)) {
+                Err(why) if why.kind() == ErrorKind::NotFound => entries.truncate(count),
+                Ok(_) | Err(_) => packed?,
+            }
         }
     }
     Ok(())
@@ -265,6 +274,13 @@ fn replace_trees(
     let built = roots.iter().try_for_each(|name| {
         // Strip any trailing slash, which would put the temporary name inside the directory.
         let root: PathBuf = Path::new(name).components().collect();
+        // Removing the old tree would empty a file system that is mounted in it.
+        if !keeps_old && let Some(mount) = mount_within(&root) {
+            let mount = mount.display();
+            return Err(format!(
+                "cannot replace {name}, because {mount} is a mount point; follow other paths"
+            ));
+        }
         // The old tree gets this name in the exchange, so a crash cannot lose one that is kept.
         let new = if keeps_old {
             unused_name(&root, "before-cluster")
@@ -322,6 +338,8 @@ fn build_tree(
             Content::Directory => fs::create_dir(&path)?,
             Content::Link(to) => {
                 symlink(to, &path)?;
+                // Ignore errors: an unprivileged node cannot give a link away, and it still works.
+                let _denied = lchown(&path, Some(entry.uid), Some(entry.gid));
                 continue;
             }
         }

@@ -1,5 +1,6 @@
 //! Puts prepared files and directories into place.
 
+use quorum_arbiter::block::mounts::Table;
 use quorum_net::files::{sync_parent_dir, with_suffix};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
@@ -43,6 +44,15 @@ fn swap(root: &Path, new: &Path, may_discard: bool) -> io::Result<()> {
         },
     }
     sync_parent_dir(root)
+}
+
+/// Returns a mount point at or below `root`.
+pub(super) fn mount_within(root: &Path) -> Option<PathBuf> {
+    // If `root` itself is a link, only the link is replaced.
+    let root = root.parent()?.canonicalize().ok()?.join(root.file_name()?);
+    let mounts = Table::own().ok()?;
+    let found = mounts.iter().find(|one| one.at.starts_with(&root));
+    found.map(|one| one.at.clone())
 }
 
 pub(super) fn exists(path: &Path) -> bool {
