@@ -7,7 +7,7 @@ use super::data_disks::mappings::mappings_of;
 use super::data_disks::scan::Devices;
 use super::data_disks::stack::Block;
 use super::data_disks::store::holdings_at;
-use super::data_disks::{remove_mappings, run};
+use super::data_disks::{Phase, remove_mappings, run};
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
 use quorum_core::resource::internal::Source;
@@ -46,23 +46,9 @@ impl VolumeGroup {
         Source::VolumeGroup(self.name.clone())
     }
 
-    /// Returns the devices on the reserved disks. There are none if fencing is turned off.
-    fn held_devices(&self) -> Vec<String> {
-        let held = holdings_at(&self.place).unwrap_or_default();
-        let disks = held.disks_of(&self.place.resource);
-        let blocks = disks.filter_map(|disk| match disk.is_in_sysfs {
-            true => Block::of(disk),
-            false => Block::named(&disk.name),
-        });
-        blocks
-            .flat_map(|disk| disk.and_above())
-            .map(|one| one.node())
-            .collect()
-    }
-
     fn change(&self, options: &[&str]) -> Outcome {
         let arguments = [&["vgchange", "--yes"], options, &[&self.name]].concat();
-        lvm(&arguments, &self.held_devices()).map(drop)
+        lvm(&arguments, &held_devices(&self.place)).map(drop)
     }
 
     fn take_system_id(&mut self, present: &str) -> Outcome {
@@ -95,7 +81,7 @@ impl Kind for VolumeGroup {
 
     fn start(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
         let columns = ["vg_systemid", "vg_autoactivation", "vg_uuid"];
-        let found = query("vgs", columns, &self.name, &self.held_devices())?;
+        let found = query("vgs", columns, &self.name, &held_devices(&self.place))?;
         let [system_id, autoactivation, uuid] = &found[0];
         check_uuid(&self.name, uuid, &self.place)?;
         if !system_id.is_empty() {
@@ -138,9 +124,37 @@ impl Kind for VolumeGroup {
     }
 }
 
+/// Returns the devices on a resource's reserved disks. There are none if fencing is turned off.
+fn held_devices(place: &Place) -> Vec<String> {
+    let held = holdings_at(place).unwrap_or_default();
+    let disks = held.disks_of(&place.resource);
+    let blocks = disks.filter_map(|disk| match disk.is_in_sysfs {
+        true => Block::of(disk),
+        false => Block::named(&disk.name),
+    });
+    blocks
+        .flat_map(|disk| disk.and_above())
+        .map(|one| one.node())
+        .collect()
+}
+
 /// Returns the physical volumes of a volume group. A missing one has a name that is no device.
-pub(super) fn physical_volumes(name: &str, place: &Place) -> Result<Vec<String>, Trouble> {
-    let (uuid, devices) = find(name)?;
+///
+/// LVM keeps all devices open while it waits for any one of them, which would block the cleanup of
+/// other groups. A running group therefore reads only its own disks, unless they name another one.
+pub(super) fn physical_volumes(
+    name: &str,
+    place: &Place,
+    phase: Phase,
+) -> Result<Vec<String>, Trouble> {
+    let held = held_devices(place);
+    let known = (phase == Phase::Running && !held.is_empty()).then(|| find_on(name, &held));
+    let (uuid, devices) = match known {
+        Some(Ok((uuid, devices))) if devices.iter().all(|one| one.starts_with('/')) => {
+            (uuid, devices)
+        }
+        Some(_) | None => find(name)?,
+    };
     check_uuid(name, &uuid, place).map(|()| devices)
 }
 
@@ -158,13 +172,11 @@ fn check_uuid(name: &str, found: &str, place: &Place) -> Outcome {
 fn find(name: &str) -> Result<(String, Vec<String>), Trouble> {
     // A list overrides the host's filter, so it is given only when a scan would block.
     let devices = Some(Devices::list()).filter(|all| all.has_blocking);
-    let devices = devices.map(|all| all.readable).unwrap_or_default();
-    let rows = query(
-        "pvs",
-        ["pv_name", "vg_uuid", "vg_lock_type"],
-        name,
-        &devices,
-    )?;
+    find_on(name, &devices.map(|all| all.readable).unwrap_or_default())
+}
+
+fn find_on(name: &str, devices: &[String]) -> Result<(String, Vec<String>), Trouble> {
+    let rows = query("pvs", ["pv_name", "vg_uuid", "vg_lock_type"], name, devices)?;
     let [_, uuid, lock_type] = &rows[0];
     if rows.iter().any(|[_, other, _]| other != uuid) {
         return Err(Trouble(format!(

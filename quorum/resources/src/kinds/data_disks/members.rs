@@ -46,7 +46,7 @@ pub fn members(place: &Place, source: &Source, phase: Phase) -> Result<Members, 
         Source::Crypt(name, _) => vec![luks::device(name)],
         Source::Listed(name) => vec![name.clone()],
         Source::Guest(_) => Machine::new(place.clone())?.fenced_devices(phase)?,
-        Source::VolumeGroup(name) => volume_group::physical_volumes(name, place)?,
+        Source::VolumeGroup(name) => volume_group::physical_volumes(name, place, phase)?,
         Source::Array(config, device) => md::legs(config, device, phase)?,
         Source::Pool(name) => zfs::devices(name, phase)?,
     };
