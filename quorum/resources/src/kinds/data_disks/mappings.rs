@@ -1,9 +1,8 @@
 //! Removes what a group has set up in the kernel. Unlike the tools that activate volumes, this
 //! reads no metadata, so it works without any path. It never removes a device that is open.
 
-use super::md::arrays;
 use super::stack::Block;
-use super::{run, zfs};
+use super::{md, run, zfs};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::resource::internal::Source;
 
@@ -48,11 +47,7 @@ pub(in crate::kinds) fn mappings_of(source: &Source) -> Vec<Block> {
     match source {
         Source::VolumeGroup(group) => mapped("LVM-", &|name| is_volume_of(group, name)),
         Source::Crypt(_, own) => mapped("CRYPT-", &|name| own.rsplit('/').next() == Some(name)),
-        Source::Array(config, devices) => {
-            let arrays = arrays(config, devices).unwrap_or_default().into_iter();
-            let blocks = arrays.filter_map(|(device, _)| Block::named(&device));
-            blocks.filter(Block::is_volume).collect()
-        }
+        Source::Array(config, devices) => md::assembled(config, devices),
         Source::Device(_) | Source::Listed(_) | Source::Guest(_) | Source::Pool(_) => Vec::new(),
     }
 }

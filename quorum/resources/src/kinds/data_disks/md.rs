@@ -26,6 +26,31 @@ pub(super) fn arrays(config: &str, devices: &str) -> Result<Vec<(String, String)
     Ok(arrays)
 }
 
+/// Returns the kernel's devices for the selected arrays. udev assembles an array under a name of
+/// its own, and the configured name may belong to a local array.
+pub(super) fn assembled(config: &str, devices: &str) -> Vec<Block> {
+    let arrays = arrays(config, devices).unwrap_or_default();
+    let mut all = Block::all();
+    all.retain(|block| {
+        let is_it = |(device, uuid): &(String, String)| {
+            is_same_uuid(&block.read("md/uuid"), uuid)
+                .unwrap_or_else(|| Block::named(device).as_ref() == Some(block))
+        };
+        block.0.join("md").exists() && block.is_volume() && arrays.iter().any(is_it)
+    });
+    all
+}
+
+/// Returns `None` if the kernel shows no UUID, as for an inactive array.
+fn is_same_uuid(of_kernel: &str, configured: &str) -> Option<bool> {
+    let parse = |text: &str| u128::from_str_radix(&text.replace([':', '-', '.'], ""), 16).ok();
+    let found = parse(of_kernel).filter(|uuid| *uuid != 0)?.to_be_bytes();
+    // Metadata of version 0.90 has four words in the host's byte order.
+    let mut swapped = found;
+    swapped.chunks_mut(4).for_each(<[u8]>::reverse);
+    Some([found, swapped].contains(&parse(configured)?.to_be_bytes()))
+}
+
 /// Returns the legs of arrays. A leg that the kernel has failed is stale, and no member any more.
 pub(super) fn legs(config: &str, devices: &str, phase: Phase) -> Result<Vec<String>, Trouble> {
     let mut found = Vec::new();
@@ -58,4 +83,21 @@ pub(super) fn defect(config: &str, devices: &str) -> Option<String> {
             (missing > 0)
                 .then(|| format!("{device} lacks a current leg; see `mdadm --detail {device}`"))
         })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_array_is_recognised_by_its_uuid() {
+        for (of_kernel, expected) in [
+            ("00000001-0000-0002-0000-00030000000a", Some(true)),
+            ("01000000-0200-0000-0300-00000a000000", Some(true)),
+            ("00000001-0000-0002-0000-00030000000b", Some(false)),
+            ("00000000-0000-0000-0000-000000000000", None),
+            ("", None),
+        ] {
+            let configured = "00000001:00000002:00000003:0000000A";
+            assert_eq!(super::is_same_uuid(of_kernel, configured), expected);
+        }
+    }
 }
