@@ -7,7 +7,7 @@ from itertools import product
 from data_san import PATIENCE_S, DataSan
 from guests import PORTALS, Host
 from lab import expect, until
-from luns import ATTACHED_LUN, LUN_BYTES, serial, set_mapped
+from luns import ATTACHED_LUN, LUN_BYTES, serial, set_mapped, unit
 
 # The block of 64 KiB on each LUN that the lost node tries to overwrite.
 RAW_BLOCK = (LUN_BYTES >> 16) - 16
@@ -35,14 +35,7 @@ def lost_paths(san: DataSan) -> None:
         victim.pull(path)
     san.until_problem(survivor, f"{victim.name} has no path to naa.")
     san.until_writing_on(survivor)
-    # A scan that waits for a disk outside the groups keeps their volumes open.
-    unused = set(san.all_luns) - san.luns
-    for name in "mpatha", *(f"lun{lun}" for lun in unused):
-        victim.sh(f"multipathd disablequeueing map {name}")
     san.until_clean(victim)
-    victim.sh("multipathd restorequeueing map mpatha")
-    for lun in unused:
-        victim.sh(f"multipathd restorequeueing map lun{lun}")
     for path in PORTALS:
         victim.plug(path)
 
@@ -58,22 +51,73 @@ def standby_without_luns(san: DataSan) -> None:
     set_mapped(san.array, [san.standby], luns, True)
 
 
-def lost_leg(san: DataSan) -> None:
-    """Each mirror loses a leg on both nodes, and moves without it."""
+def late_path(san: DataSan) -> None:
+    """The groups move to a node with one path. Its other path returns, and must be registered."""
+    target = san.standby
+    target.pull(2)
+    until("a failed path", lambda: san.transport.live_paths(target) == 1, PATIENCE_S, 3)
+    move(san)
+    starts, luns = san.starts, san.luns - {ATTACHED_LUN}
+    target.plug(2)
+    read = "cat " + " ".join(f"{unit(lun)}/pr/res_pr_registered_i_pts" for lun in luns)
+    keys = len(PORTALS) * len(luns)
+    until("all keys", lambda: san.array.sh(read).count("Key:") == keys, PATIENCE_S, 3)
+    san.until_writing_on(target)
+    expect(san.starts == starts, "the new path has restarted a writer")
+
+
+@contextmanager
+def hidden_legs(san: DataSan) -> Iterator[dict[str, int]]:
+    """Hides a leg of each mirror from both nodes, and brings it up to date afterwards."""
     mirrors = {name: stack.leg for name, stack in san.stacks.items() if stack.leg}
     legs = dict(mirrors.values())
-    for node, lun in product(san.nodes, legs):
+    for node, lun in product(san.running(), legs):
         node.sh(f"multipathd disablequeueing map lun{lun}")
     set_mapped(san.array, san.nodes, legs, False)
     san.luns -= legs.keys()
-    for name in mirrors:
-        san.until_problem(san.active, f"{name}: .* lacks a current")
-    move(san)
+    yield {name: lun for name, (lun, _) in mirrors.items()}
     set_mapped(san.array, san.nodes, legs, True)
+    if not san.standby.process:
+        san.power_on(san.standby)
     san.until_connected()
     for node, lun in product(san.nodes, legs):
         node.sh(f"multipathd restorequeueing map lun{lun}")
     add_luns(san, legs.items())
+
+
+def lost_leg(san: DataSan) -> None:
+    with hidden_legs(san) as legs:
+        for name in legs:
+            san.until_problem(san.active, f"{name}: .* lacks a current")
+        move(san)
+
+
+def lost_leg_and_node(san: DataSan) -> None:
+    """No node has seen the legs fail, so each mirror must wait for the operator."""
+    survivor = san.standby
+    san.active.sh("sync -f /")
+    san.active.take_power()
+    with hidden_legs(san) as legs:
+        for name, lun in legs.items():
+            advice = f"qctl group forget-disk {name} naa.6001405{serial(lun)}"
+            san.until_problem(survivor, advice)
+            expect(san.writers[name] != survivor.name, f"{name} runs without a current leg")
+            survivor.sh(f"{advice} --yes")
+        san.until_writing_on(survivor)
+
+
+def manual_activation(san: DataSan) -> None:
+    """The groups move to a node where their volumes are active, with outdated mappings."""
+    for stack in san.stacks.values():
+        san.standby.sh(f"cd /dev/mapper; {stack.activation}")
+    if "lvm" in san.stacks:
+        san.active.sh("""
+            lvextend -L +8M vg/data; resize2fs /dev/vg/data
+            lvcreate --snapshot -n backup -L 8M vg/data
+        """)
+    move(san)
+    if "lvm" in san.stacks:
+        san.active.sh("lvremove --yes vg/backup")
 
 
 def wrong_settings(san: DataSan) -> None:
@@ -203,6 +247,9 @@ SCENARIOS: dict[str, Callable[[DataSan], None]] = {
     "return-while-moving": return_while_moving,
     "standby-without-luns": standby_without_luns,
     "lost-leg": lost_leg,
+    "lost-leg-and-node": lost_leg_and_node,
+    "late-path": late_path,
+    "manual-activation": manual_activation,
     "removal": removal,
     "standby-reboot": standby_reboot,
 }

@@ -83,7 +83,7 @@ class DataLuns(Iscsi):
     array_modules = [*Iscsi.array_modules, "target_core_file"]
     node_modules = [
         *Iscsi.node_modules,
-        *"dm_mirror dm_crypt ecb xts algif_skcipher raid1 btrfs zfs".split(),
+        *"dm_mirror dm_snapshot dm_crypt ecb xts algif_skcipher raid1 btrfs zfs".split(),
     ]
 
     def __init__(self, luns: list[int], packages: Path) -> None:

@@ -23,6 +23,8 @@ class Stack:
     removal: tuple[int, str] | None = None
     # A LUN without which the stack continues, and the commands that bring it up to date.
     leg: tuple[int, str] | None = None
+    # The commands with which an operator activates the volume on the standby.
+    activation: str = "true"
 
 
 STACKS = {
@@ -42,6 +44,7 @@ STACKS = {
             "vgextend vg $PWD/lun5; lvextend -i 1 -L +8M vg/data $PWD/lun5; resize2fs vg-data",
         ),
         removal=(3, "pvmove -i 1 $PWD/lun3 $PWD/lun5; vgreduce vg $PWD/lun3"),
+        activation="""vgchange -ay --config 'local/extra_system_ids=["b","c"]' vg""",
     ),
     "luks": Stack(
         [6],
@@ -51,6 +54,7 @@ STACKS = {
         qctl secret set key </etc/luks.key""",
         f"{CRYPT} encrypted_dev={LUKS_UUID} crypt_dev=secret use_secrets=key "
         "key_file=/run/qctl/secrets/luks/crypt/key --disk $PWD/secret:/srv/luks",
+        activation="cryptsetup open --key-file /etc/luks.key $PWD/lun6 secret",
     ),
     "md": Stack(
         [7, 8],
@@ -66,6 +70,7 @@ STACKS = {
             mdadm /dev/md0 --remove $PWD/lun9""",
         ),
         leg=(8, "mdadm /dev/md0 --re-add $PWD/lun8"),
+        activation="mdadm --assemble --readonly --run /dev/md127 $PWD/lun7",
     ),
     "zfs": Stack(
         [10, 11],
