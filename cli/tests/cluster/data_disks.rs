@@ -100,7 +100,7 @@ fn a_running_group_that_gets_its_first_fence_is_fully_protected() {
     };
     let run = |line: &str| world.run("a", &Vec::from_iter(line.split(' '))).done();
     // The file system stays online until its user has stopped.
-    run("resource set files.command needs=disk");
+    run("resource set files.service needs=disk");
     run(&format!("resource set files.disk fence={}", lun(&world)));
     until("a reserved disk", || is_reserved(&world).then_some(()));
     run("resource stop files.disk");

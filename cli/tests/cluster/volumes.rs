@@ -56,7 +56,7 @@ fn create() -> Option<World> {
         return None;
     }
     world.create("a", "alpha").done();
-    run(&world, "group create db");
+    run(&world, "group create db -- sleep 1000");
     run(
         &world,
         "resource add db.vg ocf:heartbeat:LVM-activate vgname=lun stop_s=2",
