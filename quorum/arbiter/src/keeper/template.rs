@@ -17,11 +17,12 @@
 use super::job_transfer::{receive_descriptors, receive_job, send_descriptors, send_job};
 use super::keep::keep_with_environment;
 use super::kept::{Job, keeper_command, new_channel};
-use super::pre_exec::{die_with_parent, fork_sibling, pass_descriptors, take_inherited_fd};
+use super::pre_exec::{fork_sibling, pass_descriptors, take_inherited_fd};
 use super::spawned::SpawnedChild;
 use crate::host::realtime::{lock_memory, make_thread_preferred};
 use crate::internal::threads;
 use nix::errno::Errno;
+use nix::sys::signal::Signal;
 use nix::sys::socket::{MsgFlags, recv};
 use nix::unistd::{Pid, setpgid};
 use std::ffi::OsString;
@@ -75,11 +76,12 @@ pub fn requested_socket(arguments: &[OsString]) -> Option<RawFd> {
 /// Fails if the system denies a resource, or a job does not arrive whole.
 pub fn serve(socket: RawFd) -> io::Result<()> {
     nix::sys::prctl::set_name(c"keeper-template")?;
+    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
     let mut socket = UnixStream::from(take_inherited_fd(socket)?);
     // The monitor waits for each fork. Keepers inherit neither of these settings.
     let _unprivileged = (lock_memory(), make_thread_preferred());
-    socket.write_all(&[0])?;
-    while let Some(channel) = receive_descriptors(&socket)?.pop() {
+    let _monitor_is_gone = socket.write_all(&[0]);
+    while let Some(channel) = receive_descriptors(&socket).unwrap_or_default().pop() {
         let pid = fork_sibling();
         if pid == Some(0) {
             drop(socket);
@@ -88,7 +90,7 @@ pub fn serve(socket: RawFd) -> io::Result<()> {
             return keep_with_environment(&arguments, &environment);
         }
         drop(channel);
-        socket.write_all(&pid.unwrap_or(0).to_be_bytes())?;
+        let _monitor_is_gone = socket.write_all(&pid.unwrap_or(0).to_be_bytes());
     }
     Ok(())
 }
@@ -120,7 +122,6 @@ impl Template {
         let mut command = keeper_command();
         command.arg(format!("{OPTION}{}", theirs.as_raw_fd()));
         pass_descriptors(&mut command, vec![theirs.into()]);
-        die_with_parent(&mut command);
         Ok(Self {
             process: SpawnedChild::start(&mut command)?,
             socket,
