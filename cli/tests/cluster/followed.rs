@@ -173,6 +173,7 @@ fn a_hung_restore_fails_the_start_and_replaces_nothing_later() {
     fs::remove_file(world.file("etc/stops")).unwrap();
     fs::write(world.file("etc/stops"), "a").unwrap();
     drop(lease);
+    run("group stop web").done();
     run("resource set web.service start_s=60").done();
     run("group start web").done();
     assert!(!world.file("etc.before-cluster").exists());
