@@ -192,6 +192,15 @@ def groups(output: str) -> str:
     return table([*head, "memory"], rows)
 
 
+def memory(output: str) -> str:
+    keys = ("service", "monitor", "keepers", "private", "page_tables", "program")
+    rows = [
+        [size["groups"], *(number(size[f"{key}_mb"], "MB") for key in keys)]
+        for size in json_lines(output)
+    ]
+    return table(["running groups", *keys[:3], "private, in all", "page tables", "program"], rows)
+
+
 def growth(output: str) -> str:
     events = ("update", "join", "failover", "owner_loss", "rack_loss")
     rows = [

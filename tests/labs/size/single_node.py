@@ -1,0 +1,53 @@
+"""A cluster of one node on the loopback interface."""
+
+import os
+import signal
+import socket
+import struct
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+
+class Node:
+    def __init__(self, program: Path, directory: Path) -> None:
+        self.program, self.directory = program, directory
+
+    def qctl(self, *words: str) -> None:
+        environment = {**os.environ, "QCTL_HOST_FILES": str(self.directory)}
+        done = subprocess.run([self.program, *words], env=environment, capture_output=True)
+        if done.returncode:
+            raise SystemExit(f"qctl {' '.join(words)}: {(done.stdout + done.stderr).decode()}")
+
+    def apply(self, lines: list[str]) -> None:
+        file = self.directory / "groups.toml"
+        file.write_text("\n".join(lines))
+        self.qctl("config", "apply", "--yes", str(file))
+
+    def service(self) -> int:
+        return self.listener("qctl.sock")
+
+    def listener(self, name: str) -> int:
+        with socket.socket(socket.AF_UNIX) as client:
+            client.connect(str(self.directory / "run" / name))
+            credentials = client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+        return int(struct.unpack("3i", credentials)[0])
+
+    def end(self) -> None:
+        with suppress(OSError):
+            os.kill(self.service(), signal.SIGKILL)
+        self.qctl("keep-groups", "--end", f"--socket={self.directory}/run/monitor.sock")
+
+
+@contextmanager
+def single_node(program: Path) -> Iterator[Node]:
+    high, low = divmod(os.getpid() % 65536, 256)
+    with tempfile.TemporaryDirectory() as directory:
+        node = Node(program.resolve(), Path(directory))
+        try:
+            node.qctl("cluster", "create", "cost", "--name=a", f"--address=127.{high}.{low}.1")
+            yield node
+        finally:
+            node.end()
