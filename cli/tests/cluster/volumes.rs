@@ -108,10 +108,16 @@ fn a_mapping_that_cannot_be_removed_keeps_its_disk_reserved() {
 #[test]
 fn a_held_group_keeps_the_disks_of_its_previous_settings() {
     let Some(world) = create() else { return };
-    run(&world, "group hold db");
+    run(
+        &world,
+        "resource add db.top ocf:heartbeat:LVM-activate vgname=top --needs db.vg",
+    );
+    // The hold interrupts the restart, so the volume group `lun` stays active.
+    write(&world, "hang", "");
     run(&world, "resource set db.vg vgname=other --wait=0");
-    world.kill_service("a");
-    let _service = world.serve("a");
+    run(&world, "group hold db --wait=0");
+    fs::remove_file(world.file("hang")).unwrap();
+    world.wait_for_event("a", "db.top on a has stopped");
     until("a second inspection", || {
         (fs::read(world.file("other.scans")).ok()?.len() > 1).then_some(())
     });
