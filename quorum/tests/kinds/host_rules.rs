@@ -90,7 +90,8 @@ fn pool_must_not_be_imported_at_boot() {
     write(
         &host,
         "etc/zfs/zpool.cache",
-        "\0\0\0\x04name\0\0\0\x09\0\0\0\x01\0\0\0\x05tank2\0\0\0",
+        // As OpenZFS 2.1 writes it on x86.
+        "\x20\0\0\0\x05\0\0\0\x01\0\0\0\x09\0\0\0name\0\0\0\0tank2\0\0\0",
     );
     assert_eq!(check("tank"), []);
     assert!(matches!(

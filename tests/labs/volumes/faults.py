@@ -123,10 +123,14 @@ def manual_activation(san: DataSan) -> None:
 def wrong_settings(san: DataSan) -> None:
     fence = "qctl resource set --wait 0 plain.disk fence=/dev/mapper/lun1"
     cache, multihost = "mkdir -p /etc/zfs; zpool set cachefile=", "zpool set multihost="
+    host_id = "printf 000{} >/etc/hostid"
     for name, mistake, problem, repair in [
         ("plain", f"{fence},/dev/mapper/lun2", "lists /dev/mapper/lun2", fence),
         ("zfs", f"{cache}/etc/zfs/zpool.cache tank", "cache", f"{cache}none tank"),
         ("zfs", f"{multihost}on tank", "multihost", f"{multihost}off tank"),
+        ("zfs", host_id.format(san.standby.name), "has the host ID", host_id.format("$host")),
+        ("luks", "echo secret /dev/mapper/lun6 >/etc/crypttab", "would open", "rm /etc/crypttab"),
+        ("md", "mv /etc/mdadm /etc/unused", "would assemble", "mv /etc/unused /etc/mdadm"),
     ]:
         if name in san.stacks:
             san.active.sh(mistake)

@@ -203,10 +203,9 @@ pub fn host_id(root: &Path) -> Option<u32> {
     ids.into_iter().flatten().find(|id| *id != 0)
 }
 
-/// Searches an XDR name-value list for the pair `name` with one string, the pool's name.
+/// Searches a name-value list in the native encoding for the pair `name` with the pool's name.
 fn is_in_cache(cache: &[u8], pool: &str) -> bool {
-    const KEY_TYPE_AND_COUNT: &[u8] = b"\0\0\0\x04name\0\0\0\x09\0\0\0\x01";
-    let length = u32::try_from(pool.len()).unwrap_or_default().to_be_bytes();
-    let pair = [KEY_TYPE_AND_COUNT, &length, pool.as_bytes()].concat();
+    const STRING_TYPE: &[u8] = &9_u32.to_ne_bytes();
+    let pair = [STRING_TYPE, b"name\0\0\0\0", pool.as_bytes(), b"\0"].concat();
     cache.windows(pair.len()).any(|bytes| bytes == pair)
 }
