@@ -3,11 +3,11 @@
 //! The service has reserved all physical volumes and removed old mappings before this starts. The
 //! system ID only guards against mistakes, and is never the fence.
 
-use super::data_disks::mappings::mappings_of;
+use super::data_disks::mappings::{mappings_of, remove_all, volumes_with_uuid};
 use super::data_disks::scan::Devices;
 use super::data_disks::stack::Block;
 use super::data_disks::store::holdings_at;
-use super::data_disks::{Phase, remove_mappings, run};
+use super::data_disks::{Phase, run};
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
 use quorum_core::resource::internal::Source;
@@ -42,8 +42,12 @@ pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
 }
 
 impl VolumeGroup {
-    fn source(&self) -> Source {
-        Source::VolumeGroup(self.name.clone())
+    /// Returns the active volumes. The UUID that the start has noted outlasts a `vgrename`.
+    fn volumes(&self) -> Vec<Block> {
+        match self.note.detail().trim() {
+            "" => mappings_of(&Source::VolumeGroup(self.name.clone())),
+            uuid => volumes_with_uuid(uuid),
+        }
     }
 
     fn change(&self, options: &[&str]) -> Outcome {
@@ -91,15 +95,15 @@ impl Kind for VolumeGroup {
             self.changes.push("turned autoactivation off".to_owned());
             self.change(&["--setautoactivation", "n"])?;
         }
-        self.note.put(Stage::Applied, "")?;
+        self.note.put(Stage::Applied, uuid)?;
         // Two nodes could each continue on one leg of a mirror that starts incomplete.
         self.change(&["--activate", "y", "--activationmode", "complete"])?;
-        self.has_volumes = !mappings_of(&self.source()).is_empty();
+        self.has_volumes = !self.volumes().is_empty();
         Ok(())
     }
 
     fn check(&mut self, _thorough: bool) -> Outcome {
-        if self.has_volumes && mappings_of(&self.source()).is_empty() {
+        if self.has_volumes && self.volumes().is_empty() {
             return Err(Trouble(format!("{} is no longer active", self.name)));
         }
         Ok(())
@@ -117,7 +121,7 @@ impl Kind for VolumeGroup {
 
     fn clear(&mut self) -> Outcome {
         if self.note.may_have_added_object() {
-            remove_mappings([&self.source()])?;
+            remove_all(self.volumes())?;
             self.note.remove();
         }
         Ok(())

@@ -11,7 +11,20 @@ use quorum_core::resource::internal::Source;
 /// # Errors
 /// Names what remains.
 pub fn remove_mappings<'a>(sources: impl IntoIterator<Item = &'a Source> + Copy) -> Outcome {
-    let mut left = Vec::from_iter(sources.into_iter().flat_map(mappings_of));
+    remove_all(sources.into_iter().flat_map(mappings_of).collect())?;
+    for source in sources {
+        if let Source::Pool(name) = source
+            && zfs::state(name).is_some()
+        {
+            return Err(Trouble(format!(
+                "the pool {name} is imported on this node; export it, or reboot if it is suspended"
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(in crate::kinds) fn remove_all(mut left: Vec<Block>) -> Outcome {
     left.sort_by_cached_key(|block| block.and_above().len());
     for block in left {
         let node = block.node();
@@ -26,16 +39,14 @@ pub fn remove_mappings<'a>(sources: impl IntoIterator<Item = &'a Source> + Copy)
             )));
         }
     }
-    for source in sources {
-        if let Source::Pool(name) = source
-            && zfs::state(name).is_some()
-        {
-            return Err(Trouble(format!(
-                "the pool {name} is imported on this node; export it, or reboot if it is suspended"
-            )));
-        }
-    }
     Ok(())
+}
+
+/// Returns the active volumes of the volume group with this UUID, whatever its name is now.
+pub(in crate::kinds) fn volumes_with_uuid(uuid: &str) -> Vec<Block> {
+    let (prefix, mut all) = (format!("LVM-{}", uuid.replace('-', "")), Block::all());
+    all.retain(|one| one.read("dm/uuid").starts_with(&prefix));
+    all
 }
 
 pub(in crate::kinds) fn mappings_of(source: &Source) -> Vec<Block> {
