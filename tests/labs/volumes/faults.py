@@ -120,6 +120,31 @@ def manual_activation(san: DataSan) -> None:
         san.active.sh("lvremove --yes vg/backup")
 
 
+def busy_move(san: DataSan) -> None:
+    """A shell outside the group keeps the pool busy until the first export has ended."""
+    if "zfs" not in san.stacks:
+        return
+    export = "/usr/bin/pgrep -f '^zpool export'"
+    shell = f"until {export}; do sleep 0.2; done; while {export}; do sleep 0.2; done; sleep 15"
+    san.active.sh(f"cd /srv/zfs; ({shell}) >/dev/null 2>&1 &")
+    san.active.sh(f"qctl group move zfs {san.standby.name} --wait 3m")
+    expect("tank" not in san.active.sh("ls /proc/spl/kstat/zfs"), "the pool was not exported")
+    san.active.sh("qctl group move zfs $host --wait 3m")
+
+
+def renamed_volumes(san: DataSan) -> None:
+    """The group continues after a `vgrename`, and its stop leaves no volume active."""
+    if "lvm" not in san.stacks:
+        return
+    san.active.sh("vgrename vg renamed")
+    san.until_problem(san.active, "^lvm: ")
+    san.until_writing_on(san.active)
+    san.active.sh("qctl group stop lvm --wait 3m")
+    expect("renamed" not in san.active.sh("dmsetup ls"), "a volume is still active")
+    san.prefer(san.active)
+    san.active.sh("vgrename renamed vg; qctl group start lvm --wait 3m")
+
+
 def wrong_settings(san: DataSan) -> None:
     fence = "qctl resource set --wait 0 plain.disk fence=/dev/mapper/lun1"
     cache, multihost = "mkdir -p /etc/zfs; zpool set cachefile=", "zpool set multihost="
@@ -249,11 +274,13 @@ SCENARIOS: dict[str, Callable[[DataSan], None]] = {
     "lost-paths": lost_paths,
     "return-while-running": return_while_running,
     "return-while-moving": return_while_moving,
+    "standby-reboot": standby_reboot,
     "standby-without-luns": standby_without_luns,
     "lost-leg": lost_leg,
     "lost-leg-and-node": lost_leg_and_node,
     "late-path": late_path,
     "manual-activation": manual_activation,
+    "busy-move": busy_move,
+    "renamed-volumes": renamed_volumes,
     "removal": removal,
-    "standby-reboot": standby_reboot,
 }

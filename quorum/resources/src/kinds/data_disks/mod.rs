@@ -21,7 +21,7 @@ mod multipath;
 pub(super) mod scan;
 pub(super) mod stack;
 pub(super) mod store;
-mod zfs;
+pub(super) mod zfs;
 
 pub use super::filesystem::fence::group::{DiskUsers, GroupFence};
 pub use super::filesystem::precheck::check_mountable;

@@ -1,12 +1,35 @@
-//! Finds the disks of a ZFS pool, including its log, cache and spare disks.
+//! The state and the disks of a ZFS pool, including its log, cache and spare disks.
 
 use super::scan::Devices;
 use super::{Phase, run};
-use crate::kinds::Trouble;
 use crate::kinds::standby::tool;
+use crate::kinds::{Outcome, Trouble};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 /// The states of a disk that ZFS no longer writes.
 const STALE: [&str; 4] = ["FAULTED", "OFFLINE", "REMOVED", "UNAVAIL"];
+
+/// How long a stop waits for the users of a pool.
+const BUSY_WAIT: Duration = Duration::from_mins(1);
+const BUSY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Repeats `export` while it fails on a working pool. A shell in a dataset or a `zpool status`
+/// makes it fail, and a pool that is still imported when its group moves costs a reboot.
+pub(in crate::kinds) fn export_when_idle(
+    pool: &str,
+    mut export: impl FnMut() -> Outcome,
+) -> Outcome {
+    let began = Instant::now();
+    loop {
+        let outcome = export();
+        let is_working = matches!(state(pool).as_deref(), Some("ONLINE" | "DEGRADED"));
+        if outcome.is_ok() || !is_working || began.elapsed() >= BUSY_WAIT {
+            return outcome;
+        }
+        sleep(BUSY_INTERVAL);
+    }
+}
 
 /// Returns the state of an imported pool. Unlike `zpool`, this never blocks.
 pub(super) fn state(pool: &str) -> Option<String> {

@@ -28,6 +28,7 @@ mod xen;
 pub(super) use standby::new_standby;
 
 use super::address::ForeignAddress;
+use super::data_disks::zfs::export_when_idle;
 use super::description::Description;
 use super::handed_on::Delegation;
 use super::note::{Note, Stage};
@@ -220,7 +221,12 @@ impl Kind for Ocf {
     }
 
     fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
-        self.demote_and_stop(report)?.require_success()?;
+        let pool = self.agent.parameter_of("ZFS", "pool").map(str::to_owned);
+        let mut stop = || self.demote_and_stop(report)?.require_success();
+        match pool {
+            Some(pool) => export_when_idle(&pool, stop)?,
+            None => stop()?,
+        }
         self.with_domain(Domain::destroy)?;
         self.receipt.iter().for_each(Receipt::remove);
         self.note.remove();
