@@ -3,7 +3,7 @@
 
 use super::Machine;
 use super::notes::{Holder, Notes};
-use quorum_core::guest::internal::Origin;
+use quorum_core::guest::internal::{Origin, Process};
 use quorum_core::migration::Verdict;
 use serde::{Deserialize, Serialize};
 use std::time::UNIX_EPOCH;
@@ -49,6 +49,16 @@ impl Machine {
             });
         }
         None
+    }
+
+    /// Returns a process that was migrated here by hand while the resource still counts it as its
+    /// own, as during a hold. The cluster's own migrations arrive paused, and have another reason.
+    pub fn returned_process(&self) -> Option<Process> {
+        let (id, status) = (self.qemu.pid()?.as_raw(), self.qemu.status()?);
+        (status.state == "running" && status.reason == "migrated").then(|| Process {
+            id,
+            ..Process::default()
+        })
     }
 
     /// Returns the watched process if a migration by hand has ended it. libvirt logs the reason

@@ -13,7 +13,7 @@
 use super::image_history::{self, Groups};
 use quorum_core::guest::Notice;
 use quorum_core::guest::internal::{
-    Image, Process, Update, due_updates, foreign_images, is_departure_logged,
+    Image, Process, Update, due_updates, foreign_images, is_departure_logged, missing_from,
 };
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
@@ -371,7 +371,11 @@ impl Watcher {
     fn report_foreign_guests(&mut self, known: &Snapshot) {
         let mut before = std::mem::take(&mut self.foreign);
         for (name, machine) in &self.machines {
-            if let Some(process) = machine.foreign_process(&self.census, before.remove(name)) {
+            let foreign = machine.foreign_process(&self.census, before.remove(name));
+            // A missing guest that is back with its group is reported until the log has found it.
+            let missing = known.views.groups.get(&name.0).and_then(missing_from);
+            let returned = || missing.and_then(|_| machine.returned_process());
+            if let Some(process) = foreign.or_else(returned) {
                 self.foreign.insert(name.clone(), process);
             }
         }
