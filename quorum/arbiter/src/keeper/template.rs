@@ -22,8 +22,9 @@ use super::spawned::SpawnedChild;
 use crate::host::realtime::{lock_memory, make_thread_preferred};
 use crate::internal::threads;
 use nix::errno::Errno;
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, killpg};
 use nix::sys::socket::{MsgFlags, recv};
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, setpgid};
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -85,7 +86,6 @@ pub fn serve(socket: RawFd) -> io::Result<()> {
         let pid = fork_sibling();
         if pid == Some(0) {
             drop(socket);
-            setpgid(Pid::this(), Pid::this())?;
             let (arguments, environment) = receive_job(channel.into())?;
             return keep_with_environment(&arguments, &environment);
         }
@@ -140,7 +140,9 @@ impl Template {
         let mut reply = [0; 4];
         self.socket.read_exact(&mut reply)?;
         let pid = i32::from_be_bytes(reply);
-        Ok((pid > 0).then(|| Pid::from_raw(pid)))
+        let keeper = (pid > 0).then(|| Pid::from_raw(pid));
+        keeper.map_or(Ok(()), |pid| setpgid(pid, pid))?;
+        Ok(keeper)
     }
 
     fn replace(&mut self) {
@@ -152,9 +154,15 @@ impl Template {
     }
 }
 
+/// Kills and reaps a child with its process group. A template's group contains any keeper whose PID
+/// was reported too late.
 fn discard(mut process: SpawnedChild) {
-    process.kill();
-    let _stays_a_zombie = threads::spawn("reaper", move || process.wait());
+    let group = process.pid();
+    let _gone = killpg(group, Signal::SIGKILL);
+    let _stays_a_zombie = threads::spawn("reaper", move || {
+        let _status = process.wait();
+        while waitid(Id::PGid(group), WaitPidFlag::WEXITED).is_ok() {}
+    });
 }
 
 fn template() -> MutexGuard<'static, Option<Template>> {
