@@ -246,6 +246,10 @@ def return_while_moving(san: DataSan) -> None:
         starts = san.starts + len(san.stacks)
         san.command("restart")
     until("the groups to restart", lambda: san.starts >= starts, PATIENCE_S)
+    # A group restarts on the other node if the cleanup after its agent's stop is slow.
+    for group in san.active.client.status()["groups"]:
+        if group.get("node") != san.active.name:
+            san.active.sh(f"qctl group move {group['name']} $host --wait 3m")
     san.check()
     move(san)
     check_marks(san)
