@@ -121,12 +121,10 @@ def manual_activation(san: DataSan) -> None:
 
 
 def busy_move(san: DataSan) -> None:
-    """A shell outside the group keeps the pool busy until the first export has ended."""
+    """A shell outside the group keeps the pool busy during the first exports."""
     if "zfs" not in san.stacks:
         return
-    export = "/usr/bin/pgrep -f '^zpool export'"
-    shell = f"until {export}; do sleep 0.2; done; while {export}; do sleep 0.2; done; sleep 15"
-    san.active.sh(f"cd /srv/zfs; ({shell}) >/dev/null 2>&1 &")
+    san.active.sh("cd /srv/zfs; sleep 25 >/dev/null 2>&1 &")
     san.active.sh(f"qctl group move zfs {san.standby.name} --wait 3m")
     expect("tank" not in san.active.sh("ls /proc/spl/kstat/zfs"), "the pool was not exported")
     san.active.sh("qctl group move zfs $host --wait 3m")
