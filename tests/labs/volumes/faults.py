@@ -112,7 +112,7 @@ def manual_activation(san: DataSan) -> None:
         san.standby.sh(f"cd /dev/mapper; {stack.activation}")
     if "lvm" in san.stacks:
         san.active.sh("""
-            lvextend -L +8M vg/data; resize2fs /dev/vg/data
+            lvextend -i 1 -L +8M vg/data; resize2fs /dev/vg/data
             lvcreate --snapshot -n backup -L 8M vg/data
         """)
     move(san)

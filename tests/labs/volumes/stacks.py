@@ -44,7 +44,8 @@ STACKS = {
             "vgextend vg $PWD/lun5; lvextend -i 1 -L +8M vg/data $PWD/lun5; resize2fs vg-data",
         ),
         removal=(3, "pvmove -i 1 $PWD/lun3 $PWD/lun5; vgreduce vg $PWD/lun3"),
-        activation="""vgchange -ay --config 'local/extra_system_ids=["b","c"]' vg""",
+        activation="""owner=local/system_id=$(echo $host | tr bc cb)
+        vgchange -ay --config "global/system_id_source=lvmlocal $owner" vg""",
     ),
     "luks": Stack(
         [6],
