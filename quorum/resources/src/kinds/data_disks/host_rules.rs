@@ -204,6 +204,7 @@ pub fn host_id(root: &Path) -> Option<u32> {
 }
 
 /// Searches a name-value list in the native encoding for the pair `name` with the pool's name.
+#[expect(clippy::host_endian_bytes, reason = "ZFS writes its cache that way")]
 fn is_in_cache(cache: &[u8], pool: &str) -> bool {
     const STRING_TYPE: &[u8] = &9_u32.to_ne_bytes();
     let pair = [STRING_TYPE, b"name\0\0\0\0", pool.as_bytes(), b"\0"].concat();
