@@ -10,10 +10,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+# Starting more groups at once would overload a small machine.
+BATCH = 25
+
 
 class Node:
     def __init__(self, program: Path, directory: Path) -> None:
         self.program, self.directory = program, directory
+        self.groups = 0
 
     def qctl(self, *words: str) -> None:
         environment = {**os.environ, "QCTL_HOST_FILES": str(self.directory)}
@@ -25,6 +29,17 @@ class Node:
         file = self.directory / "groups.toml"
         file.write_text("\n".join(lines))
         self.qctl("config", "apply", "--yes", str(file))
+
+    def add_groups(self, commands: list[str]) -> None:
+        for first in range(0, len(commands), BATCH):
+            lines = []
+            for command in commands[first : first + BATCH]:
+                self.groups += 1
+                lines += [f"[groups.g{self.groups}.resources.service]", 'kind = "command"']
+                lines += [f'parameters.command = "{command}"']
+            self.apply(lines)
+        # This fails unless every group is online.
+        self.qctl("status")
 
     def service(self) -> int:
         return self.listener("qctl.sock")
