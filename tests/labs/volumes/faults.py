@@ -183,6 +183,12 @@ def removal(san: DataSan) -> None:
         san.active.sh(f"cd /dev/mapper; {commands}")
         san.luns.remove(lun)
     until("the old LUNs to be released", san.is_reserved, PATIENCE_S, 3)
+    if "md" in san.stacks:
+        advice = "mdadm --zero-superblock /dev/mapper/lun9"
+        san.until_problem(san.active, advice)
+        san.active.sh(advice)
+    san.check()
+    move(san)
 
 
 def write_marks(san: DataSan, node: Host, word: str, suffix: str = "") -> None:

@@ -85,6 +85,25 @@ pub(super) fn defect(config: &str, devices: &str) -> Option<String> {
         })
 }
 
+/// Describes a device that has an array's superblock, but is none of its `legs`. Once the array has
+/// changed its size or its number of legs, `mdadm` refuses to assemble it next to such a device.
+pub(super) fn removed_leg(config: &str, devices: &str, legs: &[String]) -> Option<String> {
+    let legs = Vec::from_iter(legs.iter().filter_map(|name| Block::named(name)));
+    let is_removed = |name: &String| {
+        Block::named(name).is_some_and(|one| one.and_above().iter().all(|up| !legs.contains(up)))
+    };
+    let mut all = arrays(config, devices).ok()?.into_iter();
+    all.find_map(|(array, uuid)| match devices_with_uuid(&uuid) {
+        Ok(found) => found.into_iter().find(is_removed).map(|leg| {
+            format!(
+                "{leg} has an old superblock of {array}, which can prevent the next start; unmap \
+                 it, or run `mdadm --zero-superblock {leg}`"
+            )
+        }),
+        Err(Trouble(why)) => Some(why),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

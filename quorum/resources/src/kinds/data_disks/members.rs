@@ -36,11 +36,17 @@ pub struct Members {
     pub advice: Option<String>,
 }
 
-/// Returns the members of one of the sources of the resource at `place`.
+/// Returns the members of one of the sources of the resource at `place`. `before` is the previous
+/// result.
 ///
 /// # Errors
 /// Fails if the source does not exist on this host.
-pub fn members(place: &Place, source: &Source, phase: Phase) -> Result<Members, Trouble> {
+pub fn members(
+    place: &Place,
+    source: &Source,
+    phase: Phase,
+    before: Option<&Members>,
+) -> Result<Members, Trouble> {
     let devices = match source {
         Source::Device(name) => btrfs::devices(name, phase)?,
         Source::Crypt(name, _) => vec![luks::device(name)],
@@ -55,6 +61,12 @@ pub fn members(place: &Place, source: &Source, phase: Phase) -> Result<Members, 
         (Source::Crypt(..), Phase::Starting) => found.advice = luks::advice(&devices[0]),
         (Source::Array(config, device), Phase::Running) => {
             found.defect = md::defect(config, device);
+            // The search reads all disks, so it follows only a change.
+            let is_unchanged =
+                before.is_some_and(|old| old.defect.is_none() && old.devices == devices);
+            if found.defect.is_none() && !is_unchanged {
+                found.defect = md::removed_leg(config, device, &devices);
+            }
         }
         (Source::Pool(name), Phase::Running) => found.defect = zfs::defect(name),
         _ => {}

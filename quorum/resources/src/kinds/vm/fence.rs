@@ -167,7 +167,8 @@ impl Machine {
         if holdings_at(place).is_none() {
             return Ok(());
         }
-        let found = members(place, &Source::Listed(device.to_owned()), Phase::Running)?;
+        let source = Source::Listed(device.to_owned());
+        let found = members(place, &source, Phase::Running, None)?;
         if found.named.is_empty() {
             // This fails with advice. The disks below a volume are reserved only if `fence` says so.
             return ReservedDisk::new(place, device, COMMAND_TIMEOUT)?.verify();

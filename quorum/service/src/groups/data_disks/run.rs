@@ -61,6 +61,7 @@ impl RunHandle {
             shared: Arc::clone(shared),
             holdings: holdings.clone(),
             members: BTreeMap::new(),
+            previous_members: BTreeMap::new(),
             inspected: None,
             inspect_from: now(),
             inspect_by: now(),
@@ -111,6 +112,7 @@ pub(super) struct Run {
     pub(super) holdings: Holdings,
     /// What each source was last resolved to.
     pub(super) members: BTreeMap<Source, Members>,
+    pub(super) previous_members: BTreeMap<Source, Members>,
     inspected: Option<Fingerprint>,
     inspect_from: Instant,
     inspect_by: Instant,
@@ -237,7 +239,7 @@ impl Run {
     ) -> Option<String> {
         let is_online = |one: &&Resource| states.get(&one.name) == Some(&State::Online);
         let online = Vec::from_iter(group.resources.values().filter(is_online));
-        self.members.clear();
+        self.previous_members = std::mem::take(&mut self.members);
         let gaps = self.reserve(views, group, &online, Phase::Running);
         if self.holdings.is_legacy {
             return None;

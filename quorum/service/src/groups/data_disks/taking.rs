@@ -189,7 +189,8 @@ impl Run {
     fn resolve(&mut self, pass: &mut Pass<'_>) -> Vec<Candidate> {
         let sources = Vec::from_iter(pass.sources.clone());
         let results = in_parallel(&sources, |(source, resource)| {
-            members(&self.place(resource), source, pass.phase)
+            let before = self.previous_members.get(source);
+            members(&self.place(resource), source, pass.phase, before)
         });
         let mut found: BTreeMap<String, Candidate> = BTreeMap::new();
         for ((source, resource), result) in sources.into_iter().zip(results) {
