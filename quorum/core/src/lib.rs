@@ -21,6 +21,7 @@ pub mod arbitration;
 pub mod change;
 #[doc(hidden)]
 pub mod completion;
+mod conditions;
 #[doc(hidden)]
 pub mod coordination;
 pub mod copies;
@@ -65,6 +66,11 @@ pub mod views;
 #[doc(hidden)]
 pub mod watchdog;
 pub mod wire;
+
+/// Items for this project's own crates, which may change in any release.
+pub mod internal {
+    pub use crate::conditions::*;
+}
 
 pub use instant::Instant;
 pub use machine::Machine;
