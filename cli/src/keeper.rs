@@ -3,7 +3,7 @@
 //! a command, the watchdog keeper.
 
 use crate::client::host::Host;
-use crate::exit::{Exit, Failure};
+use crate::common::exit::{Exit, Failure};
 use clap::Parser;
 use quorum::keeper::{self, DeadlineAction, KeeperArgs, keep};
 use quorum::kinds::worker;

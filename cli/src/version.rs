@@ -1,8 +1,8 @@
 //! `qctl version`: this program's version, commit and protocol level.
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::output::Report;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use quorum_core::level::Level;
 use schemars::JsonSchema;
 use serde::Serialize;

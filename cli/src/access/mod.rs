@@ -1,11 +1,11 @@
 //! `qctl access`: manages remote access to the console and the HTTP API, including the access
 //! tokens.
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{HEADING_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::output::{HEADING_STYLE, Report};
 use quorum::service::admin::{new_token, token_hash};
 use quorum::service::requests::{
     Access, AccessDetails, CloseAccess, GetAccessDetails, GrantAccess, May, OpenAccess,
@@ -104,7 +104,7 @@ struct Grant {
     #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
     groups: Vec<String>,
     /// Expire the token after this time, such as 90d (default: valid until revoked)
-    #[arg(long = "for", value_name = "DURATION", value_parser = crate::args::parse_positive_duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = crate::common::args::parse_positive_duration)]
     span: Option<Duration>,
     #[command(flatten)]
     change: Change,

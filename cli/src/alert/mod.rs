@@ -1,12 +1,12 @@
 //! `qctl alert`: programs and URLs that are notified of events. Alerts are stored as keys under
 //! `alerts/`.
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::host::Host;
-use crate::config::{parse_name_value, validate_key_segment};
-use crate::exit::{Exit, Failure};
-use crate::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
+use crate::client::settings::{parse_name_value, validate_key_segment};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use quorum::service::requests::{AlertTest, DeleteConfig, SetConfig, TestAlerts};
 use quorum_core::views::fields_of;
 use schemars::JsonSchema;

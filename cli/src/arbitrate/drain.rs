@@ -9,8 +9,7 @@
 //! Writes after the sync are not a concern, because an earlier check has verified that nothing uses
 //! the disk.
 
-use crate::exit::{Exit, Failure};
-
+use crate::common::exit::{Exit, Failure};
 use scsi::disk::Disk;
 use scsi::linux::{Roots, block_nodes};
 use std::fs::OpenOptions;

@@ -1,6 +1,7 @@
 //! Converts the arbiter's notices to printable events.
 
-use super::record::{Holder, Registration, What, format_attention_codes, key_to_string, ms};
+use super::record::{Holder, Registration, What, format_attention_codes, key_to_string};
+use crate::common::clock::ms;
 use quorum::arbiter::{ArbiterEvent, Notice, SerialNotice, Stall};
 use quorum_core::Instant;
 use quorum_core::arbitration::{BarrierKind, ClusterTag, Event, KeyParts, Refused, Stopped};
@@ -146,7 +147,7 @@ fn from_arbitration_event(event: &Event, at: Instant, cluster: ClusterTag) -> Wh
         Event::Attention { path, attention } => What::Attention {
             path: path.0,
             attention: format_attention_codes(*attention),
-            words: crate::words::describe_attention(*attention).to_owned(),
+            words: crate::common::words::describe_attention(*attention).to_owned(),
         },
         Event::Exposed { at_most } => What::Exposed {
             at_most_ms: ms(*at_most),

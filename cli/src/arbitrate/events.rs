@@ -8,10 +8,12 @@ use super::phrases::{
     describe_stall, describe_start, describe_stop, format_millis, key_suffix,
 };
 use super::record::{Holder, Registration};
+use crate::common::output::{
+    DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, WARNING_STYLE,
+};
+use crate::common::schema::{ModeName, ProfileName};
 use crate::disk::json::Key;
 use crate::log::json::Lsn;
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, WARNING_STYLE};
-use crate::schema::{ModeName, ProfileName};
 use anstyle::Style;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,8 @@
 //! Invariant: threads that read this status never stall the main loop. They copy the state under a
 //! lock, and release the lock before doing I/O.
 
-use super::presence::Presence;
 use super::record::{Record, What};
+use crate::disk::presence::Presence;
 use crate::metrics::{Histogram, Page, as_f64};
 use quorum::arbiter::{Ownership, now};
 use std::collections::BTreeMap;

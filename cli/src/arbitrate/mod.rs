@@ -19,7 +19,6 @@ mod live_status;
 mod mount;
 mod outcome;
 mod phrases;
-pub(crate) mod presence;
 mod printer;
 mod quorum_log;
 pub(crate) mod record;
@@ -29,11 +28,11 @@ mod standby_thread;
 mod systemd;
 pub(crate) mod timeline;
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::ResultsDestination;
+use crate::common::{Context, program};
+use crate::log::create::DEFAULT_CLUSTER_NAME;
 use crate::metrics;
-use crate::output::ResultsDestination;
-use crate::program;
 use live_status::LiveStatus;
 use quorum_arbiter::internal::memory;
 use setup::{ModeArg, ProfileArg};
@@ -41,9 +40,6 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The default cluster name, for both logs and arbiters.
-pub(crate) const DEFAULT_CLUSTER_NAME: &str = "qctl";
 
 /// `qctl arbitrate`.
 #[derive(clap::Args, Debug)]
@@ -93,7 +89,7 @@ pub(crate) struct Args {
     profile: ProfileArg,
     /// Instead of a profile, use timings that replace a dead owner within this time. Must be the
     /// same on every node of the cluster; `qctl sim times --takeover DURATION` prints the timings
-    #[arg(long, value_name = "DURATION", conflicts_with = "profile", value_parser = crate::args::parse_positive_duration)]
+    #[arg(long, value_name = "DURATION", conflicts_with = "profile", value_parser = crate::common::args::parse_positive_duration)]
     takeover: Option<Duration>,
     /// The cluster's name. Nodes with different names or timings treat each other as foreign
     #[arg(long, value_name = "NAME", default_value = DEFAULT_CLUSTER_NAME)]
@@ -103,7 +99,7 @@ pub(crate) struct Args {
     node: Option<u8>,
     /// Keep contending while another node holds the disk, for at most DURATION if given
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true,
-          value_parser = crate::args::parse_positive_duration)]
+          value_parser = crate::common::args::parse_positive_duration)]
     wait: Option<Option<Duration>>,
     /// Take the disk only if it has no holder
     #[arg(long)]
@@ -130,7 +126,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DEVICE:DIR")]
     mount: Option<mount::Mount>,
     /// Time between TERM and KILL when CMD is stopped. Capped by the timings when the disk is lost
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::args::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::common::args::parse_duration)]
     grace: Duration,
     /// Arm this watchdog while the disk is held: it resets the machine if qctl neither proves
     /// ownership nor stops

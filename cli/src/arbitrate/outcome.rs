@@ -1,8 +1,8 @@
 //! Maps the outcome of an arbitration to an exit code, a message and advice.
 
 use super::event_text::describe_refusal;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::words::quoted;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::words::quoted;
 use quorum::keeper::DEADLINE_EXPIRED_ERRNO;
 use quorum_core::arbitration::{Refused, Stopped};
 use scsi::reservation::Reservation;
@@ -241,7 +241,7 @@ fn holder_suffix(holder: Option<&Reservation>) -> String {
 #[cfg(test)]
 mod tests {
     use super::FinalState;
-    use crate::exit::Exit;
+    use crate::common::exit::Exit;
     use quorum_core::arbitration::{Refused, Stopped};
     use std::time::Duration;
 

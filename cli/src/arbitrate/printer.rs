@@ -8,7 +8,7 @@
 
 use super::record::{Record, What};
 use super::timeline::Line;
-use crate::output::Output;
+use crate::common::output::Output;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 

@@ -4,8 +4,8 @@
 //! Log I/O can block, so it runs on separate threads that report to the session.
 
 use super::standby_thread::StandbyThread;
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 use qlog::storage::FileStorage;
 use qlog::{Entry, Log, Lsn, OpenError, Replay, Root, Storage};
 use quorum::arbiter::{Ownership, QuorumLog};

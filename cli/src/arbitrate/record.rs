@@ -3,12 +3,11 @@
 
 pub(crate) use super::events::What;
 
-use crate::clock::Moment;
+use crate::common::clock::Moment;
 use crate::disk::json;
 use schemars::JsonSchema;
 use scsi::reservation::{Attention, Key};
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 
 /// One line of `qctl --json arbitrate`: an event with its time and node. An error document (schema
 /// error/1) follows the last event, unless qctl exits with 0 or with the status of the command it
@@ -75,16 +74,11 @@ pub(crate) fn format_attention_codes(attention: Attention) -> String {
     format!("{:02X}/{:02X}", attention.asc, attention.ascq)
 }
 
-/// Converts a duration to milliseconds, rounded to the microsecond.
-pub(crate) fn ms(span: Duration) -> f64 {
-    (span.as_secs_f64() * 1e6).round() / 1e3
-}
-
 #[cfg(test)]
 mod tests {
     use super::{Holder, Record, Registration, What};
     use crate::arbitrate::timeline::Line;
-    use crate::output::Report;
+    use crate::common::output::Report;
     use serde_json::{Value, json};
     use std::collections::BTreeSet;
 
@@ -272,7 +266,7 @@ mod tests {
     }
 
     fn event_as_json(what: What) -> Value {
-        let record = Record::new(crate::clock::now(), 7, what);
+        let record = Record::new(crate::common::clock::now(), 7, what);
         let line = Line {
             record: &record,
             began_ns: 0,
@@ -288,7 +282,7 @@ mod tests {
 
     #[test]
     fn events_match_the_schema_exactly() {
-        let schema = crate::schema::document_schema::<Record>("arbitrate");
+        let schema = crate::common::schema::document_schema::<Record>("arbitrate");
         let validator = jsonschema::validator_for(&schema).unwrap();
         let mut seen = BTreeSet::new();
         for what in samples() {

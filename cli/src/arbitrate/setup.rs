@@ -2,14 +2,15 @@
 //! names.
 
 use super::quorum_log::LogAccess;
-use super::record::{What, ms};
+use super::record::What;
 use super::{Args, drain};
-use crate::Context;
+use crate::common::Context;
+use crate::common::clock::ms;
+use crate::common::exit::{Exit, Failure};
+use crate::common::hash::fnv1a64;
+pub(crate) use crate::common::named::ProfileArg;
+use crate::common::words::quoted;
 use crate::disk::guard;
-use crate::exit::{Exit, Failure};
-use crate::hash::fnv1a64;
-pub(crate) use crate::named::ProfileArg;
-use crate::words::quoted;
 use quorum::arbiter::{Settings, WatchdogOptions, runtime_dir, state_dir};
 use quorum::block::in_use;
 use quorum_core::arbitration::{Config, Mode, NodeNumber, Policy};
@@ -225,7 +226,7 @@ fn reject_attached_disk(disk: &Disk) -> Result<(), Failure> {
 fn resolve_timings(args: &Args, mode: Mode) -> Result<Times, Failure> {
     match args.takeover {
         None => Ok(args.profile.0.times(mode)),
-        Some(takeover) => crate::sim::solve(&Demand::for_takeover(mode, takeover)),
+        Some(takeover) => crate::disk::times::solve(&Demand::for_takeover(mode, takeover)),
     }
 }
 

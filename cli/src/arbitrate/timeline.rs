@@ -6,7 +6,7 @@
 //! ```
 
 use super::record::Record;
-use crate::output::{DETAIL_STYLE, Report};
+use crate::common::output::{DETAIL_STYLE, Report};
 use anstyle::Style;
 use serde_json::Value;
 use std::io::{self, Write};

@@ -3,14 +3,14 @@
 use super::contender_pool::ContenderPool;
 use super::events::{Check, Run};
 use super::series::{PARKED_NOTIFIED_SERIES_NAME, Sample, Series};
-use super::timer_probe::TimerProbe;
 use super::{BenchSetup, Contended, cycle_offset_of_run, finish, peer};
-use crate::Context;
-use crate::arbitrate::record::{What, ms};
-use crate::clock;
+use crate::arbitrate::record::What;
+use crate::common::Context;
+use crate::common::clock::{self, ms};
+use crate::common::exit::{Exit, Failure};
+use crate::common::timer_probe::TimerProbe;
 use crate::contest::Contest;
 use crate::contest::phases::Phases;
-use crate::exit::{Exit, Failure};
 use nix::sys::signal::Signal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,7 +50,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     runs: u32,
     /// How long to measure the owner while it defends
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::args::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::common::args::parse_duration)]
     defend: Duration,
     /// Keep every CPU busy while the owner defends
     #[arg(long)]
@@ -107,7 +107,7 @@ impl Args {
             deposed,
             ..
         } = bench;
-        series.push(probe.series());
+        series.push(Series::timer_delays(&probe));
         outcome.peers = peer::hand_over_figures(&self.contended.peer, &series, &contest, context)?;
         outcome.series = series;
         outcome.checks = vec![deposed];

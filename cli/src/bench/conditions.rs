@@ -1,6 +1,6 @@
 //! The conditions reported with every result: the target, the kernel, the load and the timings.
 
-use crate::schema::{ModeName, ProfileName};
+use crate::common::schema::{ModeName, ProfileName};
 use quorum_core::times::Times;
 use schemars::JsonSchema;
 use scsi::disk::Identity;
@@ -74,7 +74,7 @@ pub(super) struct Rules {
 impl Rules {
     /// Builds the parameters from `times`.
     pub(super) fn of(mode: &str, profile: &str, contenders: u8, times: &Times) -> Self {
-        let ms = crate::arbitrate::record::ms;
+        let ms = crate::common::clock::ms;
         Self {
             mode: mode.to_owned(),
             profile: profile.to_owned(),

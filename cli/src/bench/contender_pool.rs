@@ -6,10 +6,10 @@
 use super::events::Check;
 use super::test_disk::{CLUSTER, TestDisk, interrupted_error};
 use crate::arbitrate::record::{Record, What};
-use crate::clock;
+use crate::common::clock;
+use crate::common::exit::{Exit, Failure};
 use crate::contest::contender::{Contender, ContenderConfig};
 use crate::contest::{Contest, ContestMessage, SentCommandKind};
-use crate::exit::{Exit, Failure};
 use nix::sys::signal::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -4,12 +4,11 @@ use super::conditions::Conditions;
 use super::events::{BenchStarted, Outcome};
 use super::series::Series;
 use super::test_disk::TestDisk;
-use super::timer_probe::TimerProbe;
 use super::{finish, report};
-use crate::Context;
-use crate::clock;
+use crate::common::exit::{Exit, Failure};
+use crate::common::timer_probe::TimerProbe;
+use crate::common::{Context, clock};
 use crate::disk::session::Session;
-use crate::exit::{Exit, Failure};
 use scsi::device::Data;
 use scsi::reservation::{Answer, Verb};
 use scsi::wire::cdb::{Access, BlockRange, Command, PrInAction};
@@ -68,7 +67,7 @@ impl Args {
         let probe = TimerProbe::start();
         self.commands_to_measure(&mut session, &probe, &mut outcome);
         self.measure_state_read(&mut session, &probe, &mut outcome);
-        outcome.series.push(probe.series());
+        outcome.series.push(Series::timer_delays(&probe));
         outcome.conditions.record_final_load();
         finish(&outcome, self.html.as_deref(), context)
     }

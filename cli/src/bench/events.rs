@@ -3,8 +3,8 @@
 use super::conditions::Conditions;
 use super::peer::Figure;
 use super::series::{Series, Summary, format_value};
-use crate::clock::{self, Moment};
-use crate::output::{
+use crate::common::clock::{self, Moment};
+use crate::common::output::{
     DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
 };
 use schemars::JsonSchema;

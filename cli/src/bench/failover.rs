@@ -9,13 +9,14 @@ use super::events::{Check, Run};
 use super::proxy::Proxy;
 use super::series::{Sample, Series};
 use super::test_disk::TestDisk;
-use super::timer_probe::TimerProbe;
 use super::{BenchSetup, Contended, cycle_offset_of_run, finish, peer};
-use crate::Context;
-use crate::arbitrate::record::{What, ms};
+use crate::arbitrate::record::What;
+use crate::common::Context;
+use crate::common::clock::ms;
+use crate::common::exit::{Exit, Failure};
+use crate::common::timer_probe::TimerProbe;
 use crate::contest::Contest;
 use crate::contest::phases::Phases;
-use crate::exit::{Exit, Failure};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -136,7 +137,7 @@ impl Args {
             self.contended.no_abort,
             context,
         )?;
-        outcome.series.push(bench.probe.series());
+        outcome.series.push(Series::timer_delays(&bench.probe));
         outcome.checks = [bench.undisturbed, bench.stood_down, bench.no_overlap]
             .into_iter()
             .filter(|check| check.passed + check.failed > 0)
@@ -188,7 +189,7 @@ impl Bench {
             pool.start(node, false)?;
         }
         let mut owner = pool.wait_until_ready(None, 0)?;
-        let mut since_ns = crate::clock::now().monotonic_ns;
+        let mut since_ns = crate::common::clock::now().monotonic_ns;
         for run in 1..=runs {
             pool.collect_events_for(self.cycle.mul_f64(cycle_offset_of_run(run)))?;
             if let Some(next) = pool.owner_since(since_ns) {
@@ -206,13 +207,13 @@ impl Bench {
                 Cause::Killed => pool.signal(owner, Signal::SIGKILL),
                 Cause::Stopped => pool.signal(owner, Signal::SIGSTOP),
                 Cause::CutOff => {
-                    let at_ns = crate::clock::now().monotonic_ns;
+                    let at_ns = crate::common::clock::now().monotonic_ns;
                     proxies.get(&owner).into_iter().for_each(Proxy::cut);
                     at_ns
                 }
             };
             let next = pool.wait_until_ready(Some(owner), lost_ns)?;
-            since_ns = crate::clock::now().monotonic_ns;
+            since_ns = crate::common::clock::now().monotonic_ns;
             let lateness = self.probe.take_worst_delay();
             let late = lateness > self.lateness;
             let phases = Phases::of(&pool.records, next, lost_ns)

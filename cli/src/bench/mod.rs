@@ -10,7 +10,6 @@
 //! | [`test_disk`] | the disk under test, and confirmation if it is a real disk |
 //! | [`contender_pool`] | the contenders of a run |
 //! | [`proxy`] | a network link that can be cut |
-//! | [`timer_probe`] | this host's timer latency, which limits the accuracy of every result |
 //! | [`conditions`], [`series`], [`events`] | results and their context, as values and as text |
 //! | [`peer`] | other systems, measured here or from stored results |
 //!
@@ -29,12 +28,11 @@ mod proxy;
 mod report;
 mod series;
 mod test_disk;
-pub(crate) mod timer_probe;
 
-use crate::Context;
 use crate::arbitrate::setup::{ModeArg, ProfileArg};
-use crate::exit::{Exit, Failure};
-use crate::output::Report;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use conditions::{Conditions, Rules};
 use contender_pool::ContenderOptions;
 use events::{BenchStarted, Outcome};

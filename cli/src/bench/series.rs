@@ -3,6 +3,7 @@
 //! Percentiles use the nearest-rank method, so each is an actual sample. A percentile is reported
 //! only if at least one sample ranks above it, because it would otherwise just repeat the maximum.
 
+use crate::common::timer_probe::TimerProbe;
 use crate::contest::phases::Phases;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -62,6 +63,15 @@ pub(super) struct Summary {
 }
 
 impl Series {
+    /// Returns the delays that `probe` has recorded.
+    pub(super) fn timer_delays(probe: &TimerProbe) -> Self {
+        let mut series = Self::new("lateness of this host's timers", "us");
+        for delay in probe.delays_us() {
+            series.push(f64::from(delay), false);
+        }
+        series
+    }
+
     /// Creates an empty series.
     pub(super) fn new(name: impl Into<String>, unit: impl Into<String>) -> Self {
         Self {

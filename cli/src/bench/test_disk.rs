@@ -6,7 +6,8 @@
 //! disk that this host uses or that has registrations. Without `--yes`, it only prints its plan.
 
 use super::Contended;
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use crate::contest::served::{EMULATED_DISK_NOTE, ServedTarget};
 use crate::contest::temp_dir::TempDir;
 use crate::disk::admission::{Depth, Requirements};
@@ -15,7 +16,6 @@ use crate::disk::condition::{Admission, Condition};
 use crate::disk::guard;
 use crate::disk::plan::Plan;
 use crate::disk::session::{DiskArg, Session};
-use crate::exit::{Exit, Failure};
 use quorum_core::arbitration::Mode;
 use scsi::disk::{AccessMethod, Identity};
 use scsi::reservation::{ResetScope, Verb};

@@ -7,6 +7,8 @@ pub(crate) mod host;
 pub(crate) mod lists;
 pub(crate) mod reads;
 pub(crate) mod remote;
+pub(crate) mod settings;
 pub(crate) mod ssh;
+pub(crate) mod times;
 
 pub(crate) use remote::Redirection;

@@ -2,9 +2,10 @@
 //! their requests share.
 
 use super::host::Host;
-use super::ssh::{Tunnel, check_destination};
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
+use super::ssh::Tunnel;
+use crate::common::exit::{Exit, Failure};
+use crate::common::ssh::check_destination;
+use crate::common::words::quoted;
 use clap::ArgMatches;
 use quorum::service::node::Seat;
 use std::path::{Path, PathBuf};

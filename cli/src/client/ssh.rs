@@ -9,11 +9,11 @@
 //!   this process holds.
 //! * The local socket is unlinked once it works, so no file is left behind.
 
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
+use crate::common::exit::{Exit, Failure};
+use crate::common::ssh::{check_destination, ssh_command};
+use crate::common::words::quoted;
 use quorum::service::admin::{AdminClient, AdminError};
 use quorum::service::requests::GetWaiting;
-use std::env;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::AsRawFd;
@@ -21,9 +21,6 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-
-/// Environment variable that replaces the `ssh` program or adds options to it.
-const COMMAND_VARIABLE: &str = "QCTL_SSH_COMMAND";
 
 /// The line that the remote command prints. It shows that ssh has set up the forwarding.
 const READY_MARKER: &str = "qctl-is-connected";
@@ -123,18 +120,6 @@ impl Tunnel {
     }
 }
 
-/// Rejects a destination that ssh would read as an option or as more than one name.
-pub(crate) fn check_destination(destination: &str) -> Result<(), Failure> {
-    let is_odd = |letter: char| letter.is_whitespace() || letter.is_control();
-    if destination.is_empty() || destination.starts_with('-') || destination.contains(is_odd) {
-        return Err(Failure::usage(
-            format!("invalid ssh destination {destination:?}"),
-            "use HOST, USER@HOST, ssh://USER@HOST:PORT, or a name in ~/.ssh/config",
-        ));
-    }
-    Ok(())
-}
-
 /// The ssh process.
 #[derive(Debug)]
 struct Ssh {
@@ -181,18 +166,6 @@ impl Drop for Ssh {
         let _gone = self.process.kill();
         let _ended = self.process.wait();
     }
-}
-
-/// Returns the ssh command, with any options from the environment.
-pub(crate) fn ssh_command() -> io::Result<Command> {
-    let line = env::var(COMMAND_VARIABLE).unwrap_or_else(|_| "ssh".to_owned());
-    let words = shlex::split(&line).unwrap_or_default();
-    let (program, arguments) = words
-        .split_first()
-        .ok_or_else(|| io::Error::other(format!("{COMMAND_VARIABLE} is not a command")))?;
-    let mut command = Command::new(program);
-    command.args(arguments);
-    Ok(command)
 }
 
 /// A temporary directory that only this user can access. It is in /tmp because a socket's path must

@@ -3,9 +3,9 @@
 //! The cluster address is the only resource of an ordinary group. It therefore fails over like any
 //! group, and `qctl group` and `qctl resource` can manage it.
 
-use crate::Context;
 use crate::client::change::Change;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use crate::resource::validate_parameters;
 use quorum::service::requests::{CreateGroup, NewResource, SetResource, Settings};
 use quorum_resources::kinds::address;

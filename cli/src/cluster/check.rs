@@ -1,9 +1,9 @@
 //! `qctl cluster check`: verifies that the cluster is ready for a node failure.
 
-use crate::Context;
 use crate::client::host::Host;
-use crate::exit::{Exit, Failure};
-use crate::output::{
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{
     DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
 };
 use quorum::service::node::{Check, Finding};

@@ -2,21 +2,23 @@
 
 use super::disk::wwid_of;
 use super::disk_set;
-use super::start;
-use crate::Context;
 use crate::arbitrate::setup::ProfileArg;
 use crate::client::host::Host;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{HEALTHY_STYLE, Report};
+use crate::common::words::quoted;
 use crate::disk::admission::Requirements;
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
-use crate::exit::{Exit, Failure};
 use crate::log::cluster::{RemainingSpace, approve_new_disk, make_log};
+use crate::node::admission::founding_failure;
 use crate::node::listen::ListenArgs;
 use crate::node::local_seat::{
     self, LEAVE_HINT, MembershipState, already_member_error, disk_has_wwid,
 };
-use crate::output::{HEALTHY_STYLE, Report};
+use crate::node::service;
+use crate::status::quorum_disks::{display_name, write_warning};
 use crate::witness;
-use crate::words::quoted;
 use quorum::service::admin::possible_name;
 use quorum::service::founding::{Founding, FoundingError, LocalNode, LogOnDisk};
 use quorum::service::hosted::DiskName;
@@ -53,7 +55,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", default_value = "default")]
     profile: ProfileArg,
     /// The arbitration protocol: pr, or scsi2 for a disk without persistent reservations
-    #[arg(long, default_value = "pr", value_parser = crate::args::parse_mode)]
+    #[arg(long, default_value = "pr", value_parser = crate::common::args::parse_mode)]
     mode: Mode,
     /// Accept a new quorum disk that forgets its reservation in a power loss
     #[arg(long, requires = "disks")]
@@ -113,7 +115,7 @@ impl Args {
     /// Fails if this machine belongs to a different cluster. Does not start a stopped service just
     /// to report the error.
     fn refuse_other_cluster(&self, seat: &Seat) -> Result<(), Failure> {
-        if seat.name == self.name || start::is_running(&self.host) {
+        if seat.name == self.name || service::is_running(&self.host) {
             return Ok(());
         }
         let is_out = has_left_cluster(&self.host.places(), seat);
@@ -240,7 +242,7 @@ impl Args {
         }
         let log = logs[0].clone();
         let seat = founding.finish(&log).map_err(failed)?;
-        start::ensure_service_running(&self.host)?;
+        service::ensure_service_running(&self.host)?;
         wait_for_owner(context, &self.host)?;
         if logs.len() > 1 {
             add_disks(context, &self.host, logs)?;
@@ -285,41 +287,6 @@ pub(crate) fn local_node(context: &Context, name: String, listen: Vec<SocketAddr
     node.initiator.clone_from(&context.global.initiator);
     node.chap_file.clone_from(&context.global.chap_file);
     node
-}
-
-/// Returns the exit code and the suggested next step for an error in creating, joining or
-/// recovering a cluster.
-pub(crate) fn founding_failure(why: &FoundingError) -> Failure {
-    let (exit, next) = match why {
-        FoundingError::NotAdmitted(why) => return super::join::admission_failure(why),
-        FoundingError::Invalid(text) => return Failure::usage(text.clone(), "qctl cluster --help"),
-        FoundingError::AlreadyNode(_) => (Exit::Unsafe, LEAVE_HINT),
-        FoundingError::Identity(_) => (Exit::CannotOpen, "check the directory /etc/qctl"),
-        FoundingError::BadAnswer(_) => (Exit::Transport, "qctl events"),
-        FoundingError::NoCluster => (Exit::NoSuch, "run this on a node of the cluster"),
-        FoundingError::ServiceRuns => (
-            Exit::Unsafe,
-            "qctl status; to recover anyway, first run on every node: systemctl stop qctl",
-        ),
-        FoundingError::UnusableCopy(_) => (
-            Exit::CannotOpen,
-            "use --from with a copy of the database from another node",
-        ),
-        FoundingError::NotInCopy => (
-            Exit::Unsafe,
-            "run the command on a node that is listed in that copy of the database",
-        ),
-        FoundingError::CopyTooLarge => (
-            Exit::Unsafe,
-            "recover onto an empty shared disk of 1 GiB or more: qctl cluster recover --disk DISK",
-        ),
-        FoundingError::State { .. } => (
-            Exit::CannotOpen,
-            "check its permissions and free space, then try again",
-        ),
-        FoundingError::Random(_) | _ => (Exit::CannotOpen, "try again"),
-    };
-    Failure::new(exit, why.to_string(), next)
 }
 
 pub(crate) fn wait_for_owner(context: &mut Context, host: &Host) -> Result<(), Failure> {
@@ -383,7 +350,7 @@ impl Report for Created {
             ..
         } = self;
         let is_hosted = DiskName::parse(disk).is_some();
-        let disk = witness::display_name(disk);
+        let disk = display_name(disk);
         if !changed {
             return writeln!(
                 page,
@@ -399,7 +366,7 @@ impl Report for Created {
             "next      qctl cluster invite | ssh OTHER qctl cluster join"
         )?;
         if is_hosted {
-            witness::write_warning(page, "note", node)?;
+            write_warning(page, "note", node)?;
         }
         Ok(())
     }

@@ -6,13 +6,13 @@
 //! follow.
 
 use super::disk_set::{self, DesiredSet, Terms};
-use crate::Context;
 use crate::client::host::Host;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::output::{HEALTHY_STYLE, Report};
+use crate::common::words::quoted;
 use crate::disk::admission::Requirements;
-use crate::exit::{Exit, Failure, Outcome};
 use crate::log::cluster::{RemainingSpace, approve_new_disk, make_log};
-use crate::output::{HEALTHY_STYLE, Report};
-use crate::words::quoted;
 use quorum::service::founding::LogLabel;
 use quorum::service::node::{Seat, Status};
 use quorum::service::requests::{AcceptNoAptpl, GetCheck, NewDisk, SeeDisk, WantDisk};

@@ -9,12 +9,12 @@ use super::disk::{
     PEER_QUERY_TIMEOUT, create_empty_logs, ensure_visible_to_members, read_membership_record,
     wwid_of,
 };
-use crate::Context;
 use crate::client::host::Host;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
-use crate::witness::display_name;
+use crate::status::quorum_disks::{display_name, summary, write_disk_lines};
 use quorum::service::node::{DiskSet, SetDisk, Status};
 use quorum::service::requests::{NewDisk, SeeDisk, WantDisks};
 use quorum_core::views;
@@ -76,7 +76,7 @@ pub(crate) enum Verb {
 #[command(mut_arg("yes", |yes| yes.help(OVERWRITE_HELP)))]
 pub(crate) struct Terms {
     /// How long to wait for the change to complete
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::args::parse_positive_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::common::args::parse_positive_duration)]
     pub(crate) wait: Duration,
     /// Accept a new quorum disk that forgets its reservation in a power loss
     #[arg(long)]
@@ -400,47 +400,6 @@ pub(crate) fn wait_for_set(
         }
         context.output.progress(&format!("waiting for {waits_for}"));
         std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-/// Writes one line per disk, indented to follow a heading.
-pub(crate) fn write_disk_lines(set: &DiskSet, page: &mut dyn Write) -> io::Result<()> {
-    let width = set
-        .list
-        .iter()
-        .map(|one| display_name(&one.disk).len())
-        .max()
-        .unwrap_or(0);
-    for disk in &set.list {
-        write!(page, "{:10}{:width$}   ", "", display_name(&disk.disk))?;
-        match disk.state.as_str() {
-            "not-responding" => write!(page, "{ERROR_STYLE}does not respond{ERROR_STYLE:#}"),
-            "catching-up" => write!(page, "being added"),
-            other => write!(page, "{other}"),
-        }?;
-        let role = match (
-            disk.counts && !disk.wanted,
-            disk.spare && disk.state != "spare",
-        ) {
-            (true, _) => ", being removed",
-            (false, true) => " (spare)",
-            (false, false) => "",
-        };
-        writeln!(page, "{role}")?;
-    }
-    Ok(())
-}
-
-/// Describes how many disks there are and how many may fail.
-pub(crate) fn summary(set: &DiskSet) -> String {
-    let all = set.list.iter().filter(|one| one.counts).count();
-    let may_fail = match set.may_fail {
-        0 => "none".to_owned(),
-        more => format!("any {more}"),
-    };
-    match all {
-        1 => "1 disk, no redundancy".to_owned(),
-        all => format!("{all} disks, {} needed, {may_fail} can be lost", set.needed),
     }
 }
 

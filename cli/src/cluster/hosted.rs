@@ -6,11 +6,11 @@
 
 use super::disk::PEER_QUERY_TIMEOUT;
 use super::disk_set::{self, DesiredSet, SetReport};
-use crate::Context;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::SlowNotice;
-use crate::witness::{INVITE_COMMAND, display_name};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::output::SlowNotice;
+use crate::status::quorum_disks::{INVITE_COMMAND, display_name};
 use quorum::service::hosted::DiskName;
 use quorum::service::node::Status;
 use quorum::service::requests::{GetHostedDisks, NewDisk, SeeDisk, Terms};
@@ -37,7 +37,7 @@ pub(crate) struct Args {
     #[arg(long)]
     dry_run: bool,
     /// How long to wait for the change to complete
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::args::parse_positive_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::common::args::parse_positive_duration)]
     wait: Duration,
     /// A reason to record in the log
     #[arg(long, value_name = "TEXT")]

@@ -1,15 +1,15 @@
 //! `qctl cluster invite` and `join`: adds a machine to the cluster.
 
-use super::create::{founding_failure, local_node};
-use super::start;
-use crate::Context;
+use super::create::local_node;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::node::listen::{ListenArgs, format_addresses, lost_address};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{HEALTHY_STYLE, Report, SlowNotice};
+use crate::node::admission::{admission_notice, founding_failure, read_token};
+use crate::node::listen::{ListenArgs, lost_address};
 use crate::node::local_seat::{self, LEAVE_HINT, MembershipState, already_member_error};
-use crate::output::{HEALTHY_STYLE, Report, SlowNotice};
-use crate::witness;
-use quorum::service::comms::JoinError;
+use crate::node::service;
+use crate::status::quorum_disks::{sole_voter, write_warning};
 use quorum::service::founding::request_admission;
 use quorum::service::hosted::DiskName;
 use quorum::service::invite::Token;
@@ -19,11 +19,8 @@ use schemars::JsonSchema;
 use scsi::disk::Options;
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, Write};
 use std::time::{Duration, Instant};
-
-/// Maximum number of bytes read for a token.
-const TOKEN_BYTES_MAX: u64 = 8192;
 
 /// Timeout for joining the cluster. Like any other change, admitting a node may have to wait until
 /// the cluster has a new owner.
@@ -37,7 +34,7 @@ Only the token is printed on standard output, so it can be piped:
 Anyone who has the token can join, once, until it expires. It is never logged.")]
 pub(crate) struct InviteArgs {
     /// How long the token is valid
-    #[arg(long = "for", value_name = "DURATION", default_value = "15m", value_parser = crate::args::parse_positive_duration)]
+    #[arg(long = "for", value_name = "DURATION", default_value = "15m", value_parser = crate::common::args::parse_positive_duration)]
     open_for: Duration,
     /// The new machine replaces this node, which is permanently gone
     #[arg(long, value_name = "NODE")]
@@ -257,7 +254,7 @@ impl Join {
             Some(seat) if !self.listen.has_addresses() && lost_address(seat).is_none() => {
                 seat.listen.clone()
             }
-            Some(seat) if start::is_running(&self.host) => {
+            Some(seat) if service::is_running(&self.host) => {
                 self.listen.host_addresses(&seat.listen)?
             }
             Some(_) | None => self.listen.host_addresses(&[])?,
@@ -314,84 +311,23 @@ impl Join {
         {
             context.output.message(&remark);
         }
-        start::ensure_service_running(&self.host)
+        service::ensure_service_running(&self.host)
             .and_then(|()| wait_for_membership(context, &self.host))
             .map_err(|failure| self.with_no_disk_reminder(failure, &seat.own_name))?;
         self.apply_no_disk(&seat.own_name)?;
         context.output.report(&JoinReport {
             seat,
             changed: true,
-            sole_voter: witness::sole_voter(&self.host).filter(|_| is_second),
+            sole_voter: sole_voter(&self.host).filter(|_| is_second),
         })?;
         Ok(Exit::Done)
     }
-}
-
-/// Names the inviting node's port if the admission is slow.
-pub(crate) fn admission_notice(token: &Token) -> SlowNotice {
-    SlowNotice::new(format!(
-        "waiting to be admitted; check that UDP {} is open and that the cluster has an owner",
-        format_addresses(token.addresses())
-    ))
 }
 
 /// Splits `WWN=DISK`. A disk name may also contain `=`, but only after a slash or a colon.
 fn split_wwid(text: &str) -> Option<(&str, &str)> {
     let pair = text.split_once('=');
     pair.filter(|(wwid, _)| !wwid.contains(['/', ':']))
-}
-
-/// Converts an admission error to a `Failure`. A machine that was refused may retry with the same
-/// token.
-pub(crate) fn admission_failure(why: &JoinError) -> Failure {
-    let message = why.to_string();
-    match why {
-        JoinError::Silence(_) => Failure::new(
-            Exit::Transport,
-            message,
-            "qctl status   (on the node that issued the token)",
-        ),
-        JoinError::Unknown(_) => {
-            Failure::new(Exit::Unknown, message, "try again").outcome(Outcome::Unknown)
-        }
-        JoinError::Crowded => Failure::new(Exit::NotReady, message, "try again"),
-        // A refusal arrives as text. Both refusals for a lease that still runs have these words.
-        JoinError::Refused(text) if text.contains("a moment ago") => Failure::new(
-            Exit::Unsafe,
-            message,
-            "repeat this command with the same token once the old node's lease has expired",
-        ),
-        JoinError::Refused(text) if text.contains("the database would exceed") => Failure::new(
-            Exit::Unsafe,
-            message,
-            "do that on a node of the cluster, then join again",
-        ),
-        JoinError::WrongNode(_)
-        | JoinError::Refused(_)
-        | JoinError::TooLong
-        | JoinError::Host(_)
-        | _ => Failure::new(
-            Exit::Unsafe,
-            message,
-            "join under another name (--name), or with a new token: qctl cluster invite",
-        ),
-    }
-}
-
-pub(crate) fn read_token(context: &mut Context) -> Result<Token, Failure> {
-    if io::stdin().is_terminal() {
-        let what = "paste the token from `qctl cluster invite`, then press Enter and Ctrl-D";
-        context.output.message(what);
-    }
-    let mut text = String::new();
-    let read = io::stdin().take(TOKEN_BYTES_MAX).read_to_string(&mut text);
-    let wrong =
-        |why: String| Failure::usage(why, "qctl cluster invite | ssh THIS qctl cluster join");
-    read.map_err(|why| wrong(format!("no token on standard input: {why}")))?;
-    if text.trim().is_empty() {
-        return Err(wrong("there is no token on standard input".into()));
-    }
-    text.trim().parse().map_err(|why| wrong(format!("{why}")))
 }
 
 /// Returns a warning if this host cannot see the quorum disk. Such a node is a normal member, but
@@ -497,6 +433,6 @@ impl Report for JoinReport {
             "{HEALTHY_STYLE}{word:<9}{HEALTHY_STYLE:#} {own_name} is a node of {name}"
         )?;
         let alone = self.sole_voter.as_deref();
-        alone.map_or(Ok(()), |host| witness::write_warning(page, "note", host))
+        alone.map_or(Ok(()), |host| write_warning(page, "note", host))
     }
 }

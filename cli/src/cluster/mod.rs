@@ -18,9 +18,9 @@ pub(crate) mod upgrade;
 
 pub(crate) use start::Serve;
 
-use crate::Context;
 use crate::client::change::Change;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use quorum::service::requests::{StopCluster, UnholdCluster};
 
 /// `qctl cluster`.

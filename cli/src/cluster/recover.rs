@@ -1,15 +1,16 @@
 //! `qctl cluster recover`: disaster recovery, which creates a new log from one database replica.
 
-use super::create::{founding_failure, wait_for_owner};
-use super::start;
-use crate::Context;
+use super::create::wait_for_owner;
 use crate::client::host::{Host, QUERY_TIMEOUT};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::disk::admission::Requirements;
 use crate::disk::plan::Consent;
-use crate::exit::{Exit, Failure};
 use crate::log::cluster::{RemainingSpace, approve_new_disk, approve_overwrite, make_log};
+use crate::node::admission::founding_failure;
 use crate::node::local_seat::disk_has_wwid;
-use crate::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
+use crate::node::service;
 use crate::witness;
 use quorum::service::founding::Recovery;
 use quorum::service::hosted::DiskName;
@@ -72,7 +73,7 @@ impl Args {
     /// Makes every running node give up the quorum disks, and waits for this machine's service to
     /// exit. Returns the nodes that agreed, or `None` after a dry run.
     fn give_up_disks(&self, context: &mut Context) -> Result<Option<Vec<String>>, Failure> {
-        start::ensure_service_running(&self.host)?;
+        service::ensure_service_running(&self.host)?;
         let mut request = GiveUpDisks {
             without: self.without.clone(),
             binds: false,
@@ -122,7 +123,7 @@ impl Args {
         // If the service does not exit, the next step reports that.
         let _may_end_first = self.host.ask(&request, QUERY_TIMEOUT);
         let until = Instant::now() + QUERY_TIMEOUT;
-        while start::is_running(&self.host) && Instant::now() < until {
+        while service::is_running(&self.host) && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(Some(agreed.into_keys().collect()))
@@ -226,7 +227,7 @@ impl Args {
         let seat = recovery
             .finish(&log)
             .map_err(|why| founding_failure(&why))?;
-        start::ensure_service_running(&self.host)?;
+        service::ensure_service_running(&self.host)?;
         // The operator has stopped the service on all nodes, so do not wait for other nodes or for
         // a network.
         let request = ReturnToCluster {
@@ -269,7 +270,7 @@ fn retry_during_discovery<T>(
 
 /// Runs the cluster on this machine alone, without the quorum disk.
 fn run_without_disk(context: &mut Context, host: &Host, yes: bool) -> Result<Exit, Failure> {
-    start::ensure_service_running(host)?;
+    service::ensure_service_running(host)?;
     retry_during_discovery(context, || host.ask(&GoAlone { yes }, QUERY_TIMEOUT))?;
     wait_for_owner(context, host)?;
     let status = host.status()?;

@@ -1,8 +1,8 @@
 //! `qctl cluster set`: changes a setting of the whole cluster.
 
-use crate::Context;
 use crate::client::change::Change;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use quorum::service::requests::SetConfig;
 
 /// `qctl cluster set`.
@@ -17,7 +17,7 @@ Examples:
   qctl cluster set promise_s=0     never wait; such a pause freezes the groups")]
 pub(super) struct Args {
     /// The settings to change
-    #[arg(required = true, value_name = "KEY=VALUE", value_parser = crate::config::parse_name_value)]
+    #[arg(required = true, value_name = "KEY=VALUE", value_parser = crate::client::settings::parse_name_value)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
     change: Change,

@@ -1,11 +1,10 @@
-//! `qctl cluster upgrade`, and the notes about an unfinished upgrade in other commands' output.
+//! `qctl cluster upgrade`: raises the protocol level.
 
-use crate::Context;
 use crate::client::change::Change;
-use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::{Exit, Failure};
-use crate::output::Report;
-use crate::report::Merged;
+use crate::client::host::QUERY_TIMEOUT;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use quorum::service::documents::Versions;
 use quorum::service::requests::{GetVersions, UpgradeCluster};
 use schemars::JsonSchema;
@@ -129,51 +128,5 @@ impl Report for Plan {
             page,
             "          No group restarts. This cannot be undone: an older qctl can no longer take part."
         )
-    }
-}
-
-/// A report followed by notes on an unfinished upgrade, if any.
-pub(crate) struct ReportWithUpgradeNotes<R>(R, UnfinishedUpgrade);
-
-/// The field that [`ReportWithUpgradeNotes`] adds to a document.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct UnfinishedUpgrade {
-    /// Present only while an upgrade is unfinished.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    versions: Option<Versions>,
-}
-
-impl<R> ReportWithUpgradeNotes<R> {
-    /// Wraps `page` with notes on an unfinished upgrade. Adds no notes if the service is at
-    /// protocol level 1, which cannot report versions.
-    pub(crate) fn new(page: R, host: &Host) -> Self {
-        let versions = host.ask(&GetVersions::default(), QUERY_TIMEOUT).ok();
-        let versions = versions.filter(|versions| !versions.notes.is_empty());
-        Self(page, UnfinishedUpgrade { versions })
-    }
-}
-
-impl<R: Report> Report for ReportWithUpgradeNotes<R> {
-    fn schema(&self) -> &'static str {
-        self.0.schema()
-    }
-
-    fn json(&self) -> Value {
-        json!(Merged::new(self.0.json(), &self.1))
-    }
-
-    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        self.0.text(page)?;
-        let notes = self.1.versions.iter().flat_map(|versions| &versions.notes);
-        for (line, note) in notes.enumerate() {
-            let heading = if line == 0 {
-                "\nUPGRADE   "
-            } else {
-                "          "
-            };
-            writeln!(page, "{heading}{}", note.text)?;
-            writeln!(page, "          next: {}", note.next)?;
-        }
-        Ok(())
     }
 }

@@ -2,15 +2,14 @@
 
 mod apply;
 pub(crate) mod simulate;
-pub(crate) mod times;
 mod watch;
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::reads::Read;
-use crate::exit::{Exit, Failure};
-use crate::output::Report;
-use quorum::service::admin::check_name;
+use crate::client::settings::parse_name_value;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use quorum::service::requests::{DeleteConfig, GetConfig, SetConfig};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -85,21 +84,6 @@ struct Delete {
     key: String,
     #[command(flatten)]
     change: Change,
-}
-
-/// Parses a `NAME=VALUE` argument.
-pub(crate) fn parse_name_value(text: &str) -> Result<(String, String), String> {
-    let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
-    let (name, value) =
-        pair.ok_or("expected NAME=VALUE without spaces around the \"=\", such as stop_s=20")?;
-    Ok((name.to_owned(), times::normalize(name, value)))
-}
-
-/// Validates a name for use as a key segment, so that an invalid name cannot address another key.
-pub(crate) fn validate_key_segment(name: &str) -> Result<&str, Failure> {
-    check_name(name)
-        .map(|()| name)
-        .map_err(|problem| Failure::usage(problem.message, problem.next))
 }
 
 impl Args {

@@ -1,10 +1,10 @@
 //! `qctl config watch`: prints the values at a key, and then each change.
 
-use crate::Context;
 use crate::client::host::Host;
 use crate::client::reads::StalenessReporter;
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, Report};
 use quorum::service::admin::AdminError;
 use quorum::service::node::Seen;
 use quorum::service::requests::WatchConfig;

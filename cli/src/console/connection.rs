@@ -2,8 +2,9 @@
 //! another node.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::client::ssh::{Tunnel, check_destination};
-use crate::exit::{Exit, Failure};
+use crate::client::ssh::Tunnel;
+use crate::common::exit::{Exit, Failure};
+use crate::common::ssh::check_destination;
 use quorum::service::admin::{AdminClient, AdminError};
 use quorum::service::node::{NodeStatus, Status};
 use quorum::service::requests::{GetStatus, GetWaiting};

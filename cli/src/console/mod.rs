@@ -3,10 +3,10 @@
 mod browser;
 mod connection;
 
-use crate::Context;
 use crate::client::host::Host;
-use crate::exit::{Exit, Failure};
-use crate::output::{HEADING_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{HEADING_STYLE, Report};
 use browser::RedirectFile;
 use connection::{Connection, ConnectionChange};
 use nix::sys::signal::{SigSet, Signal};

@@ -145,5 +145,5 @@ impl Phases {
 
 /// Converts nanoseconds to milliseconds, rounded to the microsecond.
 pub(crate) fn ms(nanoseconds: u64) -> f64 {
-    crate::arbitrate::record::ms(std::time::Duration::from_nanos(nanoseconds))
+    crate::common::clock::ms(std::time::Duration::from_nanos(nanoseconds))
 }

@@ -1,7 +1,7 @@
 //! The emulated target for demos and benchmarks: a `qctl target serve` process on a free loopback
 //! port.
 
-use crate::exit::{Exit, Failure};
+use crate::common::exit::{Exit, Failure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use qlog::storage::FileStorage;

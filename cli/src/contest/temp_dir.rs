@@ -1,6 +1,6 @@
 //! A temporary directory for the files of a demo or benchmark.
 
-use crate::exit::{Exit, Failure};
+use crate::common::exit::{Exit, Failure};
 use std::path::{Path, PathBuf};
 
 /// The standard in-memory file system on Linux.

@@ -1,9 +1,9 @@
 //! The demo's own events. The output interleaves them with the events of the demo's nodes.
 
 use super::verdict::Verdict;
-use crate::clock::Moment;
+use crate::common::clock::Moment;
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use crate::contest::phases::{NAMES, Phases};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -82,7 +82,7 @@ pub(super) enum What {
 impl DemoEvent {
     /// Creates an event with the current time.
     pub(super) fn now(what: What) -> Self {
-        let at = crate::clock::now();
+        let at = crate::common::clock::now();
         Self { at, what }
     }
 

@@ -2,16 +2,16 @@
 
 use super::events::{DemoEvent, What};
 use super::history::{CLUSTER, History, NODES, SentSignal, WriteOutcome};
-use crate::Context;
 use crate::arbitrate::record::{Holder, Record, What as Event};
 use crate::arbitrate::timeline;
+use crate::common::Context;
+use crate::common::exit::Failure;
 use crate::contest::contender::{Contender, ContenderConfig};
 use crate::contest::nexus::Nexus;
 use crate::contest::phases::Phases;
 use crate::contest::served::ServedTarget;
 use crate::contest::temp_dir::TempDir;
 use crate::contest::{Contest, ContestMessage};
-use crate::exit::Failure;
 use anstyle::{AnsiColor, Style};
 use nix::sys::signal::Signal;
 use quorum_core::times::Profile;
@@ -106,10 +106,10 @@ impl<'a> Harness<'a> {
             profile,
             nodes: [const { None }; NODES as usize],
             history: History {
-                began_ns: crate::clock::now().monotonic_ns,
+                began_ns: crate::common::clock::now().monotonic_ns,
                 ..History::default()
             },
-            ends_at: crate::clock::since_boot() + DEMO_TIMEOUT,
+            ends_at: crate::common::clock::since_boot() + DEMO_TIMEOUT,
             owners: 0,
             exited: BTreeSet::new(),
             started: BTreeSet::new(),
@@ -213,7 +213,7 @@ impl<'a> Harness<'a> {
 
     /// Collects events for `span`.
     pub(super) fn collect_events_for(&mut self, span: Duration) -> Result<(), Abort> {
-        let end = crate::clock::since_boot() + span;
+        let end = crate::common::clock::since_boot() + span;
         while self.receive_until(end)?.is_some() {}
         Ok(())
     }
@@ -281,7 +281,7 @@ impl<'a> Harness<'a> {
     fn receive_until(&mut self, end: Duration) -> Result<Option<ContestMessage>, Abort> {
         loop {
             self.print_settled_lines()?;
-            let left = end.saturating_sub(crate::clock::since_boot());
+            let left = end.saturating_sub(crate::common::clock::since_boot());
             match self.contest.receive(left.min(REORDER_WINDOW)) {
                 Some(message) => {
                     self.record_message(&message)?;
@@ -345,7 +345,7 @@ impl<'a> Harness<'a> {
 
     /// Prints each queued line once it is so old that no earlier event can still arrive.
     fn print_settled_lines(&mut self) -> Result<(), Failure> {
-        let before = crate::clock::since_boot().saturating_sub(REORDER_WINDOW);
+        let before = crate::common::clock::since_boot().saturating_sub(REORDER_WINDOW);
         self.print_before(u64::try_from(before.as_nanos()).unwrap_or(u64::MAX))
     }
 

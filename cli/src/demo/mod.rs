@@ -22,8 +22,8 @@ mod history;
 mod scenario;
 mod verdict;
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use events::DemoEvent;
 use quorum_core::times::Profile;
 

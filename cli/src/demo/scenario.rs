@@ -15,11 +15,11 @@
 use super::events::What;
 use super::harness::{Abort, Harness};
 use super::history::{CLUSTER, History, IN_FLIGHT_TEXT, NODES};
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use crate::contest::Contest;
 use crate::contest::served::ServedTarget;
 use crate::contest::temp_dir::TempDir;
-use crate::exit::{Exit, Failure};
 use nix::sys::signal::Signal;
 use quorum_core::times::Profile;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! The demo's safety checks, based on the nodes' events and the contents of the medium.
 
 use super::history::{History, IN_FLIGHT_TEXT, SentSignal, WriteOutcome};
-use crate::arbitrate::record::{Record, What, ms};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE};
+use crate::arbitrate::record::{Record, What};
+use crate::common::clock::ms;
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE};
 use schemars::JsonSchema;
 use scsi::wire::status::Status;
 use serde::Serialize;

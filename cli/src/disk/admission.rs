@@ -3,9 +3,9 @@
 
 use super::session::unopened_paths;
 use super::temporary_key;
-use crate::exit::{Exit, Failure};
-use crate::output;
-use crate::words::quoted;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output;
+use crate::common::words::quoted;
 use quorum::lun::Lun;
 use quorum_core::arbitration::Mode;
 use scsi::disk::Disk;

@@ -5,8 +5,8 @@
 //! a command must therefore send its current value.
 
 use super::session::Session;
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 use scsi::disk::AccessMethod;
 use scsi::reservation::{Capabilities, Support};
 

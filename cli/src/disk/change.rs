@@ -8,18 +8,17 @@
 //! * Commands are sent in order. After a command that was not performed, only commands that undo a
 //!   temporary key or replace the refused one are sent.
 
+use super::audit;
 use super::condition::Condition;
 use super::diff;
 use super::json;
 use super::session::{DiskInfo, PathAttention, Reading, Session};
 use super::view;
-use crate::Context;
-use crate::audit;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::interrupt::Interrupts;
-use crate::output::{HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
-use crate::words;
-use crate::words::quoted;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::interrupt::Interrupts;
+use crate::common::output::{HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
+use crate::common::words::{self, quoted};
 use schemars::JsonSchema;
 use scsi::reservation::{Support, Verb};
 use serde::Serialize;

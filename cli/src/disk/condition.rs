@@ -5,7 +5,7 @@
 use super::json;
 use super::session::{PathAttention, Reading, Session};
 use super::view;
-use crate::exit::Failure;
+use crate::common::exit::Failure;
 use scsi::reservation::{Answer, Verb};
 use serde_json::{Value, json};
 use std::io::{self, Write};

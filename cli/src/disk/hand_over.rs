@@ -2,13 +2,12 @@
 //! takes it.
 
 use super::held::{Host, format_nodes};
+use super::presence::{self, Presence};
 use super::session::{DiskArg, Session};
-use crate::Context;
-use crate::arbitrate::presence::{self, Presence};
-use crate::clock;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{HEALTHY_STYLE, Report};
-use crate::words::quoted;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::output::{HEALTHY_STYLE, Report};
+use crate::common::words::quoted;
+use crate::common::{Context, clock};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -50,7 +49,7 @@ pub(crate) struct Args {
     to: Option<u8>,
     /// Timeout for the whole hand-over
     #[arg(long, value_name = "DURATION", default_value = "1m",
-          value_parser = crate::args::parse_positive_duration)]
+          value_parser = crate::common::args::parse_positive_duration)]
     within: Duration,
     #[command(flatten)]
     host: Host,

@@ -4,10 +4,10 @@
 //! This command opens no disk and sends nothing to one. The data comes from this host's arbiters.
 
 use super::json;
-use crate::Context;
-use crate::arbitrate::presence::{self, Presence};
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
+use super::presence::{self, Presence};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use quorum::service::admin::AdminClient;
 use quorum::service::node::Places;
 use quorum::service::requests::GetStatus;

@@ -3,7 +3,7 @@
 use super::condition::{self, Condition};
 use super::own::Attribution;
 use super::session::{DiskInfo, PathAttention, Reading};
-use crate::words;
+use crate::common::words;
 use schemars::JsonSchema;
 use scsi::disk::{Usage, UsageKind};
 use scsi::reservation::{self, AttentionKind, NexusId, ReservationType};

@@ -14,6 +14,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod aptpl;
+pub(crate) mod audit;
 pub(crate) mod capabilities;
 mod capacity;
 pub(crate) mod change;
@@ -31,17 +32,20 @@ pub(crate) mod own;
 mod parallel;
 pub(crate) mod plan;
 pub(crate) mod pr;
+pub(crate) mod presence;
 mod recorded;
 mod reset;
 mod scsi2;
 pub(crate) mod session;
 pub(crate) mod show;
+pub(crate) mod superblock;
 mod temporary_key;
+pub(crate) mod times;
 pub(crate) mod view;
 pub(crate) mod watch;
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 
 /// `qctl disk`.
 #[derive(clap::Args, Debug)]

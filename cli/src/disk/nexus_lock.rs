@@ -6,7 +6,7 @@
 //!
 //! Invariant: the lock is released when its process exits, for any reason.
 
-use crate::exit::{Exit, Failure};
+use crate::common::exit::{Exit, Failure};
 use quorum::host::confined_runtime_dir;
 use std::fs::{File, TryLockError, create_dir_all};
 use std::io;

@@ -5,9 +5,9 @@
 //! ```
 //! The trace wraps the fault injection, so it shows the results that the operations see.
 
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
-use crate::{Global, clock, output};
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
+use crate::common::{Global, clock, output};
 use scsi::device::Device;
 use scsi::device::fault::Fault;
 use scsi::device::schedule::Schedule;
@@ -201,7 +201,7 @@ impl Reservations for TracedVerbs {
         let began = clock::since_boot();
         let exchange = self.verbs.perform(verb, timeout);
         let micros = clock::since_boot().saturating_sub(began).as_micros();
-        let (path, words) = (&self.path, crate::words::describe_verb(verb));
+        let (path, words) = (&self.path, crate::common::words::describe_verb(verb));
         output::trace(&format!(
             "{path}: {words} {:?} ({micros} us)",
             exchange.answer

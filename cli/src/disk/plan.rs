@@ -9,10 +9,9 @@ use super::change::Change;
 use super::condition::Condition;
 use super::session::{DiskInfo, PathAttention, Session};
 use super::{json, list, view};
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
-use crate::words;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
+use crate::common::{Context, words};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -403,11 +402,11 @@ impl Report for Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Global;
+    use crate::common::Global;
+    use crate::common::output::{Colour, Output};
     use crate::disk::change::Step;
     use crate::disk::guard;
     use crate::disk::session::sessions;
-    use crate::output::{Colour, Output};
     use scsi::disk::{Usage, UsageKind};
     use scsi::reservation::{Key, Verb};
 

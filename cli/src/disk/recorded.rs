@@ -5,9 +5,9 @@
 //! location to `qctl log show`.
 
 use super::session::Session;
-use crate::log::json::{Number, Owner};
-use crate::log::{times, view};
-use crate::output::DETAIL_STYLE;
+use super::superblock::{Number, Owner, cluster_suffix, describe_owner};
+use super::times;
+use crate::common::output::DETAIL_STYLE;
 use qlog::storage::FileStorage;
 use qlog::{Aligned, OpenError, Root, Storage};
 use quorum::lun::Lun;
@@ -104,15 +104,11 @@ impl LogProbe {
             }
             Self::Log(root) => root,
         };
-        let cluster = view::cluster_suffix(&root.cluster.name);
+        let cluster = cluster_suffix(&root.cluster.name);
         let owner = if root.epoch.0 == 0 {
             "not yet claimed".to_owned()
         } else {
-            format!(
-                "epoch {} of {}",
-                root.epoch,
-                view::describe_owner(root.owner)
-            )
+            format!("epoch {} of {}", root.epoch, describe_owner(root.owner))
         };
         let parked = root.parked.map_or("", |_| "; parked");
         writeln!(page, "log         {}{cluster}; {owner}{parked}", root.id)?;

@@ -5,9 +5,9 @@ use super::condition::Condition;
 use super::plan::{Consent, Plan};
 use super::session::{DiskArg, Session};
 use super::{guard, list};
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::interrupt::Interrupts;
 use scsi::reservation::{ResetScope, Verb};
 
 /// `qctl disk reset`.

@@ -9,8 +9,8 @@
 use super::nexus_lock::{self, NexusLock};
 use super::opening;
 use super::own::{self, Attribution};
-use crate::exit::Failure;
-use crate::{Context, Global, output, words};
+use crate::common::exit::Failure;
+use crate::common::{Context, Global, output, words};
 use scsi::disk::{AccessMethod, Disk, Identity, Options, Purpose};
 use scsi::internal::is_path_failure;
 use scsi::reservation::{
@@ -27,7 +27,7 @@ pub(crate) struct DiskArg {
     pub(crate) disk: String,
     /// How long one command may take
     #[arg(long, value_name = "DURATION", default_value = "10s",
-          value_parser = crate::args::parse_positive_duration)]
+          value_parser = crate::common::args::parse_positive_duration)]
     pub(crate) timeout: Duration,
     /// The interface used to send commands, if the disk supports several
     #[arg(long, value_name = "WAY")]
@@ -436,7 +436,7 @@ pub(super) fn unopened_paths(disk: &Disk) -> impl Iterator<Item = &String> {
 
 fn no_paths_error(name: &str) -> Failure {
     Failure::new(
-        crate::exit::Exit::Transport,
+        crate::common::exit::Exit::Transport,
         format!("{name} has no path"),
         "`qctl disk list` shows the available paths",
     )

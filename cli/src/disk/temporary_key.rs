@@ -4,7 +4,7 @@
 //! These keys are recognisable by their upper 32 bits. If a command is killed,
 //! `disk check --cleanup` can therefore find and remove its keys.
 
-use crate::clock;
+use crate::common::clock;
 use scsi::reservation::{Key, PersistentState, RegisterOptions, Verb};
 
 /// "QCHE": the key of a running command.

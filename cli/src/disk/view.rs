@@ -2,8 +2,8 @@
 
 use super::own::Attribution;
 use super::session::{DiskInfo, PathAttention, Reading};
-use crate::output::{DETAIL_STYLE, HEADING_STYLE, WARNING_STYLE};
-use crate::words;
+use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, WARNING_STYLE};
+use crate::common::words;
 use scsi::disk::Identity;
 use scsi::reservation::{NexusId, Registration, Reservation};
 use std::io::{self, Write};

@@ -7,12 +7,11 @@
 use super::diff::{self, Difference};
 use super::session::{DiskArg, PathAttention, Reading, Session};
 use super::{condition, json, view};
-use crate::Context;
-use crate::clock::{self, Moment};
-use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
-use crate::output::{DETAIL_STYLE, Report};
-use crate::words;
+use crate::common::clock::{self, Moment};
+use crate::common::exit::{Exit, Failure};
+use crate::common::interrupt::Interrupts;
+use crate::common::output::{DETAIL_STYLE, Report};
+use crate::common::{Context, words};
 use schemars::JsonSchema;
 use scsi::reservation::AttentionKind;
 use serde::Serialize;
@@ -36,13 +35,13 @@ pub(crate) struct Args {
     disk: DiskArg,
     /// Interval between reads
     #[arg(long, value_name = "DURATION", default_value = "1s",
-          value_parser = crate::args::parse_positive_duration)]
+          value_parser = crate::common::args::parse_positive_duration)]
     interval: Duration,
     /// Exit after this many events
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// Exit after this time
-    #[arg(long = "for", value_name = "DURATION", value_parser = crate::args::parse_duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = crate::common::args::parse_duration)]
     span: Option<Duration>,
 }
 

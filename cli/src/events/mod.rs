@@ -2,10 +2,10 @@
 
 pub(crate) mod timestamps;
 
-use crate::Context;
 use crate::client::host::Host;
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, Report};
 use quorum::service::events::Event;
 use quorum::service::requests::GetEvents;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Formats event times in local time with their offset, and parses times given by the user.
 
-use crate::args::parse_duration;
-use crate::clock;
+use crate::common::args::parse_duration;
+use crate::common::clock;
 use time::macros::format_description;
 use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 

@@ -1,12 +1,12 @@
 //! `qctl group definition` and `qctl group define`: the stored definition of a virtual machine.
 
 use super::guest::vm_usage_error;
-use crate::Context;
 use crate::client::change::{Change, Outcome};
 use crate::client::host::Host;
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEALTHY_STYLE, Report};
-use crate::text_file;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEALTHY_STYLE, Report};
+use crate::common::{Context, text_file};
+use crate::resource::guest::check_parameters;
 use quorum::kinds::vm::{self, Definition};
 use quorum::service::node::{Changed, Group};
 use quorum::service::requests::{RedefineGuest, Request, SetResource, Settings};
@@ -151,7 +151,7 @@ impl Define {
         all.extend(settings.clone());
         all.retain(|_, value| !value.is_empty());
         let method = crate::status::fencing::configured_method(&self.change.host, &self.group)?;
-        super::guest::check_parameters(&stored.resource, Some(&stored.parameters), &all, method)?;
+        check_parameters(&stored.resource, Some(&stored.parameters), &all, method)?;
         let old = Definition::of(&stored.parameters).ok();
         let only_labels = old.as_ref().is_some_and(|old| old.is_same_machine(&new));
         let (group, resource) = (self.group.clone(), stored.resource.clone());

@@ -1,22 +1,16 @@
-//! Command-line support for virtual machines: `group create --vm` and memory sizes.
+//! Command-line support for virtual machines: `group create --vm`.
 
 use crate::client::host::Host;
-use crate::config::parse_name_value;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::text_file;
+use crate::client::settings::parse_name_value;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::text_file;
+use crate::resource::guest::VM_HELP_COMMAND;
 use quorum::kinds::Trouble;
 use quorum::kinds::vm::{self, Definition, HandOver};
-use quorum::service::node::{NodeStatus, Status};
-use quorum::service::requests::Settings;
-use quorum_core::fencing::FencingMethod;
-use quorum_core::guest::with_fencing_method;
 use quorum_core::guest::{ADOPT, ORIGIN};
 use quorum_core::level::Level;
-use quorum_core::views::{check_name, memory_text};
-use std::io::{self, Write};
+use quorum_core::views::check_name;
 use std::path::Path;
-
-const VM_HELP_COMMAND: &str = "qctl resource kinds vm";
 
 pub(crate) fn vm_usage_error(why: Trouble) -> Failure {
     Failure::usage(why.0, VM_HELP_COMMAND)
@@ -27,22 +21,6 @@ fn libvirt_guest_name(typed: &str) -> Option<&str> {
     let path = Path::new(typed);
     let is_file = path.is_file() || path.extension().is_some_and(|ending| ending == "xml");
     (!is_file && check_name(typed).is_ok()).then_some(typed)
-}
-
-/// Checks the parameters of a new or changed guest. For a change, `before` holds the previous
-/// parameters. `method` is the fencing method that is set for the guest's group.
-pub(crate) fn check_parameters(
-    name: &str,
-    before: Option<&Settings>,
-    after: &Settings,
-    method: Option<FencingMethod>,
-) -> Result<(), Failure> {
-    vm::check_change(before, &with_fencing_method(after, method)).map_err(|why| {
-        Failure::usage(
-            format!("invalid settings for {name}: {why}"),
-            VM_HELP_COMMAND,
-        )
-    })
 }
 
 /// Returns whether the cluster's protocol level supports tracking a running guest.
@@ -158,64 +136,5 @@ impl NewGuest {
             return Err(Failure::new(Exit::No, message, next).outcome(Outcome::Done));
         }
         created
-    }
-}
-
-/// Converts a `memory` setting with a unit to MiB, which the database uses.
-pub(crate) fn normalize_memory(settings: &mut Settings) -> Result<(), Failure> {
-    let has_unit = |typed: &&mut String| typed.ends_with(char::is_alphabetic);
-    if let Some(typed) = settings.get_mut("memory").filter(has_unit) {
-        let bytes = crate::args::parse_size(typed)
-            .map_err(|why| Failure::usage(format!("memory: {why}"), "use a size such as 4GiB"))?;
-        *typed = bytes.div_ceil(1 << 20).to_string();
-    }
-    Ok(())
-}
-
-/// Writes how much of a node's capacity its groups use, for the node's line in `status`.
-pub(crate) fn write_capacity(node: &NodeStatus, page: &mut dyn Write) -> io::Result<()> {
-    let Some(room) = node.room.as_ref().filter(|room| room.memory_mib > 0) else {
-        return Ok(());
-    };
-    let (taken, all) = (
-        memory_text(room.memory_taken_mib),
-        memory_text(room.memory_mib),
-    );
-    write!(page, "  {taken} of {all}")?;
-    if room.processors_taken > 0 {
-        write!(
-            page,
-            ", {} of {} processors",
-            room.processors_taken, room.processors
-        )?;
-    }
-    Ok(())
-}
-
-/// Writes whether the remaining nodes could take over the groups of any one failed node. Writes
-/// nothing unless the cluster tracks capacity.
-pub(crate) fn write_failover_capacity(status: &Status, page: &mut dyn Write) -> io::Result<()> {
-    if !status.nodes.iter().any(|node| node.room.is_some()) {
-        return Ok(());
-    }
-    let stranded = status
-        .groups
-        .iter()
-        .filter(|group| {
-            group.state == "online" && (group.next.is_none() || group.failover_displaces())
-        })
-        .filter(|group| !crate::status::instances::is_instance(group));
-    let mut nodes: Vec<&str> = stranded.filter_map(|group| group.node.as_deref()).collect();
-    nodes.sort_unstable();
-    nodes.dedup();
-    match nodes.first() {
-        None => writeln!(page, "\nROOM      enough capacity to lose any one node"),
-        Some(first) => {
-            let nodes = nodes.join(" or ");
-            writeln!(
-                page,
-                "\nROOM      the other nodes could not take all groups of {nodes}: qctl plan node-fails {first}"
-            )
-        }
     }
 }

@@ -1,6 +1,5 @@
 //! `qctl group`: manages the groups that the cluster keeps running.
 
-pub(crate) mod copies;
 pub(crate) mod definition;
 pub(crate) mod guest;
 mod mirrors;
@@ -8,13 +7,14 @@ mod parts;
 mod reload;
 mod scripts;
 
-use crate::Context;
 use crate::client::change::{Change, Outcome};
 use crate::client::host::Host;
-use crate::exit::{Exit, Failure};
-use crate::output::Report;
+use crate::client::settings::normalize_memory;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use crate::status;
-use copies::{GroupCopies, WithCopies};
+use crate::status::copies::{self, GroupCopies, WithCopies};
 use parts::Parts;
 use quorum::service::requests::{
     AdoptGuest, CreateGroup, DeleteGroup, ForgetDisk, HoldGroup, MoveDisplacing, MoveGroup,
@@ -242,7 +242,7 @@ struct Set {
     /// The group
     group: String,
     /// Settings, such as prefer=a,b; an empty value restores the default
-    #[arg(required = true, value_name = "KEY=VALUE", value_parser = crate::config::parse_name_value)]
+    #[arg(required = true, value_name = "KEY=VALUE", value_parser = crate::client::settings::parse_name_value)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
     change: Change,
@@ -387,8 +387,8 @@ impl Args {
                 change,
             }) => {
                 let mut settings: Settings = settings.into_iter().collect();
-                guest::normalize_memory(&mut settings)?;
-                if !crate::config::times::split_failback(&mut settings) {
+                normalize_memory(&mut settings)?;
+                if !crate::client::times::split_failback(&mut settings) {
                     clear_failback_days(&change.host, &group, &mut settings)?;
                 }
                 change.submit_and_print(context, &SetGroup { group, settings })
@@ -443,12 +443,12 @@ impl Create {
             if let Some(value) = value {
                 settings.insert(
                     name.to_owned(),
-                    crate::config::times::normalize(name, value),
+                    crate::client::times::normalize(name, value),
                 );
             }
         }
-        crate::config::times::split_failback(&mut settings);
-        guest::normalize_memory(&mut settings)?;
+        crate::client::times::split_failback(&mut settings);
+        normalize_memory(&mut settings)?;
         self.parts
             .plan_mirrors(&self.change.host, &self.group, &mut settings)?;
         for address in &mut self.parts.addresses {
@@ -491,7 +491,7 @@ impl Create {
 fn clear_failback_days(host: &Host, group: &str, settings: &mut Settings) -> Result<(), Failure> {
     let key = format!(
         "groups/{}/failback_days",
-        crate::config::validate_key_segment(group)?
+        crate::client::settings::validate_key_segment(group)?
     );
     if settings.contains_key("failback") && !host.config(&key)?.is_empty() {
         settings.entry("failback_days".to_owned()).or_default();
@@ -510,7 +510,10 @@ fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure>
         return Err(Failure::new(Exit::NoSuch, message, "qctl group list"));
     }
     let name = configured_name(name);
-    let prefix = format!("groups/{}", crate::config::validate_key_segment(name)?);
+    let prefix = format!(
+        "groups/{}",
+        crate::client::settings::validate_key_segment(name)?
+    );
     let settings = host.config(&prefix)?;
     let copies = GroupCopies::fetch(host, &groups);
     let group = status::Groups::detailed(groups)

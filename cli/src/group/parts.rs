@@ -4,8 +4,8 @@
 use super::guest::{NewGuest, vm_usage_error};
 use super::mirrors::{self, Mirror};
 use crate::client::host::Host;
-use crate::config::parse_name_value;
-use crate::exit::Failure;
+use crate::client::settings::parse_name_value;
+use crate::common::exit::Failure;
 use crate::resource::validate_parameters;
 use quorum::service::requests::{NewResource, Settings};
 use quorum_core::kinds::TypeFacts;

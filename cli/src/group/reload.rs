@@ -1,9 +1,9 @@
 //! `qctl group reload`.
 
-use crate::Context;
 use crate::client::host::Host;
-use crate::exit::{Exit, Failure};
-use crate::output::{HEALTHY_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{HEALTHY_STYLE, Report};
 use crate::status::instances::belongs_to;
 use quorum::service::requests::{ReloadGroup, Reloaded};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ pub(super) struct Reload {
     group: String,
     /// How long to wait for the result
     #[arg(long, value_name = "DURATION", default_value = "120s")]
-    #[arg(value_parser = crate::args::parse_duration)]
+    #[arg(value_parser = crate::common::args::parse_duration)]
     wait: Duration,
     #[command(flatten)]
     host: Host,

@@ -3,10 +3,10 @@
 use super::json::{self, Place};
 use super::location::{self, Location};
 use super::{failure, view};
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::output::{HEADING_STYLE, HEALTHY_STYLE, Report};
-use crate::words::quoted;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{HEADING_STYLE, HEALTHY_STYLE, Report};
+use crate::common::words::quoted;
 use qlog::Lsn;
 use qlog::inspect::{Chunks, Content, ContentSelector, extract, inspect};
 use schemars::JsonSchema;

@@ -3,12 +3,12 @@
 use super::destination::{Destination, Wish};
 use super::failure;
 use super::progress::Bar;
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 use crate::disk::admission::{Admitted, Depth, Requirements};
 use crate::disk::opening;
 use crate::disk::plan::Consent;
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
 use quorum::service::founding::{
     DiskError, LogLabel, LogOnDisk, Overwrite, Recovery, prepare_disk,
 };

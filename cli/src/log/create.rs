@@ -2,18 +2,18 @@
 //! that no later write runs out of space.
 
 use super::destination::{Destination, Plan, Wish};
-use super::failure;
 use super::json::{Device, Format, Place};
 use super::progress::Bar;
-use super::view;
-use crate::Context;
-use crate::audit;
+use super::{failure, view};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::interrupt::UndoOnSignal;
+use crate::common::named::ProfileArg;
+use crate::common::output::{HEALTHY_STYLE, Report};
+use crate::disk::audit;
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::disk::session::DiskInfo;
-use crate::exit::{Exit, Failure};
-use crate::interrupt::UndoOnSignal;
-use crate::named::ProfileArg;
-use crate::output::{HEALTHY_STYLE, Report};
+use crate::disk::superblock::cluster_suffix;
 use qlog::{Cluster, LogId};
 use quorum_core::arbitration::Mode;
 use quorum_core::times::{Demand, Times};
@@ -24,6 +24,9 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+/// The default cluster name, for both logs and arbiters.
+pub(crate) const DEFAULT_CLUSTER_NAME: &str = "qctl";
 
 /// Maximum length of a cluster's name, in bytes.
 const NAME_MAX: usize = 64;
@@ -54,17 +57,17 @@ pub(crate) struct Args {
     #[command(flatten)]
     wish: Wish,
     /// The name of the log's cluster, at most 64 bytes; "" allows any cluster
-    #[arg(long, value_name = "NAME", default_value = crate::arbitrate::DEFAULT_CLUSTER_NAME, value_parser = parse_cluster_name)]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_CLUSTER_NAME, value_parser = parse_cluster_name)]
     cluster: String,
     /// The cluster's timing profile, as in `qctl arbitrate`. An arbiter with different timings
     /// refuses the log, and `qctl log show` prints them. By default, any timings are allowed
     #[arg(long, value_name = "NAME")]
     profile: Option<ProfileArg>,
     /// Derive the timings from this takeover time instead of a profile
-    #[arg(long, value_name = "DURATION", conflicts_with = "profile", value_parser = crate::args::parse_positive_duration)]
+    #[arg(long, value_name = "DURATION", conflicts_with = "profile", value_parser = crate::common::args::parse_positive_duration)]
     takeover: Option<Duration>,
     /// The protocol that the timings are for: pr or scsi2
-    #[arg(long, default_value = "pr", value_parser = crate::named::mode_parser())]
+    #[arg(long, default_value = "pr", value_parser = crate::common::named::mode_parser())]
     mode: Mode,
     #[command(flatten)]
     consent: Consent,
@@ -126,7 +129,7 @@ impl Args {
     fn times(&self) -> Result<Option<Times>, Failure> {
         match (self.takeover, self.profile) {
             (Some(takeover), _) => {
-                crate::sim::solve(&Demand::for_takeover(self.mode, takeover)).map(Some)
+                crate::disk::times::solve(&Demand::for_takeover(self.mode, takeover)).map(Some)
             }
             (None, profile) => Ok(profile.map(|profile| profile.0.times(self.mode))),
         }
@@ -192,7 +195,7 @@ impl Report for CreateReport {
             "{HEALTHY_STYLE}made{HEALTHY_STYLE:#}        {}, {}: a log{}",
             place.path.display(),
             place.describe(),
-            view::cluster_suffix(&self.cluster)
+            cluster_suffix(&self.cluster)
         )?;
         writeln!(page, "id          {}", self.id)?;
         view::write_log_format(page, &self.plan.format)

@@ -7,16 +7,16 @@
 //! * A device stays exclusively claimed from the check onwards, so that it cannot be mounted in
 //!   between.
 
-use super::failure;
 use super::json::{self, Device, Place};
 use super::location::{self, Location};
-use super::unit;
-use crate::Context;
+use super::{failure, unit};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
+use crate::common::words::quoted;
 use crate::disk::opening;
 use crate::disk::plan::{self, Consent};
-use crate::exit::{Exit, Failure};
-use crate::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
-use crate::words::quoted;
+use crate::disk::superblock::cluster_suffix;
 use nix::sys::statfs::{self, FsType, Statfs};
 use qlog::storage::FileStorage;
 use qlog::{Format, Storage};
@@ -53,13 +53,13 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct Wish {
     /// The size of the log, with its unit (64MiB, 1GiB); by default, the whole of an existing
     /// device or file
-    #[arg(long, value_name = "SIZE", value_parser = crate::args::parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = crate::common::args::parse_size)]
     pub(super) size: Option<u64>,
     /// Number of segments in the ring, 4 to 16
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(4..=16))]
     pub(super) segments: Option<u32>,
     /// The size of a segment, with its unit
-    #[arg(long, value_name = "SIZE", value_parser = crate::args::parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = crate::common::args::parse_size)]
     pub(super) segment_size: Option<u64>,
 }
 
@@ -403,7 +403,7 @@ fn describe_log(disk: Arc<dyn Storage>) -> Option<String> {
     let log = qlog::inspect::inspect(&storage, &mut |_, _| {}).log?;
     Some(format!(
         "a quorum log{} of epoch {}, up to LSN {}",
-        super::view::cluster_suffix(&log.cluster.name),
+        cluster_suffix(&log.cluster.name),
         log.epoch,
         log.next.map_or_else(
             || "unknown (it is damaged)".to_owned(),

@@ -1,12 +1,11 @@
 //! `qctl log dump`: prints a log's contents, record by record.
 
-use super::json::{self, Number, Owner};
-use super::location;
-use super::{failure, view};
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
-use crate::words::quoted;
+use super::{failure, json, location};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
+use crate::common::words::quoted;
+use crate::disk::superblock::{Number, Owner, describe_owner};
 use qlog::inspect::{Item, dump};
 use qlog::{Epoch, Generation, Lsn};
 use schemars::JsonSchema;
@@ -249,7 +248,7 @@ impl Report for DumpReport {
                 page,
                 "{lsn:>10}  {HEADING_STYLE}epoch {} begins{HEADING_STYLE:#}: {}; older epochs end before LSN {}",
                 started.epoch,
-                view::describe_owner(started.owner),
+                describe_owner(started.owner),
                 started.cut
             ),
             Item::Seal { lsn, epoch, .. } => {

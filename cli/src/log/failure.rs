@@ -1,7 +1,7 @@
 //! Maps log errors to a message, a next step and an exit code.
 
-use crate::exit::{Exit, Failure, Outcome};
-use crate::words::quoted;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::words::quoted;
 use qlog::{CreateError, OpenError, SalvageError};
 use std::io;
 use std::path::Path;

@@ -16,28 +16,6 @@ impl From<qlog::Lsn> for Lsn {
     }
 }
 
-/// An epoch, a generation or another counter of a log.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Number(#[schemars(pattern("^[0-9]+$"))] String);
-
-impl From<u64> for Number {
-    fn from(number: u64) -> Self {
-        Self(number.to_string())
-    }
-}
-
-impl From<qlog::Epoch> for Number {
-    fn from(epoch: qlog::Epoch) -> Self {
-        Self(epoch.to_string())
-    }
-}
-
-impl From<qlog::Generation> for Number {
-    fn from(generation: qlog::Generation) -> Self {
-        Self(generation.to_string())
-    }
-}
-
 /// The location of a log.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Place {
@@ -121,24 +99,6 @@ impl From<qlog::Format> for Format {
             catalogue_bytes: format.catalogue_bytes,
             chunk_bytes: format.chunk_bytes,
             chunks: format.chunks,
-        }
-    }
-}
-
-/// The owner of an epoch.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Owner {
-    node: u32,
-    /// The reservation key with which the node held the disk, or 0x0 for none.
-    #[schemars(pattern("^0x[0-9a-f]{1,16}$"))]
-    key: String,
-}
-
-impl From<qlog::Owner> for Owner {
-    fn from(owner: qlog::Owner) -> Self {
-        Self {
-            node: owner.node,
-            key: format!("{:#x}", owner.key),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Locates a log and opens it for reading, without disturbing its owner.
 
 use super::{failure, unit};
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::Failure;
 use crate::disk::opening;
-use crate::exit::Failure;
 use qlog::storage::{FileStorage, Mapped};
 use qlog::{Aligned, Storage};
 use quorum::block::partitions;

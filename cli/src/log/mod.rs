@@ -9,7 +9,6 @@
 //! | [`failure`] | maps log errors to a message, a next step and an exit code |
 //! | [`view`] | formats an inspection as text |
 //! | [`json`], [`structures`] | the parts of the JSON documents |
-//! | [`times`] | the timings recorded in the log |
 //! | [`progress`] | the progress bar |
 //! | the rest | one file for each subcommand |
 //!
@@ -28,15 +27,14 @@ mod progress;
 pub(crate) mod salvage;
 pub(crate) mod show;
 mod structures;
-pub(crate) mod times;
 mod unit;
 pub(crate) mod verify;
 pub(crate) mod view;
 
 pub(crate) use failure::READ_AGAIN_HINT;
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 
 /// `qctl log`.
 #[derive(clap::Args, Debug)]

@@ -1,6 +1,6 @@
 //! A progress bar on stderr, shown only on a terminal and never with JSON output.
 
-use crate::Context;
+use crate::common::Context;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 /// A progress bar that counts bytes, cleared on drop.

@@ -1,8 +1,9 @@
 //! The on-disk structures of a log, as `qctl --json log show` prints them.
 
-use super::json::{Chunks, Content, Format, Health, Lsn, Number, Owner};
-use super::times::Timings;
+use super::json::{Chunks, Content, Format, Health, Lsn};
 use super::view::role_name;
+use crate::disk::superblock::{Number, Owner};
+use crate::disk::times::Timings;
 use qlog::inspect::{self, CopyState};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,10 +1,10 @@
 //! A log that is reached through the block layer: on `iscsi://…`, an emulated unit, or the paths of
 //! a multipath map or an NVMe namespace.
 
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 use crate::disk::opening;
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
 use quorum::lun::Lun;
 use scsi::disk::internal::open_promptly;
 use scsi::disk::{AccessMethod, Disk, Options};

@@ -1,11 +1,15 @@
 //! Formats the results of inspecting a log as text, for `qctl log show` and `qctl log verify`.
 
-use super::{location, times};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, WARNING_STYLE};
+use super::location;
+use crate::common::output::{
+    DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, WARNING_STYLE,
+};
+use crate::disk::superblock::{cluster_suffix, describe_owner};
+use crate::disk::times;
 use qlog::inspect::{
     Content, CopyState, Description, Health, Inspection, Role, Segment, SuperblockCopy,
 };
-use qlog::{Format, Lsn, Owner};
+use qlog::{Format, Lsn};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::io::{self, Write};
@@ -69,25 +73,12 @@ pub(super) fn describe_health(health: &Health) -> String {
     }
 }
 
-pub(crate) fn describe_owner(owner: Owner) -> String {
-    format!("node {} (key {:#x})", owner.node, owner.key)
-}
-
 pub(super) const fn role_name(role: Role) -> &'static str {
     match role {
         Role::Fresh => "fresh",
         Role::Free => "free",
         Role::Sealed => "sealed",
         Role::Last => "last-epoch",
-    }
-}
-
-/// Returns the " of cluster NAME" suffix for a log, or an empty string if it has no cluster.
-pub(crate) fn cluster_suffix(name: &str) -> String {
-    if name.is_empty() {
-        String::new()
-    } else {
-        format!(" of cluster {name:?}")
     }
 }
 

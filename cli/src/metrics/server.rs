@@ -4,7 +4,7 @@
 //! * reads and writes have a timeout, and only a few clients are served at once;
 //! * no thread that defends a disk ever waits for this server.
 
-use crate::exit::{Exit, Failure};
+use crate::common::exit::{Exit, Failure};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::str::FromStr;

@@ -2,12 +2,12 @@
 
 pub(crate) mod resolve;
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::client::lists::{self, Lists};
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEALTHY_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEALTHY_STYLE, Report};
 use quorum::service::node::{Interface, Network};
 use quorum::service::requests::{AddNetwork, GetNetworks, RemoveNetwork, SetNetwork, Settings};
 use schemars::JsonSchema;
@@ -64,7 +64,7 @@ struct Set {
     #[arg(long = "for", value_name = "WHOM", value_parser = ["clients", "cluster", "both", "nothing"])]
     purpose: Option<String>,
     /// reference=ADDRESSES: the hosts that every node probes, such as gateways; empty for none
-    #[arg(required_unless_present = "purpose", value_name = "KEY=VALUE", value_parser = crate::config::parse_name_value)]
+    #[arg(required_unless_present = "purpose", value_name = "KEY=VALUE", value_parser = crate::client::settings::parse_name_value)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
     change: Change,

@@ -3,8 +3,8 @@
 //! The cluster stores only the resulting IP addresses, so a failover never needs a name server.
 
 use crate::client::host::Host;
-use crate::exit::Failure;
-use crate::output;
+use crate::common::exit::Failure;
+use crate::common::output;
 use quorum_api::addresses;
 use quorum_api::admin::Problem;
 use quorum_core::kinds::TypeFacts;

@@ -1,11 +1,11 @@
 //! `qctl node fence`: switches a node off, tests that this works, or confirms that it is off.
 
 use super::power::{method_text, power_of};
-use crate::Context;
 use crate::client::change::{Change, Outcome};
 use crate::client::dry_run::request_plan;
-use crate::exit::{Exit, Failure};
-use crate::output::Report;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use quorum::service::documents::Status;
 use quorum::service::requests::{FenceMode, FenceNode, NodePower, PauseNode, ResumeNode};
 use schemars::JsonSchema;

@@ -2,9 +2,9 @@
 
 use crate::client::host::Host;
 use crate::client::lists::{self, Lists};
-use crate::exit::Failure;
-use crate::output::Report;
-use crate::report::Merged;
+use crate::common::exit::Failure;
+use crate::common::output::Report;
+use crate::common::report::Merged;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

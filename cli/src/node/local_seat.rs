@@ -8,10 +8,10 @@
 //! ```
 
 use super::listen::check_can_listen;
-use crate::Context;
+use super::service;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::cluster::start;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use quorum::service::node::{Seat, SetAside, Status, forget_if_left};
 use quorum::service::requests::{ForgetCluster, Reseat};
 use scsi::disk::Options;
@@ -60,11 +60,11 @@ pub(crate) fn membership_state(
         cluster: seat.name.clone(),
         aside: SetAside::record_existing(&places).map_err(|why| unreadable_seat_error(&why))?,
     };
-    if !start::is_running(host) {
+    if !service::is_running(host) {
         if forget_if_left(&places, seat).map_err(|why| unreadable_seat_error(&why))? {
             return Ok(MembershipState::Removed(former));
         }
-        if let Err(why) = start::ensure_service_running(host) {
+        if let Err(why) = service::ensure_service_running(host) {
             return Ok(MembershipState::Isolated(why));
         }
     }
@@ -108,7 +108,7 @@ fn wait_for_exit(host: &Host, seat: &Seat) -> Result<(), Failure> {
     // The service closes its Unix socket first, but keeps its network ports open until it exits. If
     // another process holds one of the ports, the next attempt to open that port reports the error.
     let until = Instant::now() + EXIT_TIMEOUT;
-    while start::is_running(host)
+    while service::is_running(host)
         || check_can_listen(&seat.listen).is_err() && Instant::now() < until
     {
         std::thread::sleep(Duration::from_millis(10));
@@ -173,11 +173,11 @@ impl FormerCluster {
 /// that record.
 pub(crate) fn take_new_seat(host: &Host, reseat: &Reseat) -> Result<(), Failure> {
     let state = host.places().state;
-    if start::is_running(host) {
+    if service::is_running(host) {
         host.ask(reseat, QUERY_TIMEOUT)?;
         wait_for_restart(host, &reseat.seat);
         // If the restart failed, this call reports why.
-        return start::ensure_service_running(host);
+        return service::ensure_service_running(host);
     }
     let ready = if reseat.anew {
         quorum::service::node::set_aside(&state)
@@ -204,7 +204,7 @@ pub(crate) fn wait_for_restart(host: &Host, seat: &Seat) {
         let now = Seat::read(&host.places().state).ok().flatten();
         now.is_some_and(|now| now == *seat)
     };
-    while !(is_taken() && start::is_running(host)) && Instant::now() < until {
+    while !(is_taken() && service::is_running(host)) && Instant::now() < until {
         std::thread::sleep(Duration::from_millis(10));
     }
 }

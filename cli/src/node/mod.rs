@@ -1,21 +1,23 @@
 //! `qctl node`: the machines of the cluster.
 
+pub(crate) mod admission;
 pub(crate) mod fence;
 pub(crate) mod labels;
 pub(crate) mod listen;
 pub(crate) mod local_seat;
 pub(crate) mod metrics;
 pub(crate) mod power;
+pub(crate) mod service;
 pub(crate) mod show;
 mod shutdown;
 mod watchdog;
 
-use crate::Context;
 use crate::client::change::{Change, Outcome};
 use crate::client::host::Host;
-use crate::cluster::upgrade::ReportWithUpgradeNotes;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use crate::status;
+use crate::status::upgrade_notes::ReportWithUpgradeNotes;
 use labels::ReportWithLabels;
 use listen::{lost_address, parse_address};
 use quorum::service::requests::{
@@ -88,7 +90,7 @@ struct Set {
     node: String,
     /// name=NEW and address=ADDRESS (comma-separated for several networks); or memory=SIZE,
     /// processors=N, disk=yes|no and labels=KEY:VALUE,...
-    #[arg(required = true, value_name = "KEY=VALUE", value_parser = crate::config::parse_name_value)]
+    #[arg(required = true, value_name = "KEY=VALUE", value_parser = crate::client::settings::parse_name_value)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
     change: Change,
@@ -250,7 +252,7 @@ fn set_name_or_addresses(
 const PLACEMENT_SETTINGS: [&str; 4] = ["memory", "processors", "labels", "disk"];
 
 fn set_placement(context: &mut Context, args: Set) -> Result<Exit, Failure> {
-    let node = crate::config::validate_key_segment(&args.node)?;
+    let node = crate::client::settings::validate_key_segment(&args.node)?;
     if !args
         .change
         .host
@@ -266,7 +268,7 @@ fn set_placement(context: &mut Context, args: Set) -> Result<Exit, Failure> {
         ));
     }
     let mut settings = args.settings.into_iter().collect();
-    crate::group::guest::normalize_memory(&mut settings)?;
+    crate::client::settings::normalize_memory(&mut settings)?;
     let keyed = settings
         .into_iter()
         .map(|(name, value)| (format!("nodes/{node}/{name}"), value));
@@ -286,7 +288,10 @@ fn node_settings(node: String, typed: &[(String, String)]) -> Result<SetNode, Fa
     };
     for (name, value) in typed {
         match name.as_str() {
-            "name" => settings.name = Some(crate::config::validate_key_segment(value)?.to_owned()),
+            "name" => {
+                settings.name =
+                    Some(crate::client::settings::validate_key_segment(value)?.to_owned())
+            }
             "address" | "addresses" => {
                 let addresses = value.split(',').map(|text| parse_address(text.trim()));
                 settings.addresses = addresses.collect::<Result<_, _>>()?;

@@ -1,10 +1,10 @@
 //! `qctl node power`: the devices that can switch a node off.
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::{Exit, Failure};
-use crate::output::{Report, WARNING_STYLE};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{Report, WARNING_STYLE};
 use quorum::service::requests::{AddPower, GetPower, NodePower, PowerDevice, RemovePower};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,9 +1,9 @@
 //! The report of `qctl node show`.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::Failure;
-use crate::output::Report;
-use crate::report::Merged;
+use crate::common::exit::Failure;
+use crate::common::output::Report;
+use crate::common::report::Merged;
 use crate::status::Nodes;
 use quorum::service::documents::MachineVersion;
 use quorum::service::requests::GetVersions;

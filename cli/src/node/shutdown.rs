@@ -4,10 +4,10 @@
 //! systemd for more time; see `cli/dist/qctl-shutdown.service`. Without systemd, the machine's
 //! shutdown script should run the command.
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::host::Host;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use quorum::monitor::{Client, ClientError, State, end_everything, siblings};
 use quorum::service::node::{Group, Status};
 use quorum::service::requests::{LeaveNode, MoveGroup};

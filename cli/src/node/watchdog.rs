@@ -1,10 +1,10 @@
 //! `qctl node watchdog`.
 
-use crate::Context;
 use crate::client::change::{Change, Outcome};
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::{Exit, Failure};
-use crate::output::Report;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use quorum::service::requests::{
     GetWatchdogs, PauseNode, RemoveWatchdog, ResumeNode, SetWatchdog, TestWatchdog, Watchdogs,
 };
@@ -77,7 +77,7 @@ struct Test {
 }
 
 fn parse_seconds(text: &str) -> Result<u64, String> {
-    let timeout = crate::args::parse_duration(text)?;
+    let timeout = crate::common::args::parse_duration(text)?;
     if timeout.subsec_nanos() != 0 {
         return Err("a watchdog counts whole seconds".into());
     }

@@ -17,11 +17,11 @@
 use super::note::{self, UnfenceRecord};
 use super::parameters::Args;
 use super::{metadata, runtime_dir};
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{Reading, Session};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::words::quoted;
 use scsi::internal::fence::Fencing;
 use scsi::reservation::{Answer, Key, RegisterOptions, ReservationType, Support, Verb};
 use std::time::Duration;

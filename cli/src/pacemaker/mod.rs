@@ -23,8 +23,8 @@ mod note;
 mod parameters;
 mod quorum_disk;
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use quorum::host::confined_runtime_dir as runtime_dir;
 use std::ffi::OsString;
 use std::path::Path;

@@ -2,11 +2,11 @@
 //! it was fenced, even if the disk does not report who owns a registration.
 
 use super::runtime_dir;
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::hash::fnv1a64;
 use crate::disk::own::Attribution;
 use crate::disk::session::{Reading, Session};
-use crate::exit::{Exit, Failure};
-use crate::hash::fnv1a64;
 use scsi::reservation::Key;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};

@@ -4,8 +4,8 @@
 //! As in other fence agents, `#` begins a comment, the first `=` ends the name, the last value
 //! wins, and unknown names are ignored.
 
-use crate::exit::Failure;
-use crate::hash::fnv1a64;
+use crate::common::exit::Failure;
+use crate::common::hash::fnv1a64;
 use crate::pacemaker::host_name;
 use scsi::reservation::Key;
 use std::io::{self, Read};

@@ -6,10 +6,10 @@
 //!   finds the arbiter.
 
 use super::{host_name, metadata, runtime_dir};
-use crate::Context;
-use crate::arbitrate::presence::{self, Presence};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::disk::presence::{self, Presence};
 use crate::disk::session::Session;
-use crate::exit::{Exit, Failure};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -1,15 +1,16 @@
 //! `qctl resource`: manages the resources in groups.
 
 mod command_check;
+pub(crate) mod guest;
 pub(crate) mod types;
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::host::Host;
-use crate::config::parse_name_value;
-use crate::exit::{Exit, Failure};
+use crate::client::settings::parse_name_value;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use crate::network::resolve::complete_settings;
-use crate::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use crate::status::fencing::configured_method;
 use crate::status::instances;
 use quorum::kinds;
@@ -255,7 +256,7 @@ impl Set {
         parameters.extend(changed);
         parameters.retain(|_, value| !value.is_empty());
         if TypeFacts::of(&one.kind).is_guest() {
-            crate::group::guest::check_parameters(
+            guest::check_parameters(
                 &self.resource,
                 Some(&one.parameters),
                 &parameters,
@@ -288,7 +289,7 @@ pub(crate) fn validate_parameters(
 ) -> Result<(), Failure> {
     let parameters: BTreeMap<String, String> = parameters.iter().cloned().collect();
     if TypeFacts::of(kind).is_guest() {
-        return crate::group::guest::check_parameters(name, None, &parameters, fencing_method()?);
+        return guest::check_parameters(name, None, &parameters, fencing_method()?);
     }
     kinds::look_up_type(kind)
         .map_err(|why| Failure::new(Exit::NoSuch, why.to_string(), "qctl resource kinds"))?;

@@ -3,11 +3,11 @@
 pub(crate) mod progress;
 mod start;
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::host::Host;
 use crate::client::reads::Read;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use quorum::service::requests::{CancelRoll, GetRoll, HaltRoll, RetryRoll, RollState, SkipInRoll};
 
 /// `qctl roll`.

@@ -1,10 +1,11 @@
 //! Prints the progress of a roll.
 
-use crate::Context;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::{Exit, Failure};
-use crate::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::status::format_duration_ms;
+use crate::status::halted_roll::next_steps;
 use quorum::service::requests::{GetRoll, RollState, RollStatus};
 use quorum_core::ids::Position;
 use serde_json::{Value, json};
@@ -105,7 +106,7 @@ impl Report for RollStatus {
             .unwrap_or_default();
         writeln!(page, "ROLL      {style}{state}{style:#}{why}")?;
         for (heading, words) in [("COMMAND", &self.command), ("CHECK", &self.check)] {
-            let line = Vec::from_iter(words.iter().map(crate::words::quoted)).join(" ");
+            let line = Vec::from_iter(words.iter().map(crate::common::words::quoted)).join(" ");
             write_section(page, heading, (!line.is_empty()).then_some(line))?;
         }
         writeln!(page, "REBOOT    {}", self.reboot)?;
@@ -142,21 +143,4 @@ fn write_section(
         )?;
     }
     Ok(())
-}
-
-/// Returns the operator's choices if the roll has halted.
-pub(crate) fn next_steps(roll: &RollStatus) -> Vec<String> {
-    if roll.state != RollState::Halted {
-        return Vec::new();
-    }
-    let mut steps = vec!["qctl roll retry   (repeats what has failed, and resumes)".to_owned()];
-    let failed = roll.nodes.iter().filter(|node| node.failed);
-    steps.extend(failed.map(|node| {
-        format!(
-            "qctl roll skip {}   (puts it back in service as it is, and resumes)",
-            node.name
-        )
-    }));
-    steps.push("qctl roll cancel   (ends the roll)".to_owned());
-    steps
 }

@@ -4,27 +4,24 @@
 //! become the descriptions that users read. A field is required unless it has
 //! `skip_serializing_if`.
 
-mod names;
-mod strict;
-
-pub(crate) use names::{ModeName, ProfileName};
-
-use crate::Context;
-use crate::cluster::upgrade::UnfinishedUpgrade;
-use crate::exit::{Exit, Failure, FailureDocument};
-use crate::group::copies::GroupCopies;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, FailureDocument};
+use crate::common::report::Merged;
+use crate::common::schema::{
+    document_schema, fallible_document_schema, finalize_schema, inlined_schema,
+};
+use crate::disk::{self, audit};
 use crate::node::labels::NodeLabels;
 use crate::node::show::NodeDetails;
-use crate::report::Merged;
+use crate::status::copies::GroupCopies;
+use crate::status::upgrade_notes::UnfinishedUpgrade;
 use crate::{
-    access, alert, app, arbitrate, audit, bench, client, cluster, config, console, demo, disk,
-    group, log, network, pacemaker, resource, sim, status, target, version, witness,
+    access, alert, app, arbitrate, bench, client, cluster, config, console, demo, group, log,
+    network, pacemaker, resource, sim, status, target, version, witness,
 };
 use quorum::service::hosted::witness::WitnessStatus;
 use quorum_api::constraints::POSITION_PATTERN;
 use quorum_api::{documents, requests};
-use schemars::generate::SchemaSettings;
-use schemars::{JsonSchema, Schema, json_schema};
 use serde_json::{Value, json};
 
 /// Generates a schema, given its name.
@@ -309,26 +306,6 @@ impl Args {
     }
 }
 
-/// Generates the schema of a value of type `T`, without references.
-fn inlined_schema<T: JsonSchema>() -> Schema {
-    let mut settings = SchemaSettings::draft2020_12().for_serialize();
-    settings.inline_subschemas = true;
-    T::json_schema(&mut settings.into_generator())
-}
-
-/// Generates the schema of a document that has the fields of `T`.
-pub(crate) fn document_schema<T: JsonSchema>(name: &str) -> Value {
-    finalize_schema(name, with_schema_field::<T>(name))
-}
-
-/// Like [`document_schema`], for a result that may accompany a failure (see
-/// [`Failure::with_report`]).
-fn fallible_document_schema<T: JsonSchema>(name: &str) -> Value {
-    let mut body = with_schema_field::<T>(name);
-    body["properties"]["error"] = inlined_schema::<FailureDocument>().into();
-    finalize_schema(name, body)
-}
-
 /// Generates the schema of a failure that has no result.
 fn error_schema(name: &str) -> Value {
     let body = json!({
@@ -362,13 +339,13 @@ fn common_definitions(name: &str) -> Value {
             "capabilities": inlined_schema::<disk::capabilities::Supported>(),
             "uses": inlined_schema::<Vec<disk::json::Use>>(),
             "lsn": inlined_schema::<log::json::Lsn>(),
-            "times": inlined_schema::<Option<log::times::Timings>>(),
+            "times": inlined_schema::<Option<disk::times::Timings>>(),
             "log-verdict": inlined_schema::<log::view::Verdict>(),
-            "log-number": inlined_schema::<log::json::Number>(),
+            "log-number": inlined_schema::<disk::superblock::Number>(),
             "log-place": inlined_schema::<log::json::Place>(),
             "log-device": inlined_schema::<Option<log::json::Device>>(),
             "log-format": inlined_schema::<log::json::Format>(),
-            "log-owner": inlined_schema::<log::json::Owner>(),
+            "log-owner": inlined_schema::<disk::superblock::Owner>(),
             "log-health": inlined_schema::<log::json::Health>(),
             "log-refusal": inlined_schema::<Option<log::json::Refusal>>(),
             "log-content": inlined_schema::<log::json::Content>(),
@@ -387,28 +364,4 @@ fn common_definitions(name: &str) -> Value {
         },
     });
     finalize_schema(name, body)
-}
-
-fn with_schema_field<T: JsonSchema>(name: &str) -> Value {
-    let mut body = inlined_schema::<T>().to_value();
-    let mut required = vec![json!("schema")];
-    required.extend(body["required"].as_array().into_iter().flatten().cloned());
-    body["type"] = "object".into();
-    body["required"] = required.into();
-    body["properties"]["schema"] = json!({ "const": format!("{name}/1") });
-    body
-}
-
-/// Adds `$schema`, `$id` and `title` to `body`, and makes the schema strict.
-fn finalize_schema(name: &str, body: Value) -> Value {
-    let mut schema = json_schema!({
-        "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "$id": format!("urn:qctl:schema:{name}"),
-        "title": format!("{name}/1"),
-    });
-    if let Value::Object(keywords) = body {
-        schema.ensure_object().extend(keywords);
-    }
-    strict::narrow(&mut schema);
-    schema.into()
 }

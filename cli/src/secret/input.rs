@@ -1,7 +1,7 @@
 //! Reads the value of a secret from standard input.
 
-use crate::Context;
-use crate::exit::Failure;
+use crate::common::Context;
+use crate::common::exit::Failure;
 use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
 use quorum_core::secret::VALUE_BYTES_MAX;
 use std::io::{self, IsTerminal, Read};

@@ -2,11 +2,11 @@
 
 mod input;
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::reads::Read;
-use crate::exit::{Exit, Failure};
-use crate::output::{ERROR_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{ERROR_STYLE, Report};
 use quorum::service::requests::{GetSecrets, RemoveSecret, SecretList, SetSecret};
 use quorum_core::views::check_name;
 use serde_json::{Value, json};

@@ -2,9 +2,8 @@
 //! checker after every step.
 
 use super::report::{PropertyViolation, SimulationResults};
-use crate::Context;
-use crate::clock;
-use crate::exit::{Exit, Failure};
+use crate::common::exit::{Exit, Failure};
+use crate::common::{Context, clock};
 use quorum_core::arbitration::{Guards, Mode};
 use quorum_sim::plan::{FixedParameters, NODES_MAX};
 use quorum_sim::run::Campaign;
@@ -52,7 +51,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "B", value_parser = parse_behaviour)]
     behaviour: Option<Behaviour>,
     /// The protocol: pr or scsi2; both unless given
-    #[arg(long, value_parser = crate::named::mode_parser())]
+    #[arg(long, value_parser = crate::common::named::mode_parser())]
     mode: Option<Mode>,
     /// Run until the totals of the long run are reached
     #[arg(long)]

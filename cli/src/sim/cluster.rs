@@ -1,10 +1,9 @@
 //! `qctl sim cluster`: simulates many whole clusters from one seed, and runs every checker after
 //! every step.
 
-use crate::Context;
-use crate::clock;
-use crate::exit::{Exit, Failure};
-use crate::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
+use crate::common::{Context, clock};
 use quorum_core::node::Guards;
 use quorum_sim::cluster;
 use schemars::JsonSchema;

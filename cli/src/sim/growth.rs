@@ -1,9 +1,9 @@
 //! `qctl sim growth`: measures how the cost of a change, a join and a failover scales with cluster
 //! size, without other faults.
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::output::{HEADING_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{HEADING_STYLE, Report};
 use quorum_sim::cluster::{Cost, Scaling};
 use schemars::JsonSchema;
 use serde::Serialize;

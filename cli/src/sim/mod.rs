@@ -15,10 +15,8 @@ pub(crate) mod growth;
 pub(crate) mod report;
 pub(crate) mod times;
 
-pub(crate) use times::solve;
-
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use clap::Subcommand;
 
 /// `qctl sim`.

@@ -1,7 +1,7 @@
 //! The statistics of an arbitration simulation, as text and JSON.
 
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
-use crate::schema::ModeName;
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
+use crate::common::schema::ModeName;
 use quorum_core::arbitration::Mode;
 use quorum_sim::counts::Counts;
 use quorum_sim::run::Outcome;

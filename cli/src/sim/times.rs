@@ -3,10 +3,11 @@
 //! `qctl sim times` belongs under `sim` rather than `arbitrate`, because it never reads or takes a
 //! disk. `qctl arbitrate --takeover` computes the same timings for the same takeover time.
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
-use crate::schema::{ModeName, ProfileName};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
+use crate::common::schema::{ModeName, ProfileName};
+use crate::disk::times::solve;
 use quorum_core::arbitration::Mode;
 use quorum_core::times::{Demand, Measured, Profile, Times, check_measurements};
 use schemars::JsonSchema;
@@ -34,25 +35,25 @@ agree on them. Exits with status 0, or prints the reason and exits with 36 if no
 such timings exist. `qctl disk check` measures a disk.")]
 pub(crate) struct Args {
     /// The protocol: pr or scsi2
-    #[arg(long, default_value = "pr", value_parser = crate::named::mode_parser())]
+    #[arg(long, default_value = "pr", value_parser = crate::common::named::mode_parser())]
     mode: Mode,
     /// The times of this profile: classic, default or fast
     #[arg(long, value_name = "NAME", conflicts_with = "takeover", value_parser = parse_profile)]
     profile: Option<Profile>,
     /// Target time from the owner's death until the next owner may start anything
-    #[arg(long, value_name = "DURATION", value_parser = crate::args::parse_positive_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::common::args::parse_positive_duration)]
     takeover: Option<Duration>,
     /// Allow for this round trip
-    #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::args::parse_positive_duration)]
+    #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::common::args::parse_positive_duration)]
     round_trip: Option<Duration>,
     /// Allow for timers that fire this late
-    #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::args::parse_duration)]
+    #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::common::args::parse_duration)]
     lateness: Option<Duration>,
     /// Allow this long for stopping what the disk cannot fence
-    #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::args::parse_duration)]
+    #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::common::args::parse_duration)]
     stop_time: Option<Duration>,
     /// Allow this long for the target to recover from a reset
-    #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::args::parse_duration)]
+    #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::common::args::parse_duration)]
     reset_recovery: Option<Duration>,
     /// Allow for this clock drift, in parts per million
     #[arg(long, value_name = "PPM", requires = "takeover")]
@@ -61,10 +62,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", requires = "takeover")]
     nodes: Option<u32>,
     /// Check the times against a measured round trip
-    #[arg(long, value_name = "DURATION", value_parser = crate::args::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::common::args::parse_duration)]
     measured_round_trip: Option<Duration>,
     /// Check the times against the measured lateness of this host's timers
-    #[arg(long, value_name = "DURATION", value_parser = crate::args::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::common::args::parse_duration)]
     measured_lateness: Option<Duration>,
 }
 
@@ -121,20 +122,6 @@ impl Args {
         };
         solve(&demand)
     }
-}
-
-/// Returns the times that satisfy `demand`, or a failure that explains why there are none.
-pub(crate) fn solve(demand: &Demand) -> Result<Times, Failure> {
-    demand.solve().map_err(|why| {
-        Failure::new(
-            Exit::No,
-            format!(
-                "a takeover within {} ms is not possible: {why}",
-                demand.takeover.as_millis()
-            ),
-            "allow more time, or use a faster disk, a less loaded host or a shorter stop time",
-        )
-    })
 }
 
 struct SolvedTimes {

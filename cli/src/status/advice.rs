@@ -41,7 +41,7 @@ pub(super) fn next_steps(status: &Status, roll: Option<&RollStatus>) -> Vec<Stri
     if status.owner.is_none() && own.is_some_and(|own| own.leaving) {
         return vec!["qctl cluster start   (rejoins the cluster)".to_owned()];
     }
-    let disk = crate::words::quoted(&status.disk.name);
+    let disk = crate::common::words::quoted(&status.disk.name);
     let is_alone = |problem: &String| problem.contains(NO_DISK_PROBLEM_TEXT);
     if status.problems.iter().any(is_alone) {
         return vec![format!(

@@ -1,9 +1,9 @@
 //! The last output of failed commands and health checks, for `qctl status` and `qctl why`.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
+use crate::common::exit::Exit;
+use crate::common::output::DETAIL_STYLE;
 use crate::events::timestamps;
-use crate::exit::Exit;
-use crate::output::DETAIL_STYLE;
 use quorum::service::node::{Group, Status};
 use quorum::service::requests::{FailedOutput, GetOutput};
 use quorum_core::kinds::TypeFacts;

@@ -1,7 +1,7 @@
 //! Fetches the status together with the service's verdict on it.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::Failure;
+use crate::common::exit::Failure;
 use quorum::service::node::{Health, HealthState, Status, StatusWithHealth};
 use quorum::service::requests::GetHealth;
 

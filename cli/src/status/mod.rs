@@ -1,26 +1,29 @@
 //! `qctl status`: the whole cluster on one page.
 
 mod advice;
+pub(crate) mod capacity;
+pub(crate) mod copies;
 mod failure_output;
 pub(crate) mod fencing;
+pub(crate) mod halted_roll;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod instances;
 pub(crate) mod nagios;
 pub(crate) mod plan;
 mod quorum_advice;
+pub(crate) mod quorum_disks;
+pub(crate) mod upgrade_notes;
 pub(crate) mod why;
 
-use crate::Context;
 use crate::client::host::Host;
-use crate::cluster::upgrade::ReportWithUpgradeNotes;
-use crate::exit::{Exit, Failure};
-use crate::group::copies::GroupCopies;
-use crate::output::{
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{
     DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
 };
-use crate::witness::WithVoterWarning;
 use advice::next_steps;
+use copies::GroupCopies;
 use failure_output::{CapturedOutput, failures};
 use instances::{Parents, Row};
 use quorum::kinds::handed_on::detect_from_settings;
@@ -30,12 +33,14 @@ use quorum::service::node::{
 use quorum::service::requests::RollStatus;
 use quorum_core::health_check::is_check_setting;
 use quorum_core::kinds::TypeFacts;
+use quorum_disks::WithVoterWarning;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Duration;
+use upgrade_notes::ReportWithUpgradeNotes;
 
 /// Refresh interval of `--watch`.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -212,20 +217,16 @@ impl Report for StatusReport {
         Nodes(status.nodes.clone()).text(page)?;
         writeln!(page)?;
         write_groups(page, &status.groups, &self.6, false, &CheckSettings::new())?;
-        crate::group::guest::write_failover_capacity(status, page)?;
+        capacity::write_failover_capacity(status, page)?;
         self.2.text(page)?;
         fencing::write_section(page, &self.4)?;
         let disk = &status.disk;
         match &status.disks {
-            Some(set) => write!(
-                page,
-                "\nDISKS     {}   ",
-                crate::cluster::disk_set::summary(set)
-            ),
+            Some(set) => write!(page, "\nDISKS     {}   ", quorum_disks::summary(set)),
             None => write!(
                 page,
                 "\nDISK      {}   ",
-                crate::witness::display_name(&disk.name)
+                quorum_disks::display_name(&disk.name)
             ),
         }?;
         match (&status.owner, disk.proof_age_ms) {
@@ -234,14 +235,14 @@ impl Report for StatusReport {
             (None, _) => writeln!(page, "{ERROR_STYLE}no known owner{ERROR_STYLE:#}"),
         }?;
         if let Some(set) = &status.disks {
-            crate::cluster::disk_set::write_disk_lines(set, page)?;
+            quorum_disks::write_disk_lines(set, page)?;
         }
         self.1.text(page)?;
         let steps = [
             fencing::next_steps(&self.4, &status.groups),
             self.5
                 .as_ref()
-                .map(crate::roll::progress::next_steps)
+                .map(halted_roll::next_steps)
                 .unwrap_or_default(),
             next_steps(status, self.5.as_ref()),
             self.2.next_steps(&status.groups),
@@ -306,7 +307,7 @@ impl Report for Nodes {
                 1 => write!(page, "  1 group")?,
                 groups => write!(page, "  {groups} groups")?,
             }
-            crate::group::guest::write_capacity(node, page)?;
+            capacity::write_capacity(node, page)?;
             if node.avoided {
                 let name = &node.name;
                 write!(

@@ -1,7 +1,7 @@
 //! `qctl status --nagios`: one line and an exit code, as Nagios and Icinga expect of a plugin.
 
-use crate::exit::{Exit, Failure};
-use crate::output::{Colour, Output};
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{Colour, Output};
 use quorum::service::node::{Health, HealthState, Status};
 use std::ffi::OsString;
 use std::process::ExitCode;

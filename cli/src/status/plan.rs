@@ -1,10 +1,10 @@
 //! `qctl plan`: predicts the effect of a failure, using the cluster's real planner.
 
 use super::fencing::Fencing;
-use crate::Context;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::exit::{Exit, Failure};
-use crate::output::{ERROR_STYLE, Report};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{ERROR_STYLE, Report};
 use quorum::service::node::{Plan, PlanWithFencing};
 use quorum::service::requests::{Method, PlanDiskFails, PlanNetworkFails, PlanNodeFails, Request};
 use schemars::JsonSchema;

@@ -5,11 +5,11 @@
 
 use super::failure_output::CapturedOutput;
 use super::instances::{belongs_to, stands_out};
-use crate::Context;
 use crate::client::host::Host;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, Report};
 use crate::events::timestamps;
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, HEADING_STYLE, Report};
 use quorum::service::events::Event;
 use quorum::service::node::{ParentGroup, Status, StatusWithHealth};
 use quorum::service::requests::GetEvents;

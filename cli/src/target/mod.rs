@@ -2,8 +2,8 @@
 
 pub(crate) mod serve;
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 
 /// `qctl target`.
 #[derive(clap::Args, Debug)]

@@ -1,9 +1,9 @@
 //! `qctl target serve`: a file as a shared disk over iSCSI, until SIGTERM or SIGINT.
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::hash::fnv1a64;
-use crate::output::Report;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::hash::fnv1a64;
+use crate::common::output::Report;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use schemars::JsonSchema;
@@ -49,7 +49,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     /// The size of the disk, with its unit (64MiB, 1GiB); needed when the file is made
-    #[arg(long, value_name = "SIZE", value_parser = crate::args::parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = crate::common::args::parse_size)]
     size: Option<u64>,
     /// Where to listen: an address, with a port if it is not 3260; may be repeated
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = parse_address)]
@@ -60,7 +60,7 @@ pub(crate) struct Args {
     /// The disk's behaviour: standard, lio, tgt or hostile; optionally followed by comma-separated
     /// quirks of real arrays: redirects, one-algorithm, ends-silent, standby, one-registration,
     /// preempt-spares
-    #[arg(long, value_name = "NAME", default_value = "standard", value_parser = crate::named::behaviour_parser(parse_behaviour_spec), hide_possible_values = true)]
+    #[arg(long, value_name = "NAME", default_value = "standard", value_parser = crate::common::named::behaviour_parser(parse_behaviour_spec), hide_possible_values = true)]
     behaviour: BehaviourSpec,
     /// The seed for the random choices of `hostile`
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]

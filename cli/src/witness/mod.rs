@@ -1,17 +1,16 @@
 //! `qctl witness`: a third machine that hosts a small quorum disk and runs nothing else.
 
-use crate::Context;
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::cluster::create::founding_failure;
-use crate::cluster::join::{admission_notice, read_token};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::interrupt::Interrupts;
+use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, SlowNotice};
 use crate::disk::plan::Consent;
-use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
+use crate::node::admission::{admission_notice, founding_failure, read_token};
 use crate::node::listen::{ListenArgs, format_addresses};
-use crate::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, SlowNotice};
+use crate::status::quorum_disks::{INVITE_COMMAND, write_warning};
 use quorum::service::founding::{Founding, FoundingError, LogOnDisk, Recovery};
-use quorum::service::hosted::DiskName;
 use quorum::service::hosted::witness::{self, Witness, WitnessSeat, WitnessStatus};
 use quorum::service::node::ServeError;
 use quorum::service::requests::{DeleteConfig, GetHostedDisks, HostedDisks};
@@ -43,10 +42,6 @@ const VOTE_TIMEOUT: Duration = Duration::from_secs(20);
 const SHARED_TRANSPORTS: [&str; 5] = ["iscsi", "fc", "sas", "tcp", "rdma"];
 
 const UNIT: &str = "qctl-witness.service";
-
-/// The command line that adds a witness to a cluster.
-pub(crate) const INVITE_COMMAND: &str =
-    "qctl cluster invite --witness | ssh THIRD qctl witness join";
 
 /// `qctl witness`.
 #[derive(clap::Args, Debug)]
@@ -123,61 +118,6 @@ impl Args {
                 change.submit_and_print(context, &DeleteConfig { key })
             }
         }
-    }
-}
-
-/// Returns a disk's display name. For a disk that a node or witness hosts, the name omits the
-/// addresses and the key.
-pub(crate) fn display_name(disk: &str) -> &str {
-    let hosted = DiskName::parse(disk).and(disk.split_once('@'));
-    hosted.map_or(disk, |(machine, _)| machine)
-}
-
-/// Writes a warning that `host` has the cluster's only voting quorum disk.
-pub(crate) fn write_warning(page: &mut dyn Write, heading: &str, host: &str) -> io::Result<()> {
-    writeln!(
-        page,
-        "{heading:<10}the disk on {host} is the only voting quorum disk: if {host} fails, no other node can take over"
-    )?;
-    writeln!(
-        page,
-        "{:<10}with two nodes, add a witness: {INVITE_COMMAND}",
-        ""
-    )
-}
-
-/// Returns the machine that hosts the cluster's only voting quorum disk, if there is one. Earlier
-/// versions of the service do not support node-hosted disks.
-pub(crate) fn sole_voter(host: &Host) -> Option<String> {
-    host.ask(&GetHostedDisks {}, QUERY_TIMEOUT)
-        .ok()?
-        .decides_alone
-}
-
-/// A report, followed by a warning if one machine hosts the cluster's only voting quorum disk.
-pub(crate) struct WithVoterWarning<R>(R, Option<String>);
-
-impl<R> WithVoterWarning<R> {
-    /// Wraps `page`. `disk` is one of the quorum disks. Unless `disk` is a shared disk, asks the
-    /// service whether one machine hosts the only voting disk.
-    pub(crate) fn new(page: R, host: &Host, disk: &str) -> Self {
-        Self(page, DiskName::parse(disk).and_then(|_| sole_voter(host)))
-    }
-}
-
-impl<R: Report> Report for WithVoterWarning<R> {
-    fn schema(&self) -> &'static str {
-        self.0.schema()
-    }
-
-    fn json(&self) -> Value {
-        self.0.json()
-    }
-
-    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        self.0.text(page)?;
-        let alone = self.1.as_deref();
-        alone.map_or(Ok(()), |host| write_warning(page, "NOTE", host))
     }
 }
 

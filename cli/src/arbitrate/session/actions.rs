@@ -8,7 +8,7 @@ use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
 use crate::arbitrate::setup::STILL_IN_USE_HINT;
 use crate::arbitrate::{event_text, quorum_log};
-use crate::exit::{Exit, Failure, Outcome};
+use crate::common::exit::{Exit, Failure, Outcome};
 use quorum::keeper::SupervisedCommand;
 use quorum_core::tenancy::{Input, Output, Phase};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Prerequisites for starting an arbitration, and the errors if they are not met.
 
 use super::HAND_OVER_SIGNAL;
-use crate::exit::{Exit, Failure};
+use crate::common::exit::{Exit, Failure};
 use nix::errno::Errno;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::Pid;

@@ -9,7 +9,7 @@
 
 use super::is_program_in_path;
 use crate::bench::test_disk::TestDisk;
-use crate::clock;
+use crate::common::clock;
 use quorum::keeper::die_with_parent;
 use scsi::disk::{AccessMethod, Options, Purpose};
 use scsi::reservation::{Key, RegisterOptions, Verb};

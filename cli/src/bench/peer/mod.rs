@@ -11,10 +11,9 @@ mod sanlock;
 
 use super::series::{PARKED_NOTIFIED_SERIES_NAME, Series, format_value};
 use super::test_disk::{TestDisk, interrupted_error};
-use crate::Context;
-use crate::clock;
+use crate::common::exit::Failure;
+use crate::common::{Context, clock};
 use crate::contest::{Contest, ContestMessage};
-use crate::exit::Failure;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

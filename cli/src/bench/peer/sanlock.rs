@@ -3,9 +3,9 @@
 //!
 //! sanlock cannot start without CAP_SYS_RESOURCE ("cannot set the limits for memlock").
 
-use crate::clock;
+use crate::common::clock;
+use crate::common::exit::Failure;
 use crate::contest::temp_dir::TempDir;
-use crate::exit::Failure;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorum::keeper::die_with_parent;

@@ -5,8 +5,8 @@ mod page;
 mod plot;
 
 use super::events::Outcome;
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use serde_json::Value;
 use std::fs::File;
 use std::io::{self, Read};

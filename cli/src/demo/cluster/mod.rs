@@ -14,11 +14,11 @@
 mod machine;
 mod workload;
 
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use crate::contest::served::ServedTarget;
 use crate::contest::temp_dir::TempDir;
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use machine::Machine;
 use schemars::JsonSchema;
 use serde::Serialize;

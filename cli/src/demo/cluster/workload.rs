@@ -1,8 +1,8 @@
 //! The demo's service. It appends heartbeats to a file that all machines share, which shows whether
 //! two instances ever ran at once.
 
-use crate::clock;
-use crate::exit::{Exit, Failure};
+use crate::common::clock;
+use crate::common::exit::{Exit, Failure};
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::Path;

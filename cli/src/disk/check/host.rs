@@ -6,10 +6,10 @@
 
 use super::io_outcome::IoOutcome;
 use super::{blocks, keys};
-use crate::clock;
+use crate::common::clock;
+use crate::common::exit::Failure;
 use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
-use crate::exit::Failure;
 use schemars::JsonSchema;
 use scsi::disk::AccessMethod;
 use scsi::internal::is_rejected_request;

@@ -1,7 +1,7 @@
 //! The outcome of block I/O, independent of the transport.
 
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 
 /// The outcome of a block read or write.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,7 +2,7 @@
 //! encode the keys in that response wrongly.
 
 use super::point::{Answer, Point};
-use crate::args;
+use crate::common::args;
 use crate::disk::session::Session;
 use scsi::device::Data;
 use scsi::reservation::Key;

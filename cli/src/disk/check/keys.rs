@@ -1,9 +1,9 @@
 //! Finds and removes test keys: the keys that a disk check creates with [`temporary_key`].
 
+use crate::common::exit::Failure;
 use crate::disk::own::Attribution;
 use crate::disk::session::Session;
 use crate::disk::temporary_key::{self, register_verb, unused_key};
-use crate::exit::Failure;
 use scsi::reservation::{Key, PersistentState, ReservationType, Verb};
 
 fn is_test_key(key: Key) -> bool {

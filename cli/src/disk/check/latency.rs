@@ -1,11 +1,11 @@
 //! Measures the latency of reading the disk's state and of this host's timers. Determines which
 //! timing profiles can work with those latencies.
 
-use crate::bench::timer_probe::TimerProbe;
-use crate::clock;
+use crate::common::clock;
+use crate::common::exit::Failure;
+use crate::common::schema::{ModeName, ProfileName};
+use crate::common::timer_probe::TimerProbe;
 use crate::disk::session::Session;
-use crate::exit::Failure;
-use crate::schema::{ModeName, ProfileName};
 use quorum_core::arbitration::Mode;
 use quorum_core::times::{Profile, Times};
 use schemars::JsonSchema;

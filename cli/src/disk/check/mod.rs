@@ -26,15 +26,15 @@ mod trial;
 pub(super) use remote::serve;
 
 use super::aptpl::Aptpl as AptplBit;
+use super::audit;
 use super::condition::Condition;
 use super::session::{DiskArg, DiskInfo, PathAttention, Session};
 use super::{capabilities, json, temporary_key, view};
-use crate::Context;
-use crate::audit;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::interrupt::Interrupts;
-use crate::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
-use crate::words::quoted;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::interrupt::Interrupts;
+use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
+use crate::common::words::quoted;
 use cache::Cache;
 use host::LocalHost;
 use latency::{Latency, ProfileFit};
@@ -301,7 +301,7 @@ impl Args {
                     Exit::Foreign,
                     format!(
                         "refusing to test {disk}, which is in use (registered: {}; reservation: {})",
-                        crate::args::format_key_list(&keys),
+                        crate::common::args::format_key_list(&keys),
                         view::describe_reservation(state.reservation.as_ref())
                     ),
                     format!(
@@ -543,7 +543,7 @@ impl Check {
         if !left.is_empty() {
             self.remarks.push(format!(
                 "not removed: {}",
-                crate::args::format_key_list(&left)
+                crate::common::args::format_key_list(&left)
             ));
         }
         Ok(())

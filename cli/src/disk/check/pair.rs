@@ -9,9 +9,9 @@
 
 use super::host::{Command, Description, Host, Request, Response, Status};
 use super::point::{Answer, Point};
+use crate::common::interrupt::Interrupts;
 use crate::disk::json;
 use crate::disk::session::PathAttention;
-use crate::interrupt::Interrupts;
 use schemars::JsonSchema;
 use scsi::reservation::{Key, ReservationType};
 use serde::Serialize;

@@ -6,13 +6,13 @@
 
 use super::host::{Description, Host, LocalHost, Request, Response};
 use super::second;
-use crate::Context;
-use crate::client::ssh;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::ssh;
+use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{DiskArg, Session};
 use crate::disk::{capacity, guard, list, opening};
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
 use quorum::keeper::die_with_parent;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! The second nexus of a disk check. It accesses the same disk, acting as another host.
 
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::Failure;
 use crate::disk::session::{DiskArg, Session};
-use crate::exit::Failure;
 use scsi::reservation::NexusId;
 use scsi::wire::transport_id::TransportId;
 

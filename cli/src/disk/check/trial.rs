@@ -10,10 +10,10 @@ use super::host::{Command, Description, Host, LocalHost, Request, Status};
 use super::pair::{self, Pair, Validation};
 use super::point::{Answer as Verdict, Point};
 use super::{admission, blocks, key_lists, keys};
+use crate::common::exit::Failure;
+use crate::common::interrupt::Interrupts;
 use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
-use crate::exit::Failure;
-use crate::interrupt::Interrupts;
 use scsi::internal::admission::{Defect, PathFindings, find_blind_path, test_paths};
 use scsi::internal::fence::Fencing;
 use scsi::reservation::{
@@ -518,7 +518,7 @@ impl<'a> Trial<'a> {
             Ok(left) if left.is_empty() => {}
             Ok(left) => errors.push(format!(
                 "remaining keys: {}",
-                crate::args::format_key_list(&left)
+                crate::common::args::format_key_list(&left)
             )),
             Err(failure) => errors.push(failure.message),
         }

@@ -9,9 +9,9 @@ pub(crate) mod reservations;
 use super::json;
 use super::session::DiskInfo;
 use super::view;
-use crate::Context;
-use crate::exit::{Exit, Failure};
-use crate::output::{
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{
     DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
 };
 use nix::unistd::AccessFlags;
@@ -47,7 +47,7 @@ pub(crate) struct Args {
     disks: Vec<String>,
     /// How long one command may take
     #[arg(long, value_name = "DURATION", default_value = "10s", requires = "reservations",
-          value_parser = crate::args::parse_positive_duration)]
+          value_parser = crate::common::args::parse_positive_duration)]
     timeout: Duration,
 }
 

@@ -1,6 +1,6 @@
 //! The privileges that each kind of operation requires, and which of them this process lacks.
 
-use crate::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE};
+use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::io::{self, Write};

@@ -1,11 +1,11 @@
 //! `qctl disk list --reservations`: shows each disk's holder, reading all disks in parallel.
 
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
+use crate::common::words::{self, quoted};
+use crate::common::{Context, Global};
 use crate::disk::session::{DiskArg, DiskInfo, Reading, Session};
 use crate::disk::{json, parallel, view};
-use crate::exit::{Exit, Failure};
-use crate::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
-use crate::words::{self, quoted};
-use crate::{Context, Global};
 use schemars::JsonSchema;
 use scsi::disk::Identity;
 use serde::Serialize;

@@ -1,16 +1,16 @@
 //! Runs a subcommand on one open disk. Single-disk commands, multi-disk commands and
 //! `qctl disk pr session` all use this code.
 
-use crate::Global;
+use crate::common::Global;
+use crate::common::exit::{Exit, Failure};
+use crate::common::interrupt::Interrupts;
+use crate::common::output::{self, Report};
+use crate::common::words::quoted;
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::Condition;
 use crate::disk::plan::{Consent, Plan};
 use crate::disk::session::{DiskArg, Reading, Session};
 use crate::disk::{aptpl::Aptpl, opening, temporary_key};
-use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
-use crate::output::{self, Report};
-use crate::words::quoted;
 use scsi::disk::{AccessMethod, Purpose};
 use scsi::reservation::{Support, Verb};
 

@@ -1,11 +1,11 @@
 //! Chooses the local path and key with which a command is sent.
 
 use super::own_key;
-use crate::args::KeyArg;
+use crate::common::args::KeyArg;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 use crate::disk::own::Attribution;
 use crate::disk::session::{Reading, Session};
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
 use scsi::reservation::Key;
 
 /// A path of this host and the key that it has registered.

@@ -3,12 +3,12 @@
 //! The findings are returned as values, so that `repair` can act on them.
 
 use super::action::{Query, ReportAndExit};
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::disk::json;
 use crate::disk::own::Attribution;
 use crate::disk::session::{DiskInfo, Reading, Session};
 use crate::disk::view;
-use crate::exit::{Exit, Failure};
-use crate::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use schemars::JsonSchema;
 use scsi::reservation::{Key, NexusId};
 use scsi::wire::transport_id::TransportId;

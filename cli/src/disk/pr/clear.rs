@@ -6,8 +6,10 @@
 
 use super::action::{self, Operation, PreparedChange};
 use super::actor::{self, Actor};
-use crate::args::KeyArg;
-use crate::clock;
+use crate::common::args::KeyArg;
+use crate::common::clock;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::{self, Admission, Condition};
@@ -15,8 +17,6 @@ use crate::disk::own::Attribution;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::words::quoted;
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
 use scsi::reservation::{Key, PersistentState, Verb};
@@ -50,7 +50,7 @@ pub(super) struct Args {
     unregistered: bool,
     /// How long the holder is given to defend [default: 7s, as in the profile classic]
     #[arg(long, value_name = "DURATION", requires = "unregistered",
-          value_parser = crate::args::parse_positive_duration)]
+          value_parser = crate::common::args::parse_positive_duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     consent: Consent,

@@ -8,12 +8,12 @@
 
 use super::action::{Action, LoginLifetime, Operation, ReportAndExit, Runner};
 use super::results::{DiskResult, Results};
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::interrupt::Interrupts;
 use crate::disk::plan::{self, Consent};
 use crate::disk::session::{DiskArg, PathAttention, Session, Via};
 use crate::disk::{nexus_lock, parallel};
-use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
 use scsi::disk::Purpose;
 use scsi::iscsi::initiator::Url;
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ pub(super) struct DisksArg {
     disks: Vec<String>,
     /// How long one command may take
     #[arg(long, value_name = "DURATION", default_value = "10s",
-          value_parser = crate::args::parse_positive_duration)]
+          value_parser = crate::common::args::parse_positive_duration)]
     timeout: Duration,
     /// The interface used to send commands, if the disk supports several
     #[arg(long, value_name = "WAY")]

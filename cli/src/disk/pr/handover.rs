@@ -3,7 +3,8 @@
 use super::action::{Operation, PreparedChange};
 use super::actor::{self, Actor};
 use super::hold;
-use crate::args::{self, KeyArg};
+use crate::common::args::{self, KeyArg};
+use crate::common::exit::{Exit, Failure};
 use crate::disk::aptpl::AptplArgs;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
@@ -11,7 +12,6 @@ use crate::disk::guard;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
 use crate::disk::view;
-use crate::exit::{Exit, Failure};
 use scsi::reservation::{Key, ReservationType, Verb};
 use scsi::wire::transport_id::TransportId;
 
@@ -61,7 +61,7 @@ pub(super) struct ReplaceLostArgs {
     #[arg(long, value_name = "KEY")]
     new_key: KeyArg,
     /// we, ea, we-ro, ea-ro, we-ar or ea-ar
-    #[arg(long = "type", value_name = "TYPE", value_parser = crate::named::reservation_type_parser())]
+    #[arg(long = "type", value_name = "TYPE", value_parser = crate::common::named::reservation_type_parser())]
     kind: ReservationType,
     #[command(flatten)]
     consent: Consent,

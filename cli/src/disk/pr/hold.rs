@@ -3,15 +3,15 @@
 use super::action::{Operation, PreparedChange};
 use super::actor::{self, Actor};
 use super::own_key::{self, OwnPreempt};
-use crate::args::KeyArg;
+use crate::common::args::KeyArg;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::own::Attribution;
 use crate::disk::session::{Reading, Session};
 use crate::disk::view;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::words::quoted;
 use scsi::reservation::{Key, ReservationType, Verb};
 
 /// `qctl disk pr reserve`.
@@ -24,7 +24,7 @@ Examples:
 pub(super) struct ReserveArgs {
     /// The reservation type, which decides what other hosts may do; scsi:5 and nvme:3 name a type
     /// by its number
-    #[arg(long = "type", value_name = "TYPE", value_parser = crate::named::reservation_type_parser())]
+    #[arg(long = "type", value_name = "TYPE", value_parser = crate::common::named::reservation_type_parser())]
     kind: ReservationType,
     /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]
@@ -46,7 +46,7 @@ Examples:
   qctl disk pr release /dev/sdb")]
 pub(super) struct ReleaseArgs {
     /// The type that is held (default: the one that the disk reports)
-    #[arg(long = "type", value_name = "TYPE", value_parser = crate::named::reservation_type_parser())]
+    #[arg(long = "type", value_name = "TYPE", value_parser = crate::common::named::reservation_type_parser())]
     kind: Option<ReservationType>,
     /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]

@@ -16,8 +16,8 @@ pub(crate) mod results;
 mod script;
 mod unregister;
 
-use crate::Context;
-use crate::exit::{Exit, Failure};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use action::{Action, Operation, Query};
 use disks::DisksArg;
 

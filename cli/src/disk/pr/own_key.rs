@@ -14,14 +14,14 @@
 use super::action::PreparedChange;
 use super::actor::Actor;
 use super::{hold, register};
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::own::{self, Attribution};
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
 use scsi::disk::AccessMethod;
 use scsi::iscsi::initiator::{PORTALS_MAX, verbs_isid};
 use scsi::reservation::{Key, NexusId, RegisterOptions, Registration, ReservationType, Verb};

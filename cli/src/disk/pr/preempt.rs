@@ -8,7 +8,9 @@ use super::action::{Operation, PreparedChange};
 use super::actor::{self, Actor};
 use super::own_key::{self, OwnPreempt};
 use super::{hold, register};
-use crate::args::KeyArg;
+use crate::common::args::KeyArg;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
@@ -16,8 +18,6 @@ use crate::disk::own::Attribution;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, view};
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
 use scsi::reservation::{Key, ReservationType, Verb};
 use std::str::FromStr;
 
@@ -55,7 +55,7 @@ pub(super) struct Args {
     #[arg(long)]
     no_abort: bool,
     /// The type to hold if the victim is the holder (default: the current type)
-    #[arg(long = "type", value_name = "TYPE", value_parser = crate::named::reservation_type_parser())]
+    #[arg(long = "type", value_name = "TYPE", value_parser = crate::common::named::reservation_type_parser())]
     kind: Option<ReservationType>,
     /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]

@@ -1,10 +1,10 @@
 //! The read-only subcommands: `keys`, `holder`, `status`, `capabilities`.
 
 use super::action::{Query, ReportAndExit};
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use crate::disk::session::{DiskInfo, PathAttention, Reading, Session};
 use crate::disk::{capabilities, json, view};
-use crate::exit::{Exit, Failure};
-use crate::output::Report;
 use schemars::JsonSchema;
 use scsi::reservation::Capabilities;
 use serde::Serialize;

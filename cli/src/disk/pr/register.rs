@@ -2,13 +2,13 @@
 
 use super::action::{Operation, PreparedChange};
 use super::{actor, own_key};
-use crate::args::{self, KeyArg};
+use crate::common::args::{self, KeyArg};
+use crate::common::exit::{Exit, Failure};
 use crate::disk::aptpl::{self, Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::Condition;
 use crate::disk::own::{self, Attribution, UnknownRegistrant};
 use crate::disk::session::{Reading, Session};
-use crate::exit::{Exit, Failure};
 use scsi::reservation::{Key, RegisterOptions, Support, Verb};
 use scsi::wire::transport_id::TransportId;
 

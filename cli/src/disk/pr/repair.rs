@@ -6,15 +6,15 @@ use super::actor;
 use super::audit::{self, Finding};
 use super::own_key::{self, OwnPreempt};
 use super::register;
-use crate::args::KeyArg;
+use crate::common::args::KeyArg;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
 use crate::disk::aptpl::{Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::own::Attribution;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
 use scsi::reservation::{Key, Verb};
 
 /// `qctl disk pr repair`.

@@ -1,8 +1,10 @@
 //! The report of a subcommand that ran on several disks.
 
 use super::action::ReportAndExit;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{self, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::output::{
+    self, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
+};
 use schemars::JsonSchema;
 use scsi::iscsi::initiator::Url;
 use serde::Serialize;

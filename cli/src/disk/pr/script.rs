@@ -3,10 +3,10 @@
 
 use super::Verb;
 use super::action::{Action, LoginLifetime, Runner};
-use crate::Context;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::interrupt::Interrupts;
 use crate::disk::session::{DiskArg, Session};
-use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
 use clap::Parser as _;
 use std::io::{self, BufRead as _, Read as _};
 

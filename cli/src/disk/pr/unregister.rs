@@ -4,14 +4,14 @@ use super::action::{Operation, PreparedChange};
 use super::actor::{self, Actor};
 use super::own_key::{self, OwnPreempt};
 use super::register;
-use crate::args::KeyArg;
+use crate::common::args::KeyArg;
+use crate::common::exit::{Exit, Failure, Outcome};
 use crate::disk::aptpl::AptplArgs;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::own::{self, Attribution};
 use crate::disk::session::{Reading, Session};
 use crate::disk::view;
-use crate::exit::{Exit, Failure, Outcome};
 use scsi::reservation::{Key, Registration, Verb};
 
 /// `qctl disk pr unregister`.

@@ -5,10 +5,10 @@
 //! `qctl arbitrate --mode scsi2` to defend a reservation.
 
 use super::child::Child;
+use crate::common::exit::{Exit, Failure};
+use crate::common::interrupt::Interrupts;
+use crate::common::words;
 use crate::disk::session::Session;
-use crate::exit::{Exit, Failure};
-use crate::interrupt::Interrupts;
-use crate::words;
 use scsi::reservation::{Answer, AttentionKind, Verb};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -81,7 +81,7 @@ fn watch(
     path: usize,
     mut child: Option<&mut Child>,
 ) -> EndReason {
-    let mut next_check = crate::clock::since_boot() + CHECK_INTERVAL;
+    let mut next_check = crate::common::clock::since_boot() + CHECK_INTERVAL;
     loop {
         if let Some(status) = child.as_deref_mut().and_then(Child::try_wait) {
             return EndReason::Command(status);
@@ -93,11 +93,11 @@ fn watch(
                 Some(child) => return EndReason::Command(child.stop(GRACE)),
             }
         }
-        if crate::clock::since_boot() >= next_check {
+        if crate::common::clock::since_boot() >= next_check {
             if let Some(why) = detect_loss(session, path) {
                 return EndReason::Lost(why);
             }
-            next_check = crate::clock::since_boot() + CHECK_INTERVAL;
+            next_check = crate::common::clock::since_boot() + CHECK_INTERVAL;
         }
         interrupts.wait(CHILD_POLL_INTERVAL);
     }

@@ -47,8 +47,8 @@ mod validation;
 
 pub(crate) use report::Imported;
 
-use crate::exit::{Exit, Failure};
-use crate::{Context, text_file};
+use crate::common::exit::{Exit, Failure};
+use crate::common::{Context, text_file};
 use cib::Cib;
 use draft::{Draft, DrbdDevice};
 use quorum::service::configuration::OfflineCluster;

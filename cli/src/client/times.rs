@@ -1,7 +1,7 @@
 //! Converts times such as `stop_s=5m` and `failback=22-5` to the database's canonical form, which
 //! every version can read.
 
-use crate::args::parse_duration;
+use crate::common::args::parse_duration;
 use quorum::service::requests::Settings;
 use quorum_core::views::{Days, fields_of};
 

@@ -3,7 +3,7 @@
 //! In an error's usage line, clap repeats every option that was set, including options set through
 //! the environment.
 
-use crate::Cli;
+use super::root::Cli;
 use clap::CommandFactory;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue};
@@ -47,7 +47,7 @@ pub(crate) fn without_global_options(mut error: clap::Error) -> clap::Error {
 #[cfg(test)]
 mod tests {
     use super::without_global_options;
-    use crate::Cli;
+    use crate::command_line::root::Cli;
     use clap::Parser;
 
     #[test]

@@ -1,11 +1,11 @@
 //! Renders a command's help as a manual page, keeping its examples verbatim.
 
+use super::root::Cli;
 use super::tables::{
     CHILD_EXIT_STATUS_ROW, EXIT_INTRO, FILES, OTHER_TOOLS, OTHER_TOOLS_INTRO, PRIVILEGES,
     PRIVILEGES_INTRO,
 };
-use crate::Cli;
-use crate::exit::Exit;
+use crate::common::exit::Exit;
 use clap::{Command, CommandFactory};
 use clap_mangen::Man;
 

@@ -7,12 +7,11 @@
 //! * A closed pipe is not an error: the remaining output is dropped and the exit code is
 //!   unaffected.
 
-use crate::exit::{Exit, Failure};
-pub(crate) use crate::report::Report;
+use super::exit::{Exit, Failure};
+pub(crate) use super::report::Report;
 use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 use anstyle::{AnsiColor, Style};
-use clap::error::{ContextKind, ContextValue};
 use serde_json::{Map, Value, json};
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
@@ -276,9 +275,9 @@ impl SlowNotice {
 }
 
 /// Prints a clap error. Help and version text are results, and anything else is a usage error.
-pub(crate) fn print_clap_error(error: &clap::Error) -> ExitCode {
+/// `suggestion` replaces the next step that clap would give.
+pub(crate) fn print_clap_error(error: &clap::Error, suggestion: Option<String>) -> ExitCode {
     let json = std::env::args_os().any(|arg| arg == "--json");
-    let suggestion = subcommand_hint(error);
     if !error.use_stderr() || !json && suggestion.is_none() {
         // Even if the terminal is gone, the exit code reports the outcome.
         drop(error.print());
@@ -297,21 +296,6 @@ pub(crate) fn print_clap_error(error: &clap::Error) -> ExitCode {
     } else {
         Exit::Done.into()
     }
-}
-
-/// If the user typed a subcommand from another tool, returns the `qctl` equivalent. Suggesting a
-/// similar spelling instead could give the opposite meaning, such as `remove` for `move`.
-fn subcommand_hint(error: &clap::Error) -> Option<String> {
-    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else {
-        return None;
-    };
-    let typed = std::env::args_os().skip(1);
-    let typed = typed.map(|word| word.to_string_lossy().into_owned());
-    let typed: Vec<String> = typed.collect();
-    let unknown = typed.iter().position(|one| one == word)?;
-    // Try each starting position, because the first words may be option values.
-    let mut from = 0..=unknown;
-    from.find_map(|from| crate::manual::hint(typed.get(from..)?))
 }
 
 /// Prints a line of `--trace`. May be called from any device thread.

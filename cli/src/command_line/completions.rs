@@ -1,7 +1,8 @@
 //! `qctl completions`: shell completions, without hidden commands and options.
 
-use crate::exit::{Exit, Failure};
-use crate::{Cli, Context};
+use super::root::Cli;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use clap::{Command, CommandFactory};
 
 /// `qctl completions`.

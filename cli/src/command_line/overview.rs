@@ -1,6 +1,6 @@
 //! The list of commands in `qctl --help`, grouped by task.
 
-use crate::Cli;
+use super::root::Cli;
 use clap::{Command, CommandFactory};
 
 const COMMANDS_BY_TASK: [(&str, &[&str]); 6] = [

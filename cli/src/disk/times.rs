@@ -1,10 +1,11 @@
-//! A cluster's timings, as recorded in its log's superblock.
+//! The timings of arbitration: derived from a takeover time, or recorded in a log's superblock.
 
-use crate::arbitrate::record::ms;
-use crate::schema::{ModeName, ProfileName};
+use crate::common::clock::ms;
+use crate::common::exit::{Exit, Failure};
+use crate::common::schema::{ModeName, ProfileName};
 use qlog::Cluster;
 use quorum_core::arbitration::Mode;
-use quorum_core::times::{Profile, Times};
+use quorum_core::times::{Demand, Profile, Times};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -73,4 +74,18 @@ pub(crate) fn describe(cluster: &Cluster) -> Option<String> {
         ms(times.self_stop),
         ms(times.settle)
     ))
+}
+
+/// Returns the times that satisfy `demand`, or a failure that explains why there are none.
+pub(crate) fn solve(demand: &Demand) -> Result<Times, Failure> {
+    demand.solve().map_err(|why| {
+        Failure::new(
+            Exit::No,
+            format!(
+                "a takeover within {} ms is not possible: {why}",
+                demand.takeover.as_millis()
+            ),
+            "allow more time, or use a faster disk, a less loaded host or a shorter stop time",
+        )
+    })
 }

@@ -5,13 +5,14 @@
 //! `group remove` never gets a hint about nodes.
 
 use super::tables::{OTHER_TOOLS, SYNONYMS};
+use clap::error::{ContextKind, ContextValue};
 
 /// The program names of cluster tools. Users omit the name when they type such a tool's command
 /// after `qctl`. PowerShell is not listed, because a cmdlet does not start with a program name.
 const OMITTED_PROGRAM_NAMES: [&str; 4] = ["pcs", "crm", "ha-manager", "qctl"];
 
 /// Returns the equivalent `qctl` command, filled in with the names that the user typed.
-pub(crate) fn hint(typed: &[String]) -> Option<String> {
+fn hint(typed: &[String]) -> Option<String> {
     let is_option = |word: &&String| word.starts_with('-');
     let words = typed.iter().filter(|word| !is_option(word));
     let words: Vec<&str> = words.map(String::as_str).collect();
@@ -85,6 +86,21 @@ fn search_by_noun_and_verb(typed: &[&str]) -> Option<String> {
         .map(|(there, here)| format!("{here}   (equivalent of {there})"))
         .collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
+/// If the user typed a subcommand from another tool, returns the `qctl` equivalent. Suggesting a
+/// similar spelling instead could give the opposite meaning, such as `remove` for `move`.
+pub(crate) fn subcommand_hint(error: &clap::Error) -> Option<String> {
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else {
+        return None;
+    };
+    let typed = std::env::args_os().skip(1);
+    let typed = typed.map(|word| word.to_string_lossy().into_owned());
+    let typed: Vec<String> = typed.collect();
+    let unknown = typed.iter().position(|one| one == word)?;
+    // Try each starting position, because the first words may be option values.
+    let mut from = 0..=unknown;
+    from.find_map(|from| hint(typed.get(from..)?))
 }
 
 #[cfg(test)]

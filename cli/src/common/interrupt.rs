@@ -10,8 +10,8 @@
 //! signal handler. Call [`Interrupts::catch`] before starting any other thread, so that all threads
 //! inherit the signal mask.
 
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
+use super::exit::{Exit, Failure, Outcome};
+use super::output;
 use nix::sys::signal::{SigSet, Signal};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -88,10 +88,10 @@ impl Interrupts {
 
     /// Waits for `span`, or until a signal arrives.
     pub(crate) fn wait(&self, span: Duration) {
-        let end = crate::clock::since_boot() + span;
+        let end = super::clock::since_boot() + span;
         let mut state = self.0.state();
         while *state != State::Received {
-            let left = end.saturating_sub(crate::clock::since_boot());
+            let left = end.saturating_sub(super::clock::since_boot());
             if left.is_zero() {
                 return;
             }

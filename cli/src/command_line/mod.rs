@@ -1,7 +1,8 @@
-//! Manual pages, shell completions and usage hints.
+//! The command line as a whole: its commands, manual pages, shell completions and usage hints.
 //!
 //! | file | purpose |
 //! |---|---|
+//! | [`root`] | the top-level commands |
 //! | [`overview`] | the commands in `qctl --help`, grouped by task |
 //! | [`page`] | renders a command as a manual page |
 //! | [`tables`] | exit codes, privileges, equivalents of other tools' commands |
@@ -15,21 +16,23 @@ mod fish;
 mod hints;
 mod overview;
 mod page;
+pub(crate) mod root;
 mod tables;
 mod usage;
 
 pub(crate) use overview::root_command;
 pub(crate) use usage::without_global_options;
 
-use crate::exit::{Exit, Failure};
-use crate::{Cli, Context};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
 use clap::CommandFactory;
+use root::Cli;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 pub(crate) use completions::CompletionsArgs;
-pub(crate) use hints::hint;
+pub(crate) use hints::subcommand_hint;
 
 /// Shown under `qctl --help`.
 pub(crate) const ROOT_EXAMPLES: &str = "\

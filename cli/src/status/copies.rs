@@ -1,10 +1,10 @@
 //! Shows the data copies of replicated groups in `qctl status`, `qctl group show` and
 //! `qctl group create`.
 
-use crate::Context;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
-use crate::report::Merged;
+use crate::common::Context;
+use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
+use crate::common::report::Merged;
 use crate::status::format_duration_ms;
 use quorum::service::node::Group;
 use quorum::service::requests::{DataCopy, GetCopies};

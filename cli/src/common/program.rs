@@ -1,7 +1,7 @@
 //! Validates the command that will run once this node owns the disk. Validation happens before any
 //! disk access, so that a typo cannot cause a reset or a failover.
 
-use crate::exit::{Exit, Failure};
+use super::exit::{Exit, Failure};
 use nix::unistd::{AccessFlags, access};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};

@@ -36,7 +36,7 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for NamedValueParser<T> 
 /// Returns the parser for a reservation type, such as `we-ro`, `scsi:5` or `nvme:3`.
 pub(crate) fn reservation_type_parser() -> NamedValueParser<ReservationType> {
     NamedValueParser {
-        read: crate::args::parse_reservation_type,
+        read: super::args::parse_reservation_type,
         names: || {
             let named =
                 |kind: ReservationType| PossibleValue::new(kind.name()).help(kind.full_name());
@@ -48,7 +48,7 @@ pub(crate) fn reservation_type_parser() -> NamedValueParser<ReservationType> {
 /// Returns the parser for the protocol that timings apply to.
 pub(crate) fn mode_parser() -> NamedValueParser<Mode> {
     NamedValueParser {
-        read: crate::args::parse_mode,
+        read: super::args::parse_mode,
         names: || ["pr", "scsi2"].map(PossibleValue::new).into(),
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! Every failure states whether anything was changed.
 
-use crate::report::Report;
-use crate::words::quoted;
+use super::report::Report;
+use super::words::quoted;
 use schemars::JsonSchema;
 use scsi::disk::OpenError;
 use scsi::reservation::{Answer, Refusal, Reservation, Uncertainty, Unsent, Verb};
@@ -165,7 +165,7 @@ impl Failure {
                      ({:02X}/{:02X}, {})",
                     attention.asc,
                     attention.ascq,
-                    crate::words::describe_attention(*attention)
+                    super::words::describe_attention(*attention)
                 ),
                 format!(
                     "the unit attention is now cleared; check what changed with `qctl disk show {}`, \

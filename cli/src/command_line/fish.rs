@@ -116,7 +116,7 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::manual::completions::script;
+    use crate::command_line::completions::script;
     use clap_complete::Shell;
     use std::io::Write as _;
     use std::process::{Command, Stdio};

@@ -38,3 +38,8 @@ pub(crate) fn since_boot() -> Duration {
         .map(Duration::from)
         .unwrap_or_default()
 }
+
+/// Converts a duration to milliseconds, rounded to the microsecond.
+pub(crate) fn ms(span: Duration) -> f64 {
+    (span.as_secs_f64() * 1e6).round() / 1e3
+}

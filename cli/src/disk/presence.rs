@@ -56,7 +56,7 @@ impl Presence {
 }
 
 /// This process's presence file, removed on drop.
-pub(super) struct PresenceFile {
+pub(crate) struct PresenceFile {
     path: PathBuf,
     refresh_tx: SyncSender<()>,
 }
@@ -64,7 +64,7 @@ pub(super) struct PresenceFile {
 impl PresenceFile {
     /// Creates the presence file. `presence` supplies the contents for each refresh. Returns `None`
     /// on failure, because arbitration must continue without the file.
-    pub(super) fn create(
+    pub(crate) fn create(
         dir: &Path,
         presence: impl Fn() -> Presence + Send + 'static,
     ) -> Option<Self> {
@@ -94,7 +94,7 @@ impl PresenceFile {
     }
 
     /// Asks the background thread to rewrite the presence file.
-    pub(super) fn refresh(&self) {
+    pub(crate) fn refresh(&self) {
         // If a refresh is already queued, it covers this one too.
         let _waits = self.refresh_tx.try_send(());
     }

@@ -5,7 +5,7 @@
 //! that syslog daemons and journald listen on. If there is no system log, the change still
 //! proceeds, and the result shows that the event was not logged.
 
-use crate::clock::{self, Moment};
+use crate::common::clock::{self, Moment};
 use crate::disk::session::DiskInfo;
 use schemars::JsonSchema;
 use serde::Serialize;

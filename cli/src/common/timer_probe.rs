@@ -1,8 +1,7 @@
-//! Measures this host's timer latency during a benchmark. A dedicated thread wakes at a fixed rate
-//! and records how late each wake-up was.
+//! Measures this host's timer latency. A dedicated thread wakes at a fixed rate and records
+//! how late each wake-up was.
 
-use super::series::Series;
-use crate::clock;
+use super::clock;
 use quorum::arbiter::make_thread_urgent;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -62,15 +61,10 @@ impl TimerProbe {
         Duration::from_micros(self.shared.worst_us.swap(0, Ordering::Relaxed))
     }
 
-    /// Returns all recorded delays as a series.
-    pub(super) fn series(&self) -> Series {
+    /// Returns all recorded delays, in microseconds.
+    pub(crate) fn delays_us(&self) -> Vec<u32> {
         let samples = self.shared.lateness_us.lock();
-        let samples = samples.unwrap_or_else(PoisonError::into_inner);
-        let mut series = Series::new("lateness of this host's timers", "us");
-        for lateness in samples.iter() {
-            series.push(f64::from(*lateness), false);
-        }
-        series
+        samples.unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads a text file as editors and shells save it: UTF-8, or UTF-16 as PowerShell's `>` writes it.
 
-use crate::exit::{Exit, Failure};
+use super::exit::{Exit, Failure};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;

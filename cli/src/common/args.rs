@@ -7,8 +7,8 @@
 //!   types differently.
 //! * A duration has a unit.
 
-use crate::exit::{Exit, Failure};
-use crate::words::quoted;
+use super::exit::{Exit, Failure};
+use super::words::quoted;
 use quorum_core::arbitration::{KeyParts, Mode};
 use scsi::reservation::{Key, PersistentState, Registration, ReservationType};
 use scsi::wire::transport_id::TransportId;

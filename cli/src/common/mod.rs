@@ -1,0 +1,33 @@
+//! What every command uses. Nothing here depends on a command.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`context`] | the global options, and the context in which a command runs |
+//! | [`args`], [`named`] | argument parsers, and values that a shell can complete |
+//! | [`exit`] | exit codes; maps a disk's response to a code, a message and a next step |
+//! | [`output`], [`report`] | text or JSON: results on stdout, messages on stderr |
+//! | [`schema`] | generates the JSON schema of a result |
+//! | [`words`] | descriptions of SCSI codes and commands |
+//! | [`clock`], [`timer_probe`] | timestamps, and this host's timer latency |
+//! | [`interrupt`] | SIGINT and SIGTERM |
+//! | [`program`], [`ssh`] | locates a command to run; starts one on another machine |
+//! | [`text_file`] | reads text files as editors save them |
+//! | [`hash`] | a hash that is the same in every version |
+
+pub(crate) mod args;
+pub(crate) mod clock;
+mod context;
+pub(crate) mod exit;
+pub(crate) mod hash;
+pub(crate) mod interrupt;
+pub(crate) mod named;
+pub(crate) mod output;
+pub(crate) mod program;
+pub(crate) mod report;
+pub(crate) mod schema;
+pub(crate) mod ssh;
+pub(crate) mod text_file;
+pub(crate) mod timer_probe;
+pub(crate) mod words;
+
+pub(crate) use context::{Context, Global};

@@ -1,0 +1,110 @@
+//! Reads an invitation, and explains why a machine could not become a node or a witness.
+
+use super::listen::format_addresses;
+use super::local_seat::LEAVE_HINT;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::output::SlowNotice;
+use quorum::service::comms::JoinError;
+use quorum::service::founding::FoundingError;
+use quorum::service::invite::Token;
+use std::io::{self, IsTerminal, Read};
+
+/// Maximum number of bytes read for a token.
+const TOKEN_BYTES_MAX: u64 = 8192;
+
+pub(crate) fn read_token(context: &mut Context) -> Result<Token, Failure> {
+    if io::stdin().is_terminal() {
+        let what = "paste the token from `qctl cluster invite`, then press Enter and Ctrl-D";
+        context.output.message(what);
+    }
+    let mut text = String::new();
+    let read = io::stdin().take(TOKEN_BYTES_MAX).read_to_string(&mut text);
+    let wrong =
+        |why: String| Failure::usage(why, "qctl cluster invite | ssh THIS qctl cluster join");
+    read.map_err(|why| wrong(format!("no token on standard input: {why}")))?;
+    if text.trim().is_empty() {
+        return Err(wrong("there is no token on standard input".into()));
+    }
+    text.trim().parse().map_err(|why| wrong(format!("{why}")))
+}
+
+/// Names the inviting node's port if the admission is slow.
+pub(crate) fn admission_notice(token: &Token) -> SlowNotice {
+    SlowNotice::new(format!(
+        "waiting to be admitted; check that UDP {} is open and that the cluster has an owner",
+        format_addresses(token.addresses())
+    ))
+}
+
+/// Converts an admission error to a `Failure`. A machine that was refused may retry with the same
+/// token.
+pub(crate) fn admission_failure(why: &JoinError) -> Failure {
+    let message = why.to_string();
+    match why {
+        JoinError::Silence(_) => Failure::new(
+            Exit::Transport,
+            message,
+            "qctl status   (on the node that issued the token)",
+        ),
+        JoinError::Unknown(_) => {
+            Failure::new(Exit::Unknown, message, "try again").outcome(Outcome::Unknown)
+        }
+        JoinError::Crowded => Failure::new(Exit::NotReady, message, "try again"),
+        // A refusal arrives as text. Both refusals for a lease that still runs have these words.
+        JoinError::Refused(text) if text.contains("a moment ago") => Failure::new(
+            Exit::Unsafe,
+            message,
+            "repeat this command with the same token once the old node's lease has expired",
+        ),
+        JoinError::Refused(text) if text.contains("the database would exceed") => Failure::new(
+            Exit::Unsafe,
+            message,
+            "do that on a node of the cluster, then join again",
+        ),
+        JoinError::WrongNode(_)
+        | JoinError::Refused(_)
+        | JoinError::TooLong
+        | JoinError::Host(_)
+        | _ => Failure::new(
+            Exit::Unsafe,
+            message,
+            "join under another name (--name), or with a new token: qctl cluster invite",
+        ),
+    }
+}
+
+/// Returns the exit code and the suggested next step for an error in creating, joining or
+/// recovering a cluster.
+pub(crate) fn founding_failure(why: &FoundingError) -> Failure {
+    let (exit, next) = match why {
+        FoundingError::NotAdmitted(why) => return admission_failure(why),
+        FoundingError::Invalid(text) => return Failure::usage(text.clone(), "qctl cluster --help"),
+        FoundingError::AlreadyNode(_) => (Exit::Unsafe, LEAVE_HINT),
+        FoundingError::Identity(_) => (Exit::CannotOpen, "check the directory /etc/qctl"),
+        FoundingError::BadAnswer(_) => (Exit::Transport, "qctl events"),
+        FoundingError::NoCluster => (Exit::NoSuch, "run this on a node of the cluster"),
+        FoundingError::ServiceRuns => (
+            Exit::Unsafe,
+            "qctl status; to recover anyway, first run on every node: systemctl stop qctl",
+        ),
+        FoundingError::UnusableCopy(_) => (
+            Exit::CannotOpen,
+            "use --from with a copy of the database from another node",
+        ),
+        FoundingError::NotInCopy => (
+            Exit::Unsafe,
+            "run the command on a node that is listed in that copy of the database",
+        ),
+        FoundingError::CopyTooLarge => (
+            Exit::Unsafe,
+            "recover onto an empty shared disk of 1 GiB or more: qctl cluster recover --disk DISK",
+        ),
+        FoundingError::State { .. } => (
+            Exit::CannotOpen,
+            "check its permissions and free space, then try again",
+        ),
+        FoundingError::Random(_) | _ => (Exit::CannotOpen, "try again"),
+    };
+    Failure::new(exit, why.to_string(), next)
+}

@@ -1,0 +1,140 @@
+//! Starts this machine's service, through systemd or directly.
+
+use super::listen::lost_address;
+use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE};
+use crate::common::exit::{Exit, Failure};
+use quorum::service::node::Seat;
+use std::fs::OpenOptions;
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// Timeout for a newly started service to respond.
+pub(crate) const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The log file of a service that was started without systemd.
+const SERVICE_LOG_FILE: &str = "service.log";
+
+/// Ensures that this host's service runs, now and after the next boot.
+pub(crate) fn ensure_service_running(host: &Host) -> Result<(), Failure> {
+    if is_running(host) {
+        return Ok(());
+    }
+    // Report these problems here, because the service would only write them to its log.
+    match Seat::read(&host.places().state) {
+        Ok(None) => {
+            return Err(Failure::new(
+                Exit::CannotOpen,
+                NO_CLUSTER_MESSAGE,
+                NO_CLUSTER_ADVICE,
+            ));
+        }
+        Ok(Some(seat)) => {
+            if let Some((lost, there)) = lost_address(&seat) {
+                let message = format!(
+                    "this machine no longer has the address {lost}, which the other nodes use to reach it"
+                );
+                let next = there.first().map_or_else(
+                    || {
+                        "configure an address, then run: qctl cluster start --address ADDRESS"
+                            .to_owned()
+                    },
+                    |there| format!("qctl cluster start --address {there}"),
+                );
+                return Err(Failure::new(Exit::CannotOpen, message, next));
+            }
+        }
+        // If the membership record is unreadable, the service itself reports the error.
+        Err(_) => {}
+    }
+    let under_systemd = host.host_files.is_none() && Path::new("/run/systemd/system").is_dir();
+    let started = if under_systemd {
+        enable_service().map(|()| None)
+    } else {
+        spawn_service(host).map(Some)
+    };
+    let mut started = started.map_err(|why| {
+        Failure::new(
+            Exit::CannotOpen,
+            format!("failed to start this node's service: {why}"),
+            "qctl serve   (to see why)",
+        )
+    })?;
+    let until = Instant::now() + STARTUP_TIMEOUT;
+    while !is_running(host) {
+        let ended = started.as_mut().map(Child::try_wait);
+        if let Some(Ok(Some(_))) = ended {
+            return Err(Failure::new(
+                Exit::CannotOpen,
+                format!(
+                    "this node's service exited immediately: {}",
+                    last_logged_error(host)
+                ),
+                "fix that, then: qctl cluster start",
+            ));
+        }
+        if Instant::now() >= until {
+            return Err(Failure::new(
+                Exit::TimedOut,
+                "this node's service started but is not responding",
+                "qctl serve   (to see why)",
+            ));
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(())
+}
+
+/// Returns whether the service responds.
+pub(crate) fn is_running(host: &Host) -> bool {
+    host.status().is_ok()
+}
+
+fn enable_service() -> io::Result<()> {
+    let status = Command::new("systemctl")
+        .args(["enable", "--now", "qctl.service"])
+        .stdin(Stdio::null())
+        .status()?;
+    if status.success() {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "systemctl enable --now qctl.service: {status}"
+    )))
+}
+
+/// Spawns the service directly, for hosts without systemd and for simulated hosts.
+fn spawn_service(host: &Host) -> io::Result<Child> {
+    let places = host.places();
+    std::fs::create_dir_all(&places.state)?;
+    let log = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(places.state.join(SERVICE_LOG_FILE))?;
+    let mut command = Command::new("/proc/self/exe");
+    command.arg("serve");
+    if let Some(dir) = &host.host_files {
+        command.arg("--host-files").arg(dir);
+        // The monitor and its resources read the simulated host's directory from the environment.
+        command.env("QCTL_HOST_FILES", dir);
+    }
+    command
+        .current_dir("/")
+        .stdin(Stdio::null())
+        .stdout(log.try_clone()?)
+        .stderr(log)
+        .process_group(0);
+    // The service may outlive the process that started it.
+    command.spawn()
+}
+
+/// Returns the last error in the log of a directly spawned service.
+fn last_logged_error(host: &Host) -> String {
+    let log =
+        std::fs::read_to_string(host.places().state.join(SERVICE_LOG_FILE)).unwrap_or_default();
+    let mut lines = log.lines().rev();
+    let error = lines.find_map(|line| line.strip_prefix("error: "));
+    error.unwrap_or("no error was logged").to_owned()
+}
