@@ -11,7 +11,7 @@ use quorum::monitor::{self, Monitor, Settings, end_everything};
 use quorum_arbiter::internal::template;
 use quorum_resources::kinds::CANNOT_RUN_HERE;
 use quorum_resources::{check_program, launch, watchdog};
-use quorum_service::hook::runner;
+use quorum_service::roll::hook::runner;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::os::fd::RawFd;

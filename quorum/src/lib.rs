@@ -277,7 +277,7 @@ pub mod service {
     pub mod events {
         #[doc(hidden)]
         pub use NewJournalEvent as Happening;
-        pub use quorum_service::runtime::journal::{Event, Journal, NewJournalEvent, Reader};
+        pub use quorum_service::base::journal::{Event, Journal, NewJournalEvent, Reader};
     }
 
     /// How a machine becomes a node: it founds a cluster, joins one, or recovers its own cluster
@@ -319,6 +319,7 @@ pub mod service {
         };
         pub use quorum_arbiter::host::node_files::Places;
         pub use quorum_net::seat::{Known, Seat};
+        pub use quorum_service::base::ServeError;
         pub use quorum_service::disks::DiskNames;
         pub use quorum_service::membership::joining::{
             Admission, JoinRequest, OTHER_CLUSTER, RejoinRequest,
@@ -327,7 +328,7 @@ pub mod service {
             SetAside, forget_if_left, has_left_cluster, set_aside,
         };
         pub use quorum_service::requests::secrets::is_secret;
-        pub use quorum_service::runtime::{ServeError, Service, Stopper};
+        pub use quorum_service::runtime::{Service, Stopper};
     }
 
     /// The requests that a node's service accepts, one type for each. `qctl` and the service share
@@ -382,7 +383,7 @@ pub mod service {
     #[doc(hidden)]
     #[cfg(feature = "cluster")]
     pub mod store {
-        pub use quorum_service::runtime::store::{
+        pub use quorum_service::base::store::{
             Keeper, Store, StoreNotice, StoreWriter, Unusable, read,
         };
     }

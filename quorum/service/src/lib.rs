@@ -4,16 +4,17 @@
 //!
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
+pub mod base;
 pub mod disks;
 pub(crate) mod groups;
 pub(crate) mod history;
-pub mod hook;
 pub mod http;
 pub mod membership;
 pub(crate) mod power;
+mod probes;
 pub(crate) mod queries;
 pub mod requests;
-mod roll;
+pub mod roll;
 pub mod runtime;
 pub(crate) mod secrets;
 pub(crate) mod status;

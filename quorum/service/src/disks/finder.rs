@@ -1,8 +1,7 @@
 //! Resolves a disk's world-wide name to its name on this host.
 
-use crate::disks::Disks;
-use crate::disks::driver as disk;
-use crate::runtime::Context;
+use crate::base::Context;
+use crate::disks::{Disks, driver as disk};
 use quorum_core::arbitration::Mode;
 use quorum_core::views::DiskPlace;
 use quorum_net::files;

@@ -5,13 +5,10 @@
 //! not take any of them. The decisions are made in the core. [`quorum_core::coordination::give_up`]
 //! decides which nodes must agree, and [`DiskManager`] decides how long the marker is binding.
 
+use crate::base::client::Ask;
+use crate::base::peer_query::{Outcome, PeerQueries, Purpose, Query, REPEAT_EVERY};
+use crate::base::{Context, clock, event_text};
 use crate::disks::Disks;
-use crate::http::Ask;
-use crate::queries::peer_query::PeerQueries;
-use crate::queries::peer_query::{Outcome, Purpose, Query, REPEAT_EVERY};
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::status::event_text;
 use quorum_api::requests::{GiveUpDisks, GivenUp};
 use quorum_arbiter::host::now;
 use quorum_core::coordination::Replies;

@@ -16,7 +16,6 @@
 
 pub mod driver;
 mod finder;
-pub(crate) mod gaps;
 mod giving_up;
 pub(crate) mod hosting;
 mod last_set;
@@ -24,9 +23,7 @@ mod release;
 mod reports;
 mod seat_writer;
 mod set;
-mod slots;
-#[cfg(test)]
-mod tests;
+pub(crate) mod slots;
 mod without_disk;
 
 pub use finder::DiskNames;
@@ -36,10 +33,8 @@ pub(crate) use set::{
     shared_failure_domains, wwid_of,
 };
 
+use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::disks::driver as disk;
-use crate::runtime::Context;
-use crate::runtime::{Event, EventSender, clock};
-use crate::status::event_text;
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
@@ -62,12 +57,12 @@ use without_disk::DiskOutage;
 pub(crate) struct Disks {
     /// The quorum disk manager, which makes all decisions.
     pub(crate) custody: DiskManager,
-    slots: BTreeMap<Slot, OpenSlot>,
+    pub(crate) slots: BTreeMap<Slot, OpenSlot>,
     /// The disk that the service started with. All other disks are accessed with the same settings.
-    seat: disk::Seat,
+    pub(crate) seat: disk::Seat,
     /// The last known set of quorum disks, which is stored with this node's membership record.
     last_set: Option<LastSet>,
-    seat_writer: SeatWriter,
+    pub(crate) seat_writer: SeatWriter,
     reports: Reports,
     outage: DiskOutage,
     give_up: RecoveryCoordinator,
@@ -333,7 +328,7 @@ impl Disks {
         }
     }
 
-    fn write_seat(&mut self, cx: &Context) {
+    pub(crate) fn write_seat(&mut self, cx: &Context) {
         let (dir, set) = (cx.places.state.clone(), self.last_set.clone());
         self.seat_writer.write(dir, cx.seat.clone(), set);
     }

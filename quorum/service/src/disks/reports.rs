@@ -1,9 +1,8 @@
 //! Turns the quorum disk manager's reports into journal events and problems for `status`.
 
+use crate::base::throttle::ReportThrottle;
+use crate::base::{Context, event_text};
 use crate::disks::Disks;
-use crate::runtime::Context;
-use crate::runtime::throttle::ReportThrottle;
-use crate::status::event_text;
 use quorum_arbiter::host::now;
 use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
 use quorum_core::disks::manager::Report;

@@ -18,7 +18,7 @@ use std::time::Duration;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct SeatWriter {
+pub(crate) struct SeatWriter {
     /// The sequence number of the last requested write.
     requested: u64,
     /// The number of the last write that began. A write holds this lock until it ends.
@@ -63,7 +63,7 @@ impl SeatWriter {
     }
 
     /// Returns the write failure for `status` to show. A successful write clears it.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<String> {
         let why = lock(&self.failure).as_ref()?.why.clone();
         Some(format!(
             "this node cannot record which quorum disks it uses, and may not find them after a \

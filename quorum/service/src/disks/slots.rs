@@ -1,7 +1,8 @@
 //! The threads of one quorum disk: a contender for its reservation, and a writer for its log.
 
-use crate::disks::driver::{self as disk, Contender, Writer};
-use crate::runtime::{Event, EventSender};
+use crate::base::{Event, EventSender};
+use crate::disks::driver as disk;
+use crate::disks::driver::{Contender, Writer};
 use quorum_arbiter::arbiter::Ownership;
 use quorum_core::Instant;
 use quorum_core::database::Database;
@@ -9,13 +10,13 @@ use quorum_core::disks::manager::{LogClaim, Slot, SlotEvent};
 use std::io;
 
 /// A quorum disk that has been found, with its threads.
-pub(super) struct OpenSlot {
+pub(crate) struct OpenSlot {
     /// The disk's name on this host.
     pub(super) name: String,
-    pub(super) contender: Contender,
-    pub(super) writer: Writer,
+    pub(crate) contender: Contender,
+    pub(crate) writer: Writer,
     /// This node's ownership of the disk, as of the last "held" report to the quorum disk manager.
-    pub(super) ownership: Option<Ownership>,
+    pub(crate) ownership: Option<Ownership>,
     /// The time of the last successful reservation check that was reported to the quorum disk
     /// manager.
     proof: Instant,

@@ -10,12 +10,9 @@
 //! cannot know whether another machine can still reach the disk. The operator's confirmation covers
 //! that case.
 
-use crate::disks::Disks;
-use crate::disks::driver as disk;
-use crate::http::Ask;
-use crate::runtime::Context;
-use crate::runtime::{Event, EventSender, clock};
-use crate::status::event_text;
+use crate::base::client::Ask;
+use crate::base::{Context, Event, EventSender, clock, event_text};
+use crate::disks::{Disks, driver as disk};
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::now;

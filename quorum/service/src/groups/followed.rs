@@ -20,12 +20,10 @@ mod worker;
 pub(crate) use fault::Fault;
 pub(crate) use worker::FilesEvent;
 
+use crate::base::node_faults::{NodeFault, Reporter};
+use crate::base::{Context, EventSender, clock, event_text};
 use crate::groups::Resources;
 use crate::membership::links;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::{Context, Event, clock};
-use crate::status::event_text;
-use crate::status::node_faults::{NodeFault, Reporter};
 use quorum_arbiter::host::now;
 use quorum_core::node::Answer;
 use quorum_core::resource::internal::followed::{
@@ -41,6 +39,7 @@ use worker::{Job, Worker};
 
 /// Carries out the [`Tracker`]'s actions.
 pub(crate) struct Follower {
+    inbox: EventSender<FilesEvent>,
     /// The directory of the baselines.
     dir: PathBuf,
     tracker: Tracker,
@@ -55,9 +54,10 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    pub(crate) fn new(dir: PathBuf) -> io::Result<Self> {
+    pub(crate) fn new(dir: PathBuf, inbox: EventSender<FilesEvent>) -> io::Result<Self> {
         std::fs::create_dir_all(&dir)?;
         Ok(Self {
+            inbox,
             dir,
             tracker: Tracker::default(),
             has_current_views: false,
@@ -74,7 +74,7 @@ impl Follower {
     }
 
     /// Does what is due. Returns whether the node may have new outputs.
-    pub(crate) fn poll(&mut self, cx: &mut Context, pending: &mut PendingRequests) -> bool {
+    pub(crate) fn poll(&mut self, cx: &mut Context) -> bool {
         if !std::mem::replace(&mut self.has_current_views, true) {
             self.tracker.set_views(cx.node.views(), &cx.name_of(cx.me));
             self.workers
@@ -95,7 +95,7 @@ impl Follower {
                     let (who, reason) = (cx.name_of(cx.me), update.describe(&unit));
                     let verb = update.into_verb(cx.node.views(), &unit);
                     let request = cx.new_request(verb, who, reason, false, None);
-                    let ticket = pending.allocate_ticket();
+                    let ticket = cx.changes.allocate_ticket();
                     self.requests.insert(ticket, (unit, kind));
                     cx.node.ask(clock(), ticket, request);
                     has_changed = true;
@@ -139,7 +139,7 @@ impl Follower {
             Entry::Occupied(known) if known.get().paths == paths => known.into_mut(),
             entry @ (Entry::Occupied(_) | Entry::Vacant(_)) => {
                 let baseline = self.dir.join(format!("{group}.{name}"));
-                let worker = Worker::start(cx, paths, baseline)
+                let worker = Worker::start(self.inbox.clone(), paths, baseline)
                     .map_err(|why| format!("cannot start a thread for its files: {why}"))?;
                 entry.insert_entry(worker).into_mut()
             }
@@ -173,7 +173,7 @@ impl Follower {
         };
         if let Err(why) = self.submit(cx, unit, job) {
             let event = FilesEvent::Restored(order, permit, Err(why));
-            let _ended = cx.inbox_tx.send(Event::Files(Box::new(event)));
+            let _ended = self.inbox.send(event);
         }
         None
     }

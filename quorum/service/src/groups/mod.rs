@@ -4,22 +4,21 @@ pub(crate) mod adoption;
 pub(crate) mod copies;
 pub(crate) mod data_disks;
 pub(crate) mod experimental;
+pub(crate) mod failures;
 pub(crate) mod fitness;
 pub(crate) mod followed;
 pub(crate) mod guests;
 pub(crate) mod health_checks;
 pub(crate) mod held;
 pub(crate) mod monitors;
+mod resource_events;
 pub(crate) mod rights;
 pub(crate) mod strays;
 pub(crate) mod unfenced;
 
+use crate::base::{Context, clock, event_text};
+use crate::groups::resource_events::report_resource_event;
 use crate::membership::versions::Reports;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::status::event_text;
-use crate::status::failures;
 use adoption::Adoption;
 use fitness::Fitness;
 use followed::Follower;
@@ -86,12 +85,7 @@ impl Resources {
     }
 
     /// Starts the resources whose disks are reserved. Returns whether the node may have new outputs.
-    pub(crate) fn poll_data_disks(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        versions: &mut Reports,
-    ) -> bool {
+    pub(crate) fn poll_data_disks(&mut self, cx: &mut Context, versions: &mut Reports) -> bool {
         let progress = self.data_disks.poll(cx);
         let has_changed =
             progress.has_changed || !progress.failures.is_empty() || !progress.updates.is_empty();
@@ -102,7 +96,7 @@ impl Resources {
             self.on_monitor_event(cx, versions, MonitorEvent::News(failure));
         }
         for update in progress.updates {
-            self.data_disks.propose(cx, pending, update);
+            self.data_disks.propose(cx, update);
         }
         has_changed
     }
@@ -139,7 +133,7 @@ impl Resources {
             MonitorEvent::FoundSome(found) => cx.node.on_partial_inventory(clock(), found),
             MonitorEvent::Found(found) => cx.node.on_final_inventory(clock(), found),
             MonitorEvent::News(news) => {
-                event_text::report_resource_event(cx, self, &news);
+                report_resource_event(cx, self, &news);
                 if let News::Failed(unit, _) | News::Failing(unit, _) | News::Unfit(unit, _) = &news
                 {
                     self.fitness.on_group_failure(&unit.group);
@@ -153,7 +147,7 @@ impl Resources {
                 self.failures.update(cx, &group);
             }
             MonitorEvent::Unlogged(news) => cx.node.on_monitor_event(clock(), news),
-            MonitorEvent::LogOnly(news) => event_text::report_resource_event(cx, self, &news),
+            MonitorEvent::LogOnly(news) => report_resource_event(cx, self, &news),
             MonitorEvent::Hung(units, why) => {
                 cx.journal
                     .log_event(event_text::hung_monitor_event(&units, why));

@@ -6,9 +6,8 @@
 //!   since groups may have been reassigned;
 //! * the deadline does not advance while a group's file is out of date.
 
+use crate::base::{Context, event_text};
 use crate::groups::Resources;
-use crate::runtime::Context;
-use crate::status::event_text;
 use quorum_api::published::{self, Assigned, Notice, fence};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;

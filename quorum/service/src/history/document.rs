@@ -1,10 +1,9 @@
 //! Replies to `GET /history`.
 
 use super::{Recorder, scene};
-use crate::http::Ask;
-use crate::requests::reads::not_found_error;
-use crate::runtime::Context;
-use crate::runtime::journal::time_text;
+use crate::base::Context;
+use crate::base::client::{Ask, not_found_error};
+use crate::base::journal::time_text;
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{GetHistory, GroupHistory, History, Outage, OutagePhase};

@@ -1,7 +1,7 @@
 //! The journal's events about freezes and recorded outages.
 
-use crate::runtime::Context;
-use crate::status::event_text::new_event;
+use crate::base::Context;
+use crate::base::event_text::new_event;
 use quorum_core::database::{Effect, Transaction};
 use quorum_core::history::{Kind, Ledger, Precision, ROOT, span_text};
 

@@ -1,6 +1,6 @@
 //! Measures this node's worst latencies, and compares those of all nodes with the profile `fast`.
 
-use crate::runtime::Context;
+use crate::base::Context;
 use quorum_api::documents::Finding;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;

@@ -6,12 +6,10 @@ pub(crate) mod events;
 mod file;
 pub(crate) mod latency;
 
+use crate::base::question::Question;
+use crate::base::{Context, clock, event_text};
 use crate::disks::hosting::Hosting;
 use crate::groups::monitors::MonitorEvent;
-use crate::queries::question::Question;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::{Context, clock};
-use crate::status::event_text;
 use data_encoding::BASE64;
 use file::StateFile;
 use latency::LatencyMeter;
@@ -188,12 +186,7 @@ impl Recorder {
 
     /// Observes the node, and sends and stores whatever is due. Returns whether it has submitted a
     /// request, after which the node has new outputs.
-    pub(crate) fn poll(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        hosting: &Hosting,
-    ) -> bool {
+    pub(crate) fn poll(&mut self, cx: &mut Context, hosting: &Hosting) -> bool {
         let scene = scene(cx.me, &cx.node);
         let at = scene.at;
         self.tracker.observe(&scene);
@@ -228,7 +221,8 @@ impl Recorder {
         }
         let submits = !self.queue.is_empty() && self.in_flight.is_none() && at >= self.next_submit;
         if submits {
-            self.submit(cx, pending.allocate_ticket());
+            let ticket = cx.changes.allocate_ticket();
+            self.submit(cx, ticket);
         }
         submits
     }

@@ -1,9 +1,12 @@
 //! Forwards requests from either transport to the node, and waits for its replies.
 
-use super::incoming::{Ask, Ingress, RequesterIdentity, Verb};
-use super::reply::{DocumentBuilder, LINES_MAX, LineWriter, Reply, ReplyBatch, ReplyWork};
-use super::response::{JSON, JSON_LINES, Refusal, ResponseBody, response, with_freshness};
+use super::response::{JSON_LINES, Refusal, ResponseBody, response, with_freshness};
 use super::{DEFAULT_TIMEOUT, TIMEOUT_MAX};
+use crate::base::client::JSON;
+use crate::base::client::incoming::{Ask, Ingress, RequesterIdentity, Verb};
+use crate::base::client::reply::{
+    DocumentBuilder, LINES_MAX, LineWriter, Reply, ReplyBatch, ReplyWork,
+};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::ACCEPT;
@@ -194,7 +197,7 @@ impl Throttle {
         let permit = self.expensive_replies.clone().acquire_owned().await;
         let (sender, made) = oneshot::channel();
         // If no thread can be spawned, the sender is dropped, which ends the wait below.
-        let _begun = crate::runtime::readers::spawn(make, move |made| {
+        let _begun = crate::base::readers::spawn(make, move |made| {
             drop(permit);
             let _gone = sender.send(made);
         });

@@ -3,20 +3,18 @@
 mod blocking;
 pub mod console;
 mod https;
-mod incoming;
 mod intake;
 mod linger;
-mod reply;
 mod response;
 mod server;
 
+pub use crate::base::AdminStartError;
+pub use crate::base::client::{Ask, Envelope, Gone, LineWriter, Reply, RequesterIdentity, Verb};
 #[doc(hidden)]
 pub use RequesterIdentity as Who;
-pub(crate) use https::{HttpsServer, ListenSettings, Policy, Token, Validity};
+pub(crate) use https::{HttpsServer, ListenSettings, Policy, Token};
 pub use https::{new_token, token_hash};
-pub use incoming::{Ask, RequesterIdentity, Verb};
-pub use reply::{Envelope, Gone, LineWriter, Reply};
-pub use server::{AdminServer, AdminSettings, AdminStartError};
+pub use server::{AdminServer, AdminSettings};
 use std::time::Duration;
 
 /// Maximum size of a request, except for one that has a configuration file.
@@ -26,7 +24,7 @@ const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 fn admin_bytes_max(target: &intake::Target) -> usize {
     if target.is::<quorum_api::requests::PlanConfig>() {
         // JSON escapes the file's quotes and line ends.
-        return crate::requests::configuration::FILE_BYTES_MAX / 3 * 4;
+        return FILE_BYTES_MAX / 3 * 4;
     }
     REQUEST_BYTES_MAX
 }
@@ -36,3 +34,6 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest timeout. A client can repeat the request to wait longer.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+
+/// Maximum size of a configuration file. Even an export of the largest database fits.
+pub const FILE_BYTES_MAX: usize = 96 * 1024 * 1024;

@@ -1,6 +1,7 @@
 //! HTTP responses: a document, a stream of lines, or a refusal with its status.
 
-use super::reply::Freshness;
+use crate::base::client::JSON;
+use crate::base::client::reply::Freshness;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
@@ -62,7 +63,6 @@ pub(super) fn document_response(document: &impl Serialize) -> Response<ResponseB
     response(StatusCode::OK, JSON, ResponseBody::Whole(bytes.into()))
 }
 
-pub(super) const JSON: &str = "application/json";
 pub(super) const JSON_LINES: &str = "application/jsonl";
 
 pub(super) fn response(

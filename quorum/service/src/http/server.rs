@@ -1,10 +1,11 @@
 //! The administration server on the Unix socket, with one task per connection.
 
-use super::incoming::{Ask, Ingress, RequesterIdentity, is_operator};
 use super::intake::{Intake, ReplyTimer, Target, read_body};
 use super::linger::discard_input;
 use super::response::{Refusal, ResponseBody, document_response};
 use super::{REQUEST_BYTES_MAX, admin_bytes_max};
+use crate::base::AdminStartError;
+use crate::base::client::incoming::{Ask, Ingress, RequesterIdentity, is_operator};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -55,23 +56,6 @@ pub struct AdminSettings {
     pub mode: u32,
     /// The name of this node, as in `anna@b`.
     pub node: String,
-}
-
-/// Why the administration server could not start.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum AdminStartError {
-    /// Another service is listening on the socket.
-    #[error("a service is already listening on {}", .0.display())]
-    Taken(PathBuf),
-    /// The socket cannot be created.
-    #[error("cannot listen on {}: {source}", .path.display())]
-    Socket {
-        /// The socket's path.
-        path: PathBuf,
-        /// The underlying error.
-        source: io::Error,
-    },
 }
 
 /// Serves administration until it is dropped.

@@ -1,11 +1,10 @@
 //! Destroys a cluster by carrying out the commands of the core's [`Destroy`] machine.
 
+use crate::base::client::Ask;
+use crate::base::peer_query::{PeerQueries, Purpose};
+use crate::base::question::{Question, ReplyTo};
+use crate::base::{Context, event_text, question};
 use crate::disks::Disks;
-use crate::http::Ask;
-use crate::queries::peer_query::{PeerQueries, Purpose};
-use crate::queries::question::{self, Question, ReplyTo};
-use crate::runtime::Context;
-use crate::status::event_text;
 use quorum_api::admin::{Outcome, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{DestroyCluster, Destruction};

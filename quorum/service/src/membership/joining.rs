@@ -1,19 +1,12 @@
 //! Handles join requests: what a new node sends, and what it gets in reply.
 
-use crate::disks::hosting::Hosting;
-use crate::http::Ask;
-use crate::membership::versions;
-use crate::requests::pending::PendingChange;
-use crate::requests::pending::PendingRequests;
-use crate::requests::reads::not_found_error;
-use crate::runtime::Context;
-use crate::runtime::clock;
+use crate::base::Context;
+use crate::base::client::{Ask, not_found_error};
+use crate::base::host::record_port_addresses;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{Invitation, Invite};
 use quorum_arbiter::host::now;
-use quorum_core::Instant;
-use quorum_core::change::{Verb, code};
-use quorum_net::comms::InvitedJoiner;
+use quorum_core::change::code;
 use quorum_net::invite::Invitations;
 use quorum_net::seat::Known;
 use serde::{Deserialize, Serialize};
@@ -67,18 +60,6 @@ pub struct Admission {
     pub nodes: Vec<Known>,
 }
 
-/// Time within which the last lease of an evicted node expires.
-const EVICTION_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// A joiner that waits for its name to become free. The name still belongs to a node that was just
-/// evicted, usually the same machine.
-#[derive(Debug)]
-pub(crate) struct WaitingJoiner {
-    joiner: InvitedJoiner,
-    request: JoinRequest,
-    until: Instant,
-}
-
 /// Creates an invitation. The other nodes need not know about it.
 pub(crate) fn invite(cx: &Context, invitations: &Invitations, ask: Ask, invite: Invite) {
     if let Some(node) = &invite.replaces
@@ -86,7 +67,7 @@ pub(crate) fn invite(cx: &Context, invitations: &Invitations, ask: Ask, invite: 
     {
         return ask.reply.fail(not_found_error("node", node));
     }
-    let addresses = super::links::record_port_addresses(&cx.seat);
+    let addresses = record_port_addresses(&cx.seat);
     let open_for = Duration::from_millis(invite.for_ms);
     let fingerprint = cx.identity.fingerprint();
     let token = invitations.invite(now(), open_for, addresses, fingerprint);
@@ -104,87 +85,6 @@ pub(crate) fn invite(cx: &Context, invitations: &Invitations, ask: Ask, invite: 
                 .fail(Problem::new(code::REFUSED, why.to_string(), next));
         }
     }
-}
-
-/// Handles a joiner that has presented a valid invitation.
-pub(crate) fn on_join_request(
-    cx: &mut Context,
-    pending: &mut PendingRequests,
-    invitations: &Invitations,
-    hosting: &mut Hosting,
-    joiner: InvitedJoiner,
-) {
-    let joiner = versions::refuse_if_too_old(cx, joiner);
-    let Some(joiner) =
-        joiner.and_then(|joiner| hosting.intercept_witness(cx, pending, invitations, joiner))
-    else {
-        return;
-    };
-    let RejoinRequest {
-        request,
-        belongs_to,
-    } = match serde_json::from_slice(joiner.request()) {
-        Ok(request) => request,
-        Err(why) => return joiner.refuse(&format!("invalid request: {why}")),
-    };
-    if belongs_to.is_some_and(|cluster| cluster != cx.seat.cluster) {
-        let cluster = &cx.seat.name;
-        return joiner.refuse(&format!(
-            "{OTHER_CLUSTER} (not {cluster}), and cannot reach any of its nodes"
-        ));
-    }
-    let until = now() + EVICTION_TIMEOUT;
-    pending.joiners.push(WaitingJoiner {
-        joiner,
-        request,
-        until,
-    });
-    admit_waiting_joiners(cx, pending, invitations);
-}
-
-/// Asks the cluster's owner to admit each machine that is waiting to join, as soon as the requested
-/// node name is free.
-pub(crate) fn admit_waiting_joiners(
-    cx: &mut Context,
-    pending: &mut PendingRequests,
-    invitations: &Invitations,
-) {
-    let nodes = &cx.node.views().nodes;
-    let is_evicted = |name: &String| nodes.get(name).is_some_and(|node| node.evicted);
-    let is_ready = |one: &mut WaitingJoiner| {
-        let replaces = invitations.replaced_by(one.joiner.fingerprint());
-        replaces.is_some() || !is_evicted(&one.request.name) || now() >= one.until
-    };
-    let early = &mut pending.joiners;
-    for WaitingJoiner {
-        joiner, request, ..
-    } in early.extract_if(.., is_ready).collect::<Vec<_>>()
-    {
-        submit_admission(cx, pending, invitations, joiner, request);
-    }
-}
-
-/// Submits a joiner's admission, which is an ordinary change.
-fn submit_admission(
-    cx: &mut Context,
-    pending: &mut PendingRequests,
-    invitations: &Invitations,
-    joiner: InvitedJoiner,
-    request: JoinRequest,
-) {
-    let replaced = invitations.replaced_by(joiner.fingerprint());
-    let verb = Verb::AdmitNode {
-        node: request.name.clone(),
-        fingerprint: joiner.fingerprint().to_string(),
-        addresses: request.addresses.iter().map(ToString::to_string).collect(),
-        replaces: replaced.as_ref() == Some(&request.name),
-    };
-    let who = format!("{}@{}", request.name, joiner.address().ip());
-    let reason = "invited".to_owned();
-    let waiting = PendingChange::for_joiner(joiner, request.name);
-    let ticket = pending.insert(waiting);
-    let request = cx.new_request(verb, who, reason, true, None);
-    cx.node.ask(clock(), ticket, request);
 }
 
 /// Returns the reply for a newly admitted node, or `None` if the local replica does not list it

@@ -4,12 +4,10 @@
 //! Only secrets are deleted. The state files are renamed, and the serial numbers of the machine's
 //! keys stay in effect.
 
+use crate::base::client::Ask;
+use crate::base::{Context, clock, store};
 use crate::disks::Disks;
-use crate::http::Ask;
 use crate::membership::links::Links;
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::runtime::store;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_api::requests::{Forgotten, ReturnToCluster, Returned};

@@ -1,19 +1,15 @@
 //! The heartbeat links to the other nodes, and the list of peers that may connect.
 
-use super::incarnations::Incarnations;
-use super::incarnations::SenderKind;
+use super::incarnations::{Incarnations, SenderKind};
 use super::refusals::Refusals;
-use crate::disks::gaps::ReachabilityGaps;
+use crate::base::{Context, clock, event_text};
 use crate::membership::versions::Reports;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::status::event_text;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Position;
 use quorum_core::membership::{Packet, Role};
+use quorum_core::node::Interface;
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Prefix, Views};
 use quorum_net::comms::{Beat, BeatEvent, Peer, Peers, with_record_ports};
@@ -161,8 +157,7 @@ impl Links {
     pub(crate) fn report_changed_links(
         &mut self,
         cx: &mut Context,
-        pending: &mut PendingRequests,
-        gaps: &ReachabilityGaps,
+        gaps: impl Iterator<Item = (String, Interface)>,
     ) {
         let at = now();
         if at >= self.next_report && std::mem::take(&mut self.has_unreported_change) {
@@ -170,7 +165,7 @@ impl Links {
                 let peers = u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
                 self.next_report = at + REPORT_INTERVAL_PER_PEER * peers;
             }
-            self.update_networks(cx, pending, gaps);
+            self.update_networks(cx, gaps);
         }
     }
 
@@ -304,14 +299,4 @@ pub(crate) fn unreachable_peer_addresses(cx: &Context) -> Vec<IpAddr> {
     let addresses = nodes.flat_map(|node| &node.addresses);
     let addresses = addresses.filter_map(|text| text.parse::<SocketAddr>().ok());
     addresses.map(|address| address.ip()).collect()
-}
-
-/// Returns the addresses for replication traffic. Each uses the port after the heartbeat port.
-pub(crate) fn record_port_addresses(seat: &Seat) -> Vec<SocketAddr> {
-    let next = |address: &SocketAddr| {
-        let mut address = *address;
-        address.set_port(address.port() + 1);
-        address
-    };
-    seat.listen.iter().map(next).collect()
 }

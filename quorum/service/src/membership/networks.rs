@@ -7,12 +7,8 @@
 //!   the networks' purposes ─┘
 //! ```
 
-use crate::disks::gaps::ReachabilityGaps;
+use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::membership::links::Links;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
-use crate::runtime::{Event, EventSender, clock};
-use crate::status::event_text;
 use quorum_api::documents::{Interface as InterfaceDocument, Network as NetworkDocument};
 use quorum_core::SharedMap;
 use quorum_core::change::Verb;
@@ -71,13 +67,12 @@ impl Links {
     pub(crate) fn on_interfaces(
         &mut self,
         cx: &mut Context,
-        pending: &mut PendingRequests,
-        gaps: &ReachabilityGaps,
+        gaps: impl Iterator<Item = (String, Interface)>,
         on_host: Vec<HostAddress>,
     ) {
         update_link_state(cx, &on_host);
         self.on_host = on_host;
-        self.update_networks(cx, pending, gaps);
+        self.update_networks(cx, gaps);
     }
 
     /// Updates this node's state on each network, from its interfaces and the peers that are
@@ -85,19 +80,17 @@ impl Links {
     pub(crate) fn update_networks(
         &mut self,
         cx: &mut Context,
-        pending: &mut PendingRequests,
-        gaps: &ReachabilityGaps,
+        gaps: impl Iterator<Item = (String, Interface)>,
     ) {
         let on_host = std::mem::take(&mut self.on_host);
-        self.update_networks_with(cx, pending, gaps, &on_host);
+        self.update_networks_with(cx, gaps, &on_host);
         self.on_host = on_host;
     }
 
     fn update_networks_with(
         &self,
         cx: &mut Context,
-        pending: &mut PendingRequests,
-        gaps: &ReachabilityGaps,
+        gaps: impl Iterator<Item = (String, Interface)>,
         on_host: &[HostAddress],
     ) {
         let on_host: Vec<&HostAddress> = on_host.iter().filter(|one| !one.is_single).collect();
@@ -114,10 +107,10 @@ impl Links {
             own.contains(&one.address) && !known && !one.is_loopback
         });
         if let Some(one) = unnamed
-            && !pending.has_internal_request()
+            && !cx.changes.has_proposals()
         {
             let network = unused_network_name(&one.interface, &views.networks);
-            name_network(cx, pending, network, one.prefix.to_string());
+            name_network(cx, network, one.prefix.to_string());
         }
         let views = cx.node.views();
         let others = cx.node.others().filter(|other| other.member);
@@ -147,7 +140,7 @@ impl Links {
         });
         let mut networks: BTreeMap<String, Interface> = networks.collect();
         report_interface_faults(cx, &networks);
-        networks.extend(gaps.entries());
+        networks.extend(gaps);
         cx.node.networks(clock(), networks);
     }
 }
@@ -179,11 +172,11 @@ fn update_link_state(cx: &mut Context, on_host: &[HostAddress]) {
 
 /// Requests a name for an unnamed network on which this node has an address. Repeats the request
 /// until the network has a name.
-fn name_network(cx: &mut Context, pending: &mut PendingRequests, network: String, prefix: String) {
+fn name_network(cx: &mut Context, network: String, prefix: String) {
     let name = cx.name_of(cx.me);
     let reason = format!("{name} has an address in {prefix}");
     let verb = Verb::AddNetwork { network, prefix };
-    pending.propose(cx, verb, name, reason);
+    cx.propose(verb, name, reason);
 }
 
 /// Logs the interface faults that have changed since the last scan.

@@ -8,12 +8,10 @@
 //! An isolated node changes nothing. Its own entry in the local replica may be stale. If the node
 //! is a clone, the entry may describe the original machine.
 
-use crate::http::Ask;
+use crate::base::client::Ask;
+use crate::base::throttle::ReportThrottle;
+use crate::base::{Context, event_text};
 use crate::membership::links::Links;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
-use crate::runtime::throttle::ReportThrottle;
-use crate::status::event_text;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{Reseat, SetNode, Taken};
 use quorum_arbiter::host::now;
@@ -117,12 +115,7 @@ impl SeatSync {
     }
 
     /// Keeps this machine's name and addresses consistent with the database.
-    pub(crate) fn poll(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        links: &mut Links,
-    ) {
+    pub(crate) fn poll(&mut self, cx: &mut Context, links: &mut Links, has_open_requests: bool) {
         let at = now();
         if at < self.next_poll {
             return;
@@ -147,11 +140,11 @@ impl SeatSync {
         match step {
             None => self.error.reset(),
             // A request is already pending.
-            Some((_, Step::Announce(_))) if pending.has_internal_request() => {}
+            Some((_, Step::Announce(_))) if cx.changes.has_proposals() => {}
             Some((name, Step::Announce(addresses))) => {
                 let verb = set_addresses(&name, addresses);
                 let reason = format!("the address of {name} has changed");
-                pending.propose(cx, verb, name, reason);
+                cx.propose(verb, name, reason);
             }
             Some((_, Step::Announced)) => {
                 // If this fails, the next poll retries.
@@ -162,7 +155,7 @@ impl SeatSync {
                 }
             }
             // Delay the restart until the running service has replied to all pending requests.
-            Some((_, Step::Follow(_))) if !pending.is_empty() => {}
+            Some((_, Step::Follow(_))) if has_open_requests || cx.changes.has_proposals() => {}
             Some((_, Step::Follow(seat))) => match can_listen(&cx.seat, &seat) {
                 Ok(()) => {
                     cx.exit.next_seat = Some(*seat);

@@ -1,7 +1,6 @@
 //! Runs the probes for [`quorum_core::reach`], and describes what the nodes report.
 
-use crate::runtime::Context;
-use crate::status::event_text;
+use crate::base::{Context, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::node::{Interface, Node, NodeState};

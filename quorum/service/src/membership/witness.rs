@@ -4,8 +4,9 @@
 //! newest list of nodes that it has received. These are in `witness` subdirectories of the usual
 //! directories, so the machine can also be a node of another cluster.
 
+use crate::base::ServeError;
+use crate::disks::hosting::witnesses::{WitnessAdmission, WitnessRequest};
 use crate::membership::founding::FoundingError;
-use crate::runtime::ServeError;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
@@ -41,27 +42,6 @@ const BYTES_MAX: u64 = 512 * 1024;
 
 /// Time without a probe after which a node counts as out of contact. Nodes probe every second.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The join request of a witness. It has no `name` field, so that no version mistakes it for a
-/// node's request.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct WitnessRequest {
-    pub(crate) witness: String,
-    pub(crate) addresses: Vec<SocketAddr>,
-    /// The cluster of which the machine is already a witness, if any.
-    pub(crate) belongs_to: Option<String>,
-    /// The cluster of which the machine is a node, if any.
-    pub(crate) node_of: Option<String>,
-}
-
-/// The reply to a witness's join request.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct WitnessAdmission {
-    pub(crate) cluster: String,
-    pub(crate) id: String,
-    pub(crate) profile: String,
-    pub(crate) roster: Roster,
-}
 
 /// A witness's membership record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The journal's events about power fencing.
 
-use crate::runtime::Context;
-use crate::status::event_text::new_event;
+use crate::base::Context;
+use crate::base::event_text::new_event;
 use quorum_core::database::{Effect, Transaction, TransactionPayload};
 use quorum_core::power::{AUTHOR, PowerEvent};
 

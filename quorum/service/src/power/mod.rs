@@ -11,7 +11,7 @@ pub(crate) mod preflight;
 pub(crate) mod requests;
 pub(crate) mod status;
 
-use crate::runtime::{Context, Event, clock};
+use crate::base::{Context, Event, clock};
 use crate::secrets;
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::deadline::Deadline;

@@ -4,11 +4,10 @@
 //! The other nodes that may need the method check it once it is stored.
 
 use super::{FenceAgents, caveats};
-use crate::http::Ask;
-use crate::queries::peer_query::{Outcome, PeerQueries, Purpose, Query};
-use crate::queries::question::{Question, named_replies};
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
+use crate::base::Context;
+use crate::base::client::Ask;
+use crate::base::peer_query::{Outcome, PeerQueries, Purpose, Query};
+use crate::base::question::{Question, named_replies};
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::now;
@@ -96,14 +95,7 @@ pub(crate) fn probe(
 }
 
 /// Submits the change if the method works, and refuses it otherwise.
-pub(crate) fn finish(
-    cx: &mut Context,
-    pending: &mut PendingRequests,
-    ask: Ask,
-    node: &str,
-    verb: Verb,
-    outcome: Outcome,
-) {
+pub(crate) fn finish(cx: &mut Context, ask: Ask, node: &str, verb: Verb, outcome: Outcome) {
     let replies = named_replies(cx, outcome);
     let reply = replies.by_node.into_iter().find_map(|(prober, reply)| {
         Some((prober, serde_json::from_slice::<ProbeResult>(&reply).ok()?))
@@ -131,7 +123,7 @@ pub(crate) fn finish(
             {
                 remarks.extend(caveats::remarks(&method));
             }
-            return pending.submit_change(cx, ask, verb, None, remarks);
+            return cx.changes.submit(ask, verb, None, remarks);
         }
     };
     ask.reply.fail(problem);

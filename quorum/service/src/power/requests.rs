@@ -1,10 +1,9 @@
 //! Turns `node power` and `node fence` into changes, and decides when a fencing has finished.
 
 use super::status::obstacle;
-use crate::http::Ask;
-use crate::requests::changes::{Goal, ParsedChange};
-use crate::requests::dry_run::is_validation_only;
-use crate::runtime::Context;
+use crate::base::Context;
+use crate::base::changes::{Goal, ParsedChange};
+use crate::base::client::{Ask, is_validation_only};
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_api::requests::{AddPower, FenceMode, FenceNode, RemovePower};

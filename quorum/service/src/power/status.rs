@@ -3,8 +3,8 @@
 //! Only the node that ran an agent knows how it failed. That node publishes the failure as a
 //! [`Gap`], so that every node reports the same problems.
 
-use crate::http::Ask;
-use crate::runtime::Context;
+use crate::base::Context;
+use crate::base::client::Ask;
 use crate::status::health::{Kind, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{NodePower, PowerDevice};

@@ -1,12 +1,11 @@
 //! The last output of failed commands and health checks, read from files on every node.
 
-use super::question::{Question, Replies};
+use crate::base::Context;
+use crate::base::client::Ask;
+use crate::base::journal::time_text;
+use crate::base::peer_query::{PeerQueries, Purpose};
+use crate::base::question::{Question, Replies};
 use crate::groups::health_checks::OUTPUT_SUFFIXES;
-use crate::http::Ask;
-use crate::queries::peer_query::PeerQueries;
-use crate::queries::peer_query::Purpose;
-use crate::runtime::Context;
-use crate::runtime::journal::time_text;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{FailedOutput, GetOutput};
 use quorum_arbiter::host::node_files::Places;

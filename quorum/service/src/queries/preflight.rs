@@ -17,18 +17,17 @@
 //! An unresponsive node does not block the change. If it lacks a prerequisite, the affected groups
 //! run elsewhere until that is fixed.
 
+mod new_copies;
 pub(crate) mod planned_resources;
 mod steps;
 pub(crate) mod units;
 
+use crate::base::changes::Goal;
+use crate::base::client::Ask;
+use crate::base::peer_query::{Outcome, PeerQueries, Purpose, Query, REPEAT_EVERY};
+use crate::base::{Context, peer_query};
 use crate::groups::copies::Replication;
-use crate::http::Ask;
-use crate::queries::peer_query;
-use crate::queries::peer_query::PeerQueries;
-use crate::queries::peer_query::{Outcome, Purpose, Query, REPEAT_EVERY};
-use crate::requests::changes::Goal;
 use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
 use planned_resources::{Prospect, ProspectSeen};
 use quorum_api::admin::Problem;
 use quorum_core::change::{Setting, Verb};
@@ -111,7 +110,9 @@ pub(crate) fn preflight_query(
             .first()
             .map_or_else(Vec::new, |one| allowed_nodes(cx, one.group())),
     };
-    copies.may_replicate(cx, &prospects, &only)?;
+    if prospects.iter().any(Prospect::makes_copies) {
+        copies.may_replicate(cx, &only)?;
+    }
     let is_empty = units.is_empty() && prospects.is_empty();
     Ok((!is_empty).then_some(PreflightQuery {
         units,
@@ -221,10 +222,9 @@ pub(crate) fn finish_preflight(
         return;
     }
     let refusal = unit_refusal(&units).or_else(|| planned_resources::delegation_refusal(&reported));
+    let refusal = refusal.or_else(|| new_copies::location_refusal(&reported, all_replied));
     let refusal =
-        refusal.or_else(|| crate::groups::copies::location_refusal(&reported, all_replied));
-    let refusal = refusal
-        .or_else(|| crate::groups::copies::missing_reply_refusal(&verb).filter(|_| !all_replied));
+        refusal.or_else(|| new_copies::missing_reply_refusal(&verb).filter(|_| !all_replied));
     let refusal = refusal.or_else(|| {
         let known = all_replied.then_some(&reported)?;
         planned_resources::missing_script_refusal(known).or_else(|| {

@@ -7,13 +7,13 @@
 
 pub(crate) use quorum_api::documents::{Machine, Memory, Pulse};
 
+use crate::base::client::Ask;
+use crate::base::host::parse_meminfo;
+use crate::base::journal::time_text;
+use crate::base::{Context, EventSender, clock};
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
-use crate::http::Ask;
 use crate::membership::versions::Reports;
-use crate::runtime::Context;
-use crate::runtime::journal::time_text;
-use crate::runtime::{Event, clock};
 use quorum_api::extensible::Fields;
 use quorum_core::Instant;
 use quorum_core::ids::{Incarnation, NodeNumber};
@@ -41,8 +41,9 @@ pub(crate) struct Facts {
 }
 
 /// The version and memory of each machine, with the incarnation of the service that reported them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct MachineFacts {
+    inbox: EventSender<Facts>,
     facts: BTreeMap<NodeNumber, (Option<Incarnation>, Facts)>,
     refresh_at: Instant,
     /// The nodes that are waiting while this machine reads its version and memory.
@@ -50,6 +51,15 @@ pub(crate) struct MachineFacts {
 }
 
 impl MachineFacts {
+    pub(crate) const fn new(inbox: EventSender<Facts>) -> Self {
+        Self {
+            inbox,
+            facts: BTreeMap::new(),
+            refresh_at: Instant::ZERO,
+            requesters: Vec::new(),
+        }
+    }
+
     pub(crate) fn show_pulse(
         &mut self,
         cx: &mut Context,
@@ -110,11 +120,11 @@ impl MachineFacts {
                 ticket: FACTS_TICKET,
             },
         );
-        self.read_facts(cx, cx.me);
+        self.read_facts(cx.me);
     }
 
     /// Reads this machine's version and memory for a requester, on a separate thread.
-    pub(crate) fn read_facts(&mut self, cx: &Context, requester: NodeNumber) {
+    pub(crate) fn read_facts(&mut self, requester: NodeNumber) {
         let requesters = &mut self.requesters;
         let is_reading = !requesters.is_empty();
         if !requesters.contains(&requester) {
@@ -123,13 +133,13 @@ impl MachineFacts {
         if is_reading {
             return;
         }
-        let inbox = cx.inbox_tx.clone();
+        let inbox = self.inbox.clone();
         let read = move || {
             let meminfo = std::fs::read_to_string("/proc/meminfo");
-            let _ended = inbox.send(Event::Facts(Facts {
+            let _ended = inbox.send(Facts {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 memory: meminfo.ok().and_then(|text| parse_meminfo(&text)),
-            }));
+            });
         };
         let thread = std::thread::Builder::new().name("facts".into()).spawn(read);
         if thread.is_err() {
@@ -171,16 +181,4 @@ fn hash_status_inputs(cx: &Context, disks: &Disks, now: Instant) -> u64 {
         (state.life, state.number).hash(&mut hash);
     }
     hash.finish()
-}
-
-pub(crate) fn parse_meminfo(meminfo: &str) -> Option<Memory> {
-    let bytes = |name: &str| {
-        let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
-        let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
-        kib.checked_mul(1024)
-    };
-    Some(Memory::from(Fields::<Memory> {
-        total_bytes: bytes("MemTotal:")?,
-        available_bytes: bytes("MemAvailable:")?,
-    }))
 }

@@ -2,12 +2,12 @@
 //!
 //! A reload changes nothing in the database, and is sent only once.
 
-use super::peer_query::{Outcome, PeerQueries, Purpose, Query};
-use super::question::{Question, named_replies};
+use crate::base::Context;
+use crate::base::client::Ask;
+use crate::base::event_text::new_event;
+use crate::base::peer_query::{Outcome, PeerQueries, Purpose, Query};
+use crate::base::question::{Question, named_replies};
 use crate::groups::monitors::units::name_of;
-use crate::http::Ask;
-use crate::runtime::Context;
-use crate::status::event_text::new_event;
 use quorum_api::admin::{self, Problem};
 use quorum_api::exit::Exit;
 use quorum_api::extensible::Fields;

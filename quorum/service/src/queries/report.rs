@@ -1,17 +1,15 @@
 //! The support report: the state of every node, in one document that is safe to send off-site.
 
-use super::question::{Question, Replies};
+use crate::base::client::Ask;
+use crate::base::journal::time_text;
+use crate::base::peer_query::{PeerQueries, Purpose};
+use crate::base::question::{Question, Replies};
+use crate::base::{Context, clock};
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
 use crate::groups::copies::Replication;
-use crate::http::Ask;
-use crate::queries::peer_query::PeerQueries;
-use crate::queries::peer_query::Purpose;
-use crate::requests::reads;
 use crate::requests::secrets;
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::runtime::journal::time_text;
+use crate::status::builder;
 use crate::status::metrics;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::SupportReport;
@@ -55,7 +53,7 @@ pub(crate) fn own_report_builder(
     let now = clock();
     let seat = cx.seat.clone();
     let (status, metrics, times) = (
-        reads::status_builder(cx, copies, disks, hosting, now),
+        builder::status_builder(cx, copies, disks, hosting, now),
         metrics::metrics(cx, copies, disks, hosting, now),
         cx.times,
     );

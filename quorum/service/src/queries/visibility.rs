@@ -1,12 +1,10 @@
 //! Checks that every member can access a disk before the disk becomes a quorum disk.
 
+use crate::base::client::Ask;
+use crate::base::peer_query::{Outcome, PeerQueries, Purpose, Query, REPEAT_EVERY};
+use crate::base::{Context, peer_query};
 use crate::disks::Disks;
-use crate::http::Ask;
-use crate::queries::peer_query;
-use crate::queries::peer_query::PeerQueries;
-use crate::queries::peer_query::{Outcome, Purpose, Query, REPEAT_EVERY};
 use crate::requests::pending::root_required_error;
-use crate::runtime::Context;
 use quorum_api::admin::Problem;
 use quorum_core::change::code;
 use quorum_core::ids::NodeNumber;

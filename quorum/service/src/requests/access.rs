@@ -7,15 +7,13 @@
 //!
 //! An entry that cannot be parsed grants nothing.
 
-use super::changes::ParsedChange;
-use super::reads::not_found_error;
-use crate::http::HttpsServer;
-use crate::http::{Ask, ListenSettings, Policy, Token, Verb as Method};
+use crate::base::changes::ParsedChange;
+use crate::base::client::{Ask, Verb as Method, not_found_error};
+use crate::base::journal::{NewJournalEvent, time_text};
+use crate::base::{Context, clock};
+use crate::http::{HttpsServer, ListenSettings, Policy, Token};
 use crate::membership::leaving;
 use crate::membership::links::Links;
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::runtime::journal::{NewJournalEvent, time_text};
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{

@@ -1,9 +1,10 @@
 //! Maps each request to its database change, and to the condition under which the change is
 //! complete.
 
+use crate::base::changes::{Goal, ParsedChange};
+use crate::base::clock;
 use crate::membership::readdress::set_node_verb;
 use crate::requests::configuration::verb_of;
-use crate::runtime::clock;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{
     AcceptNoAptpl, AddNetwork, AddResource, AdoptGuest, ApplyStep, CheckStep, ClearNode,
@@ -18,29 +19,6 @@ use quorum_api::requests::{
 use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
 use quorum_core::views::{Cluster, DiskPlace};
-
-/// The condition under which a change is complete.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Goal {
-    /// The group is running, or has reached another stable state.
-    Settled(String),
-    /// Like `Settled`, and the group runs on the target node. If the request named no target, the
-    /// cluster's owner chooses it.
-    Moved(String, Option<String>),
-    /// The node has no groups any more.
-    Empty(String),
-    /// The node has checked its watchdog, and any test has a result.
-    Watchdog(String),
-    /// The only groups left on the node are groups that no other node can run.
-    Drained(String),
-    /// The node has been switched off, or the attempt has failed.
-    Fenced(String),
-    /// All groups have stopped, except those on hold.
-    AllStopped,
-}
-
-/// A requested change with its completion condition, or the reason why the request is invalid.
-pub(crate) type ParsedChange = Result<(Verb, Option<Goal>), Problem>;
 
 pub(crate) fn create_group(request: CreateGroup) -> ParsedChange {
     let goal = Goal::Settled(request.group.clone());

@@ -1,12 +1,10 @@
 //! Exports the configuration, and plans the application of a configuration file. Both work on a
 //! snapshot of the node, off the node's thread.
 
-use crate::http::Ask;
+use crate::base::client::Ask;
+use crate::base::{Context, clock, seen_with_owner};
 use crate::membership::networks;
 use crate::requests::configuration::{Configuration, PlanningState, omissions};
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::status::view::seen_with_owner;
 use quorum_api::addresses;
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
@@ -80,5 +78,5 @@ pub(crate) fn reply_from_thread<T: Serialize + Send + 'static>(
     };
     // If the thread cannot be spawned, the request is dropped. The client then gets an error
     // instead of a reply.
-    let _begun = crate::runtime::readers::spawn(move || (find(&ask), ask), answer);
+    let _begun = crate::base::readers::spawn(move || (find(&ask), ask), answer);
 }

@@ -5,16 +5,12 @@
 //! this node.
 
 use super::config_plan::{planning_state, reply_from_thread};
-use crate::http::Ask;
-use crate::runtime::Context;
-use crate::runtime::clock;
+use crate::base::client::{Ask, DRY_RUN_PARAMETER};
+use crate::base::{Context, clock};
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{CheckStep, Checked, DRY_RUN};
 use quorum_core::change::{Change, Verb};
-
-/// The query parameter that marks a dry run once the prefix has been stripped from its path.
-const DRY_RUN_PARAMETER: &str = "dry-run";
 
 /// Returns whether the request's path asks for a dry run.
 pub(crate) fn is_requested(ask: &Ask) -> bool {
@@ -27,11 +23,6 @@ pub(crate) fn strip_dry_run_prefix(mut ask: Ask) -> Ask {
     ask.query
         .insert(DRY_RUN_PARAMETER.to_owned(), String::new());
     ask
-}
-
-/// Returns whether this request must never be sent to the owner.
-pub(crate) fn is_validation_only(ask: &Ask) -> bool {
-    ask.query.contains_key(DRY_RUN_PARAMETER) || ask.is::<CheckStep>()
 }
 
 /// Replies with the plan of this change. `remarks` come from the preflight checks.

@@ -5,9 +5,8 @@
 //! and logs the outcome in the journal. All retries use the same request id, and an id is answered
 //! only once.
 
+use crate::base::{Context, event_text};
 use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
-use crate::status::event_text;
 use quorum_core::node::Answer;
 
 impl PendingRequests {

@@ -7,17 +7,15 @@ mod texts;
 
 use self::observations::Observer;
 use super::batching::Batcher;
-use super::changes::Goal;
+use super::joiners::WaitingJoiner;
 use super::read_consistency::Barriers;
-use super::{access, dry_run, late};
+use super::{access, dry_run, joiners, late};
+use crate::base::changes::Goal;
+use crate::base::client::{Ask, Envelope, Reply, is_validation_only};
+use crate::base::{Context, clock};
 use crate::disks::hosting::Hosting;
-use crate::http::{Ask, Envelope, Reply};
-use crate::membership::joining;
-use crate::membership::joining::WaitingJoiner;
-use crate::membership::leaving;
 use crate::membership::links::Links;
-use crate::runtime::Context;
-use crate::runtime::clock;
+use crate::membership::{joining, leaving};
 use quorum_api::admin::{Outcome, Problem};
 use quorum_api::documents::Changed;
 use quorum_api::requests::Terms;
@@ -42,8 +40,6 @@ enum Requester {
     Client(Reply),
     /// A joining node, with its name.
     Joiner(Box<InvitedJoiner>, String),
-    /// This node made the request itself, and retries if the request has no effect.
-    Internal,
     /// A client that has timed out, with its command. The journal reports the outcome.
     Late(String),
 }
@@ -53,7 +49,7 @@ impl Requester {
         match self {
             Self::Client(reply) => reply.fail(problem),
             Self::Joiner(joiner, _) => joiner.refuse(&problem.message),
-            Self::Internal | Self::Late(_) => {}
+            Self::Late(_) => {}
         }
     }
 }
@@ -178,7 +174,6 @@ impl PendingChange {
                 joiner.welcome(serde_json::to_vec(&admission).unwrap_or_default());
             }
             (Requester::Late(command), answer) => late::report_late_change(cx, &command, &answer),
-            (Requester::Internal, _) => {}
             (requester, answer) => requester.fail(texts::answer_error(answer)),
         }
         None
@@ -188,7 +183,6 @@ impl PendingChange {
 /// All pending requests.
 #[derive(Debug, Default)]
 pub(crate) struct PendingRequests {
-    next: u64,
     /// The requests by ticket. Boxed, because each insertion or removal moves the entries after it.
     waiting: BTreeMap<u64, Box<PendingChange>>,
     /// The requests that have not been submitted to the node yet. The node validates them as one
@@ -204,16 +198,10 @@ pub(crate) struct PendingRequests {
 }
 
 impl PendingRequests {
-    pub(crate) fn insert(&mut self, waiting: PendingChange) -> u64 {
-        let ticket = self.allocate_ticket();
+    pub(crate) fn insert(&mut self, cx: &mut Context, waiting: PendingChange) -> u64 {
+        let ticket = cx.changes.allocate_ticket();
         self.waiting.insert(ticket, Box::new(waiting));
         ticket
-    }
-
-    /// Returns a new ticket for a request to the owner.
-    pub(crate) const fn allocate_ticket(&mut self) -> u64 {
-        self.next += 1;
-        self.next
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -228,7 +216,7 @@ impl PendingRequests {
             .values()
             .filter_map(|one| match &one.requester {
                 Requester::Late(command) => Some(command),
-                Requester::Client(..) | Requester::Joiner(..) | Requester::Internal => None,
+                Requester::Client(..) | Requester::Joiner(..) => None,
             })
     }
 
@@ -237,12 +225,6 @@ impl PendingRequests {
         let mut waiting = self.waiting.values().filter(|one| !one.waiter.is_empty());
         let stage = waiting.find(|one| one.waiter == waiter)?.stage.as_ref()?;
         Some(texts::describe_wait(stage).to_owned())
-    }
-
-    /// Returns whether one of this node's own requests is pending.
-    pub(crate) fn has_internal_request(&self) -> bool {
-        let mut waiting = self.waiting.values();
-        waiting.any(|one| matches!(one.requester, Requester::Internal))
     }
 
     pub(crate) fn on_reply(&mut self, ticket: u64, answer: Answer) {
@@ -280,28 +262,11 @@ impl PendingRequests {
         cx.node.ask_all(clock(), asked);
     }
 
-    /// Sends one of this node's own changes to the owner.
-    pub(crate) fn propose(&mut self, cx: &mut Context, verb: Verb, who: String, reason: String) {
-        self.propose_with_ticket(cx, verb, who, reason);
-    }
-
-    /// Returns whether the request with this ticket has no answer yet.
-    pub(crate) fn is_waiting(&self, ticket: u64) -> bool {
-        self.waiting.contains_key(&ticket)
-    }
-
-    pub(crate) fn propose_with_ticket(
-        &mut self,
-        cx: &mut Context,
-        verb: Verb,
-        who: String,
-        reason: String,
-    ) -> u64 {
-        let request = cx.new_request(verb, who, reason, false, None);
-        let completion = Completion::new(Until::Answered, None);
-        let ticket = self.insert(PendingChange::new(Requester::Internal, completion));
-        cx.node.ask(clock(), ticket, request);
-        ticket
+    /// Queues the changes that the parts of the service have finished preparing.
+    pub(crate) fn submit_prepared(&mut self, cx: &mut Context) {
+        for one in cx.changes.take_prepared() {
+            self.submit_change(cx, one.ask, one.verb, one.goal, one.remarks);
+        }
     }
 
     /// Queues a change for the owner. `remarks` are included in the reply once the change is done.
@@ -333,7 +298,7 @@ impl PendingRequests {
                 return ask.reply.fail(Problem::new(code::USAGE, what, next));
             }
         };
-        if dry_run::is_validation_only(&ask) {
+        if is_validation_only(&ask) {
             return dry_run::dry_run(cx, ask, Change { verb, only_at }, remarks);
         }
         let awaits_effect = !terms.at_once;
@@ -355,7 +320,7 @@ impl PendingRequests {
         waiting.waiter = terms.waiter;
         waiting.who = ask.who.name;
         waiting.path = ask.path;
-        let ticket = self.insert(waiting);
+        let ticket = self.insert(cx, waiting);
         self.batch.push((ticket, request));
         self.batcher.on_request(now());
     }
@@ -369,7 +334,7 @@ impl PendingRequests {
         hosting: &Hosting,
     ) {
         if !self.joiners.is_empty() {
-            joining::admit_waiting_joiners(cx, self, invitations);
+            joiners::admit_waiting_joiners(cx, self, invitations);
         }
         if self.waiting.is_empty() {
             return;

@@ -9,10 +9,10 @@
 //! once the replica reaches that position. An owner with a valid proof of ownership writes nothing,
 //! but an older version writes the barrier to the log.
 
-use crate::http::Ask;
+use crate::base::Context;
+use crate::base::client::Ask;
 use crate::membership::leaving;
 use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::now;
@@ -58,7 +58,7 @@ impl PendingRequests {
                 };
                 let reason = "a read of the latest state".to_owned();
                 let request = cx.new_request(verb, ask.who.name.clone(), reason, false, None);
-                let ticket = self.allocate_ticket();
+                let ticket = cx.changes.allocate_ticket();
                 self.barriers.0.insert(ticket, (ask, None));
                 self.batch.push((ticket, request));
             }

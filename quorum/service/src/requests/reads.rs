@@ -1,21 +1,20 @@
 //! Read-only requests, which this node answers immediately from its own state.
 
 use super::secrets;
+use crate::base::client::{Ask, not_found_error};
+use crate::base::{Context, clock};
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
 use crate::groups::copies::Replication;
-use crate::http::Ask;
 use crate::membership::networks;
-use crate::membership::versions;
 use crate::requests::pending::PendingRequests;
 use crate::requests::watches::Watches;
-use crate::runtime::Context;
-use crate::runtime::clock;
+use crate::status::builder::assessment_builder;
 use crate::status::encoder::StatusEncoder;
-use crate::status::health::{Assessment, Kind};
-use crate::status::view::{self, GroupSink};
+use crate::status::health::Assessment;
+use crate::status::view;
 use quorum_api::admin::Problem;
-use quorum_api::documents::{PlanWithFencing, Status, StatusWithHealth};
+use quorum_api::documents::{PlanWithFencing, StatusWithHealth};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{
     GetEvents, GetWaiting, PlanNetworkFails, PlanNodeFails, Waits, WatchConfig,
@@ -23,7 +22,6 @@ use quorum_api::requests::{
 use quorum_core::change::code;
 use quorum_core::history::is_history;
 use quorum_core::ids::Position;
-use quorum_core::node::Now;
 use quorum_core::placement::WhatIf;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -81,45 +79,6 @@ pub(crate) fn show_status(
             crate::status::fencing::documents(&node, &times, now, groups),
         )
     });
-}
-
-/// Returns a closure that builds the status, to be run on another thread.
-pub(crate) fn status_builder(
-    cx: &Context,
-    copies: &Replication,
-    disks: &Disks,
-    hosting: &Hosting,
-    now: Now,
-) -> impl FnOnce() -> Status + Send + use<> {
-    let assess = assessment_builder(cx, copies, disks, hosting, now);
-    move || {
-        let mut groups = Vec::new();
-        let status = assess(&mut |group| groups.push(group)).status;
-        Status { groups, ..status }
-    }
-}
-
-/// Like [`status_builder`], with the verdict on the cluster's health. See [`view::status`].
-pub(crate) fn assessment_builder(
-    cx: &Context,
-    copies: &Replication,
-    disks: &Disks,
-    hosting: &Hosting,
-    now: Now,
-) -> impl FnOnce(GroupSink<'_>) -> Assessment + Send + use<> {
-    let (node, seat) = (cx.node.take_snapshot(), cx.seat.clone());
-    let (proof, votes) = (disks.custody.proof(), hosting.votes(cx));
-    let mut troubles = disks.problems(cx);
-    troubles.extend(versions::version_problems(cx));
-    let mut problems: Vec<_> = troubles
-        .into_iter()
-        .map(|text| Kind::Other.with(text))
-        .collect();
-    problems.extend(crate::status::node_faults::problems(cx));
-    problems.extend(hosting.hosted_disk_problems(cx));
-    problems.extend(copies.copy_problems(cx));
-    problems.extend(crate::secrets::problems(cx));
-    move |on_group| view::status(&node, &seat, now, proof, &votes, problems, on_group)
 }
 
 pub(crate) fn show_config(cx: &Context, ask: Ask, above: String) {
@@ -254,12 +213,4 @@ fn network_failure_scenario(
         None => format!("{network} fails"),
     };
     Ok((text, WhatIf::NetworkFails { network, node }))
-}
-
-pub(crate) fn not_found_error(what: &str, name: &str) -> Problem {
-    Problem::new(
-        code::NO_SUCH,
-        format!("{what} {name} does not exist"),
-        format!("qctl {what} list"),
-    )
 }

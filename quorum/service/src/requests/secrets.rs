@@ -5,7 +5,7 @@
 //! This module recognizes secret parameters by name. If a secret's parameter name is not
 //! recognized, the documentation advises keeping the secret in a file.
 
-use crate::http::Ask;
+use crate::base::client::Ask;
 use quorum_api::documents::Group;
 use quorum_core::database::Key;
 use std::collections::BTreeMap;

@@ -11,8 +11,8 @@
 pub(crate) use quorum_api::documents::Seen;
 
 use super::secrets;
-use crate::http::Ask;
-use crate::runtime::journal::time_text;
+use crate::base::client::Ask;
+use crate::base::journal::time_text;
 use quorum_core::database::Value;
 use quorum_core::database::{Database, Effect, Key};
 use quorum_core::history::{self, is_history};

@@ -1,9 +1,9 @@
 //! Maps the requests for a roll to their changes.
 
+use crate::base::changes::ParsedChange;
+use crate::base::client::Ask;
+use crate::base::{Context, clock};
 use crate::disks::hosting::Hosting;
-use crate::http::Ask;
-use crate::requests::changes::ParsedChange;
-use crate::runtime::{Context, clock};
 use quorum_api::admin::Problem;
 use quorum_api::requests::{CancelRoll, HaltRoll, RetryRoll, SkipInRoll, StartRoll, Terms};
 use quorum_core::change::{Verb, code};

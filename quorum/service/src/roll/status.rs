@@ -1,9 +1,8 @@
 //! Builds the status of a roll.
 
-use crate::http::Ask;
-use crate::runtime::{Context, clock};
+use crate::base::client::Ask;
+use crate::base::{Context, clock, seen_with_owner};
 use crate::status::health::{Kind, Problem};
-use crate::status::view::seen_with_owner;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{RollNode, RollState, RollStatus};
 use quorum_core::node::{Node, Now};

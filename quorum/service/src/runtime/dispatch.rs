@@ -1,27 +1,17 @@
 //! Routes each client request to the part of the service that handles it.
 
-use super::{Service, clock};
-use crate::http::{Ask, Verb as Method};
-use crate::membership::joining;
-use crate::membership::leaving;
-use crate::membership::readdress;
-use crate::power;
-use crate::queries::check;
-use crate::queries::output;
-use crate::queries::preflight;
-use crate::queries::reload;
-use crate::queries::report;
-use crate::queries::visibility;
-use crate::requests::access;
-use crate::requests::changes::{self, ParsedChange};
-use crate::requests::config_plan;
-use crate::requests::dry_run;
+use super::Service;
+use crate::base::changes::ParsedChange;
+use crate::base::client::{Ask, Verb as Method};
+use crate::base::clock;
+use crate::disks::hosting::stopping::stopped_node;
+use crate::membership::{joining, leaving, readdress};
+use crate::queries::{check, output, preflight, reload, report, visibility};
 use crate::requests::pending::root_required_error;
-use crate::requests::reads;
-use crate::roll;
-use crate::secrets;
+use crate::requests::{access, changes, config_plan, dry_run, reads};
 use crate::status::metrics;
 use crate::watchdog::requests as watchdog;
+use crate::{power, roll, secrets};
 use quorum_api::admin::Problem;
 use quorum_api::requests::GetConfig;
 use quorum_api::requests::internal::Kind;
@@ -227,9 +217,7 @@ impl Service {
             Kind::UpgradeCluster => {
                 Change(|s, ask| s.versions.level_change(&s.cx, &s.hosting, ask))
             }
-            Kind::SetSecret => {
-                Handler::PreparedChange(|s, ask| s.secrets.propose(&mut s.cx, &mut s.pending, ask))
-            }
+            Kind::SetSecret => Handler::PreparedChange(|s, ask| s.secrets.propose(&mut s.cx, ask)),
             Kind::RemoveSecret => Change(|s, ask| secrets::remove_change(&s.cx, ask.read()?)),
             Kind::OpenAccess => Change(|s, ask| access::open_access(&s.cx, ask.read()?)),
             Kind::CloseAccess => Change(|_, _| access::close_access()),
@@ -319,13 +307,14 @@ impl Service {
             Ok(Some(query)) => {
                 preflight::start_preflight(&mut self.cx, &mut self.queries, ask, query, verb, goal);
             }
-            Ok(None) => self.hosting.submit_when_disks_allow(
-                &mut self.cx,
-                &mut self.pending,
-                ask,
-                verb,
-                goal,
-            ),
+            Ok(None) => match stopped_node(&verb) {
+                Some(node) => self
+                    .hosting
+                    .prepare_node_stop(&mut self.cx, &node, ask, verb, goal),
+                None => self
+                    .pending
+                    .submit_change(&mut self.cx, ask, verb, goal, Vec::new()),
+            },
             Err(problem) => ask.reply.fail(problem),
         }
     }

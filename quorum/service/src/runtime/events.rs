@@ -1,66 +1,27 @@
 //! Routes events from worker threads, and messages from other nodes, to the parts of the service.
 
-use super::{Service, clock};
-use crate::groups::copies;
+use super::Service;
+use crate::base::peer_query::Purpose;
+use crate::base::question::{Question, ReplyTo};
+use crate::base::{Event, clock, event_text, node_faults, question};
 use crate::groups::followed::FilesEvent;
-use crate::groups::guests;
 use crate::groups::monitors::MonitorEvent;
-use crate::http::Ask;
-use crate::membership::joining;
+use crate::groups::{copies, guests};
 use crate::power;
-use crate::queries::check;
 use crate::queries::check::Look;
-use crate::queries::output;
-use crate::queries::peer_query::Purpose;
-use crate::queries::preflight;
-use crate::queries::pulse;
 use crate::queries::pulse::FACTS_TICKET;
-use crate::queries::question;
-use crate::queries::question::{Question, ReplyTo};
-use crate::queries::reload;
-use crate::queries::report;
-use crate::queries::visibility;
-use crate::requests::access;
+use crate::queries::{check, output, preflight, pulse, reload, report, visibility};
+use crate::requests::{access, joiners};
 use crate::status::alerts;
-use crate::status::event_text;
-use crate::status::node_faults;
-use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::host::now;
-use quorum_core::Instant;
 use quorum_core::arbitration::NodeNumber;
-use quorum_core::disks::manager::{self, Slot};
-use quorum_core::health_check::Verdict;
 use quorum_core::node::Message;
-use quorum_core::power::AgentResult;
-use quorum_core::resource::Unit;
-use quorum_core::views::DiskPlace;
-use quorum_net::comms::{BeatEvent, RecordEvent};
-use quorum_resources::kinds::address::HostAddress;
-use std::collections::BTreeMap;
+use quorum_net::comms::RecordEvent;
 
-/// An event for the node's thread.
-pub(crate) enum Event {
-    /// The queue of datagrams is no longer empty.
-    BeatsQueued,
-    Beat(BeatEvent),
-    Record(RecordEvent),
-    /// An update from the threads of one quorum disk. If the update reports the disk as held, it
-    /// also carries the permission to write.
-    Disk(Slot, Box<manager::SlotEvent>, Option<Ownership>),
-    /// The result of searching for a quorum disk: its name on this host, or the error.
-    DiskFound(Slot, Box<DiskPlace>, Result<String, String>),
-    /// The result of a probe of the quorum disk, with the time at which it started.
-    QuorumDiskProbed {
-        asked: Instant,
-        answers: bool,
-    },
+/// An entry of the inbox: a common event, or one whose type belongs to a part.
+pub(super) enum Input {
+    Common(Event),
     Monitor(MonitorEvent),
-    /// A new verdict on a resource's health check, with the serial number of its watch.
-    CheckVerdict(Box<(Unit, u64, Verdict)>),
-    /// The groups that this node cannot run, each with its reason.
-    Unfit(BTreeMap<String, String>),
-    /// A thread that prepares or drains unfenced storage has a result for the next poll.
-    StorageProgress,
     DataDisks(Box<crate::groups::data_disks::DiskEvent>),
     /// The followed files of a resource were read or restored.
     Files(Box<FilesEvent>),
@@ -68,33 +29,52 @@ pub(crate) enum Event {
     Guests(Box<guests::Report>),
     /// An event from the thread that manages this node's copies of the named group.
     Copies(String, Box<copies::CopyEvent>),
-    /// The addresses from this host's own network configuration.
-    Interfaces(Vec<HostAddress>),
-    Request(Box<Ask>),
-    /// The run of a fence agent with this number has ended.
-    AgentEnded(u64, AgentResult),
-    /// An alert has failed with this error.
-    AlertFailed(String),
     /// This node's self-check has finished.
     SelfCheckDone(Box<Look>),
     /// The version and the memory of this machine have been read.
     Facts(pulse::Facts),
-    /// This node has finished preparing its reply to a query from the given node.
-    PeerReply(NodeNumber, Box<Message>),
-    Stop,
 }
 
-impl std::fmt::Debug for Event {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("an event for the node")
-    }
+/// A notification from another node whose type belongs to a part.
+#[derive(serde::Deserialize)]
+#[serde(tag = "question", rename_all = "kebab-case")]
+enum Notification {
+    Copies(copies::Notification),
+    Secrets(crate::secrets::Notification),
+    Version(crate::membership::versions::Notification),
 }
 
 impl Service {
-    pub(crate) fn handle_event(&mut self, received: Event) {
-        if !matches!(received, Event::BeatsQueued) {
+    pub(super) fn handle_event(&mut self, received: Input) {
+        if !matches!(received, Input::Common(Event::BeatsQueued)) {
             self.routine.interrupt();
         }
+        match received {
+            Input::Common(event) => self.on_common_event(event),
+            Input::Monitor(event) => {
+                self.history.on_monitor_event(&self.cx, &event);
+                self.resources
+                    .on_monitor_event(&mut self.cx, &mut self.versions, event);
+            }
+            Input::DataDisks(event) => self.resources.data_disks.on_event(&self.cx, *event),
+            Input::Files(event) => self.resources.on_files_event(&mut self.cx, *event),
+            Input::Secrets(event) => self.secrets.on_store_event(&mut self.cx, *event),
+            Input::Guests(report) => {
+                self.guests.on_report(&mut self.cx, *report);
+            }
+            Input::Copies(group, note) => self.copies.on_copy_event(&mut self.cx, group, *note),
+            Input::SelfCheckDone(look) => {
+                self.self_check.on_self_check_done(
+                    *look,
+                    self.history.latency.worst(),
+                    &self.https,
+                );
+            }
+            Input::Facts(facts) => self.machine_facts.send_facts(&mut self.cx, &facts),
+        }
+    }
+
+    fn on_common_event(&mut self, received: Event) {
         match received {
             Event::BeatsQueued => self.handle_queued_beats(),
             Event::Beat(event) => self.links.on_beat_event(&self.cx, event),
@@ -112,11 +92,6 @@ impl Service {
                 self.disks
                     .on_quorum_disk_probe(&mut self.cx, asked, answers);
             }
-            Event::Monitor(event) => {
-                self.history.on_monitor_event(&self.cx, &event);
-                self.resources
-                    .on_monitor_event(&mut self.cx, &mut self.versions, event);
-            }
             Event::CheckVerdict(verdict) => {
                 let (unit, serial, verdict) = *verdict;
                 self.cx
@@ -124,18 +99,10 @@ impl Service {
                     .on_check_verdict(clock(), &unit, serial, verdict);
             }
             Event::StorageProgress => {}
-            Event::DataDisks(event) => self.resources.data_disks.on_event(&self.cx, *event),
             Event::Unfit(groups) => self.guests.report_unfit(&mut self.cx, groups),
-            Event::Guests(report) => {
-                self.guests
-                    .on_report(&mut self.cx, &mut self.pending, *report);
-            }
-            Event::Secrets(event) => self.secrets.on_store_event(&mut self.cx, *event),
-            Event::Files(event) => self.resources.on_files_event(&mut self.cx, *event),
-            Event::Copies(group, note) => self.copies.on_copy_event(&mut self.cx, group, *note),
             Event::Interfaces(on_host) => {
                 self.links
-                    .on_interfaces(&mut self.cx, &mut self.pending, &self.gaps, on_host);
+                    .on_interfaces(&mut self.cx, self.gaps.entries(), on_host);
                 access::apply_access(&self.cx, &self.links, &self.https);
             }
             Event::Request(ask) => self.handle_request(*ask),
@@ -147,14 +114,6 @@ impl Service {
                     .journal
                     .log_event(event_text::trouble_event(alerts::COMPONENT, why));
             }
-            Event::SelfCheckDone(look) => {
-                self.self_check.on_self_check_done(
-                    *look,
-                    self.history.latency.worst(),
-                    &self.https,
-                );
-            }
-            Event::Facts(facts) => self.machine_facts.send_facts(&mut self.cx, &facts),
             Event::PeerReply(to, reply) => self.queries.send_reply(&mut self.cx, to, *reply),
             Event::Stop => self.cx.exit.requested = true,
         }
@@ -200,7 +159,7 @@ impl Service {
             }
             RecordEvent::Down { to, .. } => self.cx.node.link(clock(), to, false),
             RecordEvent::Refused { node, why } => self.links.on_peer_refusal(&self.cx, node, &why),
-            RecordEvent::Guest(guest) => joining::on_join_request(
+            RecordEvent::Guest(guest) => joiners::on_join_request(
                 &mut self.cx,
                 &mut self.pending,
                 &self.invitations,
@@ -219,7 +178,7 @@ impl Service {
         match message {
             Message::Look {
                 ticket: FACTS_TICKET,
-            } => self.machine_facts.read_facts(&self.cx, from),
+            } => self.machine_facts.read_facts(from),
             Message::Looked {
                 ticket: FACTS_TICKET,
                 look,
@@ -231,6 +190,8 @@ impl Service {
             Message::Question { ticket, question } => {
                 if let Ok(question) = serde_json::from_slice(&question) {
                     self.on_question(ReplyTo { node: from, ticket }, question);
+                } else if let Ok(notification) = serde_json::from_slice(&question) {
+                    self.on_notification(from, notification);
                 }
             }
             Message::Have {
@@ -262,6 +223,17 @@ impl Service {
         }
     }
 
+    fn on_notification(&mut self, from: NodeNumber, notification: Notification) {
+        match notification {
+            Notification::Copies(one) => {
+                self.copies
+                    .on_copy_reports(&mut self.cx, from, one.reports, one.wants_yours);
+            }
+            Notification::Secrets(one) => self.secrets.on_message(&mut self.cx, from, one.message),
+            Notification::Version(one) => self.versions.receive(from, one.report),
+        }
+    }
+
     fn on_question(&mut self, reply_to: ReplyTo, question: Question) {
         match question {
             Question::Output { group } => {
@@ -283,23 +255,12 @@ impl Service {
                 reply_to,
                 report::own_report_builder(&self.cx, &self.copies, &self.disks, &self.hosting),
             ),
-            Question::Copies {
-                reports,
-                wants_yours,
-            } => self
-                .copies
-                .on_copy_reports(&mut self.cx, reply_to.node, reports, wants_yours),
             Question::Outages { snapshot } => {
                 self.history.on_snapshot(&self.cx, reply_to.node, &snapshot);
-            }
-            Question::Secrets { message } => {
-                self.secrets
-                    .on_message(&mut self.cx, reply_to.node, message);
             }
             Question::NodeFaults { report } => {
                 node_faults::on_report(&mut self.cx, reply_to.node, report);
             }
-            Question::Version { report } => self.versions.receive(reply_to.node, report),
             Question::TestAlerts { alert, by } => {
                 question::reply_later(
                     &self.cx,
@@ -351,14 +312,7 @@ impl Service {
                     outcome,
                 ),
                 Purpose::PowerPreflight(node, verb) => {
-                    power::preflight::finish(
-                        &mut self.cx,
-                        &mut self.pending,
-                        ask,
-                        &node,
-                        *verb,
-                        outcome,
-                    );
+                    power::preflight::finish(&mut self.cx, ask, &node, *verb, outcome);
                 }
                 Purpose::DiskVisibility => {
                     visibility::finish_visibility_query(&self.cx, ask, outcome);

@@ -11,29 +11,20 @@
 //! Code that a lease depends on never blocks on a disk, a name server or another program. Each of
 //! those operations runs on its own thread.
 
-mod clock;
-mod context;
 mod dispatch;
 mod events;
-mod inbox;
-pub mod journal;
-pub(crate) mod readers;
 mod routine;
 mod startup;
-pub mod store;
-pub(crate) mod throttle;
-mod unsent;
 
-pub use startup::ServeError;
-
+use crate::base::peer_query::PeerQueries;
+use crate::base::store::StoreWriter;
+use crate::base::{Context, Event, EventSender, ServeError, clock, event_text, inbox};
 use crate::disks::Disks;
-use crate::disks::gaps::ReachabilityGaps;
 use crate::disks::hosting::Hosting;
-use crate::groups::Resources;
-use crate::groups::copies;
-use crate::groups::guests::Guests;
-use crate::groups::guests::following;
-use crate::history::{self, Recorder};
+use crate::groups::guests::{Guests, following};
+use crate::groups::monitors::MonitorEvent;
+use crate::groups::{Resources, copies};
+use crate::history::Recorder;
 use crate::http::{AdminServer, HttpsServer};
 use crate::membership::beat_queue::BeatQueue;
 use crate::membership::destroy::DestroyDriver;
@@ -41,24 +32,21 @@ use crate::membership::leaving::set_aside;
 use crate::membership::links::Links;
 use crate::membership::readdress::SeatSync;
 use crate::membership::versions::Reports;
-use crate::power::{self, FenceAgents};
+use crate::power::FenceAgents;
+use crate::probes::gaps::ReachabilityGaps;
 use crate::queries::check::SelfCheck;
 use crate::queries::output;
-use crate::queries::peer_query::PeerQueries;
 use crate::queries::pulse::MachineFacts;
 use crate::requests::access;
 use crate::requests::pending::PendingRequests;
-use crate::requests::reads::assessment_builder;
 use crate::requests::watches::Watches;
 use crate::status::alarms::AlarmDriver;
-use crate::status::alerts;
-use crate::status::departures;
-use crate::status::event_text;
+use crate::status::builder::assessment_builder;
+use crate::status::change_events::change_events_after;
+use crate::status::{alerts, departures};
+use crate::{history, power};
 use alerts::Alerts;
-pub(crate) use clock::clock;
-pub(crate) use context::Context;
-pub(crate) use events::Event;
-pub(crate) use inbox::EventSender;
+use events::Input;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
@@ -70,7 +58,6 @@ use quorum_net::comms::Outgoing;
 use quorum_net::invite::Invitations;
 use std::path::PathBuf;
 use std::time::Duration;
-use store::StoreWriter;
 
 /// A handle that stops the service from another thread, such as a signal handler's.
 #[derive(Clone, Debug)]
@@ -85,7 +72,8 @@ impl Stopper {
 
 /// A node's service, ready to run.
 pub struct Service {
-    pub(crate) inbox: inbox::Inbox,
+    inbox: inbox::Inbox<Input>,
+    inputs: EventSender<Input>,
     beat_queue: BeatQueue,
     pub(crate) cx: Context,
     alerts: Alerts,
@@ -97,7 +85,7 @@ pub struct Service {
     fence_agents: FenceAgents,
     guests: Guests,
     watchdog: crate::watchdog::KeeperLink,
-    roll_worker: crate::hook::RollWorker,
+    roll_worker: crate::roll::hook::RollWorker,
     history: Recorder,
     copies: copies::Replication,
     versions: Reports,
@@ -158,7 +146,7 @@ impl Service {
         let _unprivileged = make_thread_preferred();
         self.disks.ensure_quorum_disk_probe(&self.cx);
         access::apply_access(&self.cx, &self.links, &self.https);
-        self.guests.start_watching(&mut self.cx, &mut self.pending);
+        self.guests.start_watching(&mut self.cx);
         self.execute_outputs();
         while !self.cx.exit.requested {
             let timeout = self.idle_timeout();
@@ -173,8 +161,10 @@ impl Service {
             if let Ok(received) = received {
                 self.handle_event_batch(received);
             }
-            self.secrets
-                .poll(&mut self.cx, &mut self.pending, &mut self.guests);
+            if self.secrets.poll(&mut self.cx) {
+                self.guests.republish_unfit(&mut self.cx);
+            }
+            self.pending.submit_prepared(&mut self.cx);
             self.pending.submit_batch(&mut self.cx);
             let at = now();
             let checks = self.routine.take_due(&self.cx.node, at)
@@ -198,17 +188,14 @@ impl Service {
             self.execute_outputs();
             let observes = self.routine.take_news() || checks;
             self.history.follow_lease(&self.cx);
-            while observes
-                && self
-                    .history
-                    .poll(&mut self.cx, &mut self.pending, &self.hosting)
-            {
+            while observes && self.history.poll(&mut self.cx, &self.hosting) {
                 self.execute_outputs();
             }
             if observes || self.copies.has_workers() {
                 self.copies.poll(&mut self.cx, &mut self.guests);
             }
             self.retry_deferred_changes();
+            self.cx.poll_proposals();
             self.pending
                 .poll(&mut self.cx, &self.links, &self.invitations, &self.hosting);
             for ask in self.pending.take_ready_reads(&mut self.cx) {
@@ -220,6 +207,7 @@ impl Service {
             self.destroy
                 .poll(&mut self.cx, &self.disks, &mut self.queries);
             self.watches.poll(self.cx.node.copy());
+            self.pending.submit_prepared(&mut self.cx);
         }
         self.pending.abandon_late_changes(&self.cx);
         self.history.close(&self.cx);
@@ -255,30 +243,32 @@ impl Service {
 
     fn run_periodic_checks(&mut self) {
         self.seat_sync
-            .poll(&mut self.cx, &mut self.pending, &mut self.links);
+            .poll(&mut self.cx, &mut self.links, !self.pending.is_empty());
         self.links.watch_connections(&self.cx);
         self.versions.report_to_listed_peers(&mut self.cx);
-        self.hosting.poll(&mut self.cx, &mut self.pending);
-        self.watchdog
-            .poll(&mut self.cx, &mut self.pending, &self.hosting, &self.links);
-        self.roll_worker.poll(&mut self.cx, &mut self.pending);
+        self.hosting.poll(&mut self.cx);
+        self.watchdog.poll(&mut self.cx, &self.hosting, &self.links);
+        self.roll_worker.poll(&mut self.cx);
         self.fence_agents.watch_secrets(&mut self.cx);
         self.gaps.poll(
             &mut self.cx,
-            &mut self.pending,
             &mut self.links,
             &self.disks,
             &self.hosting,
-            &self.https,
+            || {
+                self.https
+                    .failure()
+                    .or_else(|| self.https.certificate()?.fault(clock().clock.wall_ms))
+            },
         );
         self.links
-            .report_changed_links(&mut self.cx, &mut self.pending, &self.gaps);
-        crate::status::disk_health::poll(&mut self.cx, &self.disks);
-        crate::status::host_rules::poll(&mut self.cx);
+            .report_changed_links(&mut self.cx, self.gaps.entries());
+        crate::probes::disk_health::poll(&mut self.cx, &self.disks);
+        crate::probes::host_rules::poll(&mut self.cx);
         self.resources
             .strays
             .poll(&mut self.cx, self.resources.adoption.as_ref());
-        crate::status::node_faults::poll(&mut self.cx);
+        crate::base::node_faults::poll(&mut self.cx);
         self.alarms.poll(&mut self.cx, &self.hosting, |cx| {
             assessment_builder(cx, &self.copies, &self.disks, &self.hosting, clock())
         });
@@ -295,8 +285,10 @@ impl Service {
         ];
         let due = deadlines.into_iter().flatten().min();
         let left = due.map_or(Duration::MAX, |due| due.saturating_since(now()));
-        let has_pending =
-            !self.pending.is_empty() || self.self_check.has_result() || !self.queries.is_empty();
+        let has_pending = !self.pending.is_empty()
+            || self.cx.changes.has_proposals()
+            || self.self_check.has_result()
+            || !self.queries.is_empty();
         left.min(if has_pending {
             PENDING_POLL_INTERVAL
         } else {
@@ -306,8 +298,8 @@ impl Service {
 
     /// Handles `first` and the events that have arrived since, so that they share one log write and
     /// one message to each member.
-    pub(crate) fn handle_event_batch(&mut self, first: Event) {
-        let mut only_requests = matches!(first, Event::Request(_));
+    fn handle_event_batch(&mut self, first: Input) {
+        let mut only_requests = matches!(first, Input::Common(Event::Request(_)));
         self.handle_event(first);
         for _ in 1..EVENT_BATCH_MAX {
             // Wait for more clients only if the batch has nothing but client requests. Other events
@@ -320,7 +312,7 @@ impl Service {
             let Ok(received) = self.inbox.recv_timeout(delay) else {
                 return;
             };
-            only_requests &= matches!(received, Event::Request(_));
+            only_requests &= matches!(received, Input::Common(Event::Request(_)));
             self.handle_event(received);
         }
         // Datagrams overtake a backlog of other events.
@@ -351,8 +343,16 @@ impl Service {
                     self.resources.on_check_output(&self.cx, *output);
                 }
                 Output::Power(output) => self.fence_agents.execute(&self.cx, *output),
-                Output::Monitor(order) if !self.secrets.prepare_order(&self.cx, &order) => {}
-                Output::Monitor(order) => self.resources.execute(&self.cx, order),
+                Output::Monitor(order) => match self.secrets.prepare_order(&self.cx, &order) {
+                    Some(failure) => drop(
+                        self.inputs
+                            .send(Input::Monitor(MonitorEvent::News(failure))),
+                    ),
+                    None => self.resources.execute(&self.cx, order),
+                },
+                Output::Answer { ticket, answer } if self.cx.changes.is_waiting(ticket) => {
+                    self.cx.changes.on_reply(ticket, answer);
+                }
                 Output::Answer { ticket, answer } if copies::Replication::owns_ticket(ticket) => {
                     self.copies.on_reply(ticket, &answer);
                 }
@@ -394,12 +394,9 @@ impl Service {
         self.resources.publish_rights(&self.cx);
         if self
             .resources
-            .poll_data_disks(&mut self.cx, &mut self.pending, &mut self.versions)
+            .poll_data_disks(&mut self.cx, &mut self.versions)
             || self.resources.poll_storage(&mut self.cx)
-            || self
-                .resources
-                .follower
-                .poll(&mut self.cx, &mut self.pending)
+            || self.resources.follower.poll(&mut self.cx)
         {
             self.execute_outputs();
         }
@@ -438,9 +435,7 @@ impl Service {
             return;
         }
         departures::report_after(&self.cx, self.stored.position);
-        for happening in
-            event_text::change_events_after(replica, self.stored.position, clock().clock.wall_ms)
-        {
+        for happening in change_events_after(replica, self.stored.position, clock().clock.wall_ms) {
             self.cx.journal.log_event(happening);
         }
         let before = std::mem::replace(&mut self.stored.position, position);
@@ -448,8 +443,7 @@ impl Service {
         self.secrets.poll_soon();
         access::apply_access(&self.cx, &self.links, &self.https);
         self.resources.on_database_change(&self.cx);
-        self.guests
-            .watch_guests(&mut self.cx, &mut self.pending, before);
+        self.guests.watch_guests(&mut self.cx, before);
         self.resources.update_adoption(&self.cx);
         self.links.update_peers(&self.cx);
     }
@@ -461,3 +455,6 @@ const EVENT_BATCH_MAX: usize = 32;
 
 /// Longest interval between two polls of pending requests.
 const PENDING_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+#[cfg(test)]
+mod tests;

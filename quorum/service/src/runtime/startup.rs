@@ -1,16 +1,21 @@
 //! Starts a node's service: opens its files, key and sockets, and spawns a thread for each blocking
 //! task.
 
-use super::StoredReplica;
-use super::clock::clock;
-use super::context::{Context, Exit};
-use super::unsent::UnsentMessages;
-use super::{Event, Service};
-use crate::disks::Disks;
-use crate::disks::driver as disk;
+use super::events::Input;
+use super::{Service, StoredReplica};
+use crate::base::client::Ask;
+use crate::base::context::{Context, Exit};
+use crate::base::host::record_port_addresses;
+use crate::base::journal::Journal;
+use crate::base::peer_query::PeerQueries;
+use crate::base::store::{Store, StoreNotice, StoreWriter};
+use crate::base::unsent::UnsentMessages;
+use crate::base::{Event, ServeError, clock, event_text};
 use crate::disks::hosting::Hosting;
+use crate::disks::{Disks, driver as disk};
 use crate::groups::Resources;
 use crate::groups::adoption::Adoption;
+use crate::groups::failures::LocalFailures;
 use crate::groups::fitness::Fitness;
 use crate::groups::followed::Follower;
 use crate::groups::guests::Guests;
@@ -19,23 +24,18 @@ use crate::groups::held::HeldGroupFiles;
 use crate::groups::monitors::{Monitors, ResourceContext};
 use crate::groups::rights::Rights;
 use crate::history::Recorder;
-use crate::http::{AdminServer, AdminSettings, AdminStartError, Ask, HttpsServer};
+use crate::http::{AdminServer, AdminSettings, HttpsServer};
 use crate::membership::beat_queue::BeatQueue;
 use crate::membership::destroy::DestroyDriver;
 use crate::membership::links::Links;
 use crate::membership::readdress::SeatSync;
 use crate::membership::{links, networks};
 use crate::queries::check::SelfCheck;
-use crate::queries::peer_query::PeerQueries;
 use crate::queries::pulse::MachineFacts;
 use crate::requests::access;
 use crate::requests::pending::PendingRequests;
 use crate::requests::watches::Watches;
-use crate::runtime::journal::Journal;
-use crate::runtime::store::{Store, StoreNotice, StoreWriter};
 use crate::status::alerts::{AlertOrigin, Alerts};
-use crate::status::event_text;
-use crate::status::failures::LocalFailures;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::internal::{memory, oom};
 use quorum_core::arbitration::Mode;
@@ -43,39 +43,14 @@ use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Incarnation;
 use quorum_core::node::{Node, Origin};
 use quorum_core::times::ClusterTimes;
-use quorum_net::comms::{BeatEvent, Beats, CommsError, Records};
-use quorum_net::identity::{Identity, IdentityError};
+use quorum_net::comms::{BeatEvent, Beats, Records};
+use quorum_net::identity::Identity;
 use quorum_net::invite::Invitations;
 use quorum_net::random;
 use quorum_net::seat::Seat;
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-
-/// Why a node's service could not start.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ServeError {
-    /// This machine belongs to no cluster.
-    #[error("this machine is not in a cluster")]
-    NoCluster,
-    /// The node's key cannot be loaded or used.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// The node's key is missing, so the other nodes would not recognize it.
-    #[error("this node's key is missing, so the cluster cannot identify this machine")]
-    NoKey,
-    /// A socket for the other nodes cannot be opened.
-    #[error(transparent)]
-    Comms(#[from] CommsError),
-    /// The administration socket cannot be opened.
-    #[error(transparent)]
-    Admin(#[from] AdminStartError),
-    /// A file cannot be accessed, or a thread cannot be spawned.
-    #[error("{0}")]
-    Host(#[from] io::Error),
-}
 
 pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeError> {
     let seat = Seat::read(&places.state)?.ok_or(ServeError::NoCluster)?;
@@ -105,7 +80,8 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     }
     let (database, arbitration) = (replica.database(), times.arbitration);
     let hosting = Hosting::start(places, &seat, arbitration, &identity, database, &journal)?;
-    let (inbox_tx, inbox) = super::inbox::channel();
+    let (inputs, inbox) = crate::base::inbox::channel();
+    let inbox_tx = inputs.wrapping(Input::Common);
     let own_disk = disk::Seat {
         disk: seat.disk.clone(),
         log_bytes: seat.log_bytes.map(|(from, to)| from..to),
@@ -139,7 +115,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             }
         },
     )?;
-    let listen: Vec<_> = links::record_port_addresses(&seat);
+    let listen: Vec<_> = record_port_addresses(&seat);
     let to = inbox_tx.clone();
     let records =
         Records::start_accepting(&peers, &identity, &listen, &invitations, move |event| {
@@ -177,12 +153,15 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         secrets: places.delivered_secrets(),
         unreachable: Vec::new(),
     };
-    let data_disks =
-        crate::groups::data_disks::DataDisks::open(&seat.name, &name, inbox_tx.clone())?;
+    let data_disks = crate::groups::data_disks::DataDisks::open(
+        &seat.name,
+        &name,
+        inputs.wrapping(|event| Input::DataDisks(Box::new(event))),
+    )?;
     let held = HeldGroupFiles::open(places.maintenance_holds_dir())?;
     let health_checks = HealthChecks::start(program.clone(), places, &mut node, inbox_tx.clone())?;
     let watchdog = crate::watchdog::KeeperLink::start(program.clone(), &places.run)?;
-    let roll_worker = crate::hook::RollWorker::start(program.clone(), places)?;
+    let roll_worker = crate::roll::hook::RollWorker::start(program.clone(), places)?;
     let fence_agents = crate::power::FenceAgents::new(program.clone(), &mut node);
     let alert_origin = AlertOrigin {
         cluster: seat.name.clone(),
@@ -193,15 +172,18 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         let _ended = to.send(Event::AlertFailed(why));
     })?;
     alerts.reload(replica.database());
-    let follower = Follower::new(places.state.join("followed"))?;
+    let follower = Follower::new(
+        places.state.join("followed"),
+        inputs.wrapping(|event| Input::Files(Box::new(event))),
+    )?;
     let to = inbox_tx.clone();
     let fitness = Fitness::start(move |unfit| {
         let _ended = to.send(Event::Unfit(unfit));
     })?;
     networks::watch(inbox_tx.clone(), fitness.network_change_callback())?;
-    let to = inbox_tx.clone();
+    let to = inputs.clone();
     let monitors = Monitors::start(program, &places.monitor(), context, &times, move |heard| {
-        let _ended = to.send(Event::Monitor(heard));
+        let _ended = to.send(Input::Monitor(heard));
     })?;
     let to = journal.clone();
     let store_writer = StoreWriter::start(store, replica.database().clone(), move |notice| {
@@ -235,7 +217,11 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let rights = Rights::open(&places.run);
     let history = Recorder::open(&places.state, &seat, &node, times, rights.deadline())?;
     Ok(Service {
-        secrets: crate::secrets::Secrets::start(places, cluster.to_string(), inbox_tx.clone())?,
+        secrets: crate::secrets::Secrets::start(
+            places,
+            cluster.to_string(),
+            inputs.wrapping(|event| Input::Secrets(Box::new(event))),
+        )?,
         cx: Context {
             node,
             journal,
@@ -243,11 +229,12 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             records,
             unsent: UnsentMessages::default(),
             exit: Exit::default(),
-            disk_health: crate::status::disk_health::DiskHealth::default(),
-            host_rules: crate::status::host_rules::HostRules::default(),
-            node_faults: crate::status::node_faults::NodeFaults::default(),
+            changes: crate::base::changes::Changes::default(),
+            disk_health: crate::probes::disk_health::DiskHealth::default(),
+            host_rules: crate::probes::host_rules::HostRules::default(),
+            node_faults: crate::base::node_faults::NodeFaults::default(),
             unfit_for_copies: BTreeMap::new(),
-            secrets: crate::secrets::Holdings::load(places, &cluster.to_string()),
+            secrets: crate::base::secrets::Holdings::load(places, &cluster.to_string()),
             seat,
             me,
             identity,
@@ -261,7 +248,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         links: Links::new(beats, &times),
         invitations,
         fence_agents,
-        guests: Guests::default(),
+        guests: Guests::new(inputs.wrapping(|event| Input::Guests(Box::new(event)))),
         watchdog,
         roll_worker,
         history,
@@ -281,8 +268,8 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         },
         admin,
         https,
-        self_check: SelfCheck::default(),
-        machine_facts: MachineFacts::default(),
+        self_check: SelfCheck::new(inputs.wrapping(|event| Input::SelfCheckDone(Box::new(event)))),
+        machine_facts: MachineFacts::new(inputs.wrapping(Input::Facts)),
         watches: Watches::default(),
         seat_sync: SeatSync::new(&places.state),
         queries: PeerQueries::default(),
@@ -291,14 +278,18 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             position: replica.position(),
         },
         disks,
-        gaps: crate::disks::gaps::ReachabilityGaps::start(&places.state)?,
+        gaps: crate::probes::gaps::ReachabilityGaps::start(&places.state)?,
         alarms: crate::status::alarms::AlarmDriver::start(&places.state, cluster, me, &times)?,
         hosting,
         alerts,
         pending: PendingRequests::default(),
-        copies: crate::groups::copies::Replication::new(places),
+        copies: crate::groups::copies::Replication::new(
+            places,
+            inputs.wrapping(|(group, event)| Input::Copies(group, Box::new(event))),
+        ),
         beat_queue,
         routine: super::routine::Routine::default(),
         destroy: DestroyDriver::default(),
+        inputs,
     })
 }

@@ -2,7 +2,7 @@
 //! the directory when the resource has left this node.
 
 use super::store::ignore_missing;
-use crate::runtime::Context;
+use crate::base::Context;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::resource::{Spec, Unit};
 use quorum_core::secret::{SPEC_PARAMETER, SecretUse};

@@ -1,25 +1,17 @@
 //! This node's values in memory, and which nodes lack which secrets.
 
-use super::{SecretValue, store};
-use crate::http::Ask;
-use crate::runtime::Context;
+use super::store;
+use crate::base::Context;
+use crate::base::client::Ask;
+use crate::base::secrets::{Holdings, SecretValue};
 use crate::status::health::{Kind, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{SecretInfo, SecretList};
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::ids::NodeNumber;
-use quorum_core::secret::{self, Exchange, SecretId, SecretUse};
+use quorum_core::secret::{self, SecretId, SecretUse};
 use quorum_core::views::Subset;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// What this node and its peers have stored.
-#[derive(Default)]
-pub(crate) struct Holdings {
-    pub(super) values: BTreeMap<SecretId, SecretValue>,
-    pub(super) exchange: Exchange,
-    /// The groups that this node cannot start for lack of a secret, each with the reason.
-    pub(crate) unfit: BTreeMap<String, String>,
-}
 
 impl Holdings {
     pub(crate) fn load(places: &Places, cluster: &str) -> Self {

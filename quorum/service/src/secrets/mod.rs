@@ -13,26 +13,19 @@ mod delivery;
 mod holdings;
 mod proposal;
 mod store;
-mod value;
 
-pub(crate) use holdings::{Holdings, problems, read, show};
+pub(crate) use holdings::{problems, read, show};
 pub(crate) use proposal::{remove_change, require_level};
 pub(crate) use store::{StoreEvent, erase};
-pub(crate) use value::SecretValue;
 
-use crate::groups::guests::Guests;
-use crate::groups::monitors::MonitorEvent;
-use crate::queries::question::Question;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::{Context, Event, EventSender};
-use crate::status::event_text;
+use crate::base::secrets::SecretValue;
+use crate::base::{Context, EventSender, event_text};
 use delivery::Deliveries;
 use proposal::Proposal;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
-use quorum_core::node::Message;
 use quorum_core::resource::{News, Order};
 use quorum_core::secret::{Action, SecretId};
 use serde::{Deserialize, Serialize};
@@ -56,16 +49,16 @@ pub(crate) enum SecretMessage {
     Value(String, SecretValue),
 }
 
+/// The wire form of a [`SecretMessage`]. Sent from level 3 on.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(tag = "question", rename = "secrets")]
+pub(crate) struct Notification {
+    pub(crate) message: SecretMessage,
+}
+
 impl SecretMessage {
     fn send(self, cx: &mut Context, to: NodeNumber) {
-        let question = serde_json::to_vec(&Question::Secrets { message: self }).unwrap_or_default();
-        cx.send(
-            &[to],
-            &Message::Question {
-                ticket: 0,
-                question,
-            },
-        );
+        cx.notify(&[to], &Notification { message: self });
     }
 
     /// Sends a value, if this node has it and the other node may receive secrets.
@@ -94,7 +87,11 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    pub(crate) fn start(places: &Places, cluster: String, inbox: EventSender) -> io::Result<Self> {
+    pub(crate) fn start(
+        places: &Places,
+        cluster: String,
+        inbox: EventSender<StoreEvent>,
+    ) -> io::Result<Self> {
         Ok(Self {
             store: Store::start(places, cluster, inbox)?,
             writing: BTreeSet::new(),
@@ -175,29 +172,21 @@ impl Secrets {
         }
     }
 
-    /// Provides the secrets of a resource that is about to start. Returns whether the order may go
-    /// to the monitor; if not, the start fails.
-    pub(crate) fn prepare_order(&mut self, cx: &Context, order: &Order) -> bool {
-        if let Order::Start(unit, spec) = order
-            && let Err(why) = self.deliveries.prepare(cx, unit, spec)
-        {
-            let failure = MonitorEvent::News(News::Failed(unit.clone(), why));
-            let _ended = cx.inbox_tx.send(Event::Monitor(failure));
-            return false;
-        }
-        true
+    /// Provides the secrets of a resource that is about to start. Returns the failure of that start
+    /// if one is missing.
+    pub(crate) fn prepare_order(&mut self, cx: &Context, order: &Order) -> Option<News> {
+        let Order::Start(unit, spec) = order else {
+            return None;
+        };
+        let why = self.deliveries.prepare(cx, unit, spec).err()?;
+        Some(News::Failed(unit.clone(), why))
     }
 
-    /// Executes the actions that are due, and publishes the groups that lack a secret here.
-    pub(crate) fn poll(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        guests: &mut Guests,
-    ) {
+    /// Executes the actions that are due, and returns whether other groups lack a secret now.
+    pub(crate) fn poll(&mut self, cx: &mut Context) -> bool {
         let at = now();
         if at < self.next_poll {
-            return;
+            return false;
         }
         self.next_poll = at + POLL_INTERVAL;
         // Being refused by a peer is no reason to delete: that peer's replica may be stale, and
@@ -221,12 +210,9 @@ impl Secrets {
         if is_evicted || cx.node.has_left() || cx.node.lease().acts(at) {
             self.deliveries.prune(cx, is_evicted);
         }
-        self.advance_proposals(cx, pending);
+        self.advance_proposals(cx);
         let unfit = holdings::unfit_groups(cx);
-        if unfit != cx.secrets.unfit {
-            cx.secrets.unfit = unfit;
-            guests.republish_unfit(cx);
-        }
+        std::mem::replace(&mut cx.secrets.unfit, unfit) != cx.secrets.unfit
     }
 
     /// Restores a file that was deleted or changed. Otherwise the next restart would lose a value

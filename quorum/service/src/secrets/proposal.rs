@@ -2,12 +2,11 @@
 //! losing the node that received it loses no secret.
 
 use super::holdings::{has, recipients};
-use super::{SecretMessage, SecretValue, Secrets};
-use crate::http::Ask;
-use crate::requests::changes::ParsedChange;
-use crate::requests::dry_run;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
+use super::{SecretMessage, Secrets};
+use crate::base::Context;
+use crate::base::changes::ParsedChange;
+use crate::base::client::{Ask, is_validation_only};
+use crate::base::secrets::SecretValue;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_api::requests::{RemoveSecret, SetSecret};
@@ -76,11 +75,11 @@ fn not_ready(why: String) -> Problem {
 
 impl Secrets {
     /// Starts to handle a request to set a secret.
-    pub(crate) fn propose(&mut self, cx: &mut Context, pending: &mut PendingRequests, ask: Ask) {
+    pub(crate) fn propose(&mut self, cx: &mut Context, ask: Ask) {
         match parse(cx, &ask) {
             Err(problem) => ask.reply.fail(problem),
-            Ok((id, _)) if dry_run::is_validation_only(&ask) => {
-                submit(cx, pending, ask, &id, Vec::new());
+            Ok((id, _)) if is_validation_only(&ask) => {
+                submit(cx, ask, &id, Vec::new());
             }
             Ok((id, value)) => {
                 self.accept(cx, id.clone(), value);
@@ -106,7 +105,7 @@ impl Secrets {
     }
 
     /// Copies the proposed values, and submits each change whose value is stored.
-    pub(super) fn advance_proposals(&mut self, cx: &mut Context, pending: &mut PendingRequests) {
+    pub(super) fn advance_proposals(&mut self, cx: &mut Context) {
         let at = now();
         for mut one in std::mem::take(&mut self.proposals) {
             if at >= one.ask.until || !one.ask.reply.is_wanted() {
@@ -118,7 +117,7 @@ impl Secrets {
             } else if one.id.is_obsolete(cx.node.copy().database()) || one.copy(cx, at) {
                 // The owner refuses an obsolete version, and gives the reason.
                 let remarks = remarks(cx, &one.id);
-                submit(cx, pending, one.ask, &one.id, remarks);
+                submit(cx, one.ask, &one.id, remarks);
             } else {
                 self.proposals.push(one);
             }
@@ -145,20 +144,9 @@ impl Proposal {
     }
 }
 
-fn submit(
-    cx: &mut Context,
-    pending: &mut PendingRequests,
-    ask: Ask,
-    id: &SecretId,
-    remarks: Vec<String>,
-) {
-    pending.submit_change(
-        cx,
-        ask,
-        Verb::SetSecret { id: id.to_string() },
-        None,
-        remarks,
-    );
+fn submit(cx: &mut Context, ask: Ask, id: &SecretId, remarks: Vec<String>) {
+    cx.changes
+        .submit(ask, Verb::SetSecret { id: id.to_string() }, None, remarks);
 }
 
 fn remarks(cx: &Context, id: &SecretId) -> Vec<String> {

@@ -4,8 +4,8 @@
 //! cluster and the file's name, so a file that was edited, renamed or left by another cluster is
 //! never used. Files whose names are not versions belong to the operator and are left alone.
 
-use super::SecretValue;
-use crate::runtime::{Event, EventSender};
+use crate::base::EventSender;
+use crate::base::secrets::SecretValue;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::secret::{SecretId, VALUE_BYTES_MAX};
 use quorum_net::files;
@@ -40,7 +40,11 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) fn start(places: &Places, cluster: String, inbox: EventSender) -> io::Result<Self> {
+    pub(super) fn start(
+        places: &Places,
+        cluster: String,
+        inbox: EventSender<StoreEvent>,
+    ) -> io::Result<Self> {
         let directory = directory(places);
         let (jobs, queue) = channel::<(SecretId, Job)>();
         let thread = thread::Builder::new()
@@ -69,7 +73,7 @@ impl Store {
                             StoreEvent::Failed(id, why)
                         }
                     };
-                    let _ended = inbox.send(Event::Secrets(Box::new(event)));
+                    let _ended = inbox.send(event);
                 }
             })?;
         Ok(Self { jobs, thread })

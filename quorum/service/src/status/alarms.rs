@@ -3,13 +3,13 @@
 
 mod ledger_file;
 
-use super::event_text::new_event;
 use super::health::Assessment;
 use super::view::GroupSink;
+use crate::base::Context;
+use crate::base::event_text::new_event;
+use crate::base::journal::NewJournalEvent;
+use crate::base::question::Question;
 use crate::disks::hosting::Hosting;
-use crate::queries::question::Question;
-use crate::runtime::Context;
-use crate::runtime::journal::NewJournalEvent;
 use ledger_file::LedgerFile;
 use quorum_arbiter::host::now;
 use quorum_core::alarms::{Alarms, Announcement, Condition, Ledger, Observation, PLANNED_DELAY};
@@ -115,7 +115,7 @@ impl AlarmDriver {
             };
             let (sender, result) = channel();
             let begun =
-                crate::runtime::readers::spawn(summarize, move |found| drop(sender.send(found)));
+                crate::base::readers::spawn(summarize, move |found| drop(sender.send(found)));
             // If the thread cannot be spawned, the next interval tries again.
             (self.assessing, self.assessed_at) = (begun.is_ok().then_some(result), at);
         }

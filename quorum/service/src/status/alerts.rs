@@ -15,9 +15,9 @@ mod webhook;
 
 pub(crate) use self_test::test_results;
 
-use super::failures;
+use crate::base::journal::{Event, Reader};
+use crate::groups::failures;
 use crate::roll;
-use crate::runtime::journal::{Event, Reader};
 use delivery::{Deliveries, Shared};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -193,7 +193,7 @@ fn environment(event: &Event, origin: &AlertOrigin, nodes: &BTreeMap<String, i64
         Alert::Cluster | _ => (origin.node.clone(), event.text.clone()),
     };
     let number = nodes.get(&node).map(i64::to_string).unwrap_or_default();
-    let us = crate::runtime::journal::unix_micros(event).unwrap_or_default();
+    let us = crate::base::journal::unix_micros(event).unwrap_or_default();
     let mut all = vec![
         ("CRM_alert_version", "3.0.0".to_owned()),
         ("CRM_alert_kind", alert.kind().to_owned()),

@@ -4,8 +4,8 @@
 //! emits these events only when it removes the node's incarnation from the database, which it does
 //! once the node's lease has ended.
 
-use super::event_text::new_event;
-use crate::runtime::Context;
+use crate::base::Context;
+use crate::base::event_text::new_event;
 use quorum_core::database::{Effect, TransactionPayload};
 use quorum_core::ids::Position;
 

@@ -3,12 +3,13 @@
 
 pub(crate) use quorum_api::documents::Metrics;
 
+use crate::base::Context;
+use crate::base::client::Ask;
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
 use crate::groups::copies::Replication;
-use crate::http::{Ask, Validity};
-use crate::requests::reads;
-use crate::runtime::Context;
+use crate::probes::validity::Validity;
+use crate::status::builder;
 use crate::status::health::Assessment;
 use quorum_api::documents::{DiskMetrics, Group, GroupMetrics, Node, NodeMetrics, Status};
 use quorum_api::extensible::Fields;
@@ -47,7 +48,7 @@ pub(crate) fn metrics(
     now: Now,
 ) -> impl FnOnce() -> Metrics + Send + use<> {
     let (assess, lease) = (
-        reads::assessment_builder(cx, copies, disks, hosting, now),
+        builder::assessment_builder(cx, copies, disks, hosting, now),
         cx.node.lease(),
     );
     let (proof, disk_round) = (disks.custody.proof(), disks.slowest_round());

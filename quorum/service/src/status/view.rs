@@ -7,7 +7,7 @@
 
 use super::health::{Assessment, Kind, Problem};
 use super::instances::ServingCounts;
-use crate::runtime::journal::time_text;
+use crate::base::journal::time_text;
 use quorum_api::documents::{
     Disk, Fate, Group, Hold, Node as NodeDocument, Plan, Resource, Status,
 };
@@ -110,16 +110,16 @@ pub(crate) fn status(
     }
     others.extend(crate::watchdog::requests::problems(node.views()));
     others.extend(super::fencing::problems(node.views()));
-    others.extend(super::state_directory::problems(&seen));
+    others.extend(crate::probes::state_directory::problems(&seen));
     others.extend(node.copy().database().low_space_warning());
-    others.extend(super::certificate::problems(&seen));
+    others.extend(crate::probes::certificate::problems(&seen));
     others.extend(crate::groups::unfenced::problems(&seen));
     others.extend(resource::internal::problems(node.views(), |name| {
         seen.is_member(name)
     }));
     problems.extend(others.into_iter().map(|text| Kind::Other.with(text)));
     problems.extend(crate::power::status::problems(node.views(), &seen));
-    problems.extend(super::missing_mounts::problems(&seen));
+    problems.extend(crate::probes::missing_mounts::problems(&seen));
     problems.extend(crate::roll::status::problem(node.views()));
     // Show no failover target if the node's failure would cause a loss of quorum. Either the cause
     // is already listed as a problem, or this is a two-node cluster without a witness.
@@ -167,17 +167,6 @@ pub(crate) fn status(
         }),
     };
     Assessment::new(status, &problems, votes)
-}
-
-/// Returns the planner's input with the actual owner. [`Node::seen`] always names this node.
-pub(crate) fn seen_with_owner(node: &Node, now: Now) -> Seen {
-    let mut seen = node.seen(now.at);
-    if let Role::Member { owner } = node.role(now.at)
-        && let Some(name) = node.name_of(owner)
-    {
-        name.clone_into(&mut seen.owner);
-    }
-    seen
 }
 
 /// Returns the problem of a group that should run, if it has one.

@@ -6,11 +6,10 @@ mod start_guard;
 
 pub(crate) use start_guard::StartGuard;
 
+use crate::base::Context;
+use crate::base::event_text::trouble_event;
 use crate::disks::hosting::Hosting;
 use crate::membership::links::Links;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
-use crate::status::event_text::trouble_event;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
@@ -64,13 +63,7 @@ impl KeeperLink {
     }
 
     /// Passes changed settings to the keeper, and proposes a record of any new findings.
-    pub(crate) fn poll(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        hosting: &Hosting,
-        links: &Links,
-    ) {
+    pub(crate) fn poll(&mut self, cx: &mut Context, hosting: &Hosting, links: &Links) {
         // Without settings, the keeper still watches its entries until they are drained.
         let own = own_watchdog(cx).filter(|(node, _)| !node.evicted && !links.is_evicted(cx));
         let wanted = own
@@ -97,7 +90,7 @@ impl KeeperLink {
                 node: name.clone(),
                 report,
             };
-            pending.propose(cx, verb, name, String::new());
+            cx.propose(verb, name, String::new());
         }
     }
 

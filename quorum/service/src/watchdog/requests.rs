@@ -1,8 +1,8 @@
 //! Clients' requests about watchdogs, and the texts that describe a watchdog's state.
 
+use crate::base::Context;
+use crate::base::changes::{Goal, ParsedChange};
 use crate::disks::hosting::Hosting;
-use crate::requests::changes::{Goal, ParsedChange};
-use crate::runtime::Context;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_api::extensible::Fields;

@@ -4,7 +4,7 @@
 //! exists, and the extended lease has voided its silence before any monitor learns of that lease.
 
 use super::{own_watchdog, settings};
-use crate::runtime::Context;
+use crate::base::Context;
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_core::Instant;
 use quorum_core::fencing::FencingWait;

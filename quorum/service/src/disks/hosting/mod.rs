@@ -14,14 +14,12 @@
 mod hosts;
 mod own_disk;
 mod presence;
-mod stopping;
-pub(super) mod votes;
-mod witnesses;
+pub(crate) mod stopping;
+pub(crate) mod votes;
+pub(crate) mod witnesses;
 
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
-use crate::runtime::ServeError;
-use crate::runtime::journal::Journal;
+use crate::base::journal::Journal;
+use crate::base::{Context, ServeError};
 use crate::status::health::{Kind, Problem};
 use hosts::Hosts;
 use own_disk::OwnDisk;
@@ -130,7 +128,7 @@ impl Hosting {
 
     /// Keeps the hosted disks in sync with the database. A new node must get access to the disks
     /// before it needs them. An evicted node must lose access.
-    pub(crate) fn poll(&mut self, cx: &mut Context, pending: &mut PendingRequests) {
+    pub(crate) fn poll(&mut self, cx: &mut Context) {
         let at = now();
         if at < self.next_poll {
             return;
@@ -155,12 +153,12 @@ impl Hosting {
         self.probes.watch(probed.collect());
         self.probes.set_relaxed(!cx.node.may_need_disks_soon(at));
         self.poll_pending_witnesses(cx, &hosts);
-        self.poll_pending_stops(cx, pending);
+        self.poll_pending_stops(cx);
         if matches!(cx.node.role(at), Role::Owner { .. })
             && self.stops.is_empty()
             && let Some(layout) = self.wanted_layout(cx, &hosts, None)
         {
-            self.request_layout(cx, pending, &hosts, layout);
+            self.request_layout(cx, &hosts, layout);
         }
     }
 
@@ -212,17 +210,11 @@ impl Hosting {
         probed.all(|one| self.probes.has_result(one.disk.fingerprint))
     }
 
-    fn request_layout(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        hosts: &Hosts,
-        layout: Layout,
-    ) {
+    fn request_layout(&mut self, cx: &mut Context, hosts: &Hosts, layout: Layout) {
         let asked = self.last_request.as_ref();
         let is_asked =
             asked.is_some_and(|(same, at)| *same == layout && now() < *at + RETRY_INTERVAL);
-        if is_asked || pending.has_internal_request() {
+        if is_asked || cx.changes.has_proposals() {
             return;
         }
         let Some(verb) = hosts.choice.verb_for(&layout) else {
@@ -231,7 +223,6 @@ impl Hosting {
         self.last_request = Some((layout, now()));
         submit_hosting_change(
             cx,
-            pending,
             verb,
             "the machines that host a quorum disk have changed",
         );
@@ -306,12 +297,7 @@ impl Hosting {
     }
 }
 
-fn submit_hosting_change(
-    cx: &mut Context,
-    pending: &mut PendingRequests,
-    verb: Verb,
-    reason: &str,
-) {
+fn submit_hosting_change(cx: &mut Context, verb: Verb, reason: &str) {
     let who = cx.name_of(cx.me);
-    pending.propose(cx, verb, who, reason.to_owned());
+    cx.propose(verb, who, reason.to_owned());
 }

@@ -4,9 +4,8 @@
 //! and serves it until the service ends: after a move to shared disks, the old log still leads a
 //! returning node to them.
 
-use crate::runtime::ServeError;
-use crate::runtime::journal::Journal;
-use crate::status::event_text;
+use crate::base::journal::Journal;
+use crate::base::{ServeError, event_text};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;

@@ -1,7 +1,7 @@
 //! Which nodes and voting disks are up, have shut down cleanly, or are missing.
 
 use super::Hosting;
-use crate::runtime::Context;
+use crate::base::Context;
 use quorum_core::alarms::{Part, Presence};
 use std::collections::BTreeMap;
 

@@ -5,12 +5,10 @@
 //! machine off as soon as it gets the reply. Also, a node that has left no longer receives log
 //! updates.
 
+use crate::base::Context;
+use crate::base::changes::Goal;
+use crate::base::client::{Ask, is_validation_only};
 use crate::disks::hosting::Hosting;
-use crate::http::Ask;
-use crate::requests::changes::Goal;
-use crate::requests::dry_run::is_validation_only;
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
@@ -29,31 +27,38 @@ pub(super) struct PendingStop {
     until: Instant,
 }
 
+/// Returns the node that may be switched off after this change.
+pub(crate) fn stopped_node(verb: &Verb) -> Option<String> {
+    let (Verb::PauseNode { node, .. }
+    | Verb::PauseDisplacing { node }
+    | Verb::LeaveNode { node }
+    | Verb::EvictNode { node, .. }) = verb
+    else {
+        return None;
+    };
+    Some(node.clone())
+}
+
 impl Hosting {
-    /// Submits the change, but defers it if it stops the node that hosts the only voting disk.
-    pub(crate) fn submit_when_disks_allow(
+    /// Submits a change that stops `node`, once that node no longer hosts the only voting disk.
+    pub(crate) fn prepare_node_stop(
         &mut self,
         cx: &mut Context,
-        pending: &mut PendingRequests,
+        node: &str,
         ask: Ask,
         verb: Verb,
         goal: Option<Goal>,
     ) {
-        let (Verb::PauseNode { node, .. }
-        | Verb::PauseDisplacing { node }
-        | Verb::LeaveNode { node }
-        | Verb::EvictNode { node, .. }) = &verb
-        else {
-            return pending.submit_change(cx, ask, verb, goal, Vec::new());
-        };
         if self.sole_voter(cx).is_none_or(|disk| disk.host != *node) {
             let warning = self.votes(cx).quorum_loss_without(node).map(|lack| {
                 format!("switching {node} off now would stop every group: there is {lack}")
             });
-            return pending.submit_change(cx, ask, verb, goal, warning.into_iter().collect());
+            return cx
+                .changes
+                .submit(ask, verb, goal, warning.into_iter().collect());
         }
         if is_validation_only(&ask) || matches!(verb, Verb::EvictNode { yes: false, .. }) {
-            return pending.submit_change(cx, ask, verb, goal, Vec::new());
+            return cx.changes.submit(ask, verb, goal, Vec::new());
         }
         // Moving the vote first would change the log position that `--if` expects. If the request
         // has `--if`, the owner therefore moves the vote after the change.
@@ -65,16 +70,16 @@ impl Hosting {
             MOVE_TIMEOUT
         };
         self.stops.push(PendingStop {
-            node: node.clone(),
+            node: node.to_owned(),
             ask,
             verb,
             goal,
             until: now() + timeout,
         });
-        self.poll_pending_stops(cx, pending);
+        self.poll_pending_stops(cx);
     }
 
-    pub(super) fn poll_pending_stops(&mut self, cx: &mut Context, pending: &mut PendingRequests) {
+    pub(super) fn poll_pending_stops(&mut self, cx: &mut Context) {
         for stop in std::mem::take(&mut self.stops) {
             let hosts = self.hosts(cx);
             let decides = hosts.sole_voter().filter(|disk| disk.host == stop.node);
@@ -86,7 +91,7 @@ impl Hosting {
             let may_move = away.is_some() || hosts.choice.is_changing() || !self.has_probed(&hosts);
             if may_move && now() < stop.until {
                 if let Some(layout) = away {
-                    self.request_layout(cx, pending, &hosts, layout);
+                    self.request_layout(cx, &hosts, layout);
                 }
                 self.stops.push(stop);
                 continue;
@@ -99,8 +104,7 @@ impl Hosting {
                      groups while {node} is off"
                 )
             });
-            pending.submit_change(
-                cx,
+            cx.changes.submit(
                 stop.ask,
                 stop.verb,
                 stop.goal,

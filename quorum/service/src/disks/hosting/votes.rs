@@ -1,8 +1,8 @@
 //! Counts the votes of the quorum disks as this node sees them, and warns if a planned stop would
 //! lose quorum.
 
+use crate::base::Context;
 use crate::disks::hosting::Hosting;
-use crate::runtime::Context;
 use quorum_arbiter::host::now;
 use quorum_core::membership::Role;
 use quorum_core::placement::{Gap, NoQuorum, Votes};
@@ -107,4 +107,16 @@ pub(crate) fn shared_disks(cx: &Context) -> Vec<DiskPlace> {
     // A disk without a world-wide name cannot be recognised.
     let named = shared.filter(|one| one.wwid.contains('.'));
     named.cloned().collect()
+}
+
+/// Returns the quorum disks that no machine of the cluster hosts, spares included.
+pub(crate) fn all_shared_disks(cx: &Context) -> Vec<DiskPlace> {
+    let Some(set) = &cx.node.views().cluster.disks else {
+        return shared_disks(cx);
+    };
+    set.all()
+        .into_iter()
+        .filter(|one| DiskName::parse(&one.name).is_none())
+        .cloned()
+        .collect()
 }

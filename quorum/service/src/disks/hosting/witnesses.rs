@@ -1,13 +1,10 @@
 //! Inviting and admitting a witness. A witness is admitted once the database has its disk's name.
 
 use super::hosts::{Hosts, WITNESSES_KEY};
-use crate::disks::hosting::Hosting;
-use crate::disks::hosting::submit_hosting_change;
-use crate::http::Ask;
-use crate::membership::links;
-use crate::membership::witness::{WitnessAdmission, WitnessRequest};
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
+use crate::base::Context;
+use crate::base::client::Ask;
+use crate::base::host::record_port_addresses;
+use crate::disks::hosting::{Hosting, submit_hosting_change};
 use quorum_api::admin::Problem;
 use quorum_api::requests::{Invitation, InviteWitness};
 use quorum_arbiter::host::now;
@@ -16,8 +13,11 @@ use quorum_core::change::{Verb, code};
 use quorum_core::level::Level;
 use quorum_core::views::check_name;
 use quorum_net::comms::InvitedJoiner;
+use quorum_net::hosted::Roster;
 use quorum_net::hosted::{DiskName, HostKind};
 use quorum_net::invite::Invitations;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// A set has five disks at most.
@@ -31,6 +31,27 @@ pub(super) struct PendingWitness {
     joiner: InvitedJoiner,
     disk: DiskName,
     until: Instant,
+}
+
+/// The join request of a witness. It has no `name` field, so that no version mistakes it for a
+/// node's request.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WitnessRequest {
+    pub(crate) witness: String,
+    pub(crate) addresses: Vec<SocketAddr>,
+    /// The cluster of which the machine is already a witness, if any.
+    pub(crate) belongs_to: Option<String>,
+    /// The cluster of which the machine is a node, if any.
+    pub(crate) node_of: Option<String>,
+}
+
+/// The reply to a witness's join request.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WitnessAdmission {
+    pub(crate) cluster: String,
+    pub(crate) id: String,
+    pub(crate) profile: String,
+    pub(crate) roster: Roster,
 }
 
 impl Hosting {
@@ -56,7 +77,7 @@ impl Hosting {
                 .reply
                 .fail(Problem::new(refusal.code, refusal.text, next));
         }
-        let addresses = links::record_port_addresses(&cx.seat);
+        let addresses = record_port_addresses(&cx.seat);
         let open_for = Duration::from_millis(invite.for_ms);
         match invitations.invite(now(), open_for, addresses, cx.identity.fingerprint()) {
             Ok(token) => {
@@ -77,7 +98,6 @@ impl Hosting {
     pub(crate) fn intercept_witness(
         &mut self,
         cx: &mut Context,
-        pending: &mut PendingRequests,
         invitations: &Invitations,
         joiner: InvitedJoiner,
     ) -> Option<InvitedJoiner> {
@@ -94,7 +114,7 @@ impl Hosting {
                 let disk = DiskName::new(HostKind::Witness, &request.witness, &request.addresses, key);
                 match self.witness_refusal(cx, &request, &disk) {
                     Some(why) => joiner.refuse(&why),
-                    None => self.record_witness(cx, pending, joiner, disk),
+                    None => self.record_witness(cx, joiner, disk),
                 }
             }
         }
@@ -143,21 +163,10 @@ impl Hosting {
         is_full.then(|| format!("a cluster can have at most {WITNESSES_MAX} witnesses"))
     }
 
-    fn record_witness(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        joiner: InvitedJoiner,
-        disk: DiskName,
-    ) {
+    fn record_witness(&mut self, cx: &mut Context, joiner: InvitedJoiner, disk: DiskName) {
         let key = format!("{WITNESSES_KEY}/{}/disk", disk.host);
         let entries = vec![(key, disk.to_string().into())];
-        submit_hosting_change(
-            cx,
-            pending,
-            Verb::SetConfig { entries },
-            "a witness was invited",
-        );
+        submit_hosting_change(cx, Verb::SetConfig { entries }, "a witness was invited");
         let until = now() + ADMISSION_TIMEOUT;
         self.pending_witnesses.push(PendingWitness {
             joiner,

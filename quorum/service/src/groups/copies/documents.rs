@@ -1,9 +1,8 @@
 //! The copies of replicated groups, for `qctl status`.
 
+use crate::base::journal::time_text;
+use crate::base::{Context, clock};
 use crate::groups::copies::Replication;
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::runtime::journal::time_text;
 use crate::status::health::{Kind, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::DataCopy;

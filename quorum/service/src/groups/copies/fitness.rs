@@ -1,7 +1,7 @@
 //! The groups that this node should not get because of the state of its standbys.
 
 use super::Replication;
-use crate::runtime::Context;
+use crate::base::Context;
 use quorum_core::Instant;
 use quorum_core::views::{Group, Node};
 use std::collections::BTreeMap;

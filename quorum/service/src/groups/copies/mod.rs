@@ -20,15 +20,11 @@ mod report;
 mod resource_copy;
 mod worker_input;
 
-pub(crate) use refusals::{location_refusal, missing_reply_refusal, stored_consent_refusal};
 pub(crate) use report::Reports;
 
+use crate::base::client::Ask;
+use crate::base::{Context, EventSender, clock, event_text};
 use crate::groups::guests::Guests;
-use crate::http::Ask;
-use crate::queries::question::Question as Asked;
-use crate::runtime::Context;
-use crate::runtime::{Event, clock};
-use crate::status::event_text;
 use contents::{Contents, ReportedContent};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
@@ -37,7 +33,7 @@ use quorum_core::copies::{Proposal, RemoteDataPresence, ReplicationContext};
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
-use quorum_core::node::{Answer, Message};
+use quorum_core::node::Answer;
 use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
 use quorum_resources::kinds::Place;
@@ -83,7 +79,16 @@ struct WorkerHandle {
     pending: Option<(u64, u64)>,
 }
 
+/// The state of the sender's copies.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(tag = "question", rename = "copies")]
+pub(crate) struct Notification {
+    pub(crate) reports: Reports,
+    pub(crate) wants_yours: bool,
+}
+
 pub(crate) struct Replication {
+    inbox: EventSender<(String, CopyEvent)>,
     places: Places,
     known: SharedMap<String, Group>,
     replicated: BTreeSet<String>,
@@ -107,8 +112,9 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    pub(crate) fn new(places: &Places) -> Self {
+    pub(crate) fn new(places: &Places, inbox: EventSender<(String, CopyEvent)>) -> Self {
         Self {
+            inbox,
             places: places.clone(),
             known: SharedMap::default(),
             replicated: BTreeSet::new(),
@@ -242,8 +248,8 @@ impl Replication {
             }
             return;
         }
-        let (inbox, group) = (cx.inbox_tx.clone(), name.to_owned());
-        let emit = move |event| drop(inbox.send(Event::Copies(group.clone(), Box::new(event))));
+        let (inbox, group) = (self.inbox.clone(), name.to_owned());
+        let emit = move |event| drop(inbox.send((group.clone(), event)));
         // If the thread cannot be spawned, the next poll retries.
         if let Ok(sender) = replica::start(&self.places, name, input.clone(), emit) {
             let asked = None;
@@ -464,18 +470,11 @@ impl Replication {
 
     fn send_reports_to(&self, cx: &mut Context, node: NodeNumber) {
         let own = self.reports.get(&cx.me);
-        let reports = Asked::Copies {
+        let reports = Notification {
             reports: own.cloned().unwrap_or_default(),
             wants_yours: !self.reports.contains_key(&node),
         };
-        let question = serde_json::to_vec(&reports).unwrap_or_default();
-        cx.send(
-            &[node],
-            &Message::Question {
-                ticket: 0,
-                question,
-            },
-        );
+        cx.notify(&[node], &reports);
     }
 
     /// Handles another node's reports about its copies.

@@ -2,7 +2,7 @@
 
 use super::shared::Shared;
 use super::{DiskEvent, paths, warn};
-use crate::runtime::Context;
+use crate::base::Context;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::Position;

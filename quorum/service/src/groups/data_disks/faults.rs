@@ -1,8 +1,8 @@
 //! Reports the threads that hang, because their last findings are then no evidence of health.
 
 use super::DataDisks;
-use crate::runtime::Context;
-use crate::status::node_faults::{Describe, NodeFault, Reporter};
+use crate::base::Context;
+use crate::base::node_faults::{Describe, NodeFault, Reporter};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::resource::StorageAccess;

@@ -18,9 +18,7 @@ mod verifying;
 
 pub(crate) use faults::Fault;
 
-use crate::requests::pending::PendingRequests;
-use crate::runtime::{Context, clock};
-use crate::status::event_text;
+use crate::base::{Context, clock, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
@@ -98,7 +96,7 @@ impl DataDisks {
     pub(crate) fn open(
         cluster: &str,
         node: &str,
-        inbox: crate::runtime::EventSender,
+        inbox: crate::base::EventSender<DiskEvent>,
     ) -> std::io::Result<Self> {
         let shared = Arc::new(Shared::new(cluster, node, inbox));
         let mut runs = BTreeMap::new();
@@ -205,17 +203,12 @@ impl DataDisks {
     }
 
     /// Requests a change unless it is still on its way. Repeats would pile up at a slow owner.
-    pub(crate) fn propose(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        update: Update,
-    ) {
+    pub(crate) fn propose(&mut self, cx: &mut Context, update: Update) {
         self.proposed
-            .retain(|_, ticket| pending.is_waiting(*ticket));
+            .retain(|_, ticket| cx.changes.is_waiting(*ticket));
         self.proposed.entry(update).or_insert_with_key(|update| {
             let (who, reason) = (cx.name_of(cx.me), update.describe(cx.node.views()));
-            pending.propose_with_ticket(cx, update.to_verb(), who, reason)
+            cx.propose(update.to_verb(), who, reason)
         });
     }
 

@@ -1,7 +1,7 @@
 //! What the node's thread shares with the threads that work on disks.
 
 use super::DiskEvent;
-use crate::runtime::{Event, EventSender};
+use crate::base::EventSender;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::resource::internal::Holdings;
@@ -16,7 +16,7 @@ pub(super) struct Shared {
     pub(super) cluster: String,
     pub(super) node: String,
     pub(super) store: Store,
-    inbox: EventSender,
+    inbox: EventSender<DiskEvent>,
     state: Mutex<SharedState>,
     changed: Condvar,
 }
@@ -58,7 +58,7 @@ impl SharedState {
 }
 
 impl Shared {
-    pub(super) fn new(cluster: &str, node: &str, inbox: EventSender) -> Self {
+    pub(super) fn new(cluster: &str, node: &str, inbox: EventSender<DiskEvent>) -> Self {
         Self {
             cluster: cluster.to_owned(),
             node: node.to_owned(),
@@ -119,7 +119,7 @@ impl Shared {
     }
 
     pub(super) fn send(&self, event: DiskEvent) {
-        let _ended = self.inbox.send(Event::DataDisks(Box::new(event)));
+        let _ended = self.inbox.send(event);
     }
 }
 

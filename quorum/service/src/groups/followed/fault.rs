@@ -1,8 +1,8 @@
 //! The fault of followed files that no longer replicate.
 
-use crate::runtime::journal::NewJournalEvent;
-use crate::status::event_text::new_event;
-use crate::status::node_faults::Describe;
+use crate::base::event_text::new_event;
+use crate::base::journal::NewJournalEvent;
+use crate::base::node_faults::Describe;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

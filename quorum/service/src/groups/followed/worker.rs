@@ -2,7 +2,7 @@
 
 use super::packed::{NO_FILES, pack, restore, save_baseline};
 use super::restores::Permit;
-use crate::runtime::{Context, Event};
+use crate::base::EventSender;
 use quorum_arbiter::host::boot_id;
 use quorum_core::resource::internal::followed::Reading;
 use quorum_core::resource::{Order, Unit};
@@ -44,16 +44,20 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn start(cx: &Context, paths: &[String], baseline: PathBuf) -> io::Result<Self> {
+    pub(super) fn start(
+        inbox: EventSender<FilesEvent>,
+        paths: &[String],
+        baseline: PathBuf,
+    ) -> io::Result<Self> {
         let (jobs, queue) = channel();
-        let (inbox, own_paths) = (cx.inbox_tx.clone(), paths.to_vec());
+        let own_paths = paths.to_vec();
         thread::Builder::new()
             .name("followed".into())
             .spawn(move || {
                 let mut files = LocalFiles::open(own_paths, baseline);
                 for (unit, job) in queue {
                     if let Some(event) = files.execute(unit, job) {
-                        let _ended = inbox.send(Event::Files(Box::new(event)));
+                        let _ended = inbox.send(event);
                     }
                 }
             })?;

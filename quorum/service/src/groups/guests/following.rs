@@ -3,10 +3,8 @@
 
 use super::returning;
 use super::watch::{Notices, Report, Reporter, Snapshot, Watch, initial_guest_notices};
-use crate::requests::pending::PendingRequests;
-use crate::runtime::Context;
-use crate::runtime::{Event, clock};
-use crate::status::event_text::new_event;
+use crate::base::event_text::new_event;
+use crate::base::{Context, EventSender, clock};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Setting, Verb};
@@ -23,8 +21,8 @@ use std::time::Duration;
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The service's state for the cluster's guests.
-#[derive(Default)]
 pub(crate) struct Guests {
+    reporter: Reporter,
     /// The libvirt watcher, and the database snapshot that it last received. `None` while the
     /// cluster has no guest.
     watched: Option<(Watch, Database)>,
@@ -37,32 +35,36 @@ pub(crate) struct Guests {
 }
 
 impl Guests {
+    pub(crate) fn new(inbox: EventSender<Report>) -> Self {
+        Self {
+            reporter: Arc::new(move |report| drop(inbox.send(report))),
+            watched: None,
+            unfit: BTreeMap::new(),
+            notices: Notices::default(),
+            last_requests: HashMap::new(),
+        }
+    }
+
     /// Starts watching guests. Called before the node's first state report, because that report
     /// must already list any manually started guests.
-    pub(crate) fn start_watching(&mut self, cx: &mut Context, pending: &mut PendingRequests) {
-        self.watch_guests(cx, pending, cx.node.copy().position());
+    pub(crate) fn start_watching(&mut self, cx: &mut Context) {
+        self.watch_guests(cx, cx.node.copy().position());
         if self.watched.is_some() {
             self.on_report(
                 cx,
-                pending,
                 Report::Notices(initial_guest_notices(&guest_snapshot(cx))),
             );
         }
     }
 
     /// Passes the database changes since position `before` to the libvirt watcher.
-    pub(crate) fn watch_guests(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        before: Position,
-    ) {
+    pub(crate) fn watch_guests(&mut self, cx: &mut Context, before: Position) {
         let replica = cx.node.copy();
         let (watch, database) = self.watched.take().unzip();
         if let Some((database, records)) = database.zip(replica.records_after(before)) {
             let deleted = returning::deleted_guest_groups(&database, records);
             if !deleted.is_empty() {
-                let (snapshot, report) = (guest_snapshot(cx), guest_reporter(cx));
+                let (snapshot, report) = (guest_snapshot(cx), Arc::clone(&self.reporter));
                 returning::spawn_return_to_libvirt(
                     deleted,
                     snapshot,
@@ -81,15 +83,15 @@ impl Guests {
             .next()
             .is_none()
         {
-            return self.on_report(cx, pending, Report::Notices(Notices::new()));
+            return self.on_report(cx, Report::Notices(Notices::new()));
         }
-        match watch.map_or_else(|| Watch::start(guest_reporter(cx)), Ok) {
+        match watch.map_or_else(|| Watch::start(Arc::clone(&self.reporter)), Ok) {
             Ok(watch) => {
                 watch.update(guest_snapshot(cx));
                 self.watched = Some((watch, replica.database().reader_snapshot()));
             }
             Err(why) => {
-                let trouble = crate::status::event_text::trouble_event("guests", why.to_string());
+                let trouble = crate::base::event_text::trouble_event("guests", why.to_string());
                 cx.journal.log_event(trouble);
             }
         }
@@ -109,12 +111,7 @@ impl Guests {
         cx.node.set_unfit_groups(clock(), all);
     }
 
-    pub(crate) fn on_report(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        report: Report,
-    ) {
+    pub(crate) fn on_report(&mut self, cx: &mut Context, report: Report) {
         match report {
             Report::Notices(notices) => self.report_notices(cx, notices),
             Report::Record((group, resource), assignment, record) => {
@@ -138,7 +135,7 @@ impl Guests {
                         .collect(),
                     running: record.running,
                 };
-                self.submit_guest_change(cx, pending, group, verb, reason);
+                self.submit_guest_change(cx, group, verb, reason);
             }
             Report::Off((group, _), assignment) => {
                 let present = cx.node.views().groups.get(&group);
@@ -152,7 +149,7 @@ impl Guests {
                     } else {
                         Verb::RecordShutdown { group }
                     };
-                    self.submit_guest_change(cx, pending, name, verb, reason);
+                    self.submit_guest_change(cx, name, verb, reason);
                 }
             }
             Report::Foreign(group, update) => {
@@ -160,7 +157,7 @@ impl Guests {
                     update.to_verb(&group),
                     update.describe(cx.node.views(), &group),
                 );
-                self.submit_guest_change(cx, pending, group, verb, reason);
+                self.submit_guest_change(cx, group, verb, reason);
             }
             Report::Event(group, text) => {
                 cx.journal.log_event(new_event("guest", &[&group], text));
@@ -197,31 +194,17 @@ impl Guests {
 
     /// Submits a change for a guest. Sends a new request immediately. Repeats an identical request
     /// only if no reply is pending.
-    fn submit_guest_change(
-        &mut self,
-        cx: &mut Context,
-        pending: &mut PendingRequests,
-        group: String,
-        verb: Verb,
-        reason: String,
-    ) {
+    fn submit_guest_change(&mut self, cx: &mut Context, group: String, verb: Verb, reason: String) {
         let key = (group, discriminant(&verb));
         let last = self.last_requests.get(&key);
         let last = last.filter(|(last, _)| *last == verb);
-        if last
-            .is_some_and(|(_, at)| now() < *at + RETRY_INTERVAL || pending.has_internal_request())
-        {
+        if last.is_some_and(|(_, at)| now() < *at + RETRY_INTERVAL || cx.changes.has_proposals()) {
             return;
         }
         self.last_requests.insert(key, (verb.clone(), now()));
         let name = cx.name_of(cx.me);
-        pending.propose(cx, verb, name, reason);
+        cx.propose(verb, name, reason);
     }
-}
-
-fn guest_reporter(cx: &Context) -> Reporter {
-    let inbox = cx.inbox_tx.clone();
-    Arc::new(move |report| drop(inbox.send(Event::Guests(Box::new(report)))))
 }
 
 fn guest_snapshot(cx: &Context) -> Snapshot {

@@ -16,8 +16,8 @@ mod watch;
 pub(crate) use following::Guests;
 pub(crate) use watch::Report;
 
-use crate::runtime::Context;
-use crate::status::event_text::new_event;
+use crate::base::Context;
+use crate::base::event_text::new_event;
 use quorum_api::documents::{Resource, Room};
 use quorum_api::extensible::Fields;
 use quorum_core::guest::Notice;
@@ -40,8 +40,7 @@ const PROGRESS_EVENT_INTERVAL_S: u64 = 10;
 /// Returns this machine's default capacity for groups, which an operator can override.
 pub(crate) fn host_capacity() -> Size {
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let total =
-        crate::queries::pulse::parse_meminfo(&meminfo).map(|memory| memory.total_bytes >> 20);
+    let total = crate::base::host::parse_meminfo(&meminfo).map(|memory| memory.total_bytes >> 20);
     let processors = std::thread::available_parallelism();
     Size {
         memory: total.map_or(0, |total| {

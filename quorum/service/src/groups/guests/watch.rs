@@ -10,7 +10,8 @@
 //! delay its report of a guest that was started by hand. A node without guests runs no watcher
 //! threads.
 
-use super::image_history::{self, Groups};
+use super::image_history;
+use super::image_history::Groups;
 use quorum_core::guest::Notice;
 use quorum_core::guest::internal::{
     Image, Process, Update, due_updates, foreign_images, is_departure_logged, missing_from,

@@ -13,9 +13,9 @@ mod tls;
 mod watcher;
 
 use super::Resources;
-use crate::runtime::journal::time_text;
-use crate::runtime::{Context, EventSender, clock};
-use crate::status::event_text;
+use crate::base::journal::time_text;
+use crate::base::{Context, EventSender, clock, event_text};
+use crate::groups::resource_events::report_resource_event;
 use program::ProgramRunner;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::health_check::CheckOutput;
@@ -79,7 +79,7 @@ impl Resources {
                 // Without a pending start, the event would be dropped as a repetition.
                 let name = (unit.group.clone(), unit.resource.clone());
                 self.pending_since.entry(name).or_insert(cx.started);
-                event_text::report_resource_event(cx, self, &News::Online(unit));
+                report_resource_event(cx, self, &News::Online(unit));
             }
             CheckOutput::Failed {
                 unit,

@@ -2,7 +2,7 @@
 
 use super::network::Network;
 use super::program::ProgramRunner;
-use crate::runtime::{Event, EventSender};
+use crate::base::{Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
 use quorum_core::health_check::{Attempt, Tally, Target, Watch};

@@ -4,9 +4,9 @@
 //! when it has come online, because its script may be on the group's disk.
 
 use super::fault::{Condition, Fault};
+use crate::base::Context;
+use crate::base::node_faults::{NodeFault, Reporter};
 use crate::groups::adoption::units_of;
-use crate::runtime::Context;
-use crate::status::node_faults::{NodeFault, Reporter};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::SharedMap;

@@ -1,7 +1,7 @@
 //! The wording of strays, and of resources that can leave some.
 
 use super::inventory::User;
-use crate::status::node_faults::Describe;
+use crate::base::node_faults::Describe;
 use quorum_core::resource::internal::Stray;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! Indexes the work that can run without its group, with the resources that control it.
 
+use crate::base::Context;
 use crate::groups::adoption::units_of;
-use crate::runtime::Context;
 use quorum_core::SharedMap;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::resource::internal::ProbeTarget;

@@ -8,9 +8,9 @@ mod inventory;
 pub(crate) use fault::Fault;
 
 use super::adoption::Adoption;
-use crate::runtime::Context;
-use crate::status::event_text::new_event;
-use crate::status::node_faults::{NodeFault, Reporter};
+use crate::base::Context;
+use crate::base::event_text::new_event;
+use crate::base::node_faults::{NodeFault, Reporter};
 use delegation::Delegations;
 use inventory::{Inventory, User};
 use quorum_arbiter::host::now;

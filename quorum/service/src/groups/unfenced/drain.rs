@@ -1,6 +1,6 @@
 //! Runs the drain of one group's unfenced storage on its own thread.
 
-use crate::runtime::{Context, Event, EventSender};
+use crate::base::{Context, Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::Instant;

@@ -2,7 +2,7 @@
 
 use super::drain::Drain;
 use super::{locations, log};
-use crate::runtime::{Context, Event, clock};
+use crate::base::{Context, Event, clock};
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::Instant;

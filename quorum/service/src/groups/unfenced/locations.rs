@@ -1,6 +1,6 @@
 //! Collects from the database where a group's unfenced storage and the quorum disks are.
 
-use crate::runtime::Context;
+use crate::base::Context;
 use quorum_core::fencing::UnfencedStorage;
 use quorum_core::fencing::internal::{all_storage, is_implied};
 use quorum_core::views::Group;

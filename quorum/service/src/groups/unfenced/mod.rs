@@ -9,8 +9,7 @@ mod locations;
 
 pub(crate) use drain::problems;
 
-use crate::runtime::{Context, clock};
-use crate::status::event_text;
+use crate::base::{Context, clock, event_text};
 use entry::Entry;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;

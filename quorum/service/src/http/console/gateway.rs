@@ -1,9 +1,9 @@
 //! The loopback server of `qctl console`: it serves the page, and passes the page's requests to one
 //! node's socket.
 
-use super::guard::{self, Refusal, header, refusal};
+use super::guard::{Refusal, header, refusal};
 use super::sessions::Sessions;
-use super::{HEADERS, asset};
+use super::{HEADERS, asset, guard};
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};

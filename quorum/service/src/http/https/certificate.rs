@@ -5,7 +5,8 @@
 //! valid. It is reissued only when a required name is missing from it.
 //! For the same reason, the cluster's address has a separate one.
 
-use super::{ListenSettings, Validity};
+use super::ListenSettings;
+use crate::probes::validity::Validity;
 use data_encoding::{BASE64, HEXUPPER};
 use quorum_net::{comms, files, random};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};

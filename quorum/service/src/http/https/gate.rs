@@ -3,13 +3,13 @@
 use super::certificate::Certificate;
 use super::delays::WrongTokenDelays;
 use super::policy::{Policy, check_right, hash_of_well_formed};
-use super::sessions::{self, Sessions};
-use super::site::{self, forbidden};
-use crate::http::admin_bytes_max;
-use crate::http::console;
-use crate::http::incoming::{Ingress, RequesterIdentity, Verb};
+use super::sessions::Sessions;
+use super::site::forbidden;
+use super::{sessions, site};
+use crate::base::client::incoming::{Ingress, RequesterIdentity, Verb};
 use crate::http::intake::{Intake, ReplyTimer, Target, read_body};
 use crate::http::response::{Refusal, ResponseBody, document_response, response};
+use crate::http::{admin_bytes_max, console};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, HeaderValue, SET_COOKIE, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, Request, Response, StatusCode};

@@ -3,10 +3,11 @@
 use super::certificate::Certificate;
 use super::connection::{ConnectionLimiter, serve_connection};
 use super::gate::Gate;
-use super::{ListenSettings, Policy, State, Validity};
+use super::{ListenSettings, Policy, State};
+use crate::base::clock;
 use crate::http::blocking;
-use crate::runtime::clock;
-use crate::status::certificate::CertificateDates;
+use crate::probes::certificate::CertificateDates;
+use crate::probes::validity::Validity;
 use quorum_api::requests::Listening;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

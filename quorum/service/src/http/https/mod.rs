@@ -24,15 +24,13 @@ mod listeners;
 mod policy;
 mod sessions;
 mod site;
-mod validity;
 
 pub(crate) use policy::{ListenSettings, Policy, Token};
 pub use policy::{new_token, token_hash};
-pub(crate) use validity::Validity;
 
-use super::Ask;
 use super::intake::Intake;
-use crate::status::certificate::CertificateDates;
+use crate::base::client::Ask;
+use crate::probes::certificate::CertificateDates;
 use gate::Gate;
 use listeners::Listeners;
 use quorum_api::requests::Listening;

@@ -34,7 +34,7 @@ pub use join::{join, request_admission};
 pub use recover::Recovery;
 
 use super::joining::Admission;
-use crate::runtime::store::Store;
+use crate::base::store::Store;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::database::{Database, Transaction};
 use quorum_core::update::Record;

@@ -5,7 +5,8 @@
 //! replicas aside and adopt the new history.
 
 use super::{DiskError, FoundingError, LogLabel, LogOnDisk, Overwrite, begin_history, now_ms};
-use crate::runtime::store::{self, Store};
+use crate::base::store;
+use crate::base::store::Store;
 use quorum_api::admin::AdminClient;
 use quorum_api::requests::GetStatus;
 use quorum_arbiter::host::node_files::Places;

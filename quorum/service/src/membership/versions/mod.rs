@@ -6,11 +6,10 @@
 
 mod summary;
 
+use crate::base::Context;
+use crate::base::changes::ParsedChange;
+use crate::base::client::Ask;
 use crate::disks::hosting::Hosting;
-use crate::http::Ask;
-use crate::queries::question::Question;
-use crate::requests::changes::ParsedChange;
-use crate::runtime::Context;
 use quorum_api::admin::Problem;
 use quorum_api::documents::{MachineVersion, Versions};
 use quorum_api::extensible::Fields;
@@ -18,7 +17,6 @@ use quorum_api::requests::UpgradeCluster;
 use quorum_core::change::{Verb, code};
 use quorum_core::ids::{Incarnation, NodeNumber};
 use quorum_core::level::Level;
-use quorum_core::node::Message;
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::version::{Build, WithBuild};
 use serde::{Deserialize, Serialize};
@@ -44,6 +42,13 @@ pub(crate) struct Reports {
     /// The peers that have this node's current version report (`own`), each with the incarnation
     /// that received the report.
     sent: BTreeMap<NodeNumber, Incarnation>,
+}
+
+/// The sender's version. Sent from level 2 on.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(tag = "question", rename = "version")]
+pub(crate) struct Notification {
+    pub(crate) report: Report,
 }
 
 impl Reports {
@@ -87,9 +92,7 @@ impl Reports {
             self.peers.remove(&peer);
         } else if self.sent.insert(peer, incarnation) != Some(incarnation) {
             let report = self.own.clone();
-            let question = serde_json::to_vec(&Question::Version { report }).unwrap_or_default();
-            let ticket = 0;
-            cx.send(&[peer], &Message::Question { ticket, question });
+            cx.notify(&[peer], &Notification { report });
         }
     }
 
@@ -149,7 +152,7 @@ impl Reports {
         {
             return Err(Problem::new(code::REFUSED, obstacle.text, obstacle.next));
         }
-        if !request.yes && !crate::requests::dry_run::is_validation_only(ask) {
+        if !request.yes && !crate::base::client::is_validation_only(ask) {
             let what = format!("raising the protocol level to {level} cannot be undone");
             let next = "qctl cluster upgrade --yes";
             return Err(Problem::new(code::REFUSED, what, next));
@@ -177,7 +180,7 @@ pub(crate) fn version_problems(cx: &Context) -> Vec<String> {
 
 /// Rejects a joiner whose program does not support the cluster's protocol level. Any other joiner
 /// is returned to the caller.
-pub(super) fn refuse_if_too_old(cx: &Context, joiner: InvitedJoiner) -> Option<InvitedJoiner> {
+pub(crate) fn refuse_if_too_old(cx: &Context, joiner: InvitedJoiner) -> Option<InvitedJoiner> {
     let level = Level::new(cx.node.views().cluster.level);
     let request = serde_json::from_slice::<WithBuild<AnyRequest>>(joiner.request());
     if request.is_ok_and(|request| request.build.level() < level) {

@@ -92,7 +92,7 @@ impl Comparison<'_> {
             .filter_map(|(node, check)| Some(check.certificate?.finding(node, check.clock_ms)));
         let https_failures = self.self_checks().filter_map(|(node, check)| {
             let why = check.https_failure.as_ref()?;
-            Some(crate::status::certificate::failure_finding(node, why))
+            Some(crate::probes::certificate::failure_finding(node, why))
         });
         findings
             .chain(certificates)
@@ -136,7 +136,7 @@ impl Comparison<'_> {
 
     fn state_issues(&self) -> impl Iterator<Item = Issue> {
         self.self_checks().filter_map(|(node, check)| {
-            let text = crate::status::state_directory::describe(node, check.state_fault.as_ref()?);
+            let text = crate::probes::state_directory::describe(node, check.state_fault.as_ref()?);
             Some(Issue(
                 text,
                 format!("free up space on {node}, or repair that file system"),

@@ -14,18 +14,17 @@ mod warnings;
 pub(crate) use quorum_api::documents::{Check, Finding};
 pub(crate) use self_check::Look;
 
+use crate::base::client::Ask;
+use crate::base::peer_query::{Outcome, PeerQueries, Purpose, Query};
+use crate::base::{Context, EventSender, clock};
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
 use crate::history::latency::WorstLatencies;
-use crate::http::{Ask, HttpsServer};
+use crate::http::HttpsServer;
 use crate::membership::links::Links;
 use crate::membership::versions::Reports;
-use crate::queries::peer_query::PeerQueries;
-use crate::queries::peer_query::{Outcome, Purpose, Query};
-use crate::runtime::Context;
-use crate::runtime::{Event, clock};
+use crate::probes::state_directory;
 use crate::status::alerts::Alerts;
-use crate::status::state_directory;
 use findings::{CheckReply, Comparison};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -46,8 +45,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// The state of this node's own self-check.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct SelfCheck {
+    inbox: EventSender<Look>,
     /// The requesters of the running self-check; empty if none is running.
     requesters: Vec<(NodeNumber, u64)>,
     /// The result of this node's self-check. The node sends it once every peer address is
@@ -57,6 +57,15 @@ pub(crate) struct SelfCheck {
 }
 
 impl SelfCheck {
+    pub(crate) const fn new(inbox: EventSender<Look>) -> Self {
+        Self {
+            inbox,
+            requesters: Vec::new(),
+            own_result: None,
+            report_at: Instant::ZERO,
+        }
+    }
+
     /// Returns whether a result is waiting to be sent.
     pub(crate) const fn has_result(&self) -> bool {
         self.own_result.is_some()
@@ -86,7 +95,7 @@ impl SelfCheck {
             replica: cx.node.copy().database().clone(),
             disks: (set.cloned().collect(), disks.finder(cx)),
         };
-        let to = cx.inbox_tx.clone();
+        let to = self.inbox.clone();
         let alerts = alerts.problem_finder();
         let state = cx.places.state.clone();
         let look = move || {
@@ -94,7 +103,7 @@ impl SelfCheck {
             look.state_fault = state_directory::fault(&state);
             (look.alerts, look.networks) = (alerts(), warnings::own_networks());
             // If the service has exited, the result is not needed.
-            let _ended = to.send(Event::SelfCheckDone(Box::new(look)));
+            let _ended = to.send(look);
         };
         let thread = std::thread::Builder::new().name("look".into()).spawn(look);
         if thread.is_err() {
@@ -201,7 +210,7 @@ fn compare_self_checks(
     let online = members.map(|one| cx.name_of(one)).collect();
     let (views, versions) = (cx.node.views().clone(), versions.document(cx, hosting));
     let (cluster, seen_by) = (cx.seat.name.clone(), cx.name_of(cx.me));
-    let node_faults = crate::status::node_faults::findings(cx);
+    let node_faults = crate::base::node_faults::findings(cx);
     move || {
         let compared = Comparison {
             views: &views,

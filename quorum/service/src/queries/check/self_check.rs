@@ -1,8 +1,9 @@
 //! A node's self-check: its disk, clock, timers, networks, and the programs that its groups need.
 
-use super::takeover::{self, Timing};
+use super::takeover;
+use super::takeover::Timing;
 use crate::disks::Finder;
-use crate::status::certificate::CertificateDates;
+use crate::probes::certificate::CertificateDates;
 use qlog::Storage;
 use quorum_arbiter::internal::{memory, threads};
 use quorum_arbiter::lun::Lun;

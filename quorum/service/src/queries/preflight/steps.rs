@@ -3,12 +3,13 @@
 //! This node queries every member about all groups in the step. It then validates each group
 //! against the replies of the nodes that may run that group.
 
-use super::super::preflight::planned_resources::{self, Prospect, ProspectSeen};
+use super::super::preflight::planned_resources;
+use super::super::preflight::planned_resources::{Prospect, ProspectSeen};
 use super::super::preflight::units::{UnitSeen, unit_refusal};
 use super::PreflightQuery;
+use crate::base::Context;
 use crate::groups::copies::Replication;
 use crate::queries::preflight::is_group_running;
-use crate::runtime::Context;
 use quorum_api::admin::Problem;
 use quorum_core::change::{Revision, code};
 use quorum_core::database::Effect;
@@ -69,8 +70,8 @@ pub(super) fn step_refusal(
         let is_final = is_group_running(cx, &group) && all_are_members(cx, &query.only);
         let refusal = unit_refusal(&units).or_else(|| planned_resources::delegation_refusal(&seen));
         let refusal =
-            refusal.or_else(|| crate::groups::copies::location_refusal(&seen, all_have_answered));
-        let refusal = refusal.or_else(|| crate::groups::copies::stored_consent_refusal(&seen));
+            refusal.or_else(|| super::new_copies::location_refusal(&seen, all_have_answered));
+        let refusal = refusal.or_else(|| super::new_copies::stored_consent_refusal(&seen));
         let refusal = refusal.or_else(|| {
             let seen = all_have_answered.then_some(&seen)?;
             planned_resources::missing_script_refusal(seen).or_else(|| {
@@ -108,7 +109,9 @@ fn preflight_queries_by_group(
         }
         prospects
             .retain(|one| one.needs_node_check() || is_group_running(cx, name) || one.is_guest());
-        copies.may_replicate(cx, &prospects, &group.only)?;
+        if prospects.iter().any(Prospect::makes_copies) {
+            copies.may_replicate(cx, &group.only)?;
+        }
         let query = PreflightQuery {
             units: new_units(before, group),
             prospects,

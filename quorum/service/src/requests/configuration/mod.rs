@@ -29,6 +29,7 @@ mod write;
 
 use super::secrets::holds_secret;
 pub use super::secrets::is_secret;
+pub use crate::http::FILE_BYTES_MAX;
 #[doc(hidden)]
 pub use PlanningState as Outlook;
 #[doc(hidden)]
@@ -42,9 +43,6 @@ use quorum_core::change::configured;
 use quorum_core::database::{Database, Value};
 use quorum_core::views::{Field, FieldWriter, fields_of};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Maximum size of a configuration file. Even an export of the largest database fits.
-pub const FILE_BYTES_MAX: usize = 96 * 1024 * 1024;
 
 /// The TOML tables that hold named objects, in export order.
 pub const SECTIONS: [&str; 5] = ["nodes", "networks", "types", "alerts", "groups"];

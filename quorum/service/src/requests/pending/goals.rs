@@ -1,11 +1,10 @@
 //! Checks whether a change has had its intended effect, and explains why not.
 
-use super::super::changes::Goal;
 use super::instances;
+use crate::base::changes::Goal;
+use crate::base::{Context, clock};
 use crate::disks::hosting::Hosting;
 use crate::power;
-use crate::runtime::Context;
-use crate::runtime::clock;
 use crate::status::view;
 use crate::watchdog::requests as watchdog;
 use quorum_api::admin::Problem;

@@ -1,8 +1,8 @@
 //! When a change to a group with instances has had its effect.
 
-use super::super::changes::Goal;
 use super::goals;
-use crate::runtime::{Context, clock};
+use crate::base::changes::Goal;
+use crate::base::{Context, clock};
 use crate::status::instances::{states, summary};
 use crate::status::view::online_group_fault;
 use quorum_api::admin::Problem;

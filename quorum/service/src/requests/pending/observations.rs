@@ -1,9 +1,9 @@
 //! The observations from which the core decides whether a request is complete.
 
 use super::{PendingRequests, Requester, goals};
+use crate::base::Context;
+use crate::base::changes::Goal;
 use crate::membership::links::Links;
-use crate::requests::changes::Goal;
-use crate::runtime::Context;
 use quorum_core::completion::Observations;
 use quorum_core::ids::Position;
 use quorum_core::update::Reached;

@@ -3,8 +3,8 @@
 //! Each program and URL has its own thread, so one that hangs delays no other.
 
 use super::{Agent, AlertConfig, AlertOrigin, SHUTDOWN_POLL_INTERVAL, environment, webhook};
-use crate::runtime::clock;
-use crate::runtime::journal::{Event, unix_micros};
+use crate::base::clock;
+use crate::base::journal::{Event, unix_micros};
 use quorum_arbiter::host::now;
 use quorum_core::alarms::{Failure, Loss, Outbox};
 use quorum_core::ids::NodeNumber;

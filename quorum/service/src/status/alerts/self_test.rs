@@ -2,14 +2,11 @@
 //! `qctl cluster check`.
 
 use super::{Agent, AlertOrigin, Alerts, RUN_TIMEOUT, webhook};
-use crate::http::Ask;
-use crate::queries::peer_query::PeerQueries;
-use crate::queries::peer_query::Purpose;
-use crate::queries::question::{Question, Replies};
-use crate::requests::reads::not_found_error;
-use crate::runtime::Context;
-use crate::runtime::clock;
-use crate::runtime::journal::{Event, time_text};
+use crate::base::client::{Ask, not_found_error};
+use crate::base::journal::{Event, time_text};
+use crate::base::peer_query::{PeerQueries, Purpose};
+use crate::base::question::{Question, Replies};
+use crate::base::{Context, clock};
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{AlertTest, TestAlerts};

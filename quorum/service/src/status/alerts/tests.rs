@@ -1,7 +1,7 @@
 //! Tests of the environment that alert agents receive, including a run of one of Debian's agents.
 
 use super::{Agent, AlertOrigin, environment};
-use crate::runtime::journal::Event;
+use crate::base::journal::Event;
 use quorum_core::views::EVENTS;
 use serde_json::json;
 use std::collections::BTreeMap;

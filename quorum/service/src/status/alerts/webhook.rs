@@ -4,7 +4,7 @@
 //! URL contains a secret, so it is passed to `curl` on standard input and never appears in
 //! arguments or messages.
 
-use crate::runtime::journal::Event;
+use crate::base::journal::Event;
 use quorum_core::alarms::Failure;
 use quorum_net::files;
 use serde_json::json;

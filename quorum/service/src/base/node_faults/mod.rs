@@ -1,0 +1,189 @@
+//! Shares the faults that each node finds on its own host.
+//!
+//! A node sends its [`Report`] directly to every peer when the report changes, and on each new
+//! connection. The report therefore needs no owner and no log, and older programs ignore it.
+//! It informs operators only: no decision depends on it.
+
+mod fault;
+
+pub(crate) use fault::{Describe, NodeFault, Reporter};
+
+use crate::base::Context;
+use crate::base::question::Question;
+use crate::status::health::{Kind, Problem};
+use quorum_api::documents::Finding;
+use quorum_arbiter::host::now;
+use quorum_core::Instant;
+use quorum_core::ids::NodeNumber;
+use quorum_core::node::Message;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const SEND_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Maximum number of faults that are kept from one reporter.
+const REPORTER_FAULTS_MAX: usize = 64;
+
+/// Maximum number of faults that are kept from one node.
+const NODE_FAULTS_MAX: usize = 512;
+
+/// Maximum number of faults that `status` lists. A lost fabric affects every node.
+const LISTED_MAX: usize = 20;
+
+/// The faults of one incarnation of a node.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    incarnation: u64,
+    /// A sequence number, because a new connection can overtake the previous one.
+    number: u64,
+    #[serde(deserialize_with = "fault::deserialize_all")]
+    faults: Vec<NodeFault>,
+    /// The host ID of a node that may import a ZFS pool.
+    host_id: Option<u32>,
+}
+
+/// This node's faults, and the reports of all nodes.
+#[derive(Default)]
+pub(crate) struct NodeFaults {
+    own: BTreeMap<Reporter, Vec<NodeFault>>,
+    host_id: Option<u32>,
+    has_changed: bool,
+    next_send: Instant,
+    reports: BTreeMap<NodeNumber, Report>,
+    /// The peers that have been sent this node's current report.
+    informed: BTreeSet<NodeNumber>,
+}
+
+impl NodeFaults {
+    /// Replaces the faults that one part of this node reports.
+    pub(crate) fn set(&mut self, reporter: Reporter, faults: impl IntoIterator<Item = NodeFault>) {
+        let faults = Vec::from_iter(faults.into_iter().take(REPORTER_FAULTS_MAX));
+        let known = self.own.entry(reporter).or_default();
+        self.has_changed |= *known != faults;
+        *known = faults;
+    }
+
+    pub(crate) fn on_reconnected(&mut self, peer: NodeNumber) {
+        self.informed.remove(&peer);
+    }
+}
+
+/// Updates this node's report, and sends it to the peers that lack it.
+pub(crate) fn poll(cx: &mut Context) {
+    if cx.node_faults.has_changed
+        && let Some(state) = cx.node.states().get(&cx.me)
+    {
+        let last = cx.node_faults.reports.get(&cx.me);
+        let report = Report {
+            incarnation: state.life.0,
+            number: last.map_or(0, |last| last.number + 1),
+            faults: cx.node_faults.own.values().flatten().cloned().collect(),
+            host_id: cx.node_faults.host_id,
+        };
+        on_report(cx, cx.me, report);
+        cx.node_faults.has_changed = false;
+        cx.node_faults.informed.clear();
+    }
+    if now() >= cx.node_faults.next_send {
+        cx.node_faults.next_send = now() + SEND_INTERVAL;
+        publish(cx);
+    }
+}
+
+fn publish(cx: &mut Context) {
+    let NodeFaults {
+        reports, informed, ..
+    } = &mut cx.node_faults;
+    let Some(report) = reports.get(&cx.me) else {
+        return;
+    };
+    let peers = cx.node.others().map(|peer| peer.node);
+    let due: Vec<_> = peers.filter(|peer| informed.insert(*peer)).collect();
+    if !due.is_empty() {
+        let report = report.clone();
+        let question = serde_json::to_vec(&Question::NodeFaults { report }).unwrap_or_default();
+        cx.send(
+            &due,
+            &Message::Question {
+                ticket: 0,
+                question,
+            },
+        );
+    }
+}
+
+/// Stores a node's report, and logs each fault that has begun or ended.
+pub(crate) fn on_report(cx: &mut Context, from: NodeNumber, mut report: Report) {
+    report.faults.truncate(NODE_FAULTS_MAX);
+    let last = cx.node_faults.reports.get(&from);
+    let before = match last.filter(|last| last.incarnation == report.incarnation) {
+        Some(last) if last.number >= report.number => return,
+        Some(last) => &last.faults[..],
+        None => &[],
+    };
+    let node = cx.name_of(from);
+    for ended in before.iter().filter(|one| one.has_ended(&report.faults)) {
+        cx.journal.log_event(ended.wording().end_event(&node));
+    }
+    for begun in report.faults.iter().filter(|one| !one.is_among(before)) {
+        cx.journal.log_event(begun.wording().event(&node));
+    }
+    cx.node_faults.reports.insert(from, report);
+}
+
+/// Publishes this node's host ID, and returns the name of a lower-numbered node that has it too.
+pub(crate) fn compare_host_id(cx: &mut Context, id: Option<u32>) -> Option<String> {
+    cx.node_faults.has_changed |= cx.node_faults.host_id != id;
+    cx.node_faults.host_id = id;
+    current_reports(cx)
+        .find(|(node, report)| **node < cx.me && id.is_some() && report.host_id == id)
+        .map(|(node, _)| cx.name_of(*node))
+}
+
+fn current_reports(cx: &Context) -> impl Iterator<Item = (&NodeNumber, &Report)> {
+    cx.node_faults.reports.iter().filter(|(node, report)| {
+        **node == cx.me
+            || cx.node.peer(**node).is_some_and(|peer| {
+                peer.is_there && peer.life.is_some_and(|life| life.0 == report.incarnation)
+            })
+    })
+}
+
+/// Returns the faults of the nodes that are running, each with its node's name.
+pub(crate) fn current(cx: &Context) -> impl Iterator<Item = (String, &NodeFault)> {
+    current_reports(cx).flat_map(move |(node, report)| {
+        report
+            .faults
+            .iter()
+            .map(move |one| (cx.name_of(*node), one))
+    })
+}
+
+/// Returns the problems for `status`.
+pub(crate) fn problems(cx: &Context) -> Vec<Problem> {
+    let mut faults = Vec::from_iter(current(cx).map(|(node, one)| (node, one.wording())));
+    faults.retain(|(_, fault)| !fault.is_warning());
+    faults.sort_by_key(|(_, fault)| fault.is_minor());
+    let listed = faults.iter().take(LISTED_MAX);
+    let mut problems =
+        Vec::from_iter(listed.map(|(node, one)| Kind::Other.with(one.problem(node))));
+    if faults.len() > LISTED_MAX {
+        let count = faults.len();
+        let text = format!("the nodes have {count} faults in all: qctl cluster check lists them");
+        problems.push(Kind::Other.with(text));
+    }
+    problems
+}
+
+/// Returns the findings for `cluster check`.
+pub(crate) fn findings(cx: &Context) -> Vec<Finding> {
+    let findings = current(cx).map(|(node, fault)| Finding {
+        about: fault.wording().topic().to_owned(),
+        good: false,
+        text: fault.wording().describe(&node),
+        next: Some(fault.wording().next_step(&node)),
+    });
+    findings.collect()
+}

@@ -1,0 +1,201 @@
+//! Checks that this member can reach what it would need as the owner: the quorum disks and the
+//! other members.
+//!
+//! The node publishes each unreachable disk or member in its state, as a *gap*. Every node can then
+//! take gaps into account in `status`, in forecasts, and when choosing the next owner.
+
+use crate::base::Context;
+use crate::disks::hosting::{Hosting, votes};
+use crate::disks::{Disks, Finder};
+use crate::membership::links::Links;
+use crate::membership::references::ReferenceProber;
+use crate::probes::missing_mounts::MountCheck;
+use crate::probes::state_directory::Watcher;
+use quorum_arbiter::host::now;
+use quorum_core::Instant;
+use quorum_core::ids::NodeNumber;
+use quorum_core::membership::Role;
+use quorum_core::node::Interface;
+use quorum_core::placement::Gap;
+use quorum_core::views::DiskPlace;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a failure must last before it is reported. This is longer than the owner needs to
+/// record a lost node.
+const REPORT_FAILURE_AFTER: Duration = Duration::from_secs(4);
+
+/// Approximate interval between probes of a shared disk, counted across all members so that the
+/// load does not grow with the cluster.
+const PROBE_PAUSE_PER_NODE: Duration = Duration::from_secs(2);
+const PROBE_PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
+
+/// A new member, or the member of a new owner, first probes after this time plus a part of the
+/// spread. Until then, `status` cannot know that it lacks a disk.
+const FIRST_PROBE_AFTER: Duration = Duration::from_secs(6);
+const FIRST_PROBE_SPREAD: Duration = Duration::from_secs(16);
+
+#[derive(Default)]
+pub(crate) struct ReachabilityGaps {
+    next_poll: Instant,
+    /// The unreachable members, each with the time at which it became unreachable.
+    unreached: BTreeMap<NodeNumber, Instant>,
+    /// The probes of the shared disks, by world-wide name.
+    probes: BTreeMap<String, Probe>,
+    found: BTreeMap<Gap, String>,
+    state_directory: Watcher,
+    mounts: MountCheck,
+    pub(crate) references: ReferenceProber,
+}
+
+impl ReachabilityGaps {
+    pub(crate) fn start(state_directory: &std::path::Path) -> std::io::Result<Self> {
+        Ok(Self {
+            state_directory: Watcher::start(state_directory.to_owned())?,
+            ..Self::default()
+        })
+    }
+
+    /// Returns the gaps and the reports on references as entries for the node's list of networks.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (String, Interface)> {
+        self.found
+            .iter()
+            .map(|(gap, why)| gap.entry(why.clone()))
+            .chain(self.references.entries())
+    }
+}
+
+/// Checks that one shared disk responds. The query neither needs nor affects a reservation.
+struct Probe {
+    /// When the next probe is due, or when the running one started.
+    probe_at: Instant,
+    answer: Option<Receiver<Result<(), String>>>,
+    /// When the current run of failed probes began, and its first error.
+    failure: Option<(Instant, String)>,
+}
+
+impl Probe {
+    fn advance(&mut self, finder: impl FnOnce() -> Finder, place: &DiskPlace, pause: Duration) {
+        let at = now();
+        match self.answer.as_ref().map(Receiver::try_recv) {
+            Some(Err(TryRecvError::Empty)) => {}
+            Some(answer) => {
+                let failed = answer.ok().and_then(Result::err);
+                let first = failed.map(|why| (self.probe_at, why));
+                self.failure = first.map(|first| self.failure.take().unwrap_or(first));
+                let is_healthy = self.failure.is_none();
+                self.probe_at = at
+                    + if is_healthy {
+                        pause
+                    } else {
+                        PROBE_PAUSE_AFTER_FAILURE
+                    };
+                self.answer = None;
+            }
+            None if at >= self.probe_at => {
+                let ((sender, answer), finder, place) = (channel(), finder(), place.clone());
+                let ask = move || drop(sender.send(finder.probe(&place)));
+                // If the thread cannot be spawned, the channel closes, and the next probe follows
+                // after the pause.
+                drop(
+                    std::thread::Builder::new()
+                        .name("disk-probe".into())
+                        .spawn(ask),
+                );
+                (self.probe_at, self.answer) = (at, Some(answer));
+            }
+            None => {}
+        }
+    }
+
+    fn lasting_failure(&self) -> Option<String> {
+        let (since, why) = self.failure.clone()?;
+        (now() >= since + REPORT_FAILURE_AFTER).then_some(why)
+    }
+}
+
+impl ReachabilityGaps {
+    /// Updates the report of the disks and members that this node cannot reach. Only members report
+    /// such gaps.
+    pub(crate) fn poll(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        disks: &Disks,
+        hosting: &Hosting,
+        certificate_fault: impl FnOnce() -> Option<String>,
+    ) {
+        if self.references.poll(cx) {
+            links.update_networks(cx, self.entries());
+        }
+        let at = now();
+        if at < self.next_poll {
+            return;
+        }
+        self.next_poll = at + POLL_INTERVAL;
+        let mut found = BTreeMap::from_iter(self.state_directory.gap());
+        found.extend(certificate_fault().map(|why| (Gap::Certificate, why)));
+        found.extend(crate::power::status::gaps(cx));
+        found.extend(self.mounts.poll(cx));
+        if let Role::Member { owner } = cx.node.role(at) {
+            found.extend(self.unreached_members(cx, owner));
+            found.extend(hosting.unreached_hosted_disks(cx, REPORT_FAILURE_AFTER));
+            if cx.node.views().uses_disk(&cx.seat.own_name) {
+                found.extend(self.unreached_shared_disks(cx, disks));
+            }
+        } else {
+            self.unreached.clear();
+            self.probes.clear();
+        }
+        if found != self.found {
+            self.found = found;
+            links.has_unreported_change = true;
+        }
+    }
+
+    fn unreached_members(&mut self, cx: &Context, owner: NodeNumber) -> Vec<(Gap, String)> {
+        let (at, before) = (now(), std::mem::take(&mut self.unreached));
+        let nodes = cx.node.views().nodes.values();
+        let members = nodes.filter(|node| node.life.is_some() && !node.evicted);
+        let mut gaps = Vec::new();
+        for node in members.filter(|node| ![cx.me, owner].contains(&node.number)) {
+            let has_heartbeats = cx.node.peer(node.number).is_some_and(|peer| peer.has_link);
+            if has_heartbeats && cx.node.is_connected(node.number) {
+                continue;
+            }
+            let since = before.get(&node.number).copied().unwrap_or(at);
+            self.unreached.insert(node.number, since);
+            let address = node.addresses.first().and_then(|text| text.parse().ok());
+            if let Some(address) = address.filter(|_| at >= since + REPORT_FAILURE_AFTER) {
+                let port = SocketAddr::port(&address).saturating_add(u16::from(has_heartbeats));
+                let why = format!("check that UDP port {port} is open between them");
+                gaps.push((Gap::Node(node.name.clone()), why));
+            }
+        }
+        gaps
+    }
+
+    fn unreached_shared_disks(&mut self, cx: &Context, disks: &Disks) -> Vec<(Gap, String)> {
+        let nodes = u32::try_from(cx.node.views().nodes.len()).unwrap_or(u32::MAX);
+        let pause = PROBE_PAUSE_PER_NODE * nodes;
+        let first_pause = FIRST_PROBE_AFTER + FIRST_PROBE_SPREAD * u32::from(cx.me.0) / 256;
+        let mut before = std::mem::take(&mut self.probes);
+        let mut gaps = Vec::new();
+        for place in votes::shared_disks(cx) {
+            let mut probe = before.remove(&place.wwid).unwrap_or_else(|| Probe {
+                probe_at: now() + pause.min(first_pause),
+                answer: None,
+                failure: None,
+            });
+            probe.advance(|| disks.finder(cx), &place, pause);
+            let gap = || Gap::Disk(place.wwid.clone());
+            gaps.extend(probe.lasting_failure().map(|why| (gap(), why)));
+            self.probes.insert(place.wwid, probe);
+        }
+        gaps
+    }
+}

@@ -1,0 +1,94 @@
+//! Reports declared storage that is not mounted on a node, before a failover needs it.
+//!
+//! A group would otherwise start on an empty mount point. A mistyped path would leave the real
+//! mount without a gate.
+
+use crate::base::Context;
+use crate::status::health::{Kind, Problem};
+use quorum_arbiter::host::now;
+use quorum_core::Instant;
+use quorum_core::fencing::UnfencedStorage;
+use quorum_core::placement::{Gap, Seen};
+use quorum_core::views::{Group, Subset, Views};
+use quorum_resources::unfenced::local_paths;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Maximum number of paths that one node reports, which bounds the size of its state.
+const REPORTED_MAX: usize = 8;
+
+/// Checks this node's mounts periodically, on a thread because reading a link can block.
+#[derive(Default)]
+pub(crate) struct MountCheck {
+    next: Instant,
+    running: Option<JoinHandle<Vec<String>>>,
+    missing: Vec<String>,
+}
+
+impl MountCheck {
+    /// Starts a check if one is due, and returns the result of the last one.
+    pub(crate) fn poll(&mut self, cx: &Context) -> impl Iterator<Item = (Gap, String)> {
+        if let Some(thread) = self.running.take_if(|thread| thread.is_finished()) {
+            self.missing = thread.join().unwrap_or_default();
+        }
+        if self.running.is_none() && now() >= self.next {
+            self.next = now() + CHECK_INTERVAL;
+            let views = cx.node.views();
+            if views
+                .groups_in(Subset::WithDeclaredStorage)
+                .next()
+                .is_some()
+            {
+                let (views, me) = (views.clone(), cx.name_of(cx.me));
+                let thread = Builder::new().name("mount-check".into());
+                self.running = thread
+                    .spawn(move || local_paths(required_paths(&views, &me)))
+                    .ok();
+            } else {
+                self.missing.clear();
+            }
+        }
+        let reported = self.missing.iter().take(REPORTED_MAX);
+        reported.map(|path| (Gap::Mount(path.clone()), "is not mounted".to_owned()))
+    }
+}
+
+/// Returns the paths that `node` must have mounted for the groups that it may have to run.
+fn required_paths(views: &Views, node: &String) -> BTreeSet<String> {
+    views
+        .groups_in(Subset::WithDeclaredStorage)
+        .filter(|group| group.wanted && (group.only.is_empty() || group.only.contains(node)))
+        .flat_map(paths_mounted_by_host)
+        .collect()
+}
+
+/// Returns the group's declared paths, except those that its own resources mount.
+fn paths_mounted_by_host(group: &Group) -> Vec<String> {
+    let (mut own, mut declared) = (Vec::new(), Vec::new());
+    for storage in group.unfenced_storage() {
+        match (group.implies_storage(&storage), storage) {
+            (true, UnfencedStorage::Path(path)) => own.push(path),
+            (false, UnfencedStorage::Path(path)) => declared.push(path),
+            _ => {}
+        }
+    }
+    declared.retain(|path| !own.iter().any(|mount| Path::new(path).starts_with(mount)));
+    declared
+}
+
+pub(crate) fn problems(seen: &Seen) -> impl Iterator<Item = Problem> {
+    let members = seen.nodes.iter().filter(|(_, node)| node.member);
+    members.flat_map(|(name, node)| {
+        node.gaps().filter_map(move |(gap, why)| {
+            let Gap::Mount(path) = gap else { return None };
+            Some(Kind::Other.with(format!(
+                "the unfenced storage {path} {why} on {name}; mount it, or correct the group's \
+                 setting unfenced_storage"
+            )))
+        })
+    })
+}

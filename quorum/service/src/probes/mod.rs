@@ -1,0 +1,9 @@
+//! Periodic checks of what this node needs to run groups and to take over.
+
+pub(crate) mod certificate;
+pub(crate) mod disk_health;
+pub(crate) mod gaps;
+pub(crate) mod host_rules;
+pub(crate) mod missing_mounts;
+pub(crate) mod state_directory;
+pub(crate) mod validity;

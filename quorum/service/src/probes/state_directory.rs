@@ -1,0 +1,75 @@
+//! Detects a state directory that is full or read-only.
+//!
+//! Such a node keeps working, but stores neither its replica nor its journal. It reports the fault
+//! as a gap in its state, so that every node shows it.
+
+use nix::sys::statvfs::{FsFlags, statvfs};
+use quorum_core::placement::{Gap, Seen};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// Free space below which a directory counts as full.
+const FREE_BYTES_MIN: u128 = 1 << 20;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Returns why nothing can be stored in the directory. May block on its file system.
+pub(crate) fn fault(directory: &Path) -> Option<String> {
+    let found = statvfs(directory).ok()?;
+    let free_bytes = u128::from(found.blocks_available()) * u128::from(found.fragment_size());
+    // A file system without a limit reports a total of zero.
+    let why = if found.flags().contains(FsFlags::ST_RDONLY) {
+        "is read-only"
+    } else if found.blocks() > 0 && free_bytes < FREE_BYTES_MIN {
+        "is full"
+    } else if found.files() > 0 && found.files_available() == 0 {
+        "has no free inodes"
+    } else {
+        return None;
+    };
+    Some(format!("{} {why}", directory.display()))
+}
+
+pub(crate) fn describe(node: &str, fault: &str) -> String {
+    format!("{node} cannot store its state: {fault}")
+}
+
+/// Returns a problem for each node that reports a fault.
+pub(crate) fn problems(seen: &Seen) -> impl Iterator<Item = String> {
+    seen.nodes.iter().filter_map(|(name, node)| {
+        let (_, fault) = node.gaps().find(|(gap, _)| *gap == Gap::StateDirectory)?;
+        Some(describe(name, fault))
+    })
+}
+
+/// Checks a directory on its own thread, until it is dropped.
+#[derive(Default)]
+pub(crate) struct Watcher(Arc<Mutex<Option<String>>>);
+
+impl Watcher {
+    pub(crate) fn start(directory: PathBuf) -> io::Result<Self> {
+        let watcher = Self::default();
+        let shared = Arc::downgrade(&watcher.0);
+        std::thread::Builder::new()
+            .name("qctl-space".into())
+            .spawn(move || {
+                while let Some(latest) = shared.upgrade() {
+                    let found = fault(&directory);
+                    *latest.lock().unwrap_or_else(PoisonError::into_inner) = found;
+                    std::thread::sleep(CHECK_INTERVAL);
+                }
+            })?;
+        Ok(watcher)
+    }
+
+    pub(crate) fn gap(&self) -> Option<(Gap, String)> {
+        let fault = self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()?;
+        Some((Gap::StateDirectory, fault))
+    }
+}

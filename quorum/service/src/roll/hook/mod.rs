@@ -1,0 +1,132 @@
+//! This node's work in a roll: runs the command, reboots, runs the check, and reports to the owner.
+//!
+//! ```text
+//!   node's thread ─► worker thread ─► runner, in a unit of its own ─► the command
+//!                          ▲                     │
+//!                          └─────── notes ◄──────┘
+//! ```
+//!
+//! [`quorum_core::roll::runner`] decides the steps.
+
+mod host;
+mod notes;
+pub mod runner;
+mod worker;
+
+use crate::base::Context;
+use host::Host;
+use quorum_arbiter::host::node_files::Places;
+use quorum_arbiter::host::now;
+use quorum_core::Instant;
+use quorum_core::change::Verb;
+use quorum_core::ids::Position;
+use quorum_core::roll::runner::Work;
+use quorum_core::roll::{Outcome, Reboot, Stage};
+use std::io;
+use std::path::PathBuf;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
+use worker::{Job, Order};
+
+/// Pause between two readings of the notes, and between two reports.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Pause between two runs of the check.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The node's handle to the worker thread.
+///
+/// The worker takes one step for each order, and at most one order is outstanding. It therefore
+/// never acts on a stage or a lease that the node saw long ago.
+pub(crate) struct RollWorker {
+    orders: Sender<Order>,
+    replies: Receiver<Option<Outcome>>,
+    /// The stage of the outstanding order, and the pause after its reply.
+    outstanding: Option<(Position, Duration)>,
+    next_order: Instant,
+}
+
+impl RollWorker {
+    pub(crate) fn start(program: PathBuf, places: &Places) -> io::Result<Self> {
+        let host = Host::new(program, places.clone());
+        let ((orders, inbox), (outbox, replies)) = (channel(), channel());
+        let thread = std::thread::Builder::new().name("roll".into());
+        thread.spawn(move || {
+            for order in inbox {
+                let _ended = outbox.send(worker::execute(&host, &order));
+            }
+        })?;
+        Ok(Self {
+            orders,
+            replies,
+            outstanding: None,
+            next_order: Instant::ZERO,
+        })
+    }
+
+    /// Reports the worker's reply, and gives it the next order when one is due.
+    pub(crate) fn poll(&mut self, cx: &mut Context) {
+        if let Some((at, pause)) = self.outstanding {
+            let Ok(reply) = self.replies.try_recv() else {
+                return;
+            };
+            (self.outstanding, self.next_order) = (None, now() + pause);
+            if let Some(outcome) = reply {
+                report(cx, at, outcome);
+            }
+        } else if now() >= self.next_order
+            && let Some((at, order)) = current_order(cx)
+        {
+            let pause = match order {
+                Order::Step { .. } => POLL_INTERVAL,
+                Order::Check(_) => CHECK_INTERVAL,
+            };
+            self.outstanding = Some((at, pause));
+            let _ended = self.orders.send(order);
+        }
+    }
+}
+
+/// Returns the position of this node's stage and the order for it, if there is work to do.
+fn current_order(cx: &Context) -> Option<(Position, Order)> {
+    let views = cx.node.views();
+    let roll = views.open_roll()?;
+    let node = cx.node.name_of(cx.me)?;
+    let turn = views.nodes.get(node)?.turn.as_ref()?;
+    let job = |command: &[String]| Job {
+        id: format!("{}-{}", cx.seat.cluster, turn.at),
+        cluster: cx.seat.name.clone(),
+        node: node.to_owned(),
+        command: command.to_vec(),
+        reboots_if_needed: roll.spec.reboot == Reboot::IfNeeded,
+    };
+    let step = |work| {
+        turn.outcome.is_none().then(|| Order::Step {
+            work,
+            job: job(&roll.spec.command),
+            has_restarted: turn.predates(&cx.node),
+            has_lease: cx.node.lease().acts(now()),
+        })
+    };
+    let check = &roll.spec.check;
+    let order = match turn.stage {
+        Stage::Run => step(Work::Command),
+        Stage::Reboot => step(Work::Reboot),
+        Stage::Return => (!check.is_empty()).then(|| Order::Check(job(check))),
+        Stage::Pending | Stage::Drain | Stage::Failback | Stage::Done | Stage::Skipped => None,
+    };
+    Some((turn.at, order?))
+}
+
+/// Proposes a record of the outcome, unless the database has it or the stage is over.
+fn report(cx: &mut Context, at: Position, outcome: Outcome) {
+    let name = cx.name_of(cx.me);
+    let node = cx.node.views().nodes.get(name.as_str());
+    let turn = node.and_then(|node| node.turn.as_ref());
+    let is_new = turn.is_some_and(|turn| turn.at == at && turn.outcome.as_ref() != Some(&outcome));
+    if is_new && cx.node.lease().acts(now()) {
+        let node = name.clone();
+        let verb = Verb::RecordRoll { node, at, outcome };
+        cx.propose(verb, name, String::new());
+    }
+}
