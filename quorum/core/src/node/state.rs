@@ -284,14 +284,14 @@ pub(super) fn build_planner_input<'a>(
     seen
 }
 
-/// Returns whether `node` still reports a run of a group with unfenced storage that has failed over.
+/// Returns whether `node` still reports a run of a group with unfenced storage that has moved away.
 /// The node has to end that run and drain its writes before it can take the group back.
 fn is_superseded(views: &Views, group: &str, node: &str, report: &Report) -> bool {
     !matches!(report.stage, GroupStage::Stopped | GroupStage::Unable)
         && views.groups.get(group).is_some_and(|group| {
             let present = group.assignment.as_ref();
             group.fencing_wait.is_some()
-                && group.migration.is_none()
+                && group.migration_copy_node().is_none()
                 && present.is_some_and(|one| one.node != node && one.at > report.assignment)
         })
 }

@@ -137,7 +137,11 @@ impl<'a> Board<'a> {
             Stage::Switched => {
                 let failed = self.seen.groups.get(&group.name)?.failed.as_ref();
                 let has_failed = failed.is_some_and(|failed| failed.assignment == present.at);
-                if !self.is_online(group, present) && !has_failed {
+                // The guest can move straight back once the source has ended its run. That wait
+                // ends with `back`, when the guest has stayed online.
+                let mut source = group.back.iter();
+                let awaits_source = source.any(|node| self.seen.is_stuck(&group.name, node));
+                if (awaits_source || !self.is_online(group, present)) && !has_failed {
                     return None;
                 }
                 let mut draft = OrderBuilder::for_group(self, group, "migration");
