@@ -36,6 +36,7 @@
 mod buffer;
 mod catalogue;
 mod claim;
+mod compat;
 mod error;
 mod frame;
 mod guards;
@@ -66,10 +67,10 @@ pub use ids::{Epoch, Generation, LogId, Lsn};
 pub use layout::{Format, FormatError, Layout, MAX_OBJECT_BYTES, MAX_OBJECTS, MAX_RECORD_BYTES};
 pub use log::{Log, Position, Ticket, create, create_with};
 #[doc(hidden)]
-pub use prefetch_checkpoint as look_ahead;
-#[doc(hidden)]
 pub use recover::open_with;
 pub use recover::{Entry, Note, Recovered, Replay, Root, open, peek, prefetch_checkpoint};
 pub use salvage::{SalvageError, Salvaged, salvage};
 pub use storage::Storage;
 pub use superblock::{Cluster, Parked};
+
+compat::aliases!(crate);

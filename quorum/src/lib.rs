@@ -19,13 +19,13 @@
 //! With the default features the crate provides only arbitration: threads and bounded queues,
 //! without TLS, HTTP or an async runtime.
 
+mod compat;
+
 /// The arbiter takes a shared disk, and defends it for as long as the application feeds the
 /// arbiter. It also reports when its proof of ownership expires.
 ///
 /// [`quorum_arbiter::arbiter`] explains the design.
 pub mod arbiter {
-    #[doc(hidden)]
-    pub use ArbiterEvent as Happening;
     #[doc(hidden)]
     pub use quorum_arbiter::arbiter::internal;
     pub use quorum_arbiter::arbiter::{
@@ -33,6 +33,7 @@ pub mod arbiter {
         SerialNotice, Settings, Stage, Stall, StartError, WatchdogError, WatchdogOptions,
         make_thread_urgent, now, runtime_dir, state_dir,
     };
+    crate::compat::aliases!(arbiter);
 }
 
 /// Inspects this host's block devices: their content and their users.
@@ -50,13 +51,10 @@ pub mod block {
     /// Detects whether a block device still has a live file system, regardless of where it is
     /// mounted. Also finds what keeps the device busy.
     pub mod in_use {
-        #[doc(hidden)]
-        pub use describe_claimant as claimed;
-        #[doc(hidden)]
-        pub use describe_device_users as keepers;
         pub use quorum_arbiter::block::in_use::{
             Mounted, describe_claimant, describe_device_users, is_claimed, mounted_in, processes,
         };
+        crate::compat::aliases!(block::in_use);
     }
 }
 
@@ -84,25 +82,12 @@ pub mod keeper {
     #[cfg(feature = "cluster")]
     #[doc(hidden)]
     pub use crate::monitor;
-    #[doc(hidden)]
-    pub use CommandUpdate as Fate;
-    #[doc(hidden)]
-    pub use DEADLINE_EXPIRED_ERRNO as UNPROVED;
-    #[doc(hidden)]
-    pub use DeadlineAction as AtTheEnd;
-    #[doc(hidden)]
-    pub use KeeperArgs as Charge;
-    #[doc(hidden)]
-    pub use SpawnedChild as Own;
-    #[doc(hidden)]
-    pub use SupervisedCommand as Kept;
-    #[doc(hidden)]
-    pub use catch_sigterm as hear_term;
     pub use quorum_arbiter::keeper::{
         Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Freezing, Job, KeeperArgs,
         ROLE, Report, SpawnedChild, SupervisedCommand, begin_session, catch_sigterm,
         default_sigchld, die_with_parent, keep, unblock_signals,
     };
+    crate::compat::aliases!(keeper);
 }
 
 /// The built-in resource types: addresses, file systems, units, agents.
@@ -110,14 +95,6 @@ pub mod keeper {
 /// [`quorum_resources::kinds`] explains the design.
 #[cfg(feature = "cluster")]
 pub mod kinds {
-    #[doc(hidden)]
-    pub use CheckTrigger as Ring;
-    #[doc(hidden)]
-    pub use ParameterInfo as Detail;
-    #[doc(hidden)]
-    pub use ResourceTypeInfo as About;
-    #[doc(hidden)]
-    pub use look_up_type as about;
     #[doc(inline)]
     pub use quorum_resources::kinds::description;
     #[doc(hidden)]
@@ -144,8 +121,7 @@ pub mod kinds {
         pub use quorum_resources::kinds::unit::{
             adopt, exists, is_enabled, new, release, stop_stray_service,
         };
-        #[doc(hidden)]
-        pub use stop_stray_service as keep_off;
+        crate::compat::aliases!(kinds::unit);
     }
 
     #[doc(hidden)]
@@ -154,8 +130,7 @@ pub mod kinds {
             Definition, HandOver, MOVED_LIVE, check_change, disable_autostart, enable_autostart,
             has_autostart, needs_waiver, new, parts_pending_reboot, read_local_definition,
         };
-        #[doc(hidden)]
-        pub use read_local_definition as defined_here;
+        crate::compat::aliases!(kinds::vm);
     }
 
     /// A resource's worker: a process in the group that starts the resource, checks it
@@ -168,6 +143,7 @@ pub mod kinds {
     pub mod address {
         pub use quorum_resources::kinds::address::new;
     }
+    crate::compat::aliases!(kinds);
 }
 
 /// The owner's access to a quorum disk's log. The owner claims the log after the barrier, resumes
@@ -175,9 +151,8 @@ pub mod kinds {
 ///
 /// [`quorum_arbiter::log`] explains the design.
 pub mod log {
-    #[doc(hidden)]
-    pub use ExpectedCluster as Wanted;
     pub use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, ParkError, claim, park};
+    crate::compat::aliases!(log);
 }
 
 #[doc(inline)]
@@ -186,14 +161,11 @@ pub use quorum_arbiter::lun;
 #[doc(hidden)]
 #[cfg(feature = "cluster")]
 pub mod monitor {
-    #[doc(hidden)]
-    pub use MonitorUpdate as News;
-    #[doc(hidden)]
-    pub use has_groups_systemd_unit as has_home;
     pub use quorum_resources::monitor::{
         Client, ClientError, Monitor, MonitorUpdate, Program, ROLE, Refusal, Settings, Start,
         State, Status, end_everything, has_groups_systemd_unit, siblings,
     };
+    crate::compat::aliases!(monitor);
 }
 
 /// The parts of the cluster service around its decision logic: authentication, communication
@@ -212,9 +184,6 @@ pub mod service {
     /// The administration interface: HTTP/1 and JSON on a Unix socket, for `qctl` and other local
     /// programs.
     pub mod admin {
-        #[cfg(feature = "cluster")]
-        #[doc(hidden)]
-        pub use RequesterIdentity as Who;
         pub use quorum_api::admin::{
             AdminClient, AdminError, Lines, Outcome, Problem, Reading, check_name, possible_name,
         };
@@ -223,32 +192,28 @@ pub mod service {
             AdminServer, AdminSettings, AdminStartError, Ask, Envelope, Gone, LineWriter, Reply,
             RequesterIdentity, Verb, new_token, token_hash,
         };
+        #[cfg(feature = "cluster")]
+        crate::compat::aliases!(service::admin);
     }
 
     #[doc(hidden)]
     #[cfg(feature = "cluster")]
     pub mod comms {
-        #[doc(hidden)]
-        pub use InvitedJoiner as Guest;
         pub use quorum_net::comms::{
             Beat, BeatEvent, Beats, CommsError, InvitedJoiner, JoinError, NotSent, Outgoing, PORT,
             Peer, Peers, RecordEvent, Records, SameKey, join, with_record_ports,
         };
-        #[doc(hidden)]
-        pub use with_record_ports as records_of;
+        crate::compat::aliases!(service::comms);
     }
 
     #[doc(hidden)]
     #[cfg(feature = "cluster")]
     pub mod configuration {
-        #[doc(hidden)]
-        pub use PlanningState as Outlook;
-        #[doc(hidden)]
-        pub use ValidationErrors as Mistakes;
         pub use quorum_service::requests::configuration::{
             Configuration, FILE_BYTES_MAX, OfflineCluster, PlacedGroup, PlanningState, SECTIONS,
             ValidationErrors, is_secret, keys_of, verb_of,
         };
+        crate::compat::aliases!(service::configuration);
     }
 
     #[doc(hidden)]
@@ -263,21 +228,17 @@ pub mod service {
     /// log.
     #[cfg(feature = "cluster")]
     pub mod disk {
-        #[doc(hidden)]
-        pub use DiskUpdate as Told;
-        #[doc(hidden)]
-        pub use InitialState as Brought;
         pub use quorum_service::disks::driver::{
             Claim, Contender, DiskUpdate, Ended, InitialState, Seat, Writer,
         };
+        crate::compat::aliases!(service::disk);
     }
 
     #[doc(hidden)]
     #[cfg(feature = "cluster")]
     pub mod events {
-        #[doc(hidden)]
-        pub use NewJournalEvent as Happening;
         pub use quorum_service::base::journal::{Event, Journal, NewJournalEvent, Reader};
+        crate::compat::aliases!(service::events);
     }
 
     /// How a machine becomes a node: it founds a cluster, joins one, or recovers its own cluster
@@ -306,8 +267,6 @@ pub mod service {
     /// The service of one node: a thread that owns the pure `Node` and executes its outputs.
     #[cfg(feature = "cluster")]
     pub mod node {
-        #[doc(hidden)]
-        pub use has_left_cluster as is_out;
         pub use quorum_api::documents::{
             Changed, Check, Disk, DiskSet, Fate, Finding, Group, Hold, Interface, Machine, Memory,
             Metrics, Network, Node as NodeStatus, Plan, Pulse, Resource, Room, Seen, SetDisk,
@@ -329,13 +288,12 @@ pub mod service {
         };
         pub use quorum_service::requests::secrets::is_secret;
         pub use quorum_service::runtime::{Service, Stopper};
+        crate::compat::aliases!(service::node);
     }
 
     /// The requests that a node's service accepts, one type for each. `qctl` and the service share
     /// these types, and other programs may use them too.
     pub mod requests {
-        #[doc(hidden)]
-        pub use AccessRequirement as Need;
         pub use quorum_api::requests::GetHealth;
         #[doc(inline)]
         pub use quorum_api::requests::openapi;
@@ -378,6 +336,7 @@ pub mod service {
         pub use quorum_api::requests::{ReloadGroup, Reloaded};
         #[cfg(feature = "cluster")]
         pub use quorum_api::requests::{Reseat, Taken};
+        crate::compat::aliases!(service::requests);
     }
 
     #[doc(hidden)]

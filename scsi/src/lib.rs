@@ -15,6 +15,7 @@
 //!
 //! With no Cargo features enabled, this crate performs no I/O.
 
+mod compat;
 pub mod device;
 pub mod disk;
 #[cfg(feature = "emulated")]

@@ -26,8 +26,6 @@ mod segments;
 mod superblocks;
 mod watched;
 
-#[doc(hidden)]
-pub use ContentSelector as Which;
 pub use contents::{Catalogue, Chunks, Content, ContentSelector, extract};
 pub(crate) use contents::{LoadedCatalogue, load_newest_catalogue};
 pub use dump::{Dump, Item, dump};
@@ -44,6 +42,8 @@ use crate::recover::{LogContext, Note, open};
 use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Cluster, Parked};
 use watched::ProgressStorage;
+
+crate::compat::aliases!(inspect);
 
 /// A callback that receives the number of bytes read and the estimated total.
 pub type Progress<'a> = &'a mut (dyn FnMut(u64, u64) + Send);

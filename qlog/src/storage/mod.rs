@@ -13,9 +13,6 @@ mod file;
 mod mapped;
 mod memory;
 
-#[cfg(feature = "file")]
-#[doc(hidden)]
-pub use DurabilityInfo as Probed;
 pub use checked::CheckedReads;
 pub(crate) use checked::InconclusiveRead;
 #[cfg(feature = "file")]
@@ -26,6 +23,9 @@ pub use memory::MemoryStorage;
 
 use std::io;
 use std::sync::Arc;
+
+#[cfg(feature = "file")]
+crate::compat::aliases!(storage);
 
 /// A region of fixed length. All methods may be called from several threads at once.
 pub trait Storage: Send + Sync {

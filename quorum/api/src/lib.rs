@@ -5,6 +5,7 @@
 pub mod addresses;
 pub mod admin;
 pub mod client;
+mod compat;
 pub mod constraints;
 pub mod documents;
 pub mod exit;

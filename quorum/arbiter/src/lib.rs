@@ -6,6 +6,7 @@
 
 pub mod arbiter;
 pub mod block;
+mod compat;
 pub mod host;
 pub mod internal;
 pub mod keeper;

@@ -13,6 +13,8 @@ use quorum_core::times::Times;
 use std::io;
 use std::sync::Arc;
 
+crate::compat::aliases!(log);
+
 /// Maximum number of attempts to claim the log. Each retry waits for a successful reservation
 /// check. A few attempts are enough to drain the unit attentions that follow a reset. A disk that
 /// keeps failing causes an error.
@@ -62,9 +64,6 @@ pub struct ExpectedCluster<'a> {
     /// The timing parameters in force, or `None` to accept any.
     pub times: Option<&'a Times>,
 }
-
-#[doc(hidden)]
-pub use ExpectedCluster as Wanted;
 
 impl<'a> From<&'a str> for ExpectedCluster<'a> {
     fn from(name: &'a str) -> Self {

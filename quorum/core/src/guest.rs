@@ -107,10 +107,6 @@ pub fn restarts(kind: &str, before: &Parameters, after: &Parameters) -> bool {
 }
 
 /// A node's finding about a group's guest.
-///
-/// To send a notice, the node reports that it cannot run a pseudo-group named [`Notice::key`], and
-/// gives the notice as the reason. No real group has such a name, so older versions ignore the
-/// report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Notice {
@@ -120,26 +116,4 @@ pub enum Notice {
     Fault,
     /// A condition that the operator should know about.
     Warning,
-}
-
-impl Notice {
-    const fn suffix(self) -> &'static str {
-        match self {
-            Self::Foreign => "+foreign",
-            Self::Fault => "+fault",
-            Self::Warning => "+warning",
-        }
-    }
-
-    /// Returns the name under which this notice is reported for `group`.
-    #[must_use]
-    pub fn key(self, group: &str) -> String {
-        format!("{group}{}", self.suffix())
-    }
-
-    /// Returns the group that `key` refers to, if it is a key of this kind of notice.
-    #[must_use]
-    pub fn group_of(self, key: &str) -> Option<&str> {
-        key.strip_suffix(self.suffix())
-    }
 }

@@ -16,6 +16,8 @@ use minicbor::{Decode, Encode};
 use std::fmt;
 use std::str::FromStr;
 
+crate::compat::aliases!(ids);
+
 /// A node's number in its cluster: 1 to 255.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeNumber(pub u8);
@@ -134,17 +136,11 @@ impl Mode {
 #[error("invalid id")]
 pub struct ParseIdError;
 
-#[doc(hidden)]
-pub use ParseIdError as NotAnId;
-
 /// An incarnation of a node's service: a random number chosen at each start. A lease granted to an
 /// earlier incarnation is invalid, because the current incarnation's replica may be older.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Incarnation(#[n(0)] pub u64);
-
-#[doc(hidden)]
-pub use Incarnation as Life;
 
 /// A number that increases with each period of ownership. It counts the owners that have led the
 /// cluster. The log has separate epochs, which count how often the log was claimed.

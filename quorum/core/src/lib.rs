@@ -19,6 +19,7 @@
 pub mod alarms;
 pub mod arbitration;
 pub mod change;
+mod compat;
 #[doc(hidden)]
 pub mod completion;
 mod conditions;
@@ -69,6 +70,7 @@ pub mod wire;
 
 /// Items for this project's own crates, which may change in any release.
 pub mod internal {
+    pub use crate::compat::outputs;
     pub use crate::conditions::*;
 }
 

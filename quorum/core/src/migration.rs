@@ -22,7 +22,10 @@
 //! * a verdict is valid only for the migration that it names.
 
 use crate::ids::Position;
-use std::fmt;
+
+pub use crate::compat::reports::{group_of_side, source_side, target_side};
+
+crate::compat::aliases!(migration);
 
 /// The resource type of a guest.
 pub const GUEST: &str = crate::kinds::VM.name;
@@ -30,8 +33,6 @@ pub const GUEST: &str = crate::kinds::VM.name;
 /// migration.
 pub const MIGRATION_ID_PARAMETER: &str = "qctl-continues";
 
-#[doc(hidden)]
-pub use MIGRATION_ID_PARAMETER as CONTINUES;
 /// The step parameter that identifies the guest's assignment on the source.
 pub const ASSIGNMENT: &str = "qctl-assignment";
 /// The parameter of a step that names the target.
@@ -156,29 +157,6 @@ impl Step {
     }
 }
 
-const SOURCE_SUFFIX: &str = "+out";
-const TARGET_SUFFIX: &str = "+in";
-
-/// Returns the name of a group's migration endpoint on the source. No real group can have such a
-/// name.
-#[must_use]
-pub fn source_side(group: &str) -> String {
-    format!("{group}{SOURCE_SUFFIX}")
-}
-
-/// Returns the name of a group's migration endpoint on the target.
-#[must_use]
-pub fn target_side(group: &str) -> String {
-    format!("{group}{TARGET_SUFFIX}")
-}
-
-/// If `name` is a migration endpoint, returns the group that it belongs to.
-#[must_use]
-pub fn group_of_side(name: &str) -> Option<&str> {
-    name.strip_suffix(SOURCE_SUFFIX)
-        .or_else(|| name.strip_suffix(TARGET_SUFFIX))
-}
-
 /// The result of a step, reported as its resource's status text.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Verdict {
@@ -196,37 +174,6 @@ pub enum Verdict {
     Lost,
 }
 
-impl Verdict {
-    /// Parses a status text. Returns `None` for a progress message.
-    #[must_use]
-    pub fn of(text: &str) -> Option<Self> {
-        let (word, why) = text.split_once(':').unwrap_or((text, ""));
-        let why = why.trim().to_owned();
-        Some(match word {
-            "ready" => Self::Ready,
-            "refused" => Self::Refused(why),
-            "runs" => Self::Runs(why),
-            "stands" => Self::Stands(why),
-            "left" => Self::Left,
-            "lost" => Self::Lost,
-            _ => return None,
-        })
-    }
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ready => f.write_str("ready"),
-            Self::Refused(why) => write!(f, "refused: {why}"),
-            Self::Runs(why) => write!(f, "runs: {why}"),
-            Self::Stands(why) => write!(f, "stands: {why}"),
-            Self::Left => f.write_str("left"),
-            Self::Lost => f.write_str("lost"),
-        }
-    }
-}
-
 /// A step's verdict, as reported to the owner.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ObservedStep {
@@ -240,6 +187,3 @@ pub struct ObservedStep {
     /// verdict.
     pub is_alone: bool,
 }
-
-#[doc(hidden)]
-pub use ObservedStep as StepSeen;

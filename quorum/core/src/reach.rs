@@ -36,9 +36,6 @@ const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// than any outage that causes a loss.
 const REPLY_GAP_MAX: Duration = Duration::from_secs(3);
 
-/// The start of every [`key`].
-pub(crate) const KEY_PREFIX: &str = "(reference) ";
-
 type States = BTreeMap<NodeNumber, NodeState>;
 
 /// Whether any reference of a network replied in one round, or why the node could not probe.
@@ -55,44 +52,6 @@ pub enum Reach {
     Lost(u64),
     /// The node cannot send probes, for this reason.
     Unprobed(String),
-}
-
-impl Reach {
-    /// Returns a node's report for `network`, if it has one.
-    #[must_use]
-    pub fn of(state: &NodeState, network: &str) -> Option<Self> {
-        let entry = state.networks.get(&key(network))?;
-        let detail = entry.address.as_deref()?;
-        Some(match entry.name.as_deref()? {
-            "reached" => Self::Reached(detail.split_whitespace().map(str::to_owned).collect()),
-            "doubtful" => Self::Doubtful,
-            "lost" => Self::Lost(detail.parse().ok()?),
-            "unprobed" => Self::Unprobed(detail.to_owned()),
-            _ => return None,
-        })
-    }
-
-    /// Encodes the report as an entry of [`NodeState::networks`], like a
-    /// [`Gap`](crate::placement::Gap).
-    fn entry(&self, network: &str) -> (String, Interface) {
-        let (name, detail) = match self {
-            Self::Reached(losses) => ("reached", losses.join(" ")),
-            Self::Doubtful => ("doubtful", String::new()),
-            Self::Lost(round) => ("lost", round.to_string()),
-            Self::Unprobed(why) => ("unprobed", why.clone()),
-        };
-        let entry = Interface {
-            name: Some(name.to_owned()),
-            address: Some(detail),
-            ..Interface::default()
-        };
-        (key(network), entry)
-    }
-}
-
-/// Returns the key of a report about `network`, which is not a valid network name.
-pub(crate) fn key(network: &str) -> String {
-    format!("{KEY_PREFIX}{network}")
 }
 
 /// Returns a unique id for the loss that `node` reports, if it reports one.

@@ -23,6 +23,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+crate::compat::aliases!(identity);
+
 /// The name of the key's file.
 const KEY_FILE_NAME: &str = "node.key";
 
@@ -69,9 +71,6 @@ impl FromStr for Fingerprint {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a fingerprint must be 64 hexadecimal digits")]
 pub struct ParseFingerprintError;
-
-#[doc(hidden)]
-pub use ParseFingerprintError as NotAFingerprint;
 
 /// Why a node's identity could not be loaded or created. Nothing was changed.
 #[derive(Debug, thiserror::Error)]

@@ -366,14 +366,6 @@ impl Invitation {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Invitations {
-    pub fn replaces(&self, token: &Token, node: String) {
-        self.set_node_to_replace(token, node);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{Fingerprint, INVITATIONS_MAX, Invitations, NotInvited, Token, TokenError};

@@ -4,6 +4,7 @@
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
 pub mod comms;
+mod compat;
 pub mod files;
 pub mod hosted;
 pub mod identity;

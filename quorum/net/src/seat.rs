@@ -199,14 +199,6 @@ impl Seat {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Seat {
-    pub fn note_move(dir: &Path, is_moved: bool) -> io::Result<()> {
-        Self::set_address_changed(dir, is_moved)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::Seat;

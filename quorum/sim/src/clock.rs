@@ -83,18 +83,6 @@ impl Clock {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Clock {
-    pub fn shows(&self, world: Instant) -> Instant {
-        self.to_local_time(world)
-    }
-
-    pub fn when(&self, shown: Instant) -> Instant {
-        self.to_world_time(shown)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

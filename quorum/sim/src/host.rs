@@ -121,18 +121,6 @@ impl<M: Machine> Host<M> {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl<M: Machine> Host<M> {
-    pub fn stand_still(&mut self, now: Instant) -> u32 {
-        self.pause_and_stop_clock(now)
-    }
-
-    pub fn go_on(&mut self, now: Instant) -> VecDeque<M::Input> {
-        self.resume_process(now)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

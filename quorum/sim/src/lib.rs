@@ -27,6 +27,7 @@
 pub mod arbitration;
 pub mod clock;
 pub mod cluster;
+mod compat;
 pub mod copies;
 pub mod host;
 pub mod network;

@@ -5,6 +5,8 @@
 use quorum_core::Instant;
 use std::time::Duration;
 
+crate::compat::aliases!(phases);
+
 /// A world that can run through both phases.
 pub trait Suffering {
     /// Returns the world time.
@@ -24,9 +26,6 @@ pub fn run_fault_phase<W: Suffering>(world: &mut W, end: Instant, mut strike: im
     }
 }
 
-#[doc(hidden)]
-pub use run_fault_phase as suffer;
-
 /// Runs the recovery phase in increments of `step`, until `somewhere` returns a value or `bound`
 /// has elapsed.
 pub fn run_recovery_phase<W: Suffering, T>(
@@ -44,6 +43,3 @@ pub fn run_recovery_phase<W: Suffering, T>(
     }
     None
 }
-
-#[doc(hidden)]
-pub use run_recovery_phase as get_somewhere;

@@ -10,6 +10,8 @@ use quorum_core::watchdog::DeviceKind;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+crate::compat::aliases!(typed);
+
 /// Parses `group G [kind=K] [disk=D] [SETTING=V]…`, which creates a group with one resource.
 ///
 /// # Errors
@@ -113,17 +115,11 @@ pub fn format_refusal(refusal: &Refusal) -> String {
     format!("refused with {}: {}", refusal.code, refusal.text)
 }
 
-#[doc(hidden)]
-pub use format_refusal as refused;
-
 /// Formats a planner order as one line.
 #[must_use]
 pub fn format_order(order: &Order) -> String {
     format!("{}: {}\n", order.who, order.reason)
 }
-
-#[doc(hidden)]
-pub use format_order as line;
 
 /// Describes each group's state and failover target.
 #[must_use]

@@ -249,14 +249,6 @@ impl<D: Device> Device for Fault<D> {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl<D: Device> Fault<D> {
-    pub fn further<E: Device>(&self, device: E, pause: Pause) -> Fault<E> {
-        self.wrap_another_handle(device, pause)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::scripted::ScriptedDevice;

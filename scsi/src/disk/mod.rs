@@ -32,6 +32,8 @@ use crate::reservations::Reservations;
 use std::fmt;
 use std::time::Duration;
 
+crate::compat::aliases!(disk);
+
 /// The access method through which reservation operations reach the disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum AccessMethod {
@@ -47,9 +49,6 @@ pub enum AccessMethod {
     /// A user-space iSCSI session.
     Iscsi,
 }
-
-#[doc(hidden)]
-pub use AccessMethod as Way;
 
 impl AccessMethod {
     /// Returns the name used in text and JSON.

@@ -148,11 +148,3 @@ fn not_sent_error(why: StoreError) -> DeviceError {
 fn outcome_unknown_error(why: StoreError) -> DeviceError {
     DeviceError::Transport(why.to_string())
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl EmulatedDevice {
-    pub fn look(&mut self, bound: Duration) -> Result<LogicalUnit, StoreError> {
-        self.snapshot_unit(bound)
-    }
-}

@@ -38,6 +38,8 @@ use crate::logical_unit::LogicalUnit;
 use std::path::PathBuf;
 use std::time::Duration;
 
+crate::compat::aliases!(emulated);
+
 /// Why an emulated disk could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum EmulatedError {
@@ -89,6 +91,3 @@ pub fn snapshot_unit(name: &str, bound: Duration) -> Result<LogicalUnit, Emulate
             why,
         })
 }
-
-#[doc(hidden)]
-pub use snapshot_unit as look;

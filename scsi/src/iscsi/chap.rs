@@ -17,6 +17,8 @@
 
 use std::fmt;
 
+crate::compat::aliases!(iscsi::chap);
+
 /// RFC 7143 12.1.3: a challenge has at most 1024 bytes.
 const BINARY_BYTES_MAX: usize = 1024;
 
@@ -127,9 +129,6 @@ pub struct Credentials {
 pub fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |seen, (x, y)| seen | (x ^ y)) == 0
 }
-
-#[doc(hidden)]
-pub use constant_time_eq as same;
 
 /// Encodes a binary value in hexadecimal.
 #[must_use]

@@ -21,6 +21,8 @@
 use super::pdu::Digests;
 use super::text::{IRRELEVANT, NOT_UNDERSTOOD, Pairs, REJECT, number};
 
+crate::compat::aliases!(iscsi::negotiation);
+
 /// One side's preferences and limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Preferences {
@@ -38,9 +40,6 @@ pub struct Preferences {
     pub first_burst_bytes: u32,
 }
 
-#[doc(hidden)]
-pub use Preferences as Wishes;
-
 /// One side's digest policy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DigestPreference {
@@ -51,9 +50,6 @@ pub enum DigestPreference {
     /// Only CRC32C is offered or accepted.
     Required,
 }
-
-#[doc(hidden)]
-pub use DigestPreference as DigestWish;
 
 impl DigestPreference {
     const fn offer(self) -> &'static str {
@@ -338,9 +334,6 @@ pub fn apply_target_replies(
     }
     Ok(())
 }
-
-#[doc(hidden)]
-pub use apply_target_replies as conclude;
 
 /// Applies the target's reply to one key. Returns whether the reply is valid.
 fn apply_reply(

@@ -11,6 +11,8 @@
 
 use std::fmt;
 
+crate::compat::aliases!(iscsi::text);
+
 /// Maximum number of pairs in one text. A whole login uses about 25 pairs, and discovering one
 /// target uses 2.
 pub const PAIRS_MAX: usize = 256;
@@ -176,9 +178,6 @@ fn parse_pair(part: &[u8]) -> Option<(String, String)> {
 /// Reassembles a text that spans several PDUs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct TextAssembler(Vec<u8>);
-
-#[doc(hidden)]
-pub use TextAssembler as Gather;
 
 impl TextAssembler {
     /// Adds one PDU's part of the text. Returns the parsed key-value pairs once the last part has

@@ -440,11 +440,3 @@ impl LogicalUnit {
         }
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl LogicalUnit {
-    pub fn survives_otherwise_than(&self, before: &Self) -> bool {
-        self.persistent_state_differs_from(before)
-    }
-}

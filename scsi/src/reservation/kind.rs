@@ -136,15 +136,3 @@ impl fmt::Display for ReservationType {
         f.write_str(self.name())
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl ReservationType {
-    pub const fn words(self) -> &'static str {
-        self.full_name()
-    }
-
-    pub const fn admits_strange_reads(self) -> bool {
-        self.admits_unregistered_reads()
-    }
-}

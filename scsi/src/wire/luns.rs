@@ -125,14 +125,6 @@ impl ReportedLuns {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Lun {
-    pub fn linux(self) -> u64 {
-        self.to_linux_number()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -34,8 +34,6 @@ mod versions;
 mod watchdog;
 mod witnesses;
 
-#[doc(hidden)]
-pub use AccessRequirement as Need;
 pub use access::{
     Access, AccessDetails, Caller, CloseAccess, GetAccess, GetAccessDetails, GetDescription, Grant,
     GrantAccess, Listening, LogIn, LogOut, May, OpenAccess, RevokeAccess, WhoAmI,
@@ -100,6 +98,8 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+crate::compat::aliases!(requests);
 
 /// Names of settings, with their values. An empty value stands for the default.
 pub type Settings = BTreeMap<String, String>;

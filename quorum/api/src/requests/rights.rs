@@ -36,14 +36,6 @@ impl Route {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl AccessRequirement {
-    pub const fn may(self) -> May {
-        self.lowest_permission()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::{ROUTES, RefillCopy, Request, RestoreGroup, StartGroupFrom};

@@ -64,8 +64,6 @@ mod urgent;
 mod watchdog_feeder;
 
 pub use crate::host::{WatchdogError, WatchdogOptions, now, runtime_dir, state_dir};
-#[doc(hidden)]
-pub use ArbiterEvent as Happening;
 pub use lock::LockError;
 pub(crate) use log_paths::LogPaths;
 pub use log_reader::QuorumLog;
@@ -98,6 +96,8 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use watchdog_feeder::WatchdogFeeder;
+
+crate::compat::aliases!(arbiter);
 
 /// The configuration of an arbiter.
 #[derive(Clone, Debug)]
@@ -548,36 +548,4 @@ fn spawn(driver: Driver) -> std::io::Result<JoinHandle<Option<Stopped>>> {
             urgent.unwrap_or_else(|refused| driver.notices.emit(refused));
             driver.run()
         })
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Arbiter {
-    pub fn start_in_line(
-        paths: Vec<Box<dyn Reservations>>,
-        log: Box<dyn QuorumLog>,
-        settings: Settings,
-    ) -> Result<Self, StartError> {
-        Self::start_registered_only(paths, log, settings)
-    }
-
-    pub fn claimed(&self, incarnation: u64) {
-        self.record_log_claim(incarnation);
-    }
-
-    pub fn handed_over(&self) {
-        self.notify_handover();
-    }
-
-    pub fn may_take(&self) {
-        self.start_contending();
-    }
-
-    pub fn is_reached(&self, is_reached: bool) {
-        self.set_network_connected(is_reached);
-    }
-
-    pub fn hear_of_resets(&self, device: &str) -> std::io::Result<()> {
-        self.watch_for_resets(device)
-    }
 }

@@ -176,14 +176,6 @@ impl Notices {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Notices {
-    pub fn leave_out_rounds(&self) {
-        self.skip_round_events();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{ArbiterEvent, Notices, QUEUE_CAPACITY};

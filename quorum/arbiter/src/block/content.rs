@@ -3,6 +3,8 @@
 //!
 //! Invariant: any non-zero byte counts as content, whether or not it is recognised.
 
+crate::compat::aliases!(block::content);
+
 /// A format's description, and the offset and value of its magic bytes.
 struct Signature {
     what: &'static str,
@@ -125,9 +127,6 @@ pub fn describe_content(head: &[u8], tail: &[u8], disk_bytes: u64) -> Vec<&'stat
     }
     found
 }
-
-#[doc(hidden)]
-pub use describe_content as found;
 
 /// Returns whether any byte is non-zero.
 pub fn is_written(bytes: &[u8]) -> bool {

@@ -54,9 +54,6 @@ pub fn describe_claimant(device: &Path, looks: u32) -> io::Result<Option<String>
     )))
 }
 
-#[doc(hidden)]
-pub use describe_claimant as claimed;
-
 /// Returns whether the device is currently claimed.
 ///
 /// # Errors
@@ -94,9 +91,6 @@ pub fn describe_device_users(device: &Path) -> String {
     words
 }
 
-#[doc(hidden)]
-pub use describe_device_users as keepers;
-
 /// Returns the processes that use the device's file system, except this process and PID 1.
 #[must_use]
 pub fn processes(device: &Path) -> Vec<Pid> {
@@ -130,6 +124,8 @@ fn mounted_device_number(at: &Path) -> Option<u64> {
 
 /// The mount at a given path.
 pub use super::mounts::Mount as Mounted;
+
+crate::compat::aliases!(block::in_use);
 
 /// Returns the mount that this process sees at `place`. Reads only the kernel's table, so a hung
 /// file system is not touched.

@@ -165,14 +165,6 @@ pub fn other_namespaces(processes: &[u32]) -> Vec<u32> {
     processes.iter().filter(is_new).copied().collect()
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Table {
-    pub fn with_all_on(&self, is_meant: impl Fn(&Mount) -> bool) -> Vec<&Mount> {
-        self.select_with_submounts(is_meant)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::Table;

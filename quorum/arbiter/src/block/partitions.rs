@@ -17,6 +17,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+crate::compat::aliases!(block::partitions);
+
 /// Alignment of partition boundaries, in bytes.
 const ALIGN: u64 = 1 << 20;
 
@@ -150,9 +152,6 @@ pub fn find_log_range(disk: &dyn Storage) -> io::Result<Option<Range<u64>>> {
     Ok([512, 4096].into_iter().find_map(entry))
 }
 
-#[doc(hidden)]
-pub use find_log_range as log_of;
-
 /// Builds the protective MBR. Tools without GPT support see it as a single partition covering the
 /// whole disk.
 fn protective_mbr(blocks: u64, block_bytes: usize) -> Vec<u8> {
@@ -183,9 +182,6 @@ pub fn data_partition_device(disk: &Path) -> io::Result<Option<PathBuf>> {
     let _as_it_is = rescan.stdin(Stdio::null()).output()?;
     find_data_partition(disk)
 }
-
-#[doc(hidden)]
-pub use data_partition_device as rest_of;
 
 fn find_data_partition(disk: &Path) -> io::Result<Option<PathBuf>> {
     let node = disk.canonicalize()?;

@@ -95,11 +95,3 @@ impl Places {
         Ok(Some(named.disk))
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Places {
-    pub fn held(&self) -> PathBuf {
-        self.maintenance_holds_dir()
-    }
-}

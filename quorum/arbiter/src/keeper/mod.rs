@@ -38,20 +38,6 @@ pub mod task;
 pub(crate) mod template;
 mod terminal;
 
-#[doc(hidden)]
-pub use CommandUpdate as Fate;
-#[doc(hidden)]
-pub use DEADLINE_EXPIRED_ERRNO as UNPROVED;
-#[doc(hidden)]
-pub use DeadlineAction as AtTheEnd;
-#[doc(hidden)]
-pub use KeeperArgs as Charge;
-#[doc(hidden)]
-pub use SpawnedChild as Own;
-#[doc(hidden)]
-pub use SupervisedCommand as Kept;
-#[doc(hidden)]
-pub use catch_sigterm as hear_term;
 pub use cgroup::Cgroup;
 pub use family::Family;
 pub use family::Freezing;
@@ -63,6 +49,8 @@ pub use pre_exec::{
 };
 pub use processes::{children, descendants};
 pub use spawned::SpawnedChild;
+
+crate::compat::aliases!(keeper);
 
 /// The hidden first argument that makes a program run as a keeper.
 pub const ROLE: &str = "keep-command";

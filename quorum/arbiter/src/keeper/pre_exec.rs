@@ -19,6 +19,8 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::OnceLock;
 
+crate::compat::aliases!(keeper::pre_exec);
+
 /// Makes the kernel kill the child when the spawning thread exits for any reason. Spawn the child
 /// from a thread that lives long enough, such as the main thread.
 pub fn die_with_parent(child: &mut Command) {
@@ -77,9 +79,6 @@ pub fn catch_sigterm() -> io::Result<UnixStream> {
     unsafe { signal(Signal::SIGTERM, SigHandler::Handler(handle_sigterm)) }?;
     Ok(reader)
 }
-
-#[doc(hidden)]
-pub use catch_sigterm as hear_term;
 
 /// The original soft and hard limits on open files, if this process has raised its limit.
 static ORIGINAL_FILE_LIMITS: OnceLock<(rlim_t, rlim_t)> = OnceLock::new();

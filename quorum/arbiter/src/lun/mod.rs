@@ -459,11 +459,3 @@ fn read_capacity(paths: &LunPaths, reply: &mut [u8], timeout: Duration) -> Resul
 
 #[cfg(test)]
 mod tests;
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Lun {
-    pub fn accompany(&self, with: Companion) {
-        self.attach_companion(with);
-    }
-}

@@ -263,19 +263,3 @@ impl Arbitration {
     /// The current time of a normalised machine.
     pub const NORMAL_NOW: Instant = dispatch::NORMALIZED_NOW;
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Arbitration {
-    pub fn may_take(&mut self, now: Instant) {
-        self.allow_contending(now);
-    }
-
-    pub const fn is_reached(&mut self, is_reached: bool) {
-        self.set_reachable(is_reached);
-    }
-
-    pub fn fed(&mut self, at: Instant) {
-        self.record_client_alive(at);
-    }
-}

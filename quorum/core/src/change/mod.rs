@@ -62,6 +62,8 @@ use problems::{Scope, find_problems};
 use std::collections::BTreeSet;
 use validator::{Validator, refuse};
 
+crate::compat::aliases!(change);
+
 /// The exit codes of refusals.
 pub mod code {
     /// The request is invalid.
@@ -102,9 +104,6 @@ pub enum DecodeChangeError {
     #[error("this node cannot parse the request ({0}); if it runs an older qctl, upgrade it")]
     Form(String),
 }
-
-#[doc(hidden)]
-pub use DecodeChangeError as NotAChange;
 
 impl Change {
     /// Maximum encoded size of a change in bytes, chosen so that its effects fit into one
@@ -320,24 +319,3 @@ const TRANSACTION_OVERHEAD: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests;
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Change {
-    pub fn is_an_applications(&self) -> bool {
-        self.is_application_change()
-    }
-
-    pub fn goes_by(&self, views: &Views) -> BTreeSet<String> {
-        self.groups_to_observe(views)
-    }
-
-    pub fn judge(
-        &self,
-        newest: &Database,
-        seen: &Seen,
-        position: Position,
-    ) -> Result<Vec<Effect>, Refusal> {
-        self.validate(newest, seen, position)
-    }
-}

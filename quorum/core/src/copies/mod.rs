@@ -37,8 +37,6 @@ mod lineage;
 mod reconcile;
 mod starting;
 
-#[doc(hidden)]
-pub use ReplicaController as Steward;
 pub use controller::ReplicaController;
 pub use inspection::{Action, Inspection, Phase, Proposal};
 pub use lineage::{Lineage, Mark, Marks, MissingMarkReason};
@@ -48,6 +46,8 @@ use crate::ids::Position;
 use crate::views::{Assignment, Copies};
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
+
+crate::compat::aliases!(copies);
 
 /// What the cluster knows about a group, as one node sees it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -84,9 +84,6 @@ pub struct ReplicationContext {
     pub acks: Option<usize>,
 }
 
-#[doc(hidden)]
-pub use ReplicationContext as Duty;
-
 /// Whether the data of a new group exists on another node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub enum RemoteDataPresence {
@@ -98,9 +95,6 @@ pub enum RemoteDataPresence {
     /// The named node has data.
     DataOn(String),
 }
-
-#[doc(hidden)]
-pub use RemoteDataPresence as Others;
 
 /// This node's copy of one resource, as its driver finds it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -115,9 +109,6 @@ pub struct LocalCopyState {
     /// wait for. A missing entry means [`Link::Apart`].
     pub links: BTreeMap<String, Link>,
 }
-
-#[doc(hidden)]
-pub use LocalCopyState as Look;
 
 /// The state of a copy's data. This does not say whether the copy is current; only the cluster's
 /// record of current copies does.

@@ -170,14 +170,6 @@ impl fmt::Debug for Key {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Key {
-    pub fn is_an_applications(key: &str) -> bool {
-        Self::is_application_change(key)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{Key, ParseKeyError};

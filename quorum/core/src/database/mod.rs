@@ -30,14 +30,6 @@ mod transaction;
 mod tree;
 mod value;
 
-#[doc(hidden)]
-pub use ParseKeyError as NotAKey;
-#[doc(hidden)]
-pub use ReplyLookup as Known;
-#[doc(hidden)]
-pub use RequestIdentity as Asked;
-#[doc(hidden)]
-pub use TransactionPayload as What;
 pub use encoding::Damaged;
 pub use epochs::{EpochStart, Standing};
 pub(crate) use key::is_at_or_below;
@@ -53,6 +45,8 @@ use epochs::Epochs;
 use reply_cache::ReplyCache;
 use sum::Sum;
 use tree::Tree;
+
+crate::compat::aliases!(database);
 
 /// A replica of the database.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -88,9 +82,6 @@ pub enum ApplyError {
     #[error("{0} is not a valid successor of the preceding position")]
     Disorder(Position),
 }
-
-#[doc(hidden)]
-pub use ApplyError as Misfit;
 
 impl Database {
     /// Total size of all keys and values in bytes that every cluster may store. Level 3 and a
@@ -387,15 +378,3 @@ impl Database {
 
 #[cfg(test)]
 mod tests;
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Database {
-    pub fn picture(&self) -> Self {
-        self.reader_snapshot()
-    }
-
-    pub fn go_wrong(&mut self, key: &Key, noticed: bool) {
-        self.inject_corruption(key, noticed);
-    }
-}

@@ -236,14 +236,6 @@ fn find_same_disk<'a>(disks: &'a [DiskPlace], disk: &DiskPlace) -> Option<&'a Di
     disks.iter().find(|one| one.wwid == disk.wwid)
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Choice {
-    pub fn is_the_owners(&self) -> bool {
-        self.is_chosen_by_owner()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{Choice, Cluster, DiskPlace, DiskSet, Host, Layout};

@@ -23,6 +23,8 @@ use crate::views::{Cluster, DiskPlace};
 use std::collections::VecDeque;
 use std::time::Duration;
 
+crate::compat::aliases!(disks::selection);
+
 /// Interval between searches for a missing disk.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -44,9 +46,6 @@ pub struct NodeView<'a> {
     /// The cluster settings in that replica.
     pub cluster: &'a Cluster,
 }
-
-#[doc(hidden)]
-pub use NodeView as Sight;
 
 /// An input from the driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -658,16 +657,4 @@ pub fn is_missing_in(log: &Database, brought: &Database) -> bool {
     let names = |database: &Database| database.get("cluster/disk").cloned();
     let is_later = brought.position() > log.position();
     is_later && names(log) != names(brought) && brought.includes(log.standing())
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Disks {
-    pub fn counted(&self, proof: Instant, before: Instant) -> Option<Instant> {
-        self.proof_to_report(proof, before)
-    }
-
-    pub fn brought<'a>(&'a self, view: &NodeView<'a>) -> Option<&'a Database> {
-        self.state_to_carry_over(view)
-    }
 }

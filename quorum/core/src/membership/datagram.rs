@@ -287,14 +287,6 @@ impl Datagram {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Datagram {
-    pub const fn turn(&self) -> Option<u64> {
-        self.heartbeat_number()
-    }
-}
-
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;

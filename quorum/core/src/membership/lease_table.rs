@@ -137,15 +137,3 @@ impl LeaseTable {
         (entry.runs, entry.acts) = (Instant::ZERO, Instant::ZERO);
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl LeaseTable {
-    pub fn runs_end(&self, node: NodeNumber) -> Instant {
-        self.run_lease_expiry(node)
-    }
-
-    pub fn acts_end(&self, node: NodeNumber) -> Instant {
-        self.act_lease_expiry(node)
-    }
-}

@@ -62,18 +62,6 @@ mod star;
 mod succession;
 mod sweep;
 
-#[doc(hidden)]
-pub use AnnouncedState as Says;
-#[doc(hidden)]
-pub use DatagramError as Misread;
-#[doc(hidden)]
-pub use DiskStatusUpdate as DiskNews;
-#[doc(hidden)]
-pub use HeartbeatId as Heard;
-#[doc(hidden)]
-pub use LeaseTable as Book;
-#[doc(hidden)]
-pub use PeerView as Seen;
 pub(crate) use absence::MarkChange;
 #[doc(hidden)]
 pub use absence_guards::{Guard as AbsenceGuard, Guards as AbsenceGuards};
@@ -103,6 +91,8 @@ use quorum_disk::QuorumDisk;
 use star::Star;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use succession::Succession;
+
+crate::compat::aliases!(membership);
 
 /// A node's status in the database.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -564,13 +554,5 @@ impl Membership {
             // A node that has just booted has no stage to report.
             None => None,
         }
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Membership {
-    pub fn nodes(&mut self, now: Instant, nodes: &BTreeMap<NodeNumber, NodeStanding>) {
-        self.set_nodes(now, nodes);
     }
 }

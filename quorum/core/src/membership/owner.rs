@@ -380,23 +380,3 @@ impl Membership {
         Some(grant)
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Membership {
-    pub fn disk(&mut self, now: Instant, update: DiskStatusUpdate) {
-        self.on_disk_update(now, update);
-    }
-
-    pub fn ordering(&mut self, now: Instant, position: Position) {
-        self.on_epoch_started(now, position);
-    }
-
-    pub fn begun(&mut self, position: Position) {
-        self.on_transaction_begun(position);
-    }
-
-    pub fn book(&self) -> Option<&LeaseTable> {
-        self.lease_table()
-    }
-}

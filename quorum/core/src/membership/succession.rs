@@ -490,15 +490,3 @@ impl Membership {
         (before + all - first) % all < CONTENDERS_MAX
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Membership {
-    pub const fn heir(&mut self, heir: Option<NodeNumber>) {
-        self.set_handover_target(heir);
-    }
-
-    pub const fn gives_way(&mut self) {
-        self.record_yield_intent();
-    }
-}

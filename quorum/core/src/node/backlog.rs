@@ -66,9 +66,8 @@ impl Node {
 
     /// Returns whether this member's own probes reach enough quorum disks for a takeover.
     fn reaches_disks(&self) -> bool {
-        let key = |wwid: &str| placement::Gap::Disk(wwid.to_owned()).key();
         let cluster = &self.views().cluster;
-        cluster.forms_quorum(|wwid| !self.networks.contains_key(&key(wwid)))
+        cluster.forms_quorum(|wwid| !placement::Gap::Disk(wwid.into()).is_in(&self.networks))
     }
 
     /// Probes the members that may take over the lost node's groups, to check that they still

@@ -173,7 +173,7 @@ impl Node {
     /// Returns `false` if `peer` has reported that it reaches too few disks for a takeover.
     fn peer_reaches_disks(&self, peer: NodeNumber) -> bool {
         self.states.all.get(&peer).is_none_or(|state| {
-            let reaches = |wwid: &str| !state.networks.contains_key(&Gap::Disk(wwid.into()).key());
+            let reaches = |wwid: &str| !Gap::Disk(wwid.into()).is_in(&state.networks);
             self.views().cluster.forms_quorum(reaches)
         })
     }

@@ -317,11 +317,3 @@ impl Message {
         }
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Request {
-    pub fn asked(&self) -> RequestIdentity {
-        self.id_with_checksum()
-    }
-}

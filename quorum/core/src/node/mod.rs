@@ -51,10 +51,6 @@ mod unstable;
 mod yielding;
 
 #[doc(hidden)]
-pub use DecodeMessageError as NotAMessage;
-#[doc(hidden)]
-pub use NodeSnapshot as Picture;
-#[doc(hidden)]
 pub use guards::Guards;
 pub use message::{Answer, DecodeMessageError, Message, Request};
 pub use output::{DiskOrder, Event, LogOrder, Output};
@@ -81,6 +77,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use trust::Trust;
 use yielding::{Connectivity, YieldState};
+
+crate::compat::aliases!(node);
 
 /// The initial state of a node when its service starts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -740,37 +738,5 @@ impl Node {
             };
             self.states.update(now.at, self.me, state);
         }
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Node {
-    pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
-        self.inject_corruption(key, noticed);
-    }
-
-    pub fn freezer(&mut self, now: Now, has_freezer: bool) {
-        self.set_has_freezer(now, has_freezer);
-    }
-
-    pub fn found_some(&mut self, now: Now, found: Vec<Found>) {
-        self.on_partial_inventory(now, found);
-    }
-
-    pub fn found(&mut self, now: Now, found: Vec<Found>) {
-        self.on_final_inventory(now, found);
-    }
-
-    pub fn unfit(&mut self, now: Now, groups: BTreeMap<String, String>) {
-        self.set_unfit_groups(now, groups);
-    }
-
-    pub fn news(&mut self, now: Now, news: News) {
-        self.on_monitor_event(now, news);
-    }
-
-    pub const fn has_belonged(&self) -> bool {
-        self.has_been_member()
     }
 }

@@ -411,19 +411,3 @@ impl Node {
             .collect()
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Node {
-    pub fn disk(&mut self, now: Now, news: DiskStatusUpdate) {
-        self.on_disk_status(now, news);
-    }
-
-    pub fn durable(&mut self, now: Now, upto: Position) {
-        self.on_log_durable(now, upto);
-    }
-
-    pub fn wants_checkpoint(&mut self, now: Now) {
-        self.on_checkpoint_request(now);
-    }
-}

@@ -58,11 +58,3 @@ impl Node {
         })
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Node {
-    pub fn picture(&self) -> NodeSnapshot {
-        self.take_snapshot()
-    }
-}

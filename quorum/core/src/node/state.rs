@@ -232,9 +232,7 @@ pub(super) fn build_planner_input<'a>(
         let Some(node) = node.filter(|node| node.life == Some(state.life)) else {
             continue;
         };
-        let faults = state.networks.iter();
-        let faults = faults.filter_map(|(name, one)| Some((name.clone(), one.fault.clone()?)));
-        node.faults.add_reported(faults);
+        node.faults.add_reported(state);
         (node.size, node.predates_guests) = (state.size.unwrap_or_default(), state.size.is_none());
         // Iterate over the smaller collection, and search the other.
         let few = only.filter(|only| only.len() < state.groups.len());
@@ -318,16 +316,10 @@ fn apply_report(group: &mut ObservedGroup, node: &str, report: &Report, online_f
             }
         }
         GroupStage::Failed => {
-            let why = why();
-            let is_failed_resource = |name: &&String| {
-                let rest = why.strip_prefix(name.as_str());
-                rest.is_some_and(|rest| rest.starts_with(": "))
-            };
-            let resource = report.resources.keys().find(is_failed_resource).cloned();
             group.failed = Some(ObservedFailure {
                 assignment: report.assignment,
-                why,
-                resource,
+                why: why(),
+                resource: report.failed_resource().cloned(),
             });
         }
         GroupStage::Unable => {

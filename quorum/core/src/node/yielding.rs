@@ -213,23 +213,3 @@ impl Node {
         })
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Node {
-    pub fn reached(&mut self, now: Now, works: bool) {
-        self.set_network_working(now, works);
-    }
-
-    pub fn is_reached(&self, now: Instant) -> bool {
-        self.has_stable_network(now)
-    }
-
-    pub fn hears_nobody_by_itself(&self) -> bool {
-        self.is_isolated()
-    }
-
-    pub fn challenged(&mut self, now: Now, by_one_that_is_reached: bool) {
-        self.on_challenger_key(now, by_one_that_is_reached);
-    }
-}

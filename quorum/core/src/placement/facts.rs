@@ -1,7 +1,7 @@
 //! The planner's typed input.
 //!
 //! A node builds [`Facts`] directly. The released functions take a [`Seen`](super::Seen), which
-//! cannot gain fields, and [convert](super::conversion) it. A new fact is a new field here.
+//! cannot gain fields, and `compat` converts it. A new fact is a new field here.
 
 use super::{Gap, ObservedGroup};
 use crate::ids::Incarnation;

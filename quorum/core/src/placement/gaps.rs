@@ -5,8 +5,7 @@
 //! quorum disk or to another member. Each member therefore tests these connections, and includes
 //! any failures ("gaps") in its state report.
 
-use super::{Facts, NodeFacts, ObservedNode};
-use crate::node::Interface;
+use super::{Facts, NodeFacts};
 use crate::views::Views;
 
 /// Something that a member cannot reach or use.
@@ -27,53 +26,6 @@ pub enum Gap {
     StateDirectory,
     /// The node's HTTPS certificate, which is invalid or about to expire.
     Certificate,
-}
-
-impl Gap {
-    /// Encodes the connectivity gap as an entry in a node's network map. The entry's name cannot
-    /// clash with a real network. Owners of all versions forward the entry.
-    #[must_use]
-    pub fn entry(&self, why: String) -> (String, Interface) {
-        let fault = Some(why);
-        let interface = Interface {
-            fault,
-            ..Interface::default()
-        };
-        (self.key(), interface)
-    }
-
-    pub(crate) fn key(&self) -> String {
-        match self {
-            Self::Disk(wwid) => format!("(disk) {wwid}"),
-            Self::Node(name) => format!("(node) {name}"),
-            Self::PowerDevice(id) => format!("(power) {id}"),
-            Self::Fencing(name) => format!("(fencing) {name}"),
-            Self::Mount(path) => format!("(mount) {path}"),
-            Self::StateDirectory => "(state) directory".to_owned(),
-            Self::Certificate => "(https) certificate".to_owned(),
-        }
-    }
-
-    pub(super) fn from_key(key: &str) -> Option<Self> {
-        match key.split_once(' ')? {
-            ("(disk)", wwid) => Some(Self::Disk(wwid.to_owned())),
-            ("(node)", name) => Some(Self::Node(name.to_owned())),
-            ("(power)", id) => Some(Self::PowerDevice(id.to_owned())),
-            ("(fencing)", name) => Some(Self::Fencing(name.to_owned())),
-            ("(mount)", path) => Some(Self::Mount(path.to_owned())),
-            ("(state)", "directory") => Some(Self::StateDirectory),
-            ("(https)", "certificate") => Some(Self::Certificate),
-            _ => None,
-        }
-    }
-}
-
-impl ObservedNode {
-    /// Iterates over the quorum disks and members that the node cannot reach, each with the reason.
-    pub fn gaps(&self) -> impl Iterator<Item = (Gap, &str)> {
-        let faults = self.faults.iter();
-        faults.filter_map(|(key, why)| Some((Gap::from_key(key)?, why.as_str())))
-    }
 }
 
 impl NodeFacts {

@@ -22,7 +22,6 @@ mod board;
 mod candidates;
 mod capacity;
 mod colocation;
-mod conversion;
 mod copies;
 mod data_disks;
 mod dependencies;
@@ -52,14 +51,6 @@ mod votes;
 mod waits;
 mod what_if;
 
-#[doc(hidden)]
-pub use GroupForecast as Fate;
-#[doc(hidden)]
-pub use ObservedFailure as FailureSeen;
-#[doc(hidden)]
-pub use ObservedGroup as GroupSeen;
-#[doc(hidden)]
-pub use ObservedNode as NodeSeen;
 pub(crate) use agenda::{agenda, is_stable, reports_needed};
 pub use candidates::{Obstacle, quarantined_nodes};
 pub(crate) use candidates::{may_run, side_can_run_groups};
@@ -67,9 +58,7 @@ pub use capacity::{capacity, used_capacity};
 #[doc(hidden)]
 pub use explain::states_and_obstacles;
 pub use explain::{Standing, State, Wait, is_leaving_node, standing, state_of};
-pub(crate) use facts::{Facts, NodeFacts};
-#[doc(hidden)]
-pub use failover_forecast as if_its_node_fails;
+pub(crate) use facts::{Facts, Faults, NodeFacts};
 pub(crate) use fencing::pending_fencing;
 #[doc(hidden)]
 pub use fencing::{groups_awaiting_power_off, power_off_obstacle};
@@ -80,17 +69,11 @@ pub use gaps::Gap;
 pub(crate) use gaps::can_own;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
-#[doc(hidden)]
-pub use is_leaving_node as leaves;
 pub use observed::{Clock, ObservedFailure, ObservedGroup, ObservedNode, Seen, needed_for};
-#[doc(hidden)]
-pub use quarantined_nodes as avoided;
 pub(crate) use reservations::reserve_for_moves;
 #[doc(hidden)]
 pub use roll::{RollForecast, RollMove, TurnProgress, forecast_roll, roll_progress};
 pub(crate) use roll::{faults_to_accept, roll_agenda};
-#[doc(hidden)]
-pub use used_capacity as taken;
 pub use votes::{NoQuorum, Votes};
 pub(crate) use waits::blocked_by_start_order;
 
@@ -98,6 +81,8 @@ use crate::database::{Database, Effect, Key};
 use crate::ids::Position;
 use agenda::Scope;
 use board::Board;
+
+crate::compat::aliases!(placement);
 
 /// A change that the cluster makes automatically, written as one log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -206,9 +191,6 @@ pub fn next_disk_owner(database: &Database, seen: &Seen, next: Position) -> Opti
     next_disk_owner_with(Guards::ALL_ON, database, seen, next)
 }
 
-#[doc(hidden)]
-pub use next_disk_owner as disk_goes_to;
-
 /// Like `next_disk_owner`, but with the given guards. Used to test that disabling any guard is
 /// detected.
 #[must_use]
@@ -242,16 +224,5 @@ impl Facts<'_> {
     ) -> Option<String> {
         let board = Board::new(database, self, next, Clock::default(), guards);
         board.ready_hand_over_target().map(str::to_owned)
-    }
-}
-
-#[doc(hidden)]
-pub use next_disk_owner_with as disk_goes_to_with;
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Order {
-    pub fn names_node(&self) -> Option<&str> {
-        self.assigned_node()
     }
 }

@@ -1,6 +1,5 @@
 //! The planner's inputs other than the database: the owner's lease table and the nodes' reports.
 
-use crate::guest::Notice;
 use crate::ids::{Incarnation, Position};
 use crate::migration::ObservedStep;
 use crate::views::{Size, Views};
@@ -139,29 +138,10 @@ impl Seen {
         self.is_member(node) && seen.is_some_and(|seen| seen.unable.contains_key(node))
     }
 
-    /// Returns the nodes that report `notice` for the group's guest, each with its text. Lost nodes
-    /// are excluded.
-    #[must_use]
-    pub fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
-        let seen = self.groups.get(&notice.key(group)).into_iter();
-        let all = seen.flat_map(|seen| &seen.unable);
-        let all = all.filter(|(node, _)| !self.is_certainly_stopped(node));
-        all.map(|(node, text)| (node.as_str(), text.as_str()))
-            .collect()
-    }
-
     /// Returns whether `node` is guaranteed not to be running anything any more.
     #[must_use]
     pub fn is_certainly_stopped(&self, node: &str) -> bool {
         let over = |seen: &ObservedNode| !seen.member && seen.end_is_over;
         self.nodes.get(node).is_some_and(over)
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Seen {
-    pub fn is_over(&self, node: &str) -> bool {
-        self.is_certainly_stopped(node)
     }
 }

@@ -46,6 +46,8 @@ use run::{FailureCause, GroupRun};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+crate::compat::aliases!(resource);
+
 /// The groups that the database replica assigns to this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct LocalAssignments {
@@ -58,9 +60,6 @@ pub struct LocalAssignments {
     /// Assignments older than this position keep running, but are neither started nor thawed.
     pub starts_from: Position,
 }
-
-#[doc(hidden)]
-pub use LocalAssignments as Named;
 
 impl LocalAssignments {
     /// Sets the cutoff log position. Groups assigned before this position are not started.
@@ -608,37 +607,5 @@ impl Runner {
         let orders = run.next_orders(now, true, self.barred.contains(group));
         self.outbox.extend(orders);
         self.runs.insert(group.to_owned(), run);
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Runner {
-    pub const fn is_asking(&self) -> bool {
-        self.is_awaiting_inventory()
-    }
-
-    pub fn found_some(&mut self, now: Instant, found: Vec<Found>) {
-        self.on_partial_inventory(now, found);
-    }
-
-    pub fn found(&mut self, now: Instant, found: Vec<Found>) {
-        self.on_final_inventory(now, found);
-    }
-
-    pub fn named(&mut self, now: Instant, named: LocalAssignments) {
-        self.set_assignments(now, named);
-    }
-
-    pub fn goes_by(&self, node: &str, starts_from: Position) -> bool {
-        self.matches_node_and_start(node, starts_from)
-    }
-
-    pub fn unfit(&mut self, now: Instant, groups: BTreeMap<String, String>) {
-        self.set_unfit_groups(now, groups);
-    }
-
-    pub fn news(&mut self, now: Instant, event: News) {
-        self.on_monitor_event(now, event);
     }
 }

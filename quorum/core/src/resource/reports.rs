@@ -234,11 +234,3 @@ impl Report {
 fn leftover_message(what: &str) -> String {
     format!("left over on this node from the previous run: {what}")
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Runner {
-    pub fn bring_up(&mut self, reports: &mut SharedMap<String, Report>) -> bool {
-        self.refresh_reports(reports)
-    }
-}

@@ -32,14 +32,6 @@ mod shutdown;
 mod startup;
 mod written;
 
-#[doc(hidden)]
-pub use crate::disks::{hosted, manager as custody, moving, recovery, selection as disks};
-#[doc(hidden)]
-pub use DiskAccessRight as Right;
-#[doc(hidden)]
-pub use TermHistory as Past;
-#[doc(hidden)]
-pub use TermLogIndex as Written;
 pub use io::{DiskAccessRight, Input, LogPlace, Output, Phase, Plan, TermHistory};
 pub use written::TermLogIndex;
 
@@ -47,6 +39,8 @@ use crate::arbitration::Stopped;
 use crate::{Instant, Machine};
 use std::collections::VecDeque;
 use std::time::Duration;
+
+crate::compat::aliases!(tenancy);
 
 /// How long to wait for the keeper process to report, once it should have sent KILL. After this
 /// timeout, the keeper is assumed to be suspended or broken.
@@ -281,17 +275,5 @@ impl Machine for Tenancy {
             self.give_up_at,
         ];
         all.into_iter().flatten().min()
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Tenancy {
-    pub const fn sees(&mut self, right: DiskAccessRight) {
-        self.set_access_right(right);
-    }
-
-    pub const fn past(&self) -> &TermHistory {
-        self.term_history()
     }
 }

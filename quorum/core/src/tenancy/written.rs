@@ -84,18 +84,6 @@ impl<P: Copy> TermLogIndex<P> {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl<P: Copy> TermLogIndex<P> {
-    pub fn takes(&self, transaction: &Transaction) -> bool {
-        self.may_append(transaction)
-    }
-
-    pub fn has_no_room_for(&mut self, transaction: &Transaction) {
-        self.record_no_room_for(transaction);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::TermLogIndex;

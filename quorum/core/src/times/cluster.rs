@@ -266,22 +266,6 @@ fn nanos(count: u128) -> Duration {
     Duration::from_nanos(u64::try_from(count).unwrap_or(u64::MAX))
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl ClusterTimes {
-    pub fn missed(&self) -> Duration {
-        self.member_loss_timeout()
-    }
-
-    pub fn old_proof(&self) -> Duration {
-        self.suspect_proof_age()
-    }
-
-    pub fn elsewhere(&self, span: Duration) -> Duration {
-        self.with_drift_margin(span)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -28,14 +28,14 @@ mod cluster;
 mod profile;
 mod solve;
 
-#[doc(hidden)]
-pub use check_measurements as admit;
 pub use cluster::ClusterTimes;
 pub use profile::Profile;
 pub use solve::{Demand, Measured, Unsolvable, check_measurements};
 
 use crate::ids::Mode;
 use std::time::Duration;
+
+crate::compat::aliases!(times);
 
 /// The times in force on every node of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -305,14 +305,6 @@ impl Times {
 fn drift(span: Duration, ppm: u32) -> Duration {
     let nanos = (span.as_nanos() * u128::from(ppm)).div_ceil(1_000_000);
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Times {
-    pub fn longest_patience(&self) -> Duration {
-        self.longest_backoff()
-    }
 }
 
 #[cfg(test)]

@@ -395,11 +395,3 @@ fn format_duration(span: Duration) -> String {
         format!("{} ms", micros / 1000)
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Times {
-    pub fn on(&self, measured: &Measured) -> Self {
-        self.with_measurements(measured)
-    }
-}

@@ -252,15 +252,3 @@ impl Ordering {
         self.outputs.push_back(Output::Found(found));
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Ordering {
-    pub fn replayed(&mut self, log: &Database) {
-        self.on_log_replayed(log);
-    }
-
-    pub fn knows_same_disk(&mut self, node: NodeNumber, is_same: bool) {
-        self.set_names_same_disk(node, is_same);
-    }
-}

@@ -448,31 +448,3 @@ impl Opening {
         self.own.unwrap_or(copy)
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Claimed {
-    pub fn gone(&mut self, node: NodeNumber) {
-        self.on_disconnected(node);
-    }
-
-    pub fn expects(&self, node: NodeNumber, applied: Position) -> bool {
-        self.expects_records_from(node, applied)
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Opening {
-    pub fn full(&mut self, first: Position) {
-        self.on_log_full(first);
-    }
-
-    pub fn gone(&mut self, node: NodeNumber) {
-        self.on_disconnected(node);
-    }
-
-    pub fn durable(self, now: Instant, upto: Position, leases: &LeaseExpiries) -> Opened {
-        self.on_log_durable(now, upto, leases)
-    }
-}

@@ -42,20 +42,6 @@ mod replica;
 mod tail;
 mod watch;
 
-#[doc(hidden)]
-pub use ContradictionNotice as Contradicts;
-#[doc(hidden)]
-pub use DatabaseReplica as Copy;
-#[doc(hidden)]
-pub use InvalidRequestReason as Wrong;
-#[doc(hidden)]
-pub use LeaseExpiries as Book;
-#[doc(hidden)]
-pub use ReplicaMismatch as Unlike;
-#[doc(hidden)]
-pub use ReplicationMessage as Parcel;
-#[doc(hidden)]
-pub use SetAsideReplica as Aside;
 pub use callers::LeaseExpiries;
 pub use claimed::{Claimed, ForeignLog, Opened, Opening};
 pub use contradiction::Contradiction;
@@ -71,3 +57,5 @@ pub use output::{Caller, End, Found, InvalidRequestReason, Output, Reply, Unknow
 pub use record::Record;
 pub use replica::{DatabaseReplica, Reached, Received, SetAsideReplica};
 pub use watch::Watched;
+
+crate::compat::aliases!(update);

@@ -542,37 +542,3 @@ impl From<Answer> for Reply {
         }
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Ordering {
-    pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
-        self.inject_corruption(key, noticed);
-    }
-
-    pub fn order(
-        &mut self,
-        at_ms: u64,
-        who: &str,
-        reason: String,
-        effects: Vec<Effect>,
-    ) -> Option<Position> {
-        self.append_automatic_change(at_ms, who, reason, effects)
-    }
-
-    pub fn durable(&mut self, now: Instant, upto: Position, leases: &LeaseExpiries) {
-        self.on_log_durable(now, upto, leases);
-    }
-
-    pub fn full(&mut self, first: Position) {
-        self.on_log_full(first);
-    }
-
-    pub fn proved(&mut self, now: Instant, at_ms: u64, round: Instant, until: Instant) {
-        self.on_ownership_proved(now, at_ms, round, until);
-    }
-
-    pub fn gone(&mut self, node: NodeNumber) {
-        self.on_disconnected(node);
-    }
-}

@@ -306,19 +306,3 @@ impl DatabaseReplica {
         }
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl SetAsideReplica {
-    pub fn only_here<'a>(&'a self, database: &'a Database) -> impl Iterator<Item = &'a Record> {
-        self.records_missing_from(database)
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl DatabaseReplica {
-    pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
-        self.inject_corruption(key, noticed);
-    }
-}

@@ -297,11 +297,3 @@ impl ResourceType {
         }))
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl DiskPlace {
-    pub fn is_told_by(&self, key: &Key) -> bool {
-        self.is_described_by(key)
-    }
-}

@@ -177,15 +177,3 @@ impl Group {
         is_allowed && self.replicated().next().is_some()
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Copies {
-    pub fn names(&self, node: &str) -> bool {
-        self.is_current_on(node)
-    }
-
-    pub const fn is_doubted(&self, cluster: &Cluster) -> bool {
-        self.predates_log_recovery(cluster)
-    }
-}

@@ -216,27 +216,3 @@ fn parse_disks(texts: &[String]) -> Option<Vec<DiskPlace>> {
     };
     disks.iter().map(place).collect()
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl DiskSet {
-    pub fn decides(&self, has: impl Fn(&str) -> bool) -> bool {
-        self.forms_quorum(has)
-    }
-
-    pub fn agreed<T: Ord + Copy>(&self, of: impl Fn(&str) -> Option<T>) -> Option<T> {
-        self.highest_on_majority(of)
-    }
-
-    pub fn counts(&self, wwid: &str) -> bool {
-        self.is_voter(wwid)
-    }
-
-    pub fn aim(&self) -> &[DiskPlace] {
-        self.target_voters()
-    }
-
-    pub fn may_fail(&self) -> usize {
-        self.tolerable_failures()
-    }
-}

@@ -173,11 +173,3 @@ impl Group {
         (migration.stage != Stage::Switched).then_some(migration.to.as_str())
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Group {
-    pub fn copy_on(&self) -> Option<&str> {
-        self.migration_copy_node()
-    }
-}

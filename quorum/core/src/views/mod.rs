@@ -40,8 +40,6 @@ mod watchdog;
 mod write;
 
 #[doc(hidden)]
-pub use FieldWriter as By;
-#[doc(hidden)]
 pub use absence::AbsenceMark;
 pub use alert::{Alert, EVENTS, is_chosen};
 pub(crate) use cache::ViewCache;
@@ -79,6 +77,8 @@ use crate::database::{Database, Key, is_at_or_below};
 use crate::ids::NodeNumber;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+
+crate::compat::aliases!(views);
 
 /// Maximum length in bytes of a node, group, resource, network or type name. Such a name fits in a
 /// host name and in a systemd unit name.
@@ -323,11 +323,3 @@ pub(crate) fn key(names: &[&str]) -> Key {
 
 #[cfg(test)]
 mod tests;
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Views {
-    pub fn own(&self, number: NodeNumber, fingerprint: &str) -> Option<&Node> {
-        self.node_by_identity(number, fingerprint)
-    }
-}

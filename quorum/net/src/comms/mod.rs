@@ -29,8 +29,6 @@ mod records;
 mod roster;
 pub(crate) mod tls;
 
-#[doc(hidden)]
-pub use InvitedJoiner as Guest;
 pub use beats::{Beat, BeatEvent, Beats, Outgoing};
 pub use joiner::{InvitedJoiner, JoinError, join};
 pub use records::{NotSent, Payload, RecordEvent, Records};
@@ -41,6 +39,8 @@ use quorum_core::ids::NodeNumber;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+
+crate::compat::aliases!(comms);
 
 /// The port for heartbeats and lease grants. Log records use the next higher port.
 pub const PORT: u16 = 3343;
@@ -63,9 +63,6 @@ pub fn with_record_ports(peers: &Peers) -> Peers {
         .map(|(number, peer)| (*number, moved(peer)))
         .collect()
 }
-
-#[doc(hidden)]
-pub use with_record_ports as records_of;
 
 /// Another node of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]

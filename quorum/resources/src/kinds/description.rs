@@ -7,6 +7,8 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
+crate::compat::aliases!(kinds::description);
+
 /// The description of a resource type and its parameters.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -30,9 +32,6 @@ pub struct RequiredFile {
     /// Where to get the file, such as a package.
     pub from: String,
 }
-
-#[doc(hidden)]
-pub use RequiredFile as Need;
 
 /// One parameter of a type.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -128,13 +127,5 @@ impl fmt::Display for Parameter {
             Some(default) if !default.is_empty() => write!(f, ", by default {default}"),
             _ => Ok(()),
         }
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Description {
-    pub fn fits_here(&self) -> Outcome {
-        self.check_required_files()
     }
 }

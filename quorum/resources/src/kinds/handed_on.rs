@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+crate::compat::aliases!(kinds::handed_on);
+
 /// Work that a resource delegates to a daemon or subsystem, where the cluster would be unable to
 /// stop it in time.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,9 +29,6 @@ pub struct Delegation {
     /// The suggested alternative.
     pub instead: String,
 }
-
-#[doc(hidden)]
-pub use Delegation as HandedOn;
 
 impl Delegation {
     fn new(by: &str, instead: &str) -> Self {
@@ -158,9 +157,6 @@ pub fn detect_from_settings(
     find_known_delegation(DELEGATING_AGENTS, agent)
 }
 
-#[doc(hidden)]
-pub use detect_from_settings as by_settings;
-
 /// Detects whether a resource delegates its work to a daemon. Inspects the settings, and the agent
 /// or program on this node.
 #[must_use]
@@ -177,9 +173,6 @@ pub fn detect_on_this_node(
     known.or_else(|| detect_in_program(&script_of(kind, parameters)?))
 }
 
-#[doc(hidden)]
-pub use detect_on_this_node as by_resource;
-
 /// Returns whether delegated work can be detected only on a node that may run the resource.
 #[must_use]
 pub fn needs_node_inspection(kind: &str, parameters: &BTreeMap<String, String>) -> bool {
@@ -188,9 +181,6 @@ pub fn needs_node_inspection(kind: &str, parameters: &BTreeMap<String, String>) 
         || kind == quorum_core::kinds::TIMER.name
         || script_of(kind, parameters).is_some()
 }
-
-#[doc(hidden)]
-pub use needs_node_inspection as is_known_there;
 
 /// Returns the program to inspect if the settings do not reveal what the resource starts. Agents of
 /// the resource-agents project are known and need no inspection.

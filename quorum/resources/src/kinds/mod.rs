@@ -32,14 +32,8 @@ pub mod vm;
 mod volume_group;
 pub mod worker;
 
-#[doc(hidden)]
-pub use ParameterInfo as Detail;
-#[doc(hidden)]
-pub use ResourceTypeInfo as About;
 pub use host_facts::{HostFacts, Prerequisite, prerequisite_dirs};
 pub(crate) use host_facts::{RestoreStage, ShutdownStage};
-#[doc(hidden)]
-pub use look_up_type as about;
 pub use table::{
     COMMAND, ParameterInfo, ResourceTypeInfo, argv, check, kinds, look_up_type, notifies, open,
 };
@@ -60,6 +54,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use thiserror::Error;
+
+crate::compat::aliases!(kinds);
 
 /// A resource's definition and the context in which it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -132,9 +128,6 @@ pub const CANNOT_RUN_HERE: u8 = 69;
 
 /// A callback that makes the worker check its resource at once.
 pub type CheckTrigger = Arc<dyn Fn() + Send + Sync>;
-
-#[doc(hidden)]
-pub use CheckTrigger as Ring;
 
 /// The result of an operation on a resource.
 pub type Outcome = Result<(), Trouble>;

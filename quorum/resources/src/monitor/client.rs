@@ -450,11 +450,3 @@ fn read_message(lines: &mut BufReader<UnixStream>) -> io::Result<Message> {
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Client {
-    pub fn knock(&self) -> u32 {
-        self.send_ping()
-    }
-}

@@ -49,18 +49,16 @@ mod shutdown;
 mod siblings;
 mod supervised;
 
-#[doc(hidden)]
-pub use MonitorUpdate as News;
 pub(crate) use census::Census;
 pub use client::{Client, ClientError, MonitorUpdate};
-#[doc(hidden)]
-pub use has_groups_systemd_unit as has_home;
 pub use places::has_groups_systemd_unit;
 pub use program::Program;
 pub use protocol::{Refusal, Start, State, Status};
 pub use serve::{Monitor, Settings};
 pub use shutdown::end_everything;
 pub use siblings::siblings;
+
+crate::compat::aliases!(monitor);
 
 /// The hidden first argument that makes a program run as a monitor.
 pub const ROLE: &str = "keep-groups";

@@ -20,6 +20,8 @@ use std::fs::{read, read_dir, read_link};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+crate::compat::aliases!(monitor::outside);
+
 /// The pause between two passes over processes that are not frozen yet.
 const FREEZE_RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -34,9 +36,6 @@ pub struct StartedResource {
     note: Note,
     family: Family,
 }
-
-#[doc(hidden)]
-pub use StartedResource as Found;
 
 /// Lists the resources of the monitor at `socket`.
 pub fn names(socket: &Path) -> Vec<String> {

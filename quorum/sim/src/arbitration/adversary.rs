@@ -16,6 +16,8 @@ use scsi::logical_unit::Behaviour;
 use scsi::reservation::Key;
 use std::time::Duration;
 
+crate::compat::aliases!(arbitration::adversary);
+
 /// The adversary of one world.
 #[derive(Debug)]
 pub struct Adversary {
@@ -29,9 +31,6 @@ const SCENES_PER_MILLE: u64 = 400;
 
 /// Maximum number of foreign initiators.
 pub const FOREIGN_INITIATORS_MAX: u32 = 2;
-
-#[doc(hidden)]
-pub use FOREIGN_INITIATORS_MAX as STRANGERS;
 
 impl Adversary {
     /// Creates the adversary for `plan`.

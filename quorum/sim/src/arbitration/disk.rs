@@ -21,6 +21,8 @@ use scsi::wire::transport_id::TransportId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+crate::compat::aliases!(arbitration::disk);
+
 /// An I_T nexus, by number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Nexus(pub u32);
@@ -55,9 +57,6 @@ pub struct MissingFeatures {
     /// PREEMPT AND ABORT is unsupported.
     pub abort: bool,
 }
-
-#[doc(hidden)]
-pub use MissingFeatures as Lacks;
 
 /// The disk's response to an arriving write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -297,12 +296,4 @@ impl Disk {
 fn is_unit_attention(sense: Option<Sense>) -> bool {
     let attention: Option<Attention> = sense.and_then(|sense| sense.attention());
     attention.is_some()
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Disk {
-    pub fn eat_attentions(&mut self, nexus: Nexus) {
-        self.drain_attentions(nexus);
-    }
 }

@@ -149,6 +149,8 @@
 use crate::rng::Rng;
 use std::time::Duration;
 
+crate::compat::aliases!(arbitration::faults);
+
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])* $name:ident,)*) => {
         /// A kind of simulated fault.
@@ -288,9 +290,6 @@ pub struct Chances {
 
 /// Maximum time that an abandoned command or write stays in flight.
 pub const ABANDONED_IN_FLIGHT_MAX: Duration = Duration::from_millis(3000);
-
-#[doc(hidden)]
-pub use ABANDONED_IN_FLIGHT_MAX as LATE_MAX;
 
 impl Chances {
     /// Draws the fault, if any, for the next command.

@@ -11,6 +11,8 @@ use scsi::logical_unit::Behaviour;
 use std::fmt;
 use std::time::Duration;
 
+crate::compat::aliases!(arbitration::plan);
+
 /// The parameters fixed by the caller. All others are derived from the seed.
 #[derive(Clone, Copy, Debug)]
 pub struct FixedParameters {
@@ -23,9 +25,6 @@ pub struct FixedParameters {
     /// The enabled guards: all, except in tests of the checkers.
     pub guards: Guards,
 }
-
-#[doc(hidden)]
-pub use FixedParameters as Asked;
 
 impl Default for FixedParameters {
     fn default() -> Self {

@@ -36,15 +36,14 @@ use quorum_core::times::Profile;
 use scsi::logical_unit::Behaviour;
 use scsi::reservation::{ReservationType, Verb};
 
+crate::compat::aliases!(arbitration::script);
+
 /// A world driven by a script.
 pub struct ScriptedWorld {
     world: World,
     strangers: u32,
     guards: Guards,
 }
-
-#[doc(hidden)]
-pub use ScriptedWorld as Together;
 
 impl ScriptedWorld {
     /// Creates the world and its disk from a `world` command.

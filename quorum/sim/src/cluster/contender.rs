@@ -9,8 +9,9 @@ use quorum_core::arbitration::{
     Arbitration, CommandId, Config, Event, Input, KeyMarks, NodeNumber, Output, Stopped,
 };
 use quorum_core::disks::manager::{
-    self, ArbiterOrder, Contention, Hold, Slot, SlotEvent, SlotTransition,
+    ArbiterOrder, Contention, Hold, Slot, SlotEvent, SlotTransition,
 };
+use quorum_core::internal::outputs::ContentionStep;
 use scsi::reservation::{Answer, Exchange, Key, Uncertainty, Verb};
 use std::time::Duration;
 
@@ -56,20 +57,21 @@ impl World {
             self.host(number).slots.all.remove(&slot);
         }
         for step in steps {
-            match step {
-                manager::Step::Start {
+            match step.into() {
+                ContentionStep::Start {
                     in_line,
                     asks_first,
                 } => self.start_arbiter(number, slot, in_line, asks_first),
-                manager::Step::MayTake => {
+                ContentionStep::MayTake => {
                     self.drive_arbiter(number, slot, Arbitration::allow_contending);
                 }
-                manager::Step::Permit => self.drive_arbiter(number, slot, Arbitration::permit),
-                manager::Step::Release => self.send_to_arbiter(number, slot, Input::Release),
-                manager::Step::Park => self.send_to_arbiter(number, slot, Input::Park),
-                manager::Step::LookForMark => self.send_to_arbiter(number, slot, Input::HandedOver),
-                manager::Step::Report(turn) => self.report_turn(number, slot, turn),
-                other => unreachable!("{other:?} is not played"),
+                ContentionStep::Permit => self.drive_arbiter(number, slot, Arbitration::permit),
+                ContentionStep::Release => self.send_to_arbiter(number, slot, Input::Release),
+                ContentionStep::Park => self.send_to_arbiter(number, slot, Input::Park),
+                ContentionStep::LookForMark => {
+                    self.send_to_arbiter(number, slot, Input::HandedOver)
+                }
+                ContentionStep::Report(turn) => self.report_turn(number, slot, turn),
             }
         }
     }

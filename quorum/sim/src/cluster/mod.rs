@@ -120,13 +120,7 @@ pub use databases::DatabaseScript;
 #[doc(hidden)]
 pub use databases::run_roll_with_database;
 pub use databases::{DatabaseTally, run_with_database};
-#[doc(hidden)]
-pub use disk_move_run_count as lives_on_the_way;
-#[doc(hidden)]
-pub use disk_set_run_count as lives_with_sets;
 pub use growth::{Cost, Growth, Scaling};
-#[doc(hidden)]
-pub use guest_scenario_count as lives_with_guests;
 #[cfg(feature = "script")]
 pub use guests::GuestScript;
 pub use guests::{guest_scenario_count, run_with_guests};
@@ -147,10 +141,10 @@ pub use power::run_with_power_devices;
 #[doc(hidden)]
 pub use roll::run_with_roll;
 #[doc(hidden)]
-pub use single_fault_run_count as lives;
-#[doc(hidden)]
 pub use topology::run_with_topology;
 pub use transitions::transitions;
 #[doc(hidden)]
 pub use unfenced_runs::UnfencedRun;
 pub use world::World;
+
+crate::compat::aliases!(cluster);

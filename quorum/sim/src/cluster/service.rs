@@ -5,6 +5,7 @@ use super::checkers::Checkers;
 use super::step::Step;
 use super::world::Link;
 use quorum_core::ids::NodeNumber;
+use quorum_core::internal::outputs::NodeOutput;
 use quorum_core::membership::{Body, MembershipEvent, Packet, Suspicion};
 use quorum_core::node::{Answer, DiskOrder, Event, Message, Output};
 use quorum_core::update::ReplicationMessage;
@@ -12,28 +13,28 @@ use std::time::Duration;
 
 impl World {
     pub(super) fn execute_node_output(&mut self, number: u8, output: Output) {
-        match output {
-            Output::Datagram(to, datagram) => self.send_packet(number, to.0, &datagram.into()),
-            Output::Packet(to, packet) => self.send_packet(number, to.0, &packet),
-            Output::Message(to, message) => self.send_message(number, &to, &message),
-            Output::Disk(DiskOrder::StandInLine) => self.count("stands in line"),
-            Output::Disk(DiskOrder::Contend) => {
+        match output.into() {
+            NodeOutput::Datagram(to, datagram) => self.send_packet(number, to.0, &datagram.into()),
+            NodeOutput::Packet(to, packet) => self.send_packet(number, to.0, &packet),
+            NodeOutput::Message(to, message) => self.send_message(number, &to, &message),
+            NodeOutput::Disk(DiskOrder::StandInLine) => self.count("stands in line"),
+            NodeOutput::Disk(DiskOrder::Contend) => {
                 self.count("contends");
                 Checkers::check_contender(self, number);
             }
-            Output::Disk(_) => {}
-            Output::Power(output) => self.execute_power_output(number, *output),
-            Output::Monitor(order) => {
+            NodeOutput::Disk(_) => {}
+            NodeOutput::Power(output) => self.execute_power_output(number, *output),
+            NodeOutput::Monitor(order) => {
                 if let Some(order) = self.data_disks.intercept(number, order) {
                     self.send_monitor_order(number, order);
                 }
             }
-            Output::Answer { ticket, answer } => {
+            NodeOutput::Answer { ticket, answer } => {
                 if !matches!(answer, Answer::Unknown { .. }) {
                     self.on_request_answered(ticket, &answer);
                 }
             }
-            Output::Everywhere { position, .. } => {
+            NodeOutput::Everywhere { position, .. } => {
                 self.count("everywhere");
                 self.trace(number, || format!("hears that {position} is everywhere"));
                 // Ignore a record that the disk has since lost.
@@ -42,12 +43,12 @@ impl World {
                     Checkers::check_all_reads(self);
                 }
             }
-            Output::SetAside(aside) => {
+            NodeOutput::SetAside(aside) => {
                 self.count("copy set aside");
                 self.host(number).is_visibly_corrupt = false;
                 self.trace(number, || format!("sets a copy aside: {:?}", aside.why));
             }
-            Output::Event(event) => {
+            NodeOutput::Event(event) => {
                 self.count(event_name(&event));
                 self.trace(number, || format!("{event:?}"));
                 if let Event::Membership(MembershipEvent::Suspected { owner, why }) = event
@@ -56,7 +57,9 @@ impl World {
                     Checkers::check_suspicion(self, number, owner.0);
                 }
             }
-            other => self.trace(number, || format!("{other:?}")),
+            other @ (NodeOutput::Log(_) | NodeOutput::HealthCheck(_)) => {
+                self.trace(number, || format!("{other:?}"))
+            }
         }
     }
 

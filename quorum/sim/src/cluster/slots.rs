@@ -10,6 +10,7 @@ use quorum_core::arbitration::Arbitration;
 use quorum_core::disks::manager::{
     Contention, LastSet, LogJob, LogUpdate, Output, Slot, SlotEvent,
 };
+use quorum_core::internal::outputs::DiskOutput;
 use quorum_core::node::Node;
 use quorum_core::times::Times;
 use quorum_core::views::DiskPlace;
@@ -98,29 +99,29 @@ impl World {
     }
 
     fn execute_manager_output(&mut self, number: u8, output: Output) {
-        match output {
-            Output::Node(output) => self.execute_node_output(number, output),
-            Output::Find(slot, place) => self.start_disk_search(number, slot, place),
-            Output::AtSeat(slot) => {
+        match output.into() {
+            DiskOutput::Node(output) => self.execute_node_output(number, output),
+            DiskOutput::Find(slot, place) => self.start_disk_search(number, slot, place),
+            DiskOutput::AtSeat(slot) => {
                 let host = self.host(number);
                 host.slots.add(slot, host.seat.disk);
             }
-            Output::Arbiter(slot, order) => self.execute_arbiter_order(number, slot, order),
-            Output::Claim(slot, claim) => self.claim_log(number, slot, *claim),
-            Output::Log(slot, LogJob::Close) => self.close_log(number, slot),
-            Output::Log(slot, job) => self.submit_log_job(number, slot, job),
-            Output::Look(slot) => self.inspect_log(number, slot),
-            Output::Uses(_, place) => {
+            DiskOutput::Arbiter(slot, order) => self.execute_arbiter_order(number, slot, order),
+            DiskOutput::Claim(slot, claim) => self.claim_log(number, slot, *claim),
+            DiskOutput::Log(slot, LogJob::Close) => self.close_log(number, slot),
+            DiskOutput::Log(slot, job) => self.submit_log_job(number, slot, job),
+            DiskOutput::Look(slot) => self.inspect_log(number, slot),
+            DiskOutput::Uses(_, place) => {
                 self.count("another quorum disk is used");
                 self.trace(number, || format!("uses the disk {}", place.wwid));
             }
-            Output::KeepSeat => {
+            DiskOutput::KeepSeat => {
                 let single = self.hosts[&number].single_disk();
                 if let Some(disk) = single.map(|one| one.disk) {
                     self.save_quorum_disk_record(number, disk);
                 }
             }
-            Output::Voters(voters) => {
+            DiskOutput::Voters(voters) => {
                 let host = self.host(number);
                 let node = host.node.as_ref();
                 let after = |node: &Node| LastSet::after(host.set.as_ref(), node.copy().database());
@@ -138,18 +139,18 @@ impl World {
                     self.save_quorum_disk_record(number, *disk);
                 }
             }
-            Output::RemoveNote => {
+            DiskOutput::RemoveNote => {
                 self.count("recovery abandoned");
                 self.trace(number, || "removes its note".into());
                 self.host(number).given_up = None;
             }
-            Output::Report(report)
+            DiskOutput::Report(report)
                 if self.has_set
                     && !matches!(report, quorum_core::disks::manager::Report::Event(_)) =>
             {
                 self.trace(number, || format!("{report:?}"));
             }
-            _ => {}
+            DiskOutput::Report(_) | DiskOutput::HasReturned => {}
         }
     }
 

@@ -393,11 +393,3 @@ impl Login {
 fn chap_id(pairs: &Pairs) -> Option<u8> {
     crate::iscsi::text::number(pairs.get("CHAP_I")?).and_then(|id| u8::try_from(id).ok())
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Login {
-    pub fn ended_at_the_list(&self) -> bool {
-        self.ended_at_algorithm_offer()
-    }
-}

@@ -167,14 +167,6 @@ fn parse_portal(text: &str) -> Result<Portal, String> {
     })
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Url {
-    pub fn shown(text: &str) -> String {
-        Self::redact_for_display(text)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -313,11 +313,3 @@ impl Decoder {
 fn digest_matches(covered: &[u8], after: &[u8]) -> bool {
     after.first_chunk() == Some(&crc32c::crc32c(covered).to_le_bytes())
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Decoder {
-    pub const fn agree(&mut self, digests: Digests, data_bytes_max: usize) {
-        self.apply_negotiated_settings(digests, data_bytes_max);
-    }
-}

@@ -621,19 +621,3 @@ const fn reject_reason(error: PduError) -> RejectReason {
         PduError::Field { .. } | PduError::Data { .. } => RejectReason::INVALID_FIELD,
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl<S: Store> Target<S> {
-    pub fn out(&self, id: ConnectionId) -> &[u8] {
-        self.queued_output(id)
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Settings {
-    pub const fn wishes() -> Preferences {
-        Self::negotiation_preferences()
-    }
-}

@@ -271,19 +271,3 @@ impl IdentifyController {
         };
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl IdentifyNamespace {
-    pub fn tell(&self, known: &mut Capabilities) {
-        self.record_capabilities(known);
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl IdentifyController {
-    pub fn tell(&self, known: &mut Capabilities) {
-        self.record_capabilities(known);
-    }
-}

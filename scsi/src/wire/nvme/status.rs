@@ -113,11 +113,3 @@ impl fmt::Debug for NvmeStatus {
         fmt::Display::fmt(self, f)
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl NvmeStatus {
-    pub const fn words(self) -> Option<&'static str> {
-        self.describe()
-    }
-}

@@ -121,11 +121,3 @@ impl ReportedCapabilities {
         known.replace_lost = support(self.replace_lost);
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl ReportedCapabilities {
-    pub fn tell(&self, known: &mut Capabilities) {
-        self.record_capabilities(known);
-    }
-}

@@ -316,11 +316,3 @@ impl fmt::Display for Sense {
 
 #[cfg(test)]
 mod tests;
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Sense {
-    pub fn words(&self) -> String {
-        self.describe()
-    }
-}

@@ -207,23 +207,3 @@ fn end_reason(why: &Stopped) -> Ended {
         }
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Contention {
-    pub fn order(&mut self, order: ArbiterOrder) {
-        self.handle_order(order);
-    }
-
-    pub fn has_not_started(&mut self, now: Instant, why: String) {
-        self.on_start_failed(now, why);
-    }
-
-    pub fn hear(&mut self, event: &Event) {
-        self.on_arbiter_event(event);
-    }
-
-    pub fn is_gone(&mut self, now: Instant) {
-        self.on_arbiter_exited(now);
-    }
-}

@@ -125,15 +125,3 @@ impl DiskManager {
         }
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl DiskManager {
-    pub fn give_disks_up(&mut self, node: &mut Node, now: Now, asked_after: u64) -> Option<u64> {
-        self.give_up_disks(node, now, asked_after)
-    }
-
-    pub const fn has_given_disks_up(&self) -> bool {
-        self.has_given_up_disks()
-    }
-}

@@ -28,14 +28,6 @@ mod single;
 mod term_log;
 mod write_test;
 
-#[doc(hidden)]
-pub use InitialState as Brought;
-#[doc(hidden)]
-pub use LogUpdate as LogNews;
-#[doc(hidden)]
-pub use SlotEvent as News;
-#[doc(hidden)]
-pub use SlotTransition as Turn;
 pub use contention::{Contention, SlotTransition, Step};
 pub use context::OWNER;
 pub use giving_up::AGREEMENT_MAX;
@@ -54,6 +46,8 @@ use context::{Context, OutputQueue};
 use giving_up::PendingRecovery;
 use several::MultiDisk;
 use single::SingleDisk;
+
+crate::compat::aliases!(disks::manager);
 
 /// The quorum disk state that a service reads from its local files at startup. That disk is
 /// [`Slot::FIRST`].
@@ -85,9 +79,6 @@ pub struct DiskManager {
     /// The node's latest request to register, contend or withdraw.
     intent: Option<DiskOrder>,
 }
-
-#[doc(hidden)]
-pub use DiskManager as Custody;
 
 #[derive(Debug)]
 enum Disks {
@@ -264,29 +255,5 @@ impl DiskManager {
         if let Disks::Single(single) = &mut self.disks {
             single.on_disk_back(&mut Context::new(node, now, &mut self.orders));
         }
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl DiskManager {
-    pub fn do_without_disk(&mut self, node: &mut Node, now: Now) -> Option<Slot> {
-        self.continue_without_disk(node, now)
-    }
-
-    pub fn disk_is_silent(&mut self, asked: Instant) {
-        self.on_disk_unreachable(asked);
-    }
-
-    pub fn disk_is_back(&mut self, node: &mut Node, now: Now) {
-        self.on_disk_return(node, now);
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl DiskManager {
-    pub fn hear(&mut self, node: &mut Node, now: Now, slot: Slot, news: SlotEvent) {
-        self.on_slot_event(node, now, slot, news);
     }
 }

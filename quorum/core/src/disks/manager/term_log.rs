@@ -322,11 +322,3 @@ impl<S: Storage> TermLog<S> {
         LogUpdate::Ended(why)
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Replayed {
-    pub fn seen<S: Storage>(self, log: &Recovered<S>) -> Option<LogState> {
-        self.into_log_state(log)
-    }
-}

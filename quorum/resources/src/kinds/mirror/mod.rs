@@ -22,11 +22,7 @@ mod settings;
 mod state;
 mod volume;
 
-#[doc(hidden)]
-pub use ExistingDrbdResource as Existing;
 pub(super) use copy::new_standby;
-#[doc(hidden)]
-pub use query_drbd_resource as existing;
 pub(super) use volume::survey;
 pub use volume::{ExistingDrbdResource, query_drbd_resource};
 
@@ -36,6 +32,8 @@ use device::Device;
 use settings::Settings;
 use state::LocalDiskState;
 use std::time::{Duration, Instant};
+
+crate::compat::aliases!(kinds::mirror);
 
 /// The name of this resource type.
 pub const TYPE: &str = quorum_core::kinds::MIRROR.name;

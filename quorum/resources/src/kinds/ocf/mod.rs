@@ -39,6 +39,8 @@ use std::path::Path;
 use std::sync::Arc;
 use xen::Domain;
 
+crate::compat::aliases!(kinds::ocf);
+
 /// The name of this resource type.
 pub const TYPE: &str = quorum_core::kinds::OCF.name;
 
@@ -71,9 +73,6 @@ pub fn new_with_agent_root(root: &Path, place: Place) -> Result<Box<dyn Kind>, T
         handed_on: None,
     }))
 }
-
-#[doc(hidden)]
-pub use new_with_agent_root as new_below;
 
 /// Returns the metadata of the agent for `kind`, for displaying and validating its parameters.
 ///

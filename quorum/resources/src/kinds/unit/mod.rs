@@ -42,12 +42,8 @@ mod watch;
 
 pub use adopt::detect_delegation;
 pub use adopt::{adopt, exists, is_enabled, release};
-#[doc(hidden)]
-pub use detect_delegation as handed_on;
 pub use name::full_service_name;
 pub use reload::reload;
-#[doc(hidden)]
-pub use stop_stray_service as keep_off;
 pub use stray::stop_stray_service;
 pub use timer::TimerUnits;
 
@@ -63,6 +59,8 @@ use quorum_arbiter::keeper::Cgroup;
 use std::thread::sleep;
 use std::time::Duration;
 use systemd::{Systemd, SystemdError};
+
+crate::compat::aliases!(kinds::unit);
 
 /// The name of this resource type.
 pub const TYPE: &str = quorum_core::kinds::UNIT.name;

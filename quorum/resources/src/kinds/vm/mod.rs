@@ -60,10 +60,6 @@ mod storage;
 mod virsh;
 mod xml;
 
-#[doc(hidden)]
-pub use ClaimedDisks as Claimed;
-#[doc(hidden)]
-pub use StatusFileWatch as Records;
 pub use census::GuestUuidCache;
 pub use conflicts::{ImageOwners, check_not_outdated};
 pub use definition::Definition;
@@ -89,6 +85,8 @@ use settings::Settings;
 use std::collections::BTreeMap;
 use storage::{Access, Medium};
 use virsh::Virsh;
+
+crate::compat::aliases!(kinds::vm);
 
 /// The name of this resource type.
 pub const TYPE: &str = quorum_core::kinds::VM.name;
@@ -284,9 +282,6 @@ pub fn read_local_definition(name: &str) -> Result<String, Trouble> {
     }
     virsh.run_on_guest("dumpxml", &["--inactive", "--security-info"])
 }
-
-#[doc(hidden)]
-pub use read_local_definition as defined_here;
 
 /// Returns whether libvirt starts the guest `name` when this host boots.
 #[must_use]

@@ -93,14 +93,6 @@ impl Acknowledged {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Acknowledged {
-    pub fn forgotten(&mut self, token: u64) {
-        self.on_record_abandoned(token);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

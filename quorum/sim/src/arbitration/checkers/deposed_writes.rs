@@ -174,30 +174,6 @@ impl DeposedWrites {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl DeposedWrites {
-    pub fn held(&mut self, barrier: bool, reserved_at: Option<Instant>) {
-        self.on_disk_held(barrier, reserved_at);
-    }
-
-    pub fn decided(&mut self, token: u64, term: u64) {
-        self.on_write_issued(token, term);
-    }
-
-    pub fn revived(&mut self, term: u64) -> bool {
-        self.on_deposed_owner_reserved(term)
-    }
-
-    pub fn let_in(&mut self, token: u64) {
-        self.on_stale_register(token);
-    }
-
-    pub fn gone(&mut self, token: u64) {
-        self.on_write_dropped(token);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

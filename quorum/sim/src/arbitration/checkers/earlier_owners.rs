@@ -35,14 +35,6 @@ impl EarlierOwners {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl EarlierOwners {
-    pub fn told(&self, node: NodeNo, until: Instant) -> Result<(), String> {
-        self.check_no_proof_after(node, until)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -116,18 +116,6 @@ impl LiveOwner {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl LiveOwner {
-    pub fn trouble(&mut self, now: Instant, node: NodeNo) {
-        self.on_node_fault(now, node);
-    }
-
-    pub fn lost_the_disk(&self, now: Instant, node: NodeNo, how: &str) -> Result<(), String> {
-        self.check_loss_is_excused(now, node, how)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -126,11 +126,3 @@ impl Checkers {
         }
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Checkers {
-    pub fn hold(&mut self, property: Property, found: Result<(), String>) {
-        self.record_if_violated(property, found);
-    }
-}

@@ -117,20 +117,6 @@ impl OneOwner {
     }
 }
 
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl OneOwner {
-    pub fn told_owner(
-        &mut self,
-        now: Instant,
-        node: NodeNo,
-        until: Instant,
-        fresh: bool,
-    ) -> Result<(), String> {
-        self.on_ownership_reported(now, node, until, fresh)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

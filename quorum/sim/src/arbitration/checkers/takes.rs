@@ -19,6 +19,8 @@ use scsi::reservation::{
     Answer, Attention, AttentionKind, Exchange, Key, PersistentState, Reply, Support, Verb,
 };
 
+crate::compat::aliases!(arbitration::checkers::takes);
+
 /// The observed commands and responses of one process. All times are local.
 #[derive(Clone, Default, Debug)]
 pub struct ObservedCommands {
@@ -44,9 +46,6 @@ pub struct ObservedCommands {
     unsure: bool,
     spc2: Spc2Wait,
 }
-
-#[doc(hidden)]
-pub use ObservedCommands as Seen;
 
 #[derive(Clone, Debug)]
 struct ObservedState {
@@ -336,40 +335,6 @@ impl ObservedCommands {
                     key != own && KeyOwner::of(key, cluster, config.node) == KeyOwner::OwnNode
                 })
         })
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl ObservedCommands {
-    pub fn waits(&mut self, now: Instant) -> Result<(), String> {
-        self.on_wait_started(now)
-    }
-
-    pub fn registers(&self, config: &Config) -> Result<(), String> {
-        self.check_first_register(config)
-    }
-
-    pub fn takes(
-        &self,
-        config: &Config,
-        now: Instant,
-        key: Key,
-        victim: Option<Key>,
-    ) -> Result<(), String> {
-        self.check_take(config, now, key, victim)
-    }
-
-    pub fn takes_again(&self) -> Result<(), String> {
-        self.check_retake_start()
-    }
-
-    pub fn taken_again(&mut self, config: &Config) -> Result<(), String> {
-        self.check_completed_retake(config)
-    }
-
-    pub fn reserves(&self, config: &Config, now: Instant) -> Result<(), String> {
-        self.check_reserve(config, now)
     }
 }
 

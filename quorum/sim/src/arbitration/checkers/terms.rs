@@ -8,6 +8,8 @@ use quorum_core::Instant;
 use quorum_core::arbitration::BarrierKind;
 use std::time::Duration;
 
+crate::compat::aliases!(arbitration::checkers::terms);
+
 /// The steps between taking the disk and the start of the term.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Win {
@@ -36,9 +38,6 @@ pub fn check_held_event(holds: bool, persists: bool) -> Result<(), String> {
     }
     Ok(())
 }
-
-#[doc(hidden)]
-pub use check_held_event as held;
 
 /// Checks that a valid barrier preceded a `Held` event at local time `now`.
 ///
@@ -73,9 +72,6 @@ pub fn check_win_command(win: &Win, now: Instant, self_stop: Duration) -> Result
     }
 }
 
-#[doc(hidden)]
-pub use check_win_command as win_goes_on;
-
 /// Checks an `Owner` event under SCSI-2.
 ///
 /// # Errors
@@ -93,9 +89,6 @@ pub fn check_owner_event(
     }
 }
 
-#[doc(hidden)]
-pub use check_owner_event as owner;
-
 /// Checks that an active owner was fed recently. A round may start just before the self-stop age is
 /// reached, and then extend the proof of ownership by that age again. `longest` must allow for
 /// this.
@@ -109,9 +102,6 @@ pub fn check_recently_fed(now: Instant, fed_at: Instant, longest: Duration) -> R
     }
     Ok(())
 }
-
-#[doc(hidden)]
-pub use check_recently_fed as fed;
 
 #[cfg(test)]
 mod tests {

@@ -642,11 +642,3 @@ fn nexus(index: usize) -> Nexus {
     let number = u64::try_from(index + 1).unwrap_or(0);
     Nexus::new(TransportId::Sas(number.to_be_bytes()), 1)
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl World {
-    pub fn under_way(&self) -> Vec<String> {
-        self.describe_in_flight()
-    }
-}

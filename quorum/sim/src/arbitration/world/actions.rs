@@ -476,23 +476,3 @@ impl World {
         self.now
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl World {
-    pub fn release_behind(&mut self, number: u8) {
-        self.release_externally(number);
-    }
-
-    pub fn eat_for(&mut self, number: u8, span: Duration) {
-        self.consume_attentions_for(number, span);
-    }
-
-    pub fn befell(&mut self, kind: FaultKind, node: u8) {
-        self.record_fault(kind, node);
-    }
-
-    pub fn told(&self) -> String {
-        self.timeline_tail()
-    }
-}

@@ -44,6 +44,8 @@ use scsi::reservation::{Key, Verb};
 use std::time::Duration;
 use writes::Writes;
 
+crate::compat::aliases!(arbitration::world);
+
 /// A simulated disk with its nodes, event queue and checkers.
 pub struct World {
     /// The world's time.
@@ -121,9 +123,6 @@ pub enum TimelineDetail {
     Everything,
 }
 
-#[doc(hidden)]
-pub use TimelineDetail as Tells;
-
 /// The intervals of periodic activity.
 #[derive(Clone, Copy, Debug)]
 pub struct ActivityIntervals {
@@ -132,9 +131,6 @@ pub struct ActivityIntervals {
     /// Interval at which the application signals to its arbiter that it is healthy.
     pub feed: Duration,
 }
-
-#[doc(hidden)]
-pub use ActivityIntervals as Rhythm;
 
 /// A scheduled event.
 #[derive(Clone, Debug)]
@@ -582,16 +578,4 @@ enum NextEvent {
     Tick(usize),
     Write(usize),
     Queue,
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl World {
-    pub const fn tell(&mut self, tells: TimelineDetail) {
-        self.set_timeline_detail(tells);
-    }
-
-    pub fn believers(&self) -> impl Iterator<Item = &Node> {
-        self.nodes_claiming_ownership()
-    }
 }

@@ -174,11 +174,3 @@ impl World {
         }
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl World {
-    pub fn stand_still_for(&mut self, number: u8, span: Duration) {
-        self.freeze_for(number, span);
-    }
-}

@@ -9,6 +9,7 @@ use super::World;
 use crate::arbitration::node::Belief;
 use quorum_core::Machine as _;
 use quorum_core::arbitration::{self, Arbitration, Config, Stage};
+use quorum_core::internal::outputs::TenancyOutput;
 use quorum_core::tenancy::{DiskAccessRight, Input, LogPlace, Output, Phase, Plan, Tenancy};
 
 /// A node's `Tenancy` machine and its pending actions.
@@ -119,19 +120,35 @@ impl World {
 
     fn apply_tenancy_output(&mut self, index: usize, output: &Output) {
         let tenant = &mut self.nodes[index].tenant;
-        match output {
-            Output::ClaimLog => tenant.must_claim = true,
-            Output::Start => self.start_command(index),
-            Output::Stop | Output::Kill => {
+        match output.clone().into() {
+            TenancyOutput::ClaimLog => tenant.must_claim = true,
+            TenancyOutput::Start => self.start_command(index),
+            TenancyOutput::Stop | TenancyOutput::Kill => {
                 tenant.is_exiting = true;
                 self.continue_if_drained(index);
             }
-            Output::Mark => self.queue_final_action(index, FinalAction::Mark),
-            Output::Park => self.queue_final_action(index, FinalAction::Park),
-            Output::Release => self.queue_final_action(index, FinalAction::Release),
+            TenancyOutput::Mark => self.queue_final_action(index, FinalAction::Mark),
+            TenancyOutput::Park => self.queue_final_action(index, FinalAction::Park),
+            TenancyOutput::Release => self.queue_final_action(index, FinalAction::Release),
             // After a node loses the disk, the checkers assume that the keeper process stops the
             // command in time. The other outputs only inform the operator.
-            _ => {}
+            TenancyOutput::Enter(_)
+            | TenancyOutput::Fence
+            | TenancyOutput::KillKeeper
+            | TenancyOutput::BlameLog
+            | TenancyOutput::TellStopped { .. }
+            | TenancyOutput::TellUnmounted { .. }
+            | TenancyOutput::TellMarked { .. }
+            | TenancyOutput::TellLogHangs
+            | TenancyOutput::TellAllHangs => {}
+            // This world has no file system, log handle, `--then` command or watchdog.
+            TenancyOutput::Mount
+            | TenancyOutput::Unmount
+            | TenancyOutput::Detach
+            | TenancyOutput::KeepLog
+            | TenancyOutput::DropLog
+            | TenancyOutput::StartErrand
+            | TenancyOutput::DisarmWatchdog => {}
         }
     }
 

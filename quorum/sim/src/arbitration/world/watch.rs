@@ -88,7 +88,7 @@ impl World {
                 } => self.watch_command(index, to, *id, verb, *bound),
                 Output::Event(event) => self.watch_event(index, event),
                 Output::ProvedUntil(until) => self.nodes[index].reported_until = *until,
-                _ => {}
+                Output::ReadMark { .. } | Output::ReadEpoch { .. } | Output::NeedSerials => {}
             }
         }
     }

@@ -13,6 +13,7 @@ use quorum_core::copies::{
     ReplicaController, ReplicationContext, Role,
 };
 use quorum_core::ids::Position;
+use quorum_core::internal::outputs::CopyAction;
 use quorum_core::node::Answer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -290,8 +291,8 @@ impl Databases {
 
     fn execute_action(&mut self, number: u8, duty: &ReplicationContext, action: Action) {
         let (name, record) = (self.next_id(), duty.record.as_ref());
-        let text = match action {
-            Action::Record(proposal) => {
+        let text = match action.into() {
+            CopyAction::Record(proposal) => {
                 let question = proposal.question.clone();
                 let current = BTreeSet::from_iter(question.current.iter().cloned());
                 let misses = proposal
@@ -307,23 +308,22 @@ impl Databases {
                     misses.unwrap_or_default()
                 )
             }
-            Action::Create(_) => {
+            CopyAction::Create(_) => {
                 self.server(number).disk.identity = Some(name);
                 "creates the data".into()
             }
-            Action::Follow(_) | Action::Continue(_) => {
-                return self.attach(number, duty, action == Action::Follow(0));
-            }
-            Action::Part(_) => {
+            CopyAction::Follow(_) => return self.attach(number, duty, true),
+            CopyAction::Continue(_) => return self.attach(number, duty, false),
+            CopyAction::Part(_) => {
                 let RunState::Standby(source) = &mut self.server(number).run else {
                     return;
                 };
                 *source = None;
                 "leaves its primary".into()
             }
-            Action::WaitFor(_, nodes) => self.wait_for(number, nodes, None),
-            Action::WaitForAny(_, nodes, acks) => self.wait_for(number, nodes, Some(acks)),
-            Action::Promote(_, nodes) => {
+            CopyAction::WaitFor(_, nodes) => self.wait_for(number, nodes, None),
+            CopyAction::WaitForAny(_, nodes, acks) => self.wait_for(number, nodes, Some(acks)),
+            CopyAction::Promote(_, nodes) => {
                 let server = self.server(number);
                 let both = server.worker.as_mut().zip(server.disk.lineage());
                 let (worker, mut lineage) = both.expect("a whole copy wants it");
@@ -332,14 +332,13 @@ impl Databases {
                 server.disk.starts = lineage.starts;
                 format!("starts closed, and {}", self.wait_for(number, nodes, None))
             }
-            Action::Open(_) => return self.open(number, duty),
-            Action::Refuse(_, why) => return self.fail(number, &why),
-            Action::Finish(_) => {
+            CopyAction::Open(_) => return self.open(number, duty),
+            CopyAction::Refuse(_, why) => return self.fail(number, &why),
+            CopyAction::Finish(_) => {
                 let worker = self.server(number).worker.iter_mut();
                 worker.for_each(|worker| worker.phase = Phase::Steady);
                 "has stopped".into()
             }
-            other => format!("does not know {other:?}"),
         };
         self.note(number, &text);
     }

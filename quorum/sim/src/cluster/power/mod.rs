@@ -184,7 +184,7 @@ impl World {
             let status = match (run.action, &result) {
                 (Action::Status, AgentResult::Off) => " = off",
                 (Action::Status, _) => " = on",
-                _ => "",
+                (Action::Off | Action::On, _) => "",
             };
             self.journal_power(number, &format!("{} {plug}{status}", run.action));
             (result, behaviour.result_delay)
@@ -211,7 +211,7 @@ impl World {
                     self.schedule(BOOT_TIME, Step::Power(PowerStep::Boot(host)));
                 }
             }
-            _ => {}
+            (Action::Status | Action::Off | Action::On, _) => {}
         }
         AgentResult::Success
     }

@@ -25,6 +25,8 @@ use crate::iscsi::serial::Serial;
 use crate::wire::cdb::Cdb;
 use crate::wire::status::Status;
 
+crate::compat::aliases!(iscsi::initiator::session);
+
 /// Maximum number of abandoned tasks that the target has not completed. At this limit the target is
 /// considered dead.
 pub const ABANDONED_MAX: usize = 8;
@@ -81,9 +83,6 @@ pub enum Event {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the target violated the protocol: {0}")]
 pub struct ProtocolViolation(pub &'static str);
-
-#[doc(hidden)]
-pub use ProtocolViolation as Broken;
 
 /// The caller's outstanding request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -621,15 +620,3 @@ fn bytes_transferred(direction: Direction, moved: u32, residual: Residual) -> us
 
 #[cfg(test)]
 mod tests;
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Session {
-    pub const fn is_clogged(&self) -> bool {
-        self.has_too_many_abandoned_tasks()
-    }
-
-    pub fn function(&mut self, function: TaskFunction, send: impl FnMut(Request)) {
-        self.start_task_function(function, send);
-    }
-}

@@ -3,10 +3,9 @@
 //! Those forms have only a map of network faults, so they store other faults under names that no
 //! network can have. The planner's rules never see these names.
 
-use super::facts::Faults;
-use super::{Facts, Gap, NodeFacts, ObservedNode, Seen};
-use crate::guest::Notice;
-use crate::reach;
+use super::network_map::{REACH_PREFIX, reach_key};
+use crate::node::NodeState;
+use crate::placement::{Facts, Faults, Gap, NodeFacts, ObservedNode, Seen};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,7 +71,12 @@ impl From<NodeFacts> for ObservedNode {
 
 impl Faults {
     /// Adds the entries of a node's own report, which can name only networks and gaps.
-    pub(crate) fn add_reported(&mut self, entries: impl IntoIterator<Item = (String, String)>) {
+    pub(crate) fn add_reported(&mut self, state: &NodeState) {
+        let entries = state.networks.iter();
+        self.add_entries(entries.filter_map(|(key, one)| Some((key.clone(), one.fault.clone()?))));
+    }
+
+    fn add_entries(&mut self, entries: impl IntoIterator<Item = (String, String)>) {
         for (key, why) in entries {
             match Gap::from_key(&key) {
                 Some(gap) => self.gaps.insert(gap, why),
@@ -95,11 +99,11 @@ impl Faults {
                     u64::MAX => Duration::MAX,
                     millis => Duration::from_millis(millis),
                 });
-            } else if let Some(network) = key.strip_prefix(reach::KEY_PREFIX) {
+            } else if let Some(network) = key.strip_prefix(REACH_PREFIX) {
                 let confirmers = text.split_whitespace().map(str::to_owned).collect();
                 faults.unanswered.insert(network.to_owned(), confirmers);
             } else {
-                faults.add_reported([(key.clone(), text.clone())]);
+                faults.add_entries([(key.clone(), text.clone())]);
             }
         }
         faults
@@ -116,7 +120,7 @@ impl Faults {
         } = self;
         entries.extend(gaps.into_iter().map(|(gap, why)| (gap.key(), why)));
         for (network, confirmers) in unanswered {
-            entries.insert(reach::key(&network), confirmers.join(" "));
+            entries.insert(reach_key(&network), confirmers.join(" "));
         }
         if is_lagging {
             let why = "the node is not receiving changes";
@@ -130,18 +134,6 @@ impl Faults {
             entries.insert(ASSUMED_OFF_KEY.to_owned(), String::new());
         }
         entries
-    }
-}
-
-impl Facts<'_> {
-    /// Like [`Seen::notices`]. Notices are decoded on demand, because finding all of them would
-    /// mean reading every group's report.
-    pub(super) fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
-        let report = self.groups.get(&notice.key(group)).into_iter();
-        let all = report.flat_map(|report| &report.unable);
-        all.filter(|(node, _)| !self.is_certainly_stopped(node))
-            .map(|(node, text)| (node.as_str(), text.as_str()))
-            .collect()
     }
 }
 
@@ -189,7 +181,7 @@ mod tests {
     #[test]
     fn a_nodes_own_report_cannot_end_its_fencing_wait() {
         let mut faults = Faults::default();
-        faults.add_reported(entries(&[("(expired)", "99000"), ("(off)", "")]));
+        faults.add_entries(entries(&[("(expired)", "99000"), ("(off)", "")]));
         assert_eq!((faults.expired_for, faults.is_assumed_off), (None, false));
     }
 }
