@@ -9,7 +9,7 @@ pub(crate) mod metrics;
 pub(crate) mod power;
 pub(crate) mod service;
 pub(crate) mod show;
-mod shutdown;
+pub(crate) mod shutdown;
 mod watchdog;
 
 use crate::client::change::{Change, Outcome};

@@ -8,11 +8,16 @@ use crate::client::change::Change;
 use crate::client::host::Host;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
+use crate::common::output::Report;
 use quorum::monitor::{Client, ClientError, State, end_everything, siblings};
 use quorum::service::node::{Group, Status};
 use quorum::service::requests::{LeaveNode, MoveGroup};
 use quorum_core::migration::group_of_side;
+use schemars::JsonSchema;
 use sd_notify::NotifyState;
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
@@ -44,42 +49,64 @@ const TIMEOUT_EXTENSION: Duration = Duration::from_secs(60);
 /// maintenance hold.
 const FINAL_STOP_GRACE: Duration = Duration::from_secs(60);
 
+/// The result of qctl node leave --shutdown.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Shutdown {
+    /// Whether the cluster confirmed that this node has left. Its groups are stopped either way.
+    left: bool,
+    /// What happened, or why the other nodes cannot continue without this one.
+    message: String,
+}
+
+impl Report for Shutdown {
+    fn schema(&self) -> &'static str {
+        "cluster-shutdown"
+    }
+
+    fn json(&self) -> Value {
+        json!(self)
+    }
+
+    /// Writes nothing: the message is printed before the remaining groups are stopped.
+    fn text(&self, _: &mut dyn Write) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Leaves the cluster and stops everything that this machine runs, even if leaving fails.
 pub(super) fn shut_down(change: &Change, context: &mut Context) -> Result<Exit, Failure> {
     let socket = change.host.places().monitor();
-    match leave(&change.host, &socket) {
-        Ok(Some(warning)) => context.output.message(&warning),
-        Ok(None) => context
-            .output
-            .message("this machine has handed over its groups and left the cluster"),
-        Err(why) => context.output.message(&format!(
-            "stopping this machine's groups instead of moving them: {why}"
-        )),
-    }
+    let shutdown = leave(&change.host, &socket).unwrap_or_else(|why| Shutdown {
+        left: false,
+        message: format!("stopping this machine's groups instead of moving them: {why}"),
+    });
+    context.output.message(&shutdown.message);
     extend_timeout(FINAL_STOP_GRACE + TIMEOUT_EXTENSION);
-    end_everything(&socket, FINAL_STOP_GRACE).map_err(|why| {
-        Failure::new(
+    if let Err(why) = end_everything(&socket, FINAL_STOP_GRACE) {
+        let failure = Failure::new(
             Exit::TimedOut,
             format!("a group did not stop completely: {why}"),
             "qctl status   (shows what is still running)",
-        )
-    })?;
+        );
+        return Err(failure.with_report(shutdown));
+    }
+    context.output.report(&shutdown)?;
     Ok(Exit::Done)
 }
 
 /// Asks the cluster to move this node's groups away and let the node leave. On failure, returns the
 /// reason. The node rejoins the next time its service starts.
-fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
+fn leave(host: &Host, monitors: &Path) -> Result<Shutdown, String> {
     let asked = host.clone();
     let (reply_tx, reply_rx) = channel();
     // The thread is abandoned if the cluster does not reply.
     std::thread::spawn(move || reply_tx.send(ask_to_leave(&asked)));
     let began = Instant::now();
     let (mut stopped_at, mut extended_at) = (began, None);
-    let warning = loop {
+    let shutdown = loop {
         match reply_rx.recv_timeout(POLL_INTERVAL) {
             Ok(left) => break left?,
-            Err(RecvTimeoutError::Disconnected) => break None,
+            Err(RecvTimeoutError::Disconnected) => return Err("the request to leave failed".into()),
             Err(RecvTimeoutError::Timeout) => {}
         }
         if is_stopping(monitors) {
@@ -101,24 +128,27 @@ fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
     {
         std::thread::sleep(POLL_INTERVAL);
     }
-    Ok(warning)
+    Ok(shutdown)
 }
 
-/// Asks the cluster to let this node leave. Returns a warning if the other nodes cannot continue
-/// without this node.
-fn ask_to_leave(host: &Host) -> Result<Option<String>, String> {
+/// Asks the cluster to let this node leave.
+fn ask_to_leave(host: &Host) -> Result<Shutdown, String> {
     let status = host.status().map_err(|why| why.message)?;
     let node = status.seen_by.clone();
     let left = host.change(&LeaveNode { node }, REASON, LEAVE_TIMEOUT);
     // Count the node as having left even if the remaining nodes lack a quorum. A shutdown cannot be
     // refused.
     let left = match left {
-        Err(why) if why.exit == Exit::No => Ok(Some(why.message)),
-        left => left.map(|_| None).map_err(|why| why.message),
+        Err(why) if why.exit == Exit::No => Ok(why.message),
+        Err(why) => Err(why.message),
+        Ok(_) => Ok("this machine has handed over its groups and left the cluster".to_owned()),
     };
     let (held, others) = partition_local_groups(&status);
     if left.is_ok() || held.is_empty() {
-        return left;
+        return left.map(|message| Shutdown {
+            left: true,
+            message,
+        });
     }
     // A node cannot leave while one of its groups is on maintenance hold. Move its other groups
     // anyway.
@@ -130,7 +160,10 @@ fn ask_to_leave(host: &Host) -> Result<Option<String>, String> {
             });
         }
     });
-    Ok(None)
+    Ok(Shutdown {
+        left: false,
+        message: "this machine has not left the cluster; stopping its held groups".to_owned(),
+    })
 }
 
 /// Returns this machine's groups, split into those on maintenance hold and the rest.

@@ -128,6 +128,10 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
     ),
     ("cluster-secrets", document_schema::<requests::SecretList>),
     (
+        "cluster-shutdown",
+        fallible_document_schema::<crate::node::shutdown::Shutdown>,
+    ),
+    (
         "cluster-status",
         document_schema::<Merged<status::StatusDocument<'_>, UnfinishedUpgrade>>,
     ),

@@ -101,7 +101,8 @@ fn cluster_is_down_once_its_last_node_has_left() {
     world.run_line("a", "group create web -- sleep 1000").done();
     wait_for_summary(&world, "b", "healthy", &[]);
     let left = "this machine has left alpha, and shows the last known state";
-    world.text("b", "node leave --shutdown");
+    let shutdown = world.run_line("b", "node leave --shutdown").done();
+    assert_eq!(shutdown["left"], true, "{shutdown}");
     wait_for_summary(&world, "b", "degraded", &[left]);
     world.text("a", "node leave --shutdown");
     wait_for_summary(

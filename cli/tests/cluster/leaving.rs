@@ -215,3 +215,14 @@ fn replaced_machine_joins_as_a_new_node() {
     let nodes = world.run("a", &["node", "list"]).done();
     assert_eq!(nodes["nodes"].as_array().unwrap().len(), 3);
 }
+
+#[test]
+fn shutdown_with_a_held_group_reports_that_the_node_has_not_left() {
+    let world = World::cluster(&["a", "b"]);
+    world
+        .run_line("a", "group create web --only b -- sleep 1000")
+        .done();
+    world.run_line("b", "group hold web").done();
+    let shutdown = world.run_line("b", "node leave --shutdown").done();
+    assert_eq!(shutdown["left"], false, "{shutdown}");
+}
