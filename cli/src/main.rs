@@ -25,6 +25,7 @@
 //! | [`keeper`] | hidden roles: a command's keeper and a cluster node's monitor |
 //! | [`schema`], [`version`] | JSON schemas and version information |
 //! | [`command_line`] | the top-level commands, manual pages, completions and usage hints |
+//! | [`compat`] | facts that released types and older services give only as text |
 //! | [`common`] | what all commands use: arguments, output and exit codes |
 
 mod access;
@@ -36,6 +37,7 @@ mod client;
 mod cluster;
 mod command_line;
 mod common;
+mod compat;
 mod config;
 mod console;
 mod contest;

@@ -2,7 +2,7 @@
 
 use super::contender_pool::ContenderPool;
 use super::events::{Check, Run};
-use super::series::{PARKED_NOTIFIED_SERIES_NAME, Sample, Series};
+use super::series::{Sample, Series};
 use super::{BenchSetup, Contended, cycle_offset_of_run, finish, peer};
 use crate::arbitrate::record::What;
 use crate::common::Context;
@@ -19,6 +19,10 @@ use std::time::Duration;
 /// Name of the series in which the owner parks the disk for a hand-over without notifying the other
 /// nodes.
 const PARKED_SERIES_NAME: &str = "parked";
+
+/// Name of the series in which the owner parks the disk for a hand-over and the next owner is
+/// notified.
+const PARKED_NOTIFIED_SERIES_NAME: &str = "parked, and the next told";
 
 /// Interval between resource usage samples of the process that defends the disk.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -77,6 +81,7 @@ impl Args {
             cycle: times.challenge_wait + times.defend_interval,
             probe: TimerProbe::start(),
             series: Vec::new(),
+            hand_over_s: None,
             deposed: Check::new("a live owner was not deposed"),
         };
         bench.measure_acquisitions(
@@ -104,11 +109,13 @@ impl Args {
         let Bench {
             probe,
             mut series,
+            hand_over_s,
             deposed,
             ..
         } = bench;
         series.push(Series::timer_delays(&probe));
-        outcome.peers = peer::hand_over_figures(&self.contended.peer, &series, &contest, context)?;
+        outcome.peers =
+            peer::hand_over_figures(&self.contended.peer, hand_over_s, &contest, context)?;
         outcome.series = series;
         outcome.checks = vec![deposed];
         outcome.conditions.record_final_load();
@@ -122,6 +129,8 @@ struct Bench<'a> {
     /// The interval at which each waiting contender challenges the disk's owner.
     cycle: Duration,
     probe: TimerProbe,
+    /// The median time until a notified node holds a parked disk.
+    hand_over_s: Option<f64>,
     series: Vec<Series>,
     deposed: Check,
 }
@@ -218,7 +227,10 @@ impl Bench<'_> {
                 owner = next;
             }
         }
-        for (.., held, next_owner) in found {
+        for (notified, _, held, next_owner) in found {
+            if notified {
+                self.hand_over_s = held.median_s();
+            }
             self.series.extend([held, next_owner]);
         }
         pool.stop_all(Some(owner))

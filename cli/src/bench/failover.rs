@@ -104,6 +104,7 @@ impl Args {
             stood_down: Check::new("who lost the disk stood down, and ended with 106"),
             no_overlap: Check::new("who lost the disk knew before the next owner started anything"),
         };
+        let mut medians = peer::FailoverMedians::default();
         for cause in self.causes() {
             let proxies = if cause == Cause::CutOff {
                 match start_proxies(&site, self.contended.contenders)? {
@@ -121,6 +122,10 @@ impl Args {
             };
             let mut pool = ContenderPool::new(&mut contest, &site, terms);
             let measured = bench.run_contest(&mut pool, cause, &proxies, self.runs, context)?;
+            if cause == Cause::Killed {
+                medians.takeover_s = measured.owner.median_s();
+                medians.fencing_s = measured.beyond.median_s();
+            }
             outcome
                 .series
                 .extend([measured.held, measured.owner, measured.beyond]);
@@ -131,7 +136,7 @@ impl Args {
         }
         outcome.peers = peer::figures(
             &self.contended.peer,
-            &outcome.series,
+            medians,
             &contest,
             &site,
             self.contended.no_abort,

@@ -8,10 +8,6 @@ use crate::contest::phases::Phases;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Name of the series in which the owner parks the disk for a hand-over and the next owner is
-/// notified.
-pub(super) const PARKED_NOTIFIED_SERIES_NAME: &str = "parked, and the next told";
-
 /// One measurement.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 pub(super) struct Sample {
@@ -70,6 +66,11 @@ impl Series {
             series.push(f64::from(delay), false);
         }
         series
+    }
+
+    /// Returns the median of a series of milliseconds, in seconds.
+    pub(super) fn median_s(&self) -> Option<f64> {
+        self.summary().map(|summary| summary.p50 / 1e3)
     }
 
     /// Creates an empty series.

@@ -104,10 +104,10 @@ impl Host {
     /// Converts a request error to a failure. A machine that belongs to no cluster has no running
     /// service, and this case gets its own message.
     pub(crate) fn request_failure(&self, error: AdminError) -> Failure {
-        let runs = !matches!(error, AdminError::NotRunning(_));
         if let Some(destination) = remote::destination() {
-            return remote::reword_for_remote(&destination, runs, failure(error));
+            return remote::request_failure(&destination, error);
         }
+        let runs = !matches!(error, AdminError::NotRunning(_));
         if runs || !matches!(Seat::read(&self.places().state), Ok(None)) {
             return failure(error);
         }
@@ -124,7 +124,7 @@ to create one: qctl cluster create NAME --disk DISK
 to join one: run qctl cluster invite on one of its nodes, and qctl cluster join here";
 
 /// Maps a request error to an exit code, a message and a next step.
-fn failure(error: AdminError) -> Failure {
+pub(super) fn failure(error: AdminError) -> Failure {
     match error {
         AdminError::Problem(problem) => {
             let outcome = match problem.outcome {

@@ -6,7 +6,9 @@ use super::ssh::Tunnel;
 use crate::common::exit::{Exit, Failure};
 use crate::common::ssh::check_destination;
 use crate::common::words::quoted;
+use crate::compat;
 use clap::ArgMatches;
+use quorum::service::admin::AdminError;
 use quorum::service::node::Seat;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -160,18 +162,17 @@ pub(crate) fn local_socket_path(service_socket: &Path) -> PathBuf {
     tunnel.socket().to_owned()
 }
 
-/// Rewrites a failure's message and advice for a user on another machine.
-pub(crate) fn reword_for_remote(
-    destination: &str,
-    is_reached: bool,
-    mut failure: Failure,
-) -> Failure {
-    if !is_reached {
+/// Converts a request error to a failure, with advice for a user on another machine.
+pub(super) fn request_failure(destination: &str, error: AdminError) -> Failure {
+    if matches!(error, AdminError::NotRunning(_)) {
         let message = format!("the connection to {destination} was closed");
         let next = format!("ssh {} qctl status", quoted(destination));
         return Failure::new(Exit::NotReady, message, next);
     }
-    if failure.next.contains("sudo") {
+    let requires_root = matches!(error, AdminError::NotPermitted(_))
+        || matches!(&error, AdminError::Problem(problem) if compat::requires_root(problem));
+    let mut failure = super::host::failure(error);
+    if requires_root {
         let machine = destination.rsplit('@').next().unwrap_or(destination);
         let root = quoted(format!("root@{machine}"));
         failure.next = format!("rerun the command with --ssh {root}, or with sudo on that machine");

@@ -10,6 +10,7 @@ use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::output::SlowNotice;
+use crate::compat;
 use crate::status::quorum_disks::{INVITE_COMMAND, display_name};
 use quorum::service::hosted::DiskName;
 use quorum::service::node::Status;
@@ -163,7 +164,7 @@ fn wait_until_reachable(host: &Host, disk: &NewDisk, until: Instant) -> Result<(
     };
     while let Some((node, why)) = host.ask(&query, PEER_QUERY_TIMEOUT)?.pop_first() {
         if Instant::now() >= until {
-            let why = why.trim_start_matches(&format!("{}: ", disk.name));
+            let why = compat::unreachable_disk_cause(&why, &disk.name);
             let message = format!("{node} cannot reach {name}: {why}. Nothing was changed");
             let next = format!("{advice}\nqctl events --of disk   (on the node that hosts it)");
             return Err(Failure::new(Exit::Unsafe, message, next));

@@ -5,6 +5,7 @@ use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{HEALTHY_STYLE, Report, SlowNotice};
+use crate::compat::JoinRefusal;
 use crate::node::admission::{admission_notice, founding_failure, read_token};
 use crate::node::listen::{ListenArgs, lost_address};
 use crate::node::local_seat::{self, LEAVE_HINT, MembershipState, already_member_error};
@@ -13,7 +14,7 @@ use crate::status::quorum_disks::{sole_voter, write_warning};
 use quorum::service::founding::request_admission;
 use quorum::service::hosted::DiskName;
 use quorum::service::invite::Token;
-use quorum::service::node::{DiskNames, OTHER_CLUSTER, Seat, Status};
+use quorum::service::node::{DiskNames, Seat, Status};
 use quorum::service::requests::{Invitation, Invite, InviteWitness, Reseat, SetConfig, Terms};
 use schemars::JsonSchema;
 use scsi::disk::Options;
@@ -269,10 +270,12 @@ impl Join {
             let refused = founding_failure(&why);
             match apart {
                 // The machine must first leave its old cluster, so explain how to leave.
-                Some(apart) if refused.message.starts_with(OTHER_CLUSTER) => Failure {
-                    next: apart.next,
-                    ..refused
-                },
+                Some(apart) if JoinRefusal::of(&refused.message) == JoinRefusal::OtherCluster => {
+                    Failure {
+                        next: apart.next,
+                        ..refused
+                    }
+                }
                 Some(_) | None => refused,
             }
         })?;

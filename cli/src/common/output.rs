@@ -20,6 +20,9 @@ use std::process::ExitCode;
 use std::str::FromStr;
 use std::sync::mpsc;
 
+/// The label before the message of a failure.
+pub(crate) const ERROR_LABEL: &str = "error:";
+
 /// Style for headings and names.
 pub(crate) const HEADING_STYLE: Style = Style::new().bold();
 /// Style for healthy states.
@@ -335,7 +338,7 @@ pub(crate) fn build_json_document(
 pub(crate) fn write_failure_text(err: &mut dyn Write, failure: &Failure) -> io::Result<()> {
     writeln!(
         err,
-        "{ERROR_STYLE}error:{ERROR_STYLE:#} {}",
+        "{ERROR_STYLE}{ERROR_LABEL}{ERROR_STYLE:#} {}",
         without_errno(&failure.message)
     )?;
     if let Some(words) = failure.outcome.warning() {

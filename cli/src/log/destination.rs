@@ -14,6 +14,7 @@ use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
 use crate::common::words::quoted;
+use crate::compat;
 use crate::disk::opening;
 use crate::disk::plan::{self, Consent};
 use crate::disk::superblock::cluster_suffix;
@@ -391,7 +392,7 @@ fn identify_contents(
         .map(str::to_owned)
         .collect();
     if let Some(log) = log {
-        found.retain(|what| !what.starts_with("a quorum log") && what != content::UNKNOWN);
+        found.retain(|what| !compat::is_quorum_log(what) && what != content::UNKNOWN);
         found.push(log);
     }
     found

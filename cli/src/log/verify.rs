@@ -143,16 +143,16 @@ impl Report for VerifyReport {
             "{HEADING_STYLE}{name}{HEADING_STYLE:#}  {}",
             self.place.describe()
         )?;
-        let is_copy = |part: &&Part| part.name.starts_with("superblock");
-        let copies = self.parts.iter().filter(is_copy);
-        let good = copies.filter(|part| part.health.is_good()).count();
+        let copies = &self.inspection.superblocks;
+        let good = copies.iter().filter(|copy| copy.health.is_good()).count();
         writeln!(
             page,
             "{HEALTHY_STYLE}good{HEALTHY_STYLE:#}        {good} superblock locations"
         )?;
-        for part in &self.parts {
+        for (index, part) in self.parts.iter().enumerate() {
             if part.health.is_good() {
-                if !is_copy(&part) {
+                // The superblocks come first.
+                if index >= copies.len() {
                     writeln!(
                         page,
                         "{HEALTHY_STYLE}good{HEALTHY_STYLE:#}        {}",

@@ -5,6 +5,7 @@ use super::local_seat::LEAVE_HINT;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::output::SlowNotice;
+use crate::compat::JoinRefusal;
 use quorum::service::comms::JoinError;
 use quorum::service::founding::FoundingError;
 use quorum::service::invite::Token;
@@ -39,8 +40,9 @@ pub(crate) fn admission_notice(token: &Token) -> SlowNotice {
 
 /// Converts an admission error to a `Failure`. A machine that was refused may retry with the same
 /// token.
-pub(crate) fn admission_failure(why: &JoinError) -> Failure {
+fn admission_failure(why: &JoinError) -> Failure {
     let message = why.to_string();
+    let start_over = "join under another name (--name), or with a new token: qctl cluster invite";
     match why {
         JoinError::Silence(_) => Failure::new(
             Exit::Transport,
@@ -51,26 +53,19 @@ pub(crate) fn admission_failure(why: &JoinError) -> Failure {
             Failure::new(Exit::Unknown, message, "try again").outcome(Outcome::Unknown)
         }
         JoinError::Crowded => Failure::new(Exit::NotReady, message, "try again"),
-        // A refusal arrives as text. Both refusals for a lease that still runs have these words.
-        JoinError::Refused(text) if text.contains("a moment ago") => Failure::new(
-            Exit::Unsafe,
-            message,
-            "repeat this command with the same token once the old node's lease has expired",
-        ),
-        JoinError::Refused(text) if text.contains("the database would exceed") => Failure::new(
-            Exit::Unsafe,
-            message,
-            "do that on a node of the cluster, then join again",
-        ),
-        JoinError::WrongNode(_)
-        | JoinError::Refused(_)
-        | JoinError::TooLong
-        | JoinError::Host(_)
-        | _ => Failure::new(
-            Exit::Unsafe,
-            message,
-            "join under another name (--name), or with a new token: qctl cluster invite",
-        ),
+        JoinError::Refused(text) => {
+            let next = match JoinRefusal::of(text) {
+                JoinRefusal::LeaseNotExpired => {
+                    "repeat this command with the same token once the old node's lease has expired"
+                }
+                JoinRefusal::DatabaseFull => "do that on a node of the cluster, then join again",
+                JoinRefusal::OtherCluster | JoinRefusal::Other => start_over,
+            };
+            Failure::new(Exit::Unsafe, message, next)
+        }
+        JoinError::WrongNode(_) | JoinError::TooLong | JoinError::Host(_) | _ => {
+            Failure::new(Exit::Unsafe, message, start_over)
+        }
     }
 }
 

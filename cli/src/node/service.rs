@@ -3,6 +3,7 @@
 use super::listen::lost_address;
 use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE};
 use crate::common::exit::{Exit, Failure};
+use crate::common::output::ERROR_LABEL;
 use quorum::service::node::Seat;
 use std::fs::OpenOptions;
 use std::io;
@@ -135,6 +136,8 @@ fn last_logged_error(host: &Host) -> String {
     let log =
         std::fs::read_to_string(host.places().state.join(SERVICE_LOG_FILE)).unwrap_or_default();
     let mut lines = log.lines().rev();
-    let error = lines.find_map(|line| line.strip_prefix("error: "));
-    error.unwrap_or("no error was logged").to_owned()
+    let error = lines.find_map(|line| line.strip_prefix(ERROR_LABEL));
+    error
+        .map_or("no error was logged", str::trim_start)
+        .to_owned()
 }

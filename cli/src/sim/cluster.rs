@@ -4,6 +4,7 @@
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use crate::common::{Context, clock};
+use crate::compat;
 use quorum_core::node::Guards;
 use quorum_sim::cluster;
 use schemars::JsonSchema;
@@ -217,7 +218,7 @@ impl SimulationResults {
 
     fn faults(&self) -> u64 {
         let faults = self.counts.iter();
-        let faults = faults.filter(|(what, _)| what.starts_with("fault: "));
+        let faults = faults.filter(|(what, _)| compat::is_fault_counter(what));
         faults.map(|(_, count)| count).sum()
     }
 

@@ -2,6 +2,7 @@
 
 use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use crate::common::schema::ModeName;
+use crate::compat::TimelineEntry;
 use quorum_core::arbitration::Mode;
 use quorum_sim::counts::Counts;
 use quorum_sim::run::Outcome;
@@ -262,12 +263,10 @@ impl Report for SimulationResults {
         };
         writeln!(page, "\n{HEADING_STYLE}{}{HEADING_STYLE:#}", failed.plan)?;
         for line in &failed.timeline {
-            let style = if line.contains("VIOLATED") {
-                ERROR_STYLE
-            } else if line.contains("!!") || line.contains("    ") {
-                DETAIL_STYLE
-            } else {
-                anstyle::Style::new()
+            let style = match TimelineEntry::of(line) {
+                TimelineEntry::Violation => ERROR_STYLE,
+                TimelineEntry::Detail => DETAIL_STYLE,
+                TimelineEntry::Event => anstyle::Style::new(),
             };
             writeln!(page, "{style}{line}{style:#}")?;
         }

@@ -9,7 +9,7 @@
 mod fence_scsi;
 mod sanlock;
 
-use super::series::{PARKED_NOTIFIED_SERIES_NAME, Series, format_value};
+use super::series::format_value;
 use super::test_disk::{TestDisk, interrupted_error};
 use crate::common::exit::Failure;
 use crate::common::{Context, clock};
@@ -99,17 +99,22 @@ impl Figure {
     }
 }
 
+/// Our median times after the owner was killed, if they were measured.
+#[derive(Clone, Copy, Default)]
+pub(super) struct FailoverMedians {
+    pub(super) takeover_s: Option<f64>,
+    pub(super) fencing_s: Option<f64>,
+}
+
 /// Returns the measurements of `peers`, with their ratios to `ours`.
 pub(super) fn figures(
     peers: &[Peer],
-    ours: &[Series],
+    ours: FailoverMedians,
     contest: &Contest,
     site: &TestDisk,
     no_abort: bool,
     context: &mut Context,
 ) -> Result<Vec<Figure>, Failure> {
-    let takeover_s = median_s(ours, "owner killed: next owner");
-    let fencing_s = median_s(ours, "owner killed: beyond the wait");
     let mut figures = Vec::new();
     for peer in peers {
         match peer {
@@ -119,19 +124,19 @@ pub(super) fn figures(
     }
     for figure in &mut figures {
         let ours = if figure.what == FENCING_LABEL {
-            fencing_s
+            ours.fencing_s
         } else {
-            takeover_s
+            ours.takeover_s
         };
         figure.ratio = ours.map(|ours| figure.seconds / ours);
     }
     Ok(figures)
 }
 
-/// Returns the hand-over times of `peers`, with their ratios to `ours`.
+/// Returns the hand-over times of `peers`, with their ratios to `ours_s`.
 pub(super) fn hand_over_figures(
     peers: &[Peer],
-    ours: &[Series],
+    ours_s: Option<f64>,
     contest: &Contest,
     context: &mut Context,
 ) -> Result<Vec<Figure>, Failure> {
@@ -169,7 +174,6 @@ pub(super) fn hand_over_figures(
     }
     figure.note += ", until the lease is held (comparable to our held state); claiming our log \
         takes additional time and has no sanlock equivalent";
-    let ours_s = median_s(ours, &format!("{PARKED_NOTIFIED_SERIES_NAME}: next held"));
     figure.ratio = ours_s.map(|ours| figure.seconds / ours);
     Ok(vec![figure])
 }
@@ -183,13 +187,6 @@ fn sleep(contest: &Contest, span: Duration) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-fn median_s(series: &[Series], name: &str) -> Option<f64> {
-    let found = series.iter().find(|series| series.name == name);
-    found
-        .and_then(Series::summary)
-        .map(|summary| summary.p50 / 1e3)
 }
 
 fn fence_scsi_figures(site: &TestDisk, no_abort: bool, context: &mut Context) -> Vec<Figure> {

@@ -2,6 +2,8 @@
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde::de::DeserializeOwned;
+use serde_json::{Deserializer, Value};
 use std::io::Write;
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
@@ -53,6 +55,14 @@ impl Machine {
         let text = [output.stdout, output.stderr].concat();
         let text = String::from_utf8_lossy(&text).into_owned();
         Ok((output.status.code().unwrap_or(-1), text))
+    }
+
+    /// Runs a command with `--json`, and returns one field of its result.
+    pub(super) fn query<T: DeserializeOwned>(&self, words: &[&str], field: &str) -> Option<T> {
+        let (_, text) = self.run(&[words, &["--json"]].concat(), None).ok()?;
+        // Messages may follow the document.
+        let document: Value = Deserializer::from_str(&text).into_iter().next()?.ok()?;
+        T::deserialize(document.get(field)?).ok()
     }
 
     /// Kills all of the machine's processes without warning.

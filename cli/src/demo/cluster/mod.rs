@@ -20,6 +20,7 @@ use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_ST
 use crate::contest::served::ServedTarget;
 use crate::contest::temp_dir::TempDir;
 use machine::Machine;
+use quorum::service::node::{DiskSet, NodeStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -166,9 +167,9 @@ impl Demo<'_> {
         target.set_paused(true);
         self.run_and_show(&c, &["config", "set", "apps/demo=on"], None)?;
         let took = before.elapsed();
-        self.wait_for("the lost disk to be reported", |demo| {
-            let list = demo.run_quietly(&c, &["cluster", "disk", "list"]);
-            list.is_ok_and(|list| list.contains("does not respond"))
+        self.wait_for("the lost disk to be reported", |_| {
+            let set = c.query::<DiskSet>(&["cluster", "disk", "list"], "disks");
+            set.is_some_and(|set| set.list.iter().any(|disk| disk.state == "not-responding"))
         })?;
         self.run_and_show(&c, &["cluster", "disk", "list"], None)?;
         let lost = self.heartbeats().since(before.elapsed());
@@ -187,9 +188,9 @@ impl Demo<'_> {
         b.pause_service(true);
         let second = self.wait_for_failover("b", "a node that stands still loses its groups")?;
         b.pause_service(false);
-        self.wait_for("b to rejoin", |demo| {
-            let nodes = demo.run_quietly(&b, &["node", "list"]);
-            nodes.is_ok_and(|nodes| nodes.contains("owner") && !nodes.contains("offline"))
+        self.wait_for("b to rejoin", |_| {
+            let nodes: Vec<NodeStatus> = b.query(&["node", "list"], "nodes").unwrap_or_default();
+            nodes.iter().any(|node| node.owner) && nodes.iter().all(|node| node.state != "offline")
         })?;
 
         self.announce(&format!("Machine {second} loses power without warning."))?;
