@@ -19,6 +19,7 @@ mod random;
 mod replicated;
 mod roll;
 mod scripts;
+mod steps;
 mod topology;
 mod traces;
 mod unfenced;

@@ -45,6 +45,7 @@ mod start_order;
 mod state;
 mod state_delta;
 mod state_exchange;
+mod steps;
 pub(crate) mod storage;
 mod trust;
 mod unstable;

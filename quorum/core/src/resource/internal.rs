@@ -6,6 +6,7 @@ pub use crate::data_disks::*;
 pub mod followed {
     pub use crate::followed::*;
 }
+pub use super::steps::{RELEASE_WAIT, Step, StepAnswer, StepId, StepOutput, Stepping};
 pub use super::storage::set_overdue_teardowns;
 pub use crate::node::storage::may_be_running;
 pub use crate::strays::{ProbeAction, ProbeTarget, Prober, Sighting, Stray};

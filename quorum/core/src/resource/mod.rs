@@ -29,6 +29,7 @@ pub mod internal;
 mod reports;
 mod restarts;
 mod run;
+mod steps;
 mod storage;
 mod unit;
 mod withheld;
@@ -139,6 +140,7 @@ pub struct Runner {
     /// needs no new decision unless this changes.
     last_may_act: Option<bool>,
     health: HealthChecks,
+    steps: steps::HeldOrders,
     outbox: VecDeque<Order>,
 }
 
@@ -170,6 +172,7 @@ impl Runner {
             dirty: BTreeSet::new(),
             last_may_act: None,
             health: HealthChecks::default(),
+            steps: steps::HeldOrders::default(),
             outbox: VecDeque::new(),
         }
     }
@@ -453,7 +456,8 @@ impl Runner {
         let frozen = frozen.filter(|run| run.frozen.is_some() && !is_held(run));
         let frozen = frozen.filter_map(|run| Some(run.frozen? + self.frozen_limit));
         let pauses = self.runs.values().filter_map(GroupRun::next_restart_at);
-        frozen.chain(pauses).chain(self.discovery_deadline).min()
+        let timers = frozen.chain(pauses).chain(self.steps.deadlines());
+        timers.chain(self.discovery_deadline).min()
     }
 
     fn run_of(&mut self, group: &str, assignment: Position) -> Option<&mut GroupRun> {
@@ -503,10 +507,9 @@ impl Runner {
         if self.is_awaiting_inventory() {
             return;
         }
-        let may_act = now < self.acts_until;
-        // If the lease has expired unnoticed, its renewal must trigger a new decision.
-        self.last_may_act = self.last_may_act.filter(|decided| *decided == may_act);
+        let may_act = self.check_lease(now);
         for group in groups {
+            self.fail_overdue_starts(now, group);
             if let Some(run) = self.runs.get_mut(group) {
                 run.expire_delays(now);
             }
@@ -514,6 +517,7 @@ impl Runner {
         for group in groups {
             self.drop_obsolete_checks(now, group);
             self.reconcile_run(now, group, may_act);
+            self.advance_steps(now, group);
         }
         if may_act {
             for group in groups {
@@ -524,6 +528,14 @@ impl Runner {
         for group in groups {
             self.update_watches(now, group);
         }
+    }
+
+    /// Returns whether the lease allows starting and thawing.
+    fn check_lease(&mut self, now: Instant) -> bool {
+        let may_act = now < self.acts_until;
+        // If the lease has expired unnoticed, its renewal must trigger a new decision.
+        self.last_may_act = self.last_may_act.filter(|decided| *decided == may_act);
+        may_act
     }
 
     fn reconcile_run(&mut self, now: Instant, group: &str, may_act: bool) {
@@ -569,7 +581,8 @@ impl Runner {
         }
         let may_start = may_act && run.failed.is_none();
         let orders = run.next_orders(now, may_start, self.barred.contains(group));
-        self.outbox.extend(orders);
+        self.outbox
+            .extend(self.steps.submit(now, orders, named.released));
         if run.is_stopping() && run.is_down() && !run.blocks_failover() {
             match run.leftover().map(str::to_owned) {
                 Some(what) => self.record_leftover(group, what),
@@ -582,6 +595,7 @@ impl Runner {
     fn terminate_group(&mut self, group: &str) {
         if let Some(run) = self.runs.get_mut(group) {
             run.ending = true;
+            self.steps.cancel_group(group);
             let order = Order::End(group.to_owned(), run.assignment);
             self.outbox.push_back(order);
             self.dirty.insert(group.to_owned());
@@ -605,7 +619,7 @@ impl Runner {
         let mut run = GroupRun::new(group, named.assignment);
         run.set_resources(&named.resources);
         let orders = run.next_orders(now, true, self.barred.contains(group));
-        self.outbox.extend(orders);
+        self.outbox.extend(self.steps.submit(now, orders, false));
         self.runs.insert(group.to_owned(), run);
     }
 }

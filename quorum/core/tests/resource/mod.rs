@@ -3,6 +3,7 @@
 
 mod health_checks;
 mod property;
+mod steps;
 
 use goldenscript::{Command, Context};
 use quorum_core::Instant;

@@ -9,6 +9,7 @@ use quorum_core::health_check::Verdict;
 use quorum_core::node::Message;
 use quorum_core::power::AgentResult;
 use quorum_core::resource::Unit;
+use quorum_core::resource::internal::StepId;
 use quorum_core::views::DiskPlace;
 use quorum_net::comms::{BeatEvent, RecordEvent};
 use quorum_resources::kinds::address::HostAddress;
@@ -36,6 +37,8 @@ pub(crate) enum Event {
     Unfit(BTreeMap<String, String>),
     /// A thread that prepares or drains unfenced storage has a result for the next poll.
     StorageProgress,
+    /// A step before a start has failed as soon as it began.
+    StepFailed(Box<StepId>, String),
     /// The addresses from this host's own network configuration.
     Interfaces(Vec<HostAddress>),
     Request(Box<Ask>),

@@ -13,7 +13,6 @@
 mod attributes;
 mod fault;
 mod packed;
-mod restores;
 mod swap;
 mod worker;
 
@@ -22,19 +21,17 @@ pub(crate) use worker::FilesEvent;
 
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::{Context, EventSender, clock, event_text};
-use crate::groups::Resources;
-use crate::membership::links;
-use quorum_arbiter::host::now;
 use quorum_core::node::Answer;
 use quorum_core::resource::internal::followed::{
     Action, Reading, Request, Tracker, poll_files, stored_files, unstored,
 };
-use quorum_core::resource::{News, Order, State, Unit};
-use restores::{PendingRestores, Permit};
+use quorum_core::resource::internal::{StepAnswer, StepId, Stepping};
+use quorum_core::resource::{News, State, Unit};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use worker::{Job, Worker};
 
 /// Carries out the [`Tracker`]'s actions.
@@ -46,7 +43,8 @@ pub(crate) struct Follower {
     has_current_views: bool,
     /// A thread for each group and resource, so that a hung file system blocks no other files.
     workers: BTreeMap<(String, String), Worker>,
-    restores: PendingRestores,
+    /// The references that let running restores replace files, by the serial number of the step.
+    permits: BTreeMap<u64, Arc<()>>,
     /// The unanswered requests, by ticket.
     requests: BTreeMap<u64, (Unit, Request)>,
     /// The failures that were last reported, by group and resource.
@@ -62,7 +60,7 @@ impl Follower {
             tracker: Tracker::default(),
             has_current_views: false,
             workers: BTreeMap::new(),
-            restores: PendingRestores::default(),
+            permits: BTreeMap::new(),
             requests: BTreeMap::new(),
             failures: BTreeMap::new(),
         })
@@ -80,8 +78,7 @@ impl Follower {
             self.workers
                 .retain(|(group, name), worker| worker.paths == paths_of(cx, group, name));
         }
-        let mut has_changed = self.fail_overdue_starts(cx);
-        has_changed |= poll_files(&mut cx.node, clock(), &mut self.tracker);
+        let mut has_changed = poll_files(&mut cx.node, clock(), &mut self.tracker);
         while let Some((unit, action)) = self.tracker.poll_output() {
             match action {
                 Action::Read { is_final } => {
@@ -103,22 +100,6 @@ impl Follower {
             }
         }
         self.report_failures(cx) || has_changed
-    }
-
-    /// Fails the starts whose restore hangs. Returns whether there were any.
-    fn fail_overdue_starts(&mut self, cx: &mut Context) -> bool {
-        let overdue = self.restores.take_overdue(now());
-        for unit in &overdue {
-            let paths = paths_of(cx, &unit.group, &unit.resource).join(", ");
-            let why = format!(
-                "restoring its files took longer than start_s; check the storage of {paths}"
-            );
-            // A restart in place would only queue behind the hung restore.
-            for news in [News::Unfit(unit.clone(), why), News::Cleared(unit.clone())] {
-                cx.node.on_monitor_event(clock(), news);
-            }
-        }
-        !overdue.is_empty()
     }
 
     pub(crate) fn owns_ticket(&self, ticket: u64) -> bool {
@@ -148,34 +129,60 @@ impl Follower {
         Ok(())
     }
 
-    /// Takes a start whose files must be restored first. Returns any other order.
-    fn intercept(&mut self, cx: &Context, order: Order) -> Option<Order> {
-        self.restores.on_order(&order);
-        let Order::Start(unit, spec) = &order else {
-            return Some(order);
-        };
+    /// Begins to restore the files of a resource that is about to start.
+    pub(super) fn begin_restore(&mut self, cx: &Context, id: &StepId) -> StepAnswer {
+        let unit = &id.unit;
         let (group, name) = (&unit.group, &unit.resource);
         let Some(stored) = stored_files(cx.node.copy().database(), group, name) else {
-            return Some(order);
+            return StepAnswer::NotNeeded;
         };
         let view = cx.node.views().groups.get(group);
         let keeps_local = view.is_some_and(|view| unstored(view).any(|(one, _)| one == name));
         // The worker may be hanging in the read that has caused this restart.
         if keeps_local && self.workers.contains_key(&(group.clone(), name.clone())) {
-            return Some(order);
+            return StepAnswer::NotNeeded;
         }
-        let permit = self.restores.begin(unit.clone(), now() + spec.start_within);
+        let permit = Arc::new(());
         let job = Job::Restore {
-            permit: permit.clone(),
-            start: order.clone(),
+            permit: Arc::downgrade(&permit),
+            step: id.clone(),
             stored: stored.to_vec(),
             keeps_local,
         };
         if let Err(why) = self.submit(cx, unit, job) {
-            let event = FilesEvent::Restored(order, permit, Err(why));
-            let _ended = self.inbox.send(event);
+            return StepAnswer::Failed(why);
         }
-        None
+        self.permits.insert(id.serial, permit);
+        StepAnswer::WaitsFor(paths_of(cx, group, name).to_vec())
+    }
+
+    /// Keeps a step from replacing any more files, because the resource may run from now on.
+    pub(super) fn end_restore(&mut self, id: &StepId) {
+        self.permits.remove(&id.serial);
+    }
+
+    pub(crate) fn on_event(&mut self, cx: &mut Context, event: FilesEvent) {
+        match event {
+            FilesEvent::Read(unit, paths, reading) => {
+                if paths == paths_of(cx, &unit.group, &unit.resource) {
+                    self.tracker.on_reading(&unit, reading);
+                }
+            }
+            FilesEvent::Restored(id, restored) => {
+                self.end_restore(&id);
+                let (answer, conflict) = match restored {
+                    Ok(conflict) => (StepAnswer::Done, conflict),
+                    Err(why) => (StepAnswer::Failed(why), None),
+                };
+                if cx.node.answer_step(clock(), &id, answer)
+                    && let Some(conflict) = conflict
+                {
+                    let (group, name) = (&id.unit.group, &id.unit.resource);
+                    let event = event_text::followed_files_event(group, name, &conflict);
+                    cx.journal.log_event(event);
+                }
+            }
+        }
     }
 
     /// Shows failures in the status of the cluster and of their resources. Returns whether they
@@ -212,70 +219,6 @@ impl Follower {
             faults.map(NodeFault::FollowedFiles),
         );
         true
-    }
-}
-
-impl Resources {
-    /// Forwards a command to the monitor. Before a resource starts, restores any files that move
-    /// with it between nodes.
-    pub(crate) fn send_monitor_order(&mut self, cx: &Context, order: Order) {
-        if let Order::Start(unit, _) | Order::Stop(unit, _) = &order {
-            self.publish_rights_before_order(cx);
-            let name = (unit.group.clone(), unit.resource.clone());
-            self.pending_since.insert(name, now());
-        }
-        if let Order::Start(unit, _) = &order {
-            self.monitors
-                .set_unreachable_peers(links::unreachable_peer_addresses(cx));
-            self.monitors.watchdog.prepare(cx, unit);
-        }
-        if let Some(order) = self.follower.intercept(cx, order) {
-            self.monitors.send_order(order);
-        }
-    }
-
-    pub(crate) fn on_files_event(&mut self, cx: &mut Context, event: FilesEvent) {
-        match event {
-            FilesEvent::Read(unit, paths, reading) => {
-                if paths == paths_of(cx, &unit.group, &unit.resource) {
-                    self.follower.tracker.on_reading(&unit, reading);
-                }
-            }
-            FilesEvent::Restored(order, permit, restored) => {
-                self.on_files_restored(cx, order, &permit, restored);
-            }
-        }
-    }
-
-    /// Starts the resource after its files have been restored, if it should still start.
-    fn on_files_restored(
-        &mut self,
-        cx: &mut Context,
-        order: Order,
-        permit: &Permit,
-        restored: Result<Option<String>, String>,
-    ) {
-        let Order::Start(unit, _) = &order else {
-            return;
-        };
-        if !self.follower.restores.finish(unit, permit)
-            || local_resource_state(cx, unit) != Some(&State::Starting)
-        {
-            return;
-        }
-        match restored {
-            Ok(conflict) => {
-                if let Some(conflict) = conflict {
-                    let event =
-                        event_text::followed_files_event(&unit.group, &unit.resource, &conflict);
-                    cx.journal.log_event(event);
-                }
-                self.monitors.send_order(order);
-            }
-            Err(why) => cx
-                .node
-                .on_monitor_event(clock(), News::Failed(unit.clone(), why)),
-        }
     }
 }
 

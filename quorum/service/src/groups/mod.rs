@@ -13,11 +13,13 @@ pub(crate) mod held;
 pub(crate) mod monitors;
 mod resource_events;
 pub(crate) mod rights;
+mod steps;
 pub(crate) mod strays;
 pub(crate) mod unfenced;
 
 use crate::base::{Context, clock, event_text};
 use crate::groups::resource_events::report_resource_event;
+use crate::membership::links;
 use crate::membership::versions::Reports;
 use adoption::Adoption;
 use fitness::Fitness;
@@ -26,6 +28,7 @@ use health_checks::HealthChecks;
 use held::HeldGroupFiles;
 use monitors::MonitorEvent;
 use monitors::Monitors;
+use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::resource::{News, Order};
 use rights::Rights;
@@ -71,44 +74,37 @@ impl Resources {
         }
     }
 
-    /// Passes an order to the monitors once the storage of its group is ready for it.
+    /// Passes an order to the monitors.
     pub(crate) fn execute(&mut self, cx: &Context, order: Order) {
-        if let Some(order) = self.data_disks.intercept(cx, order) {
-            self.execute_on_reserved_disks(cx, order);
+        match &order {
+            Order::Prolong(until) => {
+                self.data_disks.extend_lease(*until);
+                self.storage.extend_lease(cx, *until);
+            }
+            Order::Start(unit, _) => {
+                self.publish_rights_before_order(cx);
+                self.monitors
+                    .set_unreachable_peers(links::unreachable_peer_addresses(cx));
+                self.monitors.watchdog.prepare(cx, unit);
+            }
+            Order::Stop(unit, _) => {
+                self.publish_rights_before_order(cx);
+                let name = (unit.group.clone(), unit.resource.clone());
+                self.pending_since.insert(name, now());
+            }
+            Order::Thaw(group, _) => {
+                if !self.storage.reopen(cx, group) {
+                    return;
+                }
+            }
+            Order::End(group, assignment) => self.data_disks.on_terminated(group, *assignment),
         }
+        self.monitors.send_order(order);
     }
 
-    fn execute_on_reserved_disks(&mut self, cx: &Context, order: Order) {
-        if let Some(order) = self.storage.intercept(cx, order) {
-            self.send_monitor_order(cx, order);
-        }
-    }
-
-    /// Starts the resources whose disks are reserved. Returns whether the node may have new outputs.
-    pub(crate) fn poll_data_disks(&mut self, cx: &mut Context, versions: &mut Reports) -> bool {
-        let progress = self.data_disks.poll(cx);
-        let has_changed =
-            progress.has_changed || !progress.failures.is_empty() || !progress.updates.is_empty();
-        for order in progress.orders {
-            self.execute_on_reserved_disks(cx, order);
-        }
-        for failure in progress.failures {
-            self.on_monitor_event(cx, versions, MonitorEvent::News(failure));
-        }
-        for update in progress.updates {
-            self.data_disks.propose(cx, update);
-        }
-        has_changed
-    }
-
-    /// Starts the resources whose unfenced storage is ready, and reports drains to the node.
-    /// Returns whether the node may have new outputs.
+    /// Advances the work on disks, gates and files. Returns whether the node may have new outputs.
     pub(crate) fn poll_storage(&mut self, cx: &mut Context) -> bool {
-        let has_changed = self.storage.poll(cx);
-        for order in self.storage.take_ready_starts(cx) {
-            self.send_monitor_order(cx, order);
-        }
-        has_changed
+        self.data_disks.poll(cx) || self.storage.poll(cx) || self.follower.poll(cx)
     }
 
     /// Releases all systemd services from the cluster's control.

@@ -22,6 +22,7 @@ use quorum_core::level::Level;
 use quorum_core::membership::Role;
 use quorum_core::node::{Answer, Message, Node};
 use quorum_core::resource::News;
+use quorum_core::resource::internal::{Step, StepOutput};
 use quorum_core::times::ClusterTimes;
 use quorum_core::{Instant, wire};
 use quorum_net::seat::Seat;
@@ -138,6 +139,17 @@ impl Recorder {
             let is_exit = crate::groups::monitors::is_process_exit(why);
             let scene = scene(cx.me, &cx.node);
             self.tracker.on_failure(&scene, unit, why, is_exit);
+        }
+    }
+
+    /// Records a resource's failure if its secrets could not be delivered.
+    pub(crate) fn on_step_output(&mut self, cx: &Context, output: &StepOutput) {
+        if let StepOutput::Failed(id, why) = output
+            && id.step == Step::Secrets
+        {
+            let scene = scene(cx.me, &cx.node);
+            self.tracker
+                .on_check_failure(&scene, &id.unit, why, scene.at);
         }
     }
 

@@ -16,6 +16,7 @@ use crate::status::alerts;
 use quorum_arbiter::host::now;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::node::Message;
+use quorum_core::resource::internal::{StepAnswer, Stepping};
 use quorum_net::comms::RecordEvent;
 
 /// An entry of the inbox: a common event, or one whose type belongs to a part.
@@ -56,8 +57,8 @@ impl Service {
                 self.resources
                     .on_monitor_event(&mut self.cx, &mut self.versions, event);
             }
-            Input::DataDisks(event) => self.resources.data_disks.on_event(&self.cx, *event),
-            Input::Files(event) => self.resources.on_files_event(&mut self.cx, *event),
+            Input::DataDisks(event) => self.resources.data_disks.on_event(&mut self.cx, *event),
+            Input::Files(event) => self.resources.follower.on_event(&mut self.cx, *event),
             Input::Secrets(event) => self.secrets.on_store_event(&mut self.cx, *event),
             Input::Guests(report) => {
                 self.guests.on_report(&mut self.cx, *report);
@@ -99,6 +100,11 @@ impl Service {
                     .on_check_verdict(clock(), &unit, serial, verdict);
             }
             Event::StorageProgress => {}
+            Event::StepFailed(id, why) => {
+                self.cx
+                    .node
+                    .answer_step(clock(), &id, StepAnswer::Failed(why));
+            }
             Event::Unfit(groups) => self.guests.report_unfit(&mut self.cx, groups),
             Event::Interfaces(on_host) => {
                 self.links

@@ -22,7 +22,6 @@ use crate::base::{Context, Event, EventSender, ServeError, clock, event_text, in
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
 use crate::groups::guests::{Guests, following};
-use crate::groups::monitors::MonitorEvent;
 use crate::groups::{Resources, copies};
 use crate::history::Recorder;
 use crate::http::{AdminServer, HttpsServer};
@@ -54,6 +53,7 @@ use quorum_arbiter::host::realtime::make_thread_preferred;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::node::Output;
+use quorum_core::resource::internal::Stepping;
 use quorum_net::comms::Outgoing;
 use quorum_net::invite::Invitations;
 use std::path::PathBuf;
@@ -73,7 +73,6 @@ impl Stopper {
 /// A node's service, ready to run.
 pub struct Service {
     inbox: inbox::Inbox<Input>,
-    inputs: EventSender<Input>,
     beat_queue: BeatQueue,
     pub(crate) cx: Context,
     alerts: Alerts,
@@ -322,7 +321,7 @@ impl Service {
     pub(crate) fn execute_outputs(&mut self) {
         let mut datagrams = Vec::new();
         self.disks.custody.settle(&mut self.cx.node, clock());
-        while let Some(output) = self.disks.next_output(&mut self.cx) {
+        while let Some(output) = self.next_output() {
             let datagrams_before = datagrams.len();
             match output {
                 Output::Datagram(to, datagram) => {
@@ -343,13 +342,7 @@ impl Service {
                     self.resources.on_check_output(&self.cx, *output);
                 }
                 Output::Power(output) => self.fence_agents.execute(&self.cx, *output),
-                Output::Monitor(order) => match self.secrets.prepare_order(&self.cx, &order) {
-                    Some(failure) => drop(
-                        self.inputs
-                            .send(Input::Monitor(MonitorEvent::News(failure))),
-                    ),
-                    None => self.resources.execute(&self.cx, order),
-                },
+                Output::Monitor(order) => self.resources.execute(&self.cx, order),
                 Output::Answer { ticket, answer } if self.cx.changes.is_waiting(ticket) => {
                     self.cx.changes.on_reply(ticket, answer);
                 }
@@ -392,13 +385,25 @@ impl Service {
         self.links.send_datagrams(datagrams);
         self.persist_replica();
         self.resources.publish_rights(&self.cx);
-        if self
-            .resources
-            .poll_data_disks(&mut self.cx, &mut self.versions)
-            || self.resources.poll_storage(&mut self.cx)
-            || self.resources.follower.poll(&mut self.cx)
-        {
+        if self.resources.poll_storage(&mut self.cx) {
             self.execute_outputs();
+        }
+    }
+
+    /// Returns the node's next output. If there is none, performs the steps that orders wait for.
+    fn next_output(&mut self) -> Option<Output> {
+        loop {
+            if let Some(output) = self.disks.next_output(&mut self.cx) {
+                return Some(output);
+            }
+            let mut next = Some(self.cx.node.poll_step()?);
+            self.routine.interrupt();
+            while let Some(output) = next {
+                self.history.on_step_output(&self.cx, &output);
+                self.resources
+                    .on_step_output(&mut self.cx, &mut self.secrets, output);
+                next = self.cx.node.poll_step();
+            }
         }
     }
 

@@ -42,6 +42,7 @@ use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Incarnation;
 use quorum_core::node::{Node, Origin};
+use quorum_core::resource::internal::Stepping;
 use quorum_core::times::ClusterTimes;
 use quorum_net::comms::{BeatEvent, Beats, Records};
 use quorum_net::identity::Identity;
@@ -138,6 +139,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let mut node = Node::new(origin, clock)
         .with_packets()
         .with_size(crate::groups::guests::host_capacity());
+    node.enable_steps();
     if seat.without_disk {
         // An operator has confirmed that every other machine is off.
         node.start_alone(clock);
@@ -290,6 +292,5 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         beat_queue,
         routine: super::routine::Routine::default(),
         destroy: DestroyDriver::default(),
-        inputs,
     })
 }

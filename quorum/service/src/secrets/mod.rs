@@ -26,7 +26,7 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
-use quorum_core::resource::{News, Order};
+use quorum_core::resource::{Spec, Unit};
 use quorum_core::secret::{Action, SecretId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -172,14 +172,9 @@ impl Secrets {
         }
     }
 
-    /// Provides the secrets of a resource that is about to start. Returns the failure of that start
-    /// if one is missing.
-    pub(crate) fn prepare_order(&mut self, cx: &Context, order: &Order) -> Option<News> {
-        let Order::Start(unit, spec) = order else {
-            return None;
-        };
-        let why = self.deliveries.prepare(cx, unit, spec).err()?;
-        Some(News::Failed(unit.clone(), why))
+    /// Provides the secrets of a resource that is about to start.
+    pub(crate) fn deliver(&mut self, cx: &Context, unit: &Unit, spec: &Spec) -> Result<(), String> {
+        self.deliveries.prepare(cx, unit, spec)
     }
 
     /// Executes the actions that are due, and returns whether other groups lack a secret now.

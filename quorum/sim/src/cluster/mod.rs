@@ -30,6 +30,7 @@
 //! | nodes that are marked absent | `absence_runs` |
 //! | disks without APTPL | `no_aptpl_runs` |
 //! | the reservations of data disks | `data_disks` |
+//! | the steps before starts and stops | `order_steps` |
 //! | watchdogs | `watchdog` |
 //! | power devices and fence agents | `power` |
 //! | the commands and reboots of a roll | `roll` |
@@ -80,6 +81,7 @@ mod monitors;
 mod no_aptpl_runs;
 mod one_fault;
 mod operators;
+mod order_steps;
 mod ordered_runs;
 mod partitions;
 mod peer_views;
@@ -107,7 +109,7 @@ mod writer;
 
 /// Items for this project's tests. They may change in any release.
 pub mod internal {
-    pub use super::data_disks::{Mistake, run_with_data_disks};
+    pub use super::data_disks::{Mistake, run_with_data_disks, run_with_faulty_steps};
     pub use super::no_aptpl_runs::run_without_aptpl;
     pub use super::write_faults::run_with_write_faults;
 }

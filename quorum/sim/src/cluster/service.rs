@@ -25,9 +25,8 @@ impl World {
             NodeOutput::Disk(_) => {}
             NodeOutput::Power(output) => self.execute_power_output(number, *output),
             NodeOutput::Monitor(order) => {
-                if let Some(order) = self.data_disks.intercept(number, order) {
-                    self.send_monitor_order(number, order);
-                }
+                self.check_order_steps(number, &order);
+                self.send_monitor_order(number, order);
             }
             NodeOutput::Answer { ticket, answer } => {
                 if !matches!(answer, Answer::Unknown { .. }) {

@@ -8,6 +8,7 @@ use quorum_core::arbitration::Input;
 use quorum_core::disks::manager::{self, Slot};
 use quorum_core::membership::Packet;
 use quorum_core::node::Message;
+use quorum_core::resource::internal::{StepAnswer, StepId};
 use quorum_core::resource::{News, Order};
 use quorum_core::views::DiskPlace;
 
@@ -32,6 +33,8 @@ pub(super) enum Step {
     Watchdog(u8, u64),
     /// The host's monitors execute an order.
     MonitorOrder(u8, u64, Order),
+    /// This incarnation of the service finishes a step of a start or a stop.
+    Performed(u8, u64, StepId, StepAnswer),
     /// An update from the monitors reaches the service.
     Monitors(u8, u64, News),
     /// The monitors report their running resources to this incarnation of the service.
@@ -92,6 +95,7 @@ impl Step {
             | Self::Message(_, number, ..)
             | Self::Wake(number, _)
             | Self::Monitors(number, ..)
+            | Self::Performed(number, ..)
             | Self::Found(number, _)
             | Self::Link(number, ..)
             | Self::Power(PowerStep::Result((number, ..), _))

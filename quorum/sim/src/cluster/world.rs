@@ -23,6 +23,7 @@ use quorum_core::membership::AbsenceGuards;
 use quorum_core::membership::Body;
 use quorum_core::node::{Guards, Node, Now, Origin};
 use quorum_core::placement;
+use quorum_core::resource::internal::Stepping;
 use quorum_core::resource::{News, Order};
 use quorum_core::times::ClusterTimes;
 use quorum_core::update::DatabaseReplica;
@@ -126,6 +127,7 @@ pub struct World {
     pub(super) guests: super::guests::Guests,
     pub(super) power: super::power::PowerDevices,
     pub(super) data_disks: super::data_disks::DataDisks,
+    pub(super) order_steps: super::order_steps::OrderSteps,
     pub(super) roll: super::roll::RollHosts,
     /// The invariant checkers.
     pub checkers: Checkers,
@@ -217,6 +219,7 @@ impl World {
             guests: super::guests::Guests::default(),
             power: super::power::PowerDevices::default(),
             data_disks: super::data_disks::DataDisks::default(),
+            order_steps: super::order_steps::OrderSteps::default(),
             roll: super::roll::RollHosts::default(),
             checkers: Checkers::default(),
             counts: BTreeMap::new(),
@@ -368,6 +371,9 @@ impl World {
             Step::Monitors(number, life, news) if is_current(self, number, life) => {
                 self.with_node(number, |node, now| node.on_monitor_event(now, news));
             }
+            Step::Performed(number, life, id, answer) if is_current(self, number, life) => {
+                self.answer_order_step(number, id, answer);
+            }
             Step::Found(number, life) if is_current(self, number, life) => {
                 let found = self.hosts[&number].monitors.resources_to_report();
                 self.with_node(number, |node, now| node.on_final_inventory(now, found));
@@ -407,6 +413,7 @@ impl World {
             Step::Roll => self.poll_roll(),
             Step::Power(step) => self.step_power(step),
             Step::Monitors(..)
+            | Step::Performed(..)
             | Step::Found(..)
             | Step::Disk { .. }
             | Step::DiskSearchDone { .. }
@@ -437,6 +444,7 @@ impl World {
         self.follow_owner_of_set(number);
         self.update_key_marks(number);
         self.drain_manager_outputs(number);
+        self.perform_order_steps(number);
         self.note_transition(number);
         Checkers::check_node(self, number);
         self.schedule_wake_up(number);
@@ -502,7 +510,7 @@ impl World {
         let (times, guards, started_at) = (self.times, self.guards, self.now);
         let absence_guards = self.absence_guards;
         let (uptime, power_guards) = (self.power.power_up(number, self.now), self.power.guards);
-        let node_limit = self.node_limit;
+        let (node_limit, has_steps) = (self.node_limit, self.order_steps.are_enabled);
         let has_packets = !self.mesh_hosts.contains(&number);
         let is_plugged_in = !self.unplugged.contains(&number);
         let host = self.host(number);
@@ -522,6 +530,9 @@ impl World {
         };
         let mut node = Node::new(origin, now).with_guards(guards);
         node.set_node_limit(node_limit);
+        if has_steps {
+            node.enable_steps();
+        }
         if has_packets {
             node = node.with_packets();
         }

@@ -24,25 +24,22 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
 use quorum_core::resource::internal::{
-    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, may_reserve_itself,
-    report_overdue_teardowns, resource_states, set_reserving, sources_before, sources_of,
+    Holdings, RELEASE_WAIT, Reach, Step, StepAnswer, StepId, Stepping, Update, attaches_disks,
+    groups_with_disks_on, may_reserve_itself, report_overdue_teardowns, resource_states,
+    set_reserving, sources_before, sources_of,
 };
-use quorum_core::resource::{News, Order, State, StorageAccess, Unit};
+use quorum_core::resource::{State, StorageAccess, Unit};
 use quorum_core::views::Group;
 use run::{RunHandle, Task};
 use shared::Shared;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a stop waits for the release of its disks, which otherwise follows later.
-const RELEASE_WAIT: Duration = Duration::from_secs(5);
 
 /// A message from one of the threads.
 pub(crate) enum DiskEvent {
     Log(Update),
-    /// The disks for the start with this serial number are reserved, or cannot be.
-    Prepared(u64, Result<(), String>),
+    /// The disks for this step are reserved, or cannot be.
+    Prepared(StepId, Result<(), String>),
     /// Nothing is left of this group's run.
     TornDown(String),
     /// The release of the disk with this WWID, for this assignment, has ended.
@@ -52,37 +49,12 @@ pub(crate) enum DiskEvent {
     Warning(String),
 }
 
-/// An order to start a resource that waits for its disks.
-struct HeldStart {
-    unit: Unit,
-    order: Order,
-    deadline: Instant,
-    is_sent: bool,
-    outcome: Option<Result<(), String>>,
-}
-
-/// The result of a poll.
-#[derive(Default)]
-pub(crate) struct Progress {
-    /// The orders that need not wait any more.
-    pub(crate) orders: Vec<Order>,
-    pub(crate) failures: Vec<News>,
-    /// The changes to request.
-    pub(crate) updates: Vec<Update>,
-    /// Whether the node may have new outputs.
-    pub(crate) has_changed: bool,
-}
-
 /// The data disks of all groups on this node.
 pub(crate) struct DataDisks {
     shared: Arc<Shared>,
     runs: BTreeMap<String, RunHandle>,
-    starts: BTreeMap<u64, HeldStart>,
-    next_serial: u64,
     /// The groups whose stops wait for a release, each with its deadline.
     releasing: BTreeMap<String, Instant>,
-    /// The stops that would detach disks before they are released, each with its group.
-    held_stops: Vec<(String, Order)>,
     chores: chores::Chores,
     /// The ticket of each change that the owner may not have answered yet.
     proposed: HashMap<Update, u64>,
@@ -106,10 +78,7 @@ impl DataDisks {
         Ok(Self {
             shared,
             runs,
-            starts: BTreeMap::new(),
-            next_serial: 0,
             releasing: BTreeMap::new(),
-            held_stops: Vec::new(),
             chores: chores::Chores::default(),
             proposed: HashMap::new(),
             is_dirty: true,
@@ -117,41 +86,27 @@ impl DataDisks {
         })
     }
 
-    /// Returns the order if it need not wait for any disk.
-    pub(crate) fn intercept(&mut self, cx: &Context, order: Order) -> Option<Order> {
-        match &order {
-            Order::Start(unit, spec) if needs_disks(cx, unit) => {
-                self.next_serial += 1;
-                let start = HeldStart {
-                    unit: unit.clone(),
-                    deadline: now() + spec.start_within,
-                    order,
-                    is_sent: false,
-                    outcome: None,
-                };
-                self.starts.insert(self.next_serial, start);
-                self.is_dirty = true;
-                return None;
-            }
-            Order::Stop(unit, _) => {
-                self.starts.retain(|_, start| start.unit != *unit);
-                if self.runs.contains_key(&unit.group) && detaches_idle_disks(cx, unit) {
-                    self.held_stops.push((unit.group.clone(), order));
-                    return None;
-                }
-            }
-            Order::End(group, assignment) => {
-                let is_ended = |unit: &Unit| unit.group == *group && unit.assignment == *assignment;
-                self.starts.retain(|_, start| !is_ended(&start.unit));
-                self.held_stops.retain(|(of, _)| of != group);
-                if let Some(run) = self.runs.get_mut(group) {
-                    run.is_terminated |= run.assignment == *assignment;
-                }
-            }
-            Order::Prolong(until) => self.shared.state().lease_end = *until,
-            Order::Start(..) | Order::Thaw(..) => {}
+    /// Begins [`Step::Disks`]. Returns `None` if the run's thread will answer it.
+    pub(super) fn begin_reserving(&mut self, cx: &Context, unit: &Unit) -> Option<StepAnswer> {
+        let is_needed = needs_disks(cx, unit);
+        self.is_dirty |= is_needed;
+        (!is_needed).then_some(StepAnswer::NotNeeded)
+    }
+
+    /// Begins [`Step::Release`]. Returns `None` if a poll will answer it.
+    pub(super) fn begin_releasing(&self, cx: &Context, unit: &Unit) -> Option<StepAnswer> {
+        let is_needed = self.runs.contains_key(&unit.group) && detaches_idle_disks(cx, unit);
+        (!is_needed).then_some(StepAnswer::NotNeeded)
+    }
+
+    pub(super) fn extend_lease(&self, until: Instant) {
+        self.shared.state().lease_end = until;
+    }
+
+    pub(super) fn on_terminated(&mut self, group: &str, assignment: Position) {
+        if let Some(run) = self.runs.get_mut(group) {
+            run.is_terminated |= run.assignment == assignment;
         }
-        Some(order)
     }
 
     /// Schedules a full poll, because the database has changed.
@@ -165,14 +120,13 @@ impl DataDisks {
         self.is_dirty |= !self.runs.is_empty() || groups.next().is_some();
     }
 
-    pub(crate) fn on_event(&mut self, cx: &Context, event: DiskEvent) {
+    pub(crate) fn on_event(&mut self, cx: &mut Context, event: DiskEvent) {
         self.is_dirty = true;
         match event {
             DiskEvent::Log(update) => self.chores.request(update),
-            DiskEvent::Prepared(serial, outcome) => {
-                if let Some(start) = self.starts.get_mut(&serial) {
-                    start.outcome = Some(outcome);
-                }
+            DiskEvent::Prepared(id, outcome) => {
+                let answer = outcome.map_or_else(StepAnswer::Failed, |()| StepAnswer::Done);
+                cx.node.answer_step(clock(), &id, answer);
             }
             DiskEvent::TornDown(group) => {
                 self.runs.remove(&group);
@@ -187,23 +141,27 @@ impl DataDisks {
         }
     }
 
-    pub(crate) fn poll(&mut self, cx: &mut Context) -> Progress {
-        let mut progress = Progress::default();
+    /// Does what is due. Returns whether the node may have new outputs.
+    pub(super) fn poll(&mut self, cx: &mut Context) -> bool {
+        let mut updates = Vec::new();
         let is_dirty = std::mem::take(&mut self.is_dirty);
         if is_dirty {
             self.shared.publish(cx.node.views());
             self.open_runs(cx);
-            progress.updates = self.chores.poll(cx, &self.shared);
+            updates = self.chores.poll(cx, &self.shared);
         }
-        progress.has_changed = self.follow_runs(cx, is_dirty);
-        self.advance_starts(&mut progress);
-        progress.has_changed |= self.advance_stops(cx, &mut progress.orders);
+        let mut has_changed = self.follow_runs(cx, is_dirty) || !updates.is_empty();
+        self.send_starts(cx);
+        has_changed |= self.finish_releases(cx);
         self.report_faults(cx);
-        progress
+        for update in updates {
+            self.propose(cx, update);
+        }
+        has_changed
     }
 
     /// Requests a change unless it is still on its way. Repeats would pile up at a slow owner.
-    pub(crate) fn propose(&mut self, cx: &mut Context, update: Update) {
+    fn propose(&mut self, cx: &mut Context, update: Update) {
         self.proposed
             .retain(|_, ticket| cx.changes.is_waiting(*ticket));
         self.proposed.entry(update).or_insert_with_key(|update| {
@@ -226,7 +184,7 @@ impl DataDisks {
             if self.runs.contains_key(&group.name) {
                 continue;
             }
-            let is_starting = self.starts.values().any(|one| one.unit.group == group.name);
+            let is_starting = !cx.node.running_steps(&group.name, Step::Disks).is_empty();
             let is_online = disk_users(cx, group).any(|(_, state)| *state == State::Online);
             let access = || cx.node.storage_access(now(), &group.name, assignment.at);
             if !is_online && !is_starting || access() == StorageAccess::Ending {
@@ -259,7 +217,7 @@ impl DataDisks {
             }
             let mut access = cx.node.storage_access(now(), name, run.assignment);
             let has_restarted = run.is_terminated && access == StorageAccess::Granted;
-            if has_restarted || self.held_stops.iter().any(|(of, _)| of == name) {
+            if has_restarted || !cx.node.running_steps(name, Step::Release).is_empty() {
                 access = StorageAccess::Ended;
             }
             if run.access != access && run.access != StorageAccess::Ended {
@@ -279,44 +237,21 @@ impl DataDisks {
         has_changed
     }
 
-    fn advance_starts(&mut self, progress: &mut Progress) {
-        let mut batches: BTreeMap<String, Vec<_>> = BTreeMap::new();
-        let Progress {
-            orders, failures, ..
-        } = progress;
-        self.starts.retain(|serial, start| {
-            let Unit {
-                group,
-                resource,
-                assignment,
-            } = &start.unit;
-            let may_act = self.runs.get(group).is_some_and(|run| {
-                run.assignment == *assignment && run.access == StorageAccess::Granted
-            });
-            if let Some(Err(why)) = &start.outcome {
-                failures.push(News::Failed(start.unit.clone(), why.clone()));
-            } else if may_act && start.outcome.is_some() {
-                orders.push(start.order.clone());
-            } else if now() >= start.deadline {
-                let why = "its disks were not reserved in time; see `qctl events`".to_owned();
-                failures.push(News::Failed(start.unit.clone(), why));
-            } else {
-                if may_act && !std::mem::replace(&mut start.is_sent, true) {
-                    batches
-                        .entry(group.clone())
-                        .or_default()
-                        .push((*serial, resource.clone()));
-                }
-                return true;
+    /// Passes new steps to the threads that may take disks, in one batch for each group.
+    fn send_starts(&mut self, cx: &Context) {
+        for (group, run) in &mut self.runs {
+            let mut steps = cx.node.running_steps(group, Step::Disks);
+            steps.retain(|id| id.serial > run.last_step && id.unit.assignment == run.assignment);
+            if run.access == StorageAccess::Granted
+                && let Some(last) = steps.iter().map(|id| id.serial).max()
+            {
+                run.last_step = last;
+                run.send(Task::Prepare(steps));
             }
-            false
-        });
-        for (group, batch) in batches {
-            self.runs[&group].send(Task::Prepare(batch));
         }
     }
 
-    fn advance_stops(&mut self, cx: &mut Context, ready: &mut Vec<Order>) -> bool {
+    fn finish_releases(&mut self, cx: &mut Context) -> bool {
         let is_done = |group: &String, deadline: &mut Instant| {
             now() >= *deadline || !self.runs.contains_key(group) && !chores::is_releasing(cx, group)
         };
@@ -324,15 +259,17 @@ impl DataDisks {
         for (group, _) in &done {
             set_reserving(&mut cx.node, clock(), group, false);
         }
-        let stops = self
-            .held_stops
-            .extract_if(.., |(group, _)| !self.releasing.contains_key(group));
-        ready.extend(stops.map(|(_, order)| order));
         let overdue = self.runs.iter().filter(|(group, run)| {
             run.access == StorageAccess::Ended && !self.releasing.contains_key(*group)
         });
-        let overdue = overdue.map(|(group, _)| group.clone()).collect();
-        report_overdue_teardowns(&mut cx.node, clock(), overdue) || !done.is_empty()
+        let overdue: BTreeSet<String> = overdue.map(|(group, _)| group.clone()).collect();
+        let mut has_changed = !done.is_empty();
+        for group in done.iter().map(|(group, _)| group).chain(&overdue) {
+            for id in cx.node.running_steps(group, Step::Release) {
+                has_changed |= cx.node.answer_step(clock(), &id, StepAnswer::Done);
+            }
+        }
+        report_overdue_teardowns(&mut cx.node, clock(), overdue) || has_changed
     }
 }
 

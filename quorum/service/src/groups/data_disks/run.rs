@@ -7,7 +7,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::resource::internal::{
-    Holdings, Reach, Source, Update, fault, records_of, sources_of,
+    Holdings, Reach, Source, StepId, Update, fault, records_of, sources_of,
 };
 use quorum_core::resource::{State, StorageAccess};
 use quorum_core::views::{Group, Resource, Views};
@@ -37,8 +37,8 @@ pub(super) const RECHECK_DELAY: Duration = Duration::from_secs(5);
 const PAUSE_FACTOR: u32 = 10;
 
 pub(super) enum Task {
-    /// Reserve the disks for these starts, each a serial number and a resource.
-    Prepare(Vec<(u64, String)>),
+    /// Reserve the disks for these starts.
+    Prepare(Vec<StepId>),
     /// The run's rights or resources have changed.
     Check,
 }
@@ -50,6 +50,8 @@ pub(super) struct RunHandle {
     pub(super) is_terminated: bool,
     /// Whether the node knows that the group's stop must wait for its disks.
     pub(super) delays_stop: bool,
+    /// The serial number of the last step that the thread was given.
+    pub(super) last_step: u64,
     tasks: Sender<Task>,
 }
 
@@ -88,6 +90,7 @@ impl RunHandle {
             access,
             is_terminated: false,
             delays_stop: false,
+            last_step: 0,
             tasks,
         })
     }

@@ -12,7 +12,8 @@ use super::run::Run;
 use quorum_arbiter::host::now;
 use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::{
-    Disk, HeldDisk, Policy, Record, Source, check_claim, records_of, sources_before, sources_of,
+    Disk, HeldDisk, Policy, Record, Source, StepId, check_claim, records_of, sources_before,
+    sources_of,
 };
 use quorum_core::views::{Group, Resource, Views};
 use quorum_resources::kinds::internal::{
@@ -99,35 +100,35 @@ impl Pass<'_> {
 
 impl Run {
     /// Reserves the disks for some starts, and reports the outcome of each.
-    pub(super) fn prepare(&mut self, starts: &[(u64, String)]) {
+    pub(super) fn prepare(&mut self, starts: &[StepId]) {
         let (views, shared) = (self.shared.views(), Arc::clone(&self.shared));
-        let reply = |serial, outcome| shared.send(DiskEvent::Prepared(serial, outcome));
+        let reply = |id: &StepId, outcome| shared.send(DiskEvent::Prepared(id.clone(), outcome));
         let Some(group) = views.groups.get(&self.holdings.group) else {
             return;
         };
         let (saved, mut ready) = (self.save(), BTreeMap::new());
-        for (serial, name) in starts {
-            let Some(resource) = group.resources.get(name) else {
+        for id in starts {
+            let Some(resource) = group.resources.get(&id.unit.resource) else {
                 continue;
             };
             let usable = check_mountable(self.place(resource)).map_err(|why| why.0);
             match saved.clone().and(usable) {
-                Ok(()) if !self.holdings.is_legacy => drop(ready.insert(*serial, resource)),
-                outcome => reply(*serial, outcome),
+                Ok(()) if !self.holdings.is_legacy => drop(ready.insert(id, resource)),
+                outcome => reply(id, outcome),
             }
         }
         let resources = Vec::from_iter(ready.values().copied());
         let gaps = self.reserve(&views, group, &resources, Phase::Starting);
-        for (serial, resource) in ready {
+        for (id, resource) in ready {
             let sources = sources_of(&views, group, resource);
             if let Some(gap) = gaps
                 .iter()
                 .find(|gap| gap.is_fatal && sources.contains(&gap.source))
             {
-                reply(serial, Err(gap.text.clone()));
+                reply(id, Err(gap.text.clone()));
             } else {
                 self.holdings.started.insert(resource.name.clone(), sources);
-                reply(serial, self.save());
+                reply(id, self.save());
             }
         }
     }

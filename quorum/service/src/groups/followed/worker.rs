@@ -1,14 +1,15 @@
 //! The thread that reads and restores one resource's files.
 
 use super::packed::{NO_FILES, pack, restore, save_baseline};
-use super::restores::Permit;
 use crate::base::EventSender;
 use quorum_arbiter::host::boot_id;
+use quorum_core::resource::Unit;
+use quorum_core::resource::internal::StepId;
 use quorum_core::resource::internal::followed::Reading;
-use quorum_core::resource::{Order, Unit};
 use quorum_net::files::{read, with_suffix};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Weak;
 use std::sync::mpsc::{Sender, channel};
 use std::{fs, io, thread};
 
@@ -21,8 +22,9 @@ pub(super) enum Job {
     },
     Baseline(Vec<u8>),
     Restore {
-        permit: Permit,
-        start: Order,
+        /// A reference that is alive while the restore may replace files.
+        permit: Weak<()>,
+        step: StepId,
         stored: Vec<u8>,
         /// Whether the log records that the local files are newer.
         keeps_local: bool,
@@ -35,7 +37,7 @@ pub(crate) enum FilesEvent {
     /// These paths were read.
     Read(Unit, Vec<String>, Reading),
     /// The files for this start are restored, possibly with a warning.
-    Restored(Order, Permit, Result<Option<String>, String>),
+    Restored(StepId, Result<Option<String>, String>),
 }
 
 pub(super) struct Worker {
@@ -100,12 +102,12 @@ impl LocalFiles {
             }
             Job::Restore {
                 permit,
-                start,
+                step,
                 stored,
                 keeps_local,
             } => {
                 let keeps_local = keeps_local || self.is_used_by(&unit);
-                let is_wanted = || permit.is_valid();
+                let is_wanted = || permit.strong_count() > 0;
                 let restored = restore(
                     &self.paths,
                     &stored,
@@ -116,7 +118,7 @@ impl LocalFiles {
                 if restored.is_ok() && is_wanted() {
                     self.mark_used(&unit);
                 }
-                Some(FilesEvent::Restored(start, permit, restored))
+                Some(FilesEvent::Restored(step, restored))
             }
         }
     }

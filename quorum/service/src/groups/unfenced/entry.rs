@@ -7,7 +7,8 @@ use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
-use quorum_core::resource::{News, Order, StorageAccess, Undrained};
+use quorum_core::resource::internal::{Step, StepAnswer, Stepping};
+use quorum_core::resource::{StorageAccess, Undrained};
 use quorum_resources::unfenced::{Gate, Locations, Record};
 use std::io;
 use std::sync::Arc;
@@ -26,8 +27,6 @@ pub(super) struct Entry {
     pub(super) is_stale: bool,
     /// The result of the thread that is preparing the record.
     pub(super) preparing: Option<Receiver<Prepared>>,
-    /// The start orders that wait for the record and the gate.
-    pub(super) starts: Vec<Order>,
     /// Whether any resource may have run.
     pub(super) has_started: bool,
     /// Whether cached writes of the group are being discarded, so that it must be terminated.
@@ -117,17 +116,19 @@ impl Entry {
             Err(why) => {
                 let why = format!("cannot prepare its unfenced storage: {why}");
                 log(cx, &self.group, &why);
-                self.fail_starts(cx, &why);
+                self.answer_steps(cx, &StepAnswer::Failed(why));
             }
         }
     }
 
-    pub(super) fn fail_starts(&mut self, cx: &mut Context, why: &str) {
-        for order in self.starts.drain(..) {
-            if let Order::Start(unit, _) = order {
-                cx.node
-                    .on_monitor_event(clock(), News::Failed(unit, why.to_owned()));
-            }
+    /// Returns whether a start waits for the record and the gate.
+    pub(super) fn is_awaited(&self, cx: &Context) -> bool {
+        !cx.node.running_steps(&self.group, Step::Gate).is_empty()
+    }
+
+    pub(super) fn answer_steps(&self, cx: &mut Context, answer: &StepAnswer) {
+        for id in cx.node.running_steps(&self.group, Step::Gate) {
+            cx.node.answer_step(clock(), &id, answer.clone());
         }
     }
 

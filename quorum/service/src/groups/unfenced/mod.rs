@@ -13,7 +13,8 @@ use crate::base::{Context, clock, event_text};
 use entry::Entry;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::resource::{Order, StorageAccess, Undrained};
+use quorum_core::resource::internal::StepAnswer;
+use quorum_core::resource::{StorageAccess, Undrained, Unit};
 use quorum_resources::unfenced::{Gate, MountChanges, Record, drain_all, start_flush};
 use std::collections::BTreeMap;
 use std::io;
@@ -57,51 +58,44 @@ impl StorageGuard {
         })
     }
 
-    /// Applies an order to the gates. Returns the order if the monitors may have it now.
-    pub(crate) fn intercept(&mut self, cx: &Context, order: Order) -> Option<Order> {
-        match &order {
-            Order::Prolong(until) => {
-                self.lease_end = Some(*until);
-                let have_mounts_changed = !self.entries.is_empty() && self.mount_changes.take();
-                for entry in self.entries.values_mut() {
-                    entry.follow_lease(cx, *until);
-                    // A group that is starting is checked again when its resource is online.
-                    if have_mounts_changed && entry.starts.is_empty() {
-                        entry.update_locations(cx);
-                        entry.is_stale = true;
-                    }
-                }
+    /// Extends the gates to the new end of the lease.
+    pub(super) fn extend_lease(&mut self, cx: &Context, until: Instant) {
+        self.lease_end = Some(until);
+        let have_mounts_changed = !self.entries.is_empty() && self.mount_changes.take();
+        for entry in self.entries.values_mut() {
+            entry.follow_lease(cx, until);
+            // A group that is starting is checked again when its resource is online.
+            if have_mounts_changed && !entry.is_awaited(cx) {
+                entry.update_locations(cx);
+                entry.is_stale = true;
             }
-            Order::Start(unit, _) => {
-                let is_known = self.entries.contains_key(&unit.group);
-                if is_known || locations::of_group(cx, &unit.group).is_some() {
-                    let entry = self.entries.entry(unit.group.clone()).or_default();
-                    (entry.group, entry.assignment) = (unit.group.clone(), unit.assignment);
-                    entry.update_locations(cx);
-                    entry.is_stale = true;
-                    entry.starts.push(order);
-                    return None;
-                }
-            }
-            Order::Thaw(group, _) => {
-                if let Some((entry, until)) = self.entries.get_mut(group).zip(self.lease_end) {
-                    entry.follow_lease(cx, until);
-                    entry.update_locations(cx);
-                    // The watchdog keeper may have installed a gate during the freeze.
-                    entry.is_stale = true;
-                    return Some(order).filter(|_| !entry.has_lost_writes);
-                }
-            }
-            Order::Stop(unit, _) => {
-                if let Some(entry) = self.entries.get_mut(&unit.group) {
-                    let is_cancelled =
-                        |one: &Order| matches!(one, Order::Start(of, _) if of == unit);
-                    entry.starts.retain(|one| !is_cancelled(one));
-                }
-            }
-            Order::End(..) => {}
         }
-        Some(order)
+    }
+
+    /// Begins the gate's step of a start. Returns `None` if a poll will answer it.
+    pub(super) fn begin_preparing(&mut self, cx: &Context, unit: &Unit) -> Option<StepAnswer> {
+        if !self.entries.contains_key(&unit.group) && locations::of_group(cx, &unit.group).is_none()
+        {
+            return Some(StepAnswer::NotNeeded);
+        }
+        let entry = self.entries.entry(unit.group.clone()).or_default();
+        (entry.group, entry.assignment) = (unit.group.clone(), unit.assignment);
+        entry.update_locations(cx);
+        entry.is_stale = true;
+        None
+    }
+
+    /// Opens a group's gate for a thaw. Returns `false` if the group has lost writes: it must then
+    /// stay frozen, and the next poll has it terminated.
+    pub(super) fn reopen(&mut self, cx: &Context, group: &str) -> bool {
+        let Some((entry, until)) = self.entries.get_mut(group).zip(self.lease_end) else {
+            return true;
+        };
+        entry.follow_lease(cx, until);
+        entry.update_locations(cx);
+        // The watchdog keeper may have installed a gate during the freeze.
+        entry.is_stale = true;
+        !entry.has_lost_writes
     }
 
     /// Checks a group's mounts again, because one of its resources has started.
@@ -120,14 +114,13 @@ impl StorageGuard {
 
     /// Advances all entries. Returns whether the node may have new outputs.
     pub(crate) fn poll(&mut self, cx: &mut Context) -> bool {
-        let waiting = self.count_starts();
+        let waiting = self.count_awaited(cx);
         for entry in self.entries.values_mut() {
             entry.advance(cx, self.lease_end);
         }
         self.flush_if_expired();
         self.permit_discards(cx);
-        let mut has_changed = waiting != self.count_starts();
-        has_changed |= self.restart_ungated_neighbours(cx);
+        let mut has_changed = self.restart_ungated_neighbours(cx);
         self.entries.retain(|group, entry| {
             let is_running = matches!(
                 entry.access(cx),
@@ -148,11 +141,13 @@ impl StorageGuard {
             }
             entry.reported.is_some()
         });
-        has_changed
+        self.answer_ready_steps(cx);
+        has_changed || waiting != self.count_awaited(cx)
     }
 
-    fn count_starts(&self) -> usize {
-        self.entries.values().map(|entry| entry.starts.len()).sum()
+    fn count_awaited(&self, cx: &Context) -> usize {
+        let entries = self.entries.values();
+        entries.filter(|entry| entry.is_awaited(cx)).count()
     }
 
     fn flush_if_expired(&mut self) {
@@ -181,7 +176,7 @@ impl StorageGuard {
                     is_safe &= entry.give_up_writes(cx).is_ok();
                 }
                 if let Some(problem) = &problem {
-                    entry.fail_starts(cx, problem);
+                    entry.answer_steps(cx, &StepAnswer::Failed(problem.clone()));
                 }
             }
             drain.progress().may_discard = is_safe;
@@ -216,24 +211,22 @@ impl StorageGuard {
         true
     }
 
-    /// Returns the start orders whose storage is ready.
-    pub(crate) fn take_ready_starts(&mut self, cx: &Context) -> Vec<Order> {
+    /// Answers the steps whose storage is ready.
+    fn answer_ready_steps(&mut self, cx: &mut Context) {
         let lost = self.entries.values().filter(|entry| entry.has_lost_writes);
         let lost: Vec<Record> = lost.map(|entry| entry.record.clone()).collect();
-        let mut ready = Vec::new();
         for entry in self.entries.values_mut() {
             let is_prepared = !entry.is_stale && entry.preparing.is_none();
-            if !entry.starts.is_empty()
+            if entry.is_awaited(cx)
                 && is_prepared
                 && !entry.has_lost_writes
                 && entry.access(cx) == StorageAccess::Granted
                 && !lost.iter().any(|one| one.shares_mount_with(&entry.record))
             {
                 entry.has_started = true;
-                ready.append(&mut entry.starts);
+                entry.answer_steps(cx, &StepAnswer::Done);
             }
         }
-        ready
     }
 }
 

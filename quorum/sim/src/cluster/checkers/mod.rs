@@ -14,6 +14,7 @@ mod rights;
 pub(super) mod roll;
 mod sets;
 pub(super) mod states;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod unfenced_writes;
@@ -49,6 +50,7 @@ pub struct Checkers {
     pub(super) history: history::History,
     /// The starts so far, in a run that checks order and priority.
     pub(super) starts: Option<ordering::Starts>,
+    pub(super) steps: steps::PerformedSteps,
     event_rate: quiescence::EventRate,
 }
 

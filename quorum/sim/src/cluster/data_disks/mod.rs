@@ -6,18 +6,18 @@
 
 mod random;
 
-pub use random::run_with_data_disks;
+pub use random::{run_with_data_disks, run_with_faulty_steps};
 
 use super::World;
-use super::initial_log::node_name;
+use super::initial_log::{GROUPS, node_name};
 use super::step::Step;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
+use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::{
-    Chore, Disk, HeldDisk, Holder, Holdings, NodeId, Reach, Record, Source, Update, chores,
-    records, set_reserving,
+    Chore, Disk, HeldDisk, Holder, Holdings, NodeId, Reach, Record, Source, Step as OrderStep,
+    StepAnswer, StepId, Stepping, Update, chores, records, set_reserving,
 };
-use quorum_core::resource::{Order, StorageAccess, Unit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -35,12 +35,18 @@ pub enum Mistake {
     TakesBeforeLogging,
     /// A host ends its hold as soon as its assignment has ended.
     LeavesBeforeTeardown,
+    /// A host takes the late answer to a cancelled step for that of the resource's next start.
+    ConfusesAttempts,
+}
+
+/// Returns whether the step reserves a disk of this model.
+pub(super) fn takes_disk(id: &StepId) -> bool {
+    id.step == OrderStep::Disks && id.unit.resource == RESOURCE
 }
 
 /// The data disks. A disk's WWID is the name of its group.
 #[derive(Default)]
 pub(super) struct DataDisks {
-    is_enabled: bool,
     mistake: Option<Mistake>,
     /// The only registered host of each reserved disk, and its key.
     reservations: BTreeMap<String, (u8, Position)>,
@@ -63,8 +69,6 @@ struct Run {
 
 #[derive(Default)]
 struct Service {
-    /// The starts that wait for their disks, by group.
-    starts: BTreeMap<String, (Position, Order)>,
     /// The releases in progress, each with its key.
     releases: BTreeMap<String, Position>,
     requests: Vec<(Update, Instant)>,
@@ -81,32 +85,6 @@ impl DataDisks {
 
     pub(super) fn on_host_death(&mut self, host: u8) {
         self.runs.retain(|(on, _), _| *on != host);
-    }
-
-    /// Returns the order unless it must wait for a disk.
-    pub(super) fn intercept(&mut self, host: u8, order: Order) -> Option<Order> {
-        if !self.is_enabled {
-            return Some(order);
-        }
-        let starts = &mut self.service(host).starts;
-        match &order {
-            Order::Start(unit, _) if unit.resource == RESOURCE => {
-                starts.insert(unit.group.clone(), (unit.assignment, order.clone()));
-                return None;
-            }
-            Order::Stop(unit, _) if unit.resource != RESOURCE => {}
-            Order::Stop(
-                Unit {
-                    group, assignment, ..
-                },
-                _,
-            )
-            | Order::End(group, assignment) => {
-                starts.retain(|name, (at, _)| name != group || *at != *assignment);
-            }
-            Order::Start(..) | Order::Thaw(..) | Order::Prolong(_) => {}
-        }
-        Some(order)
     }
 
     /// Checks that no disk is open to queued writes, or admits them on top of newer data.
@@ -174,11 +152,15 @@ impl World {
     }
 
     fn take_data_disks(&mut self, host: u8) {
-        for (group, (at, order)) in self.data_disks.service(host).starts.clone() {
+        let Some(node) = &self.hosts[&host].node else {
+            return;
+        };
+        let steps = GROUPS.map(|group| node.running_steps(group, OrderStep::Disks));
+        for id in steps.into_iter().flatten().filter(takes_disk) {
+            let (group, at) = (id.unit.group.clone(), id.unit.assignment);
             let may_act = self.storage_access(host, &group, at) == Some(StorageAccess::Granted);
             if may_act && self.try_to_take(host, &group, at) {
-                self.data_disks.service(host).starts.remove(&group);
-                self.send_monitor_order(host, order);
+                self.answer_order_step(host, id, StepAnswer::Done);
                 self.with_node(host, |node, now| set_reserving(node, now, &group, true));
             }
         }

@@ -15,9 +15,24 @@ use std::time::Duration;
 /// Simulates the cluster generated from `seed`, with a data disk for each group.
 #[must_use]
 pub fn run_with_data_disks(seed: u64, mistake: Option<Mistake>) -> Report {
+    run(seed, mistake, false)
+}
+
+/// Like [`run_with_data_disks`], but the steps of starts and stops are slow, fail or hang.
+#[must_use]
+pub fn run_with_faulty_steps(seed: u64, mistake: Option<Mistake>) -> Report {
+    run(seed, mistake, true)
+}
+
+fn run(seed: u64, mistake: Option<Mistake>, has_faulty_steps: bool) -> Report {
     let mut rng = Rng(seed);
-    let mut world = build_world_with(&mut rng, Guards::default(), initial_log);
-    (world.data_disks.is_enabled, world.data_disks.mistake) = (true, mistake);
+    let mut world = build_world_with(&mut rng, Guards::default(), |nodes| {
+        initial_log(nodes, has_faulty_steps)
+    });
+    world.data_disks.mistake = mistake;
+    world.enable_order_steps();
+    world.order_steps.are_faulty = has_faulty_steps;
+    world.order_steps.confuses_attempts = mistake == Some(Mistake::ConfusesAttempts);
     // A quorum disk that loses acknowledged entries also loses holders.
     world.keeps_writes = true;
     world.timeline = Some(Vec::new());
@@ -40,6 +55,7 @@ pub fn run_with_data_disks(seed: u64, mistake: Option<Mistake>) -> Report {
         ));
     });
     world.data_disks.cut.clear();
+    world.order_steps.are_faulty = false;
     if !world.is_broken() {
         heal_and_check(&mut world);
     }
@@ -49,14 +65,17 @@ pub fn run_with_data_disks(seed: u64, mistake: Option<Mistake>) -> Report {
     Report::from_world(world)
 }
 
-fn initial_log(nodes: u8) -> Database {
+fn initial_log(nodes: u8, has_short_timeouts: bool) -> Database {
     let mut log = database(nodes, &GROUPS, Level::NEWEST);
     for group in GROUPS.map(str::to_owned) {
-        let resource = NewResource {
+        let mut resource = NewResource {
             name: RESOURCE.into(),
             kind: quorum_core::kinds::FILESYSTEM.name.into(),
             settings: vec![Setting::new("disk", format!("/dev/{group}"))],
         };
+        if has_short_timeouts {
+            resource.settings.push(Setting::new("start_s", "3"));
+        }
         apply_verb(&mut log, Verb::AddResource { group, resource });
     }
     log
