@@ -76,6 +76,18 @@ pub(super) fn check_all_consent(replies: &Replies<Reply>) -> Result<(), Failure>
     replies.unresponsive.first().map_or(Ok(()), no_answer)
 }
 
+/// Returns the error for a client whose time ends while the coordinator releases its disks.
+pub(super) fn unfinished(facts: &Facts) -> Failure {
+    Failure::new(
+        PARTIAL_SUCCESS,
+        format!(
+            "the cluster is being destroyed, but {} has not finished its teardown yet",
+            facts.name
+        ),
+        "in a minute, on each node: qctl status",
+    )
+}
+
 /// Checks the replies to `End`.
 pub(super) fn check_all_ended(facts: &Facts, replies: &Replies<Reply>) -> Result<(), Failure> {
     let first_with = |is_match: fn(&Reply) -> bool| {

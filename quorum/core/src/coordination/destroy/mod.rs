@@ -92,6 +92,14 @@ impl Destroy {
             teardown.await_exits(now);
             return Ok(Step::DeferResponse(checks::check_all_ended(facts, replies)));
         }
+        // A node answers its own `MayEnd` at once, so these are replies to `End`. The client's
+        // deadline has cut that query short.
+        if let Some(teardown) = &mut self.teardown
+            && replies.unresponsive.contains(&facts.name)
+        {
+            teardown.respond_early();
+            return Ok(Step::DeferResponse(Err(checks::unfinished(facts))));
+        }
         checks::check_all_consent(replies)?;
         checks::check_all_online(facts)?;
         if !confirmed {

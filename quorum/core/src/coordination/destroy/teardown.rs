@@ -50,6 +50,8 @@ pub struct Teardown {
     held: BTreeSet<Slot>,
     /// Whether every disk release so far was confirmed by a read.
     is_clean: bool,
+    /// Whether the response is due now, because the client cannot wait for the teardown.
+    responds_early: bool,
     /// The deadline for releasing the disks. Later reused as the deadline for the other nodes to
     /// exit.
     deadline: Instant,
@@ -62,6 +64,7 @@ impl Teardown {
             is_coordinator,
             held,
             is_clean: true,
+            responds_early: false,
             deadline: now + RELEASE_TIMEOUT,
         }
     }
@@ -73,6 +76,10 @@ impl Teardown {
     pub(super) fn await_exits(&mut self, now: Instant) {
         self.phase = Phase::AwaitingExits;
         self.deadline = now + PEERS_TIMEOUT;
+    }
+
+    pub(super) const fn respond_early(&mut self) {
+        self.responds_early = true;
     }
 
     /// Records how the arbiter of a disk has stopped.
@@ -108,6 +115,7 @@ impl Teardown {
             Phase::Lingering { exit_at } => due.exit = now >= exit_at,
             Phase::Releasing | Phase::AwaitingReplies | Phase::AwaitingExits => {}
         }
+        due.respond |= std::mem::take(&mut self.responds_early);
         // If the client stopped waiting while the disks were being released, the query has ended
         // and no replies will arrive.
         due.exit |= now >= self.deadline + PEERS_TIMEOUT * 2;
