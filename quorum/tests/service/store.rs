@@ -217,3 +217,27 @@ fn diverged_replica_is_set_aside() {
     assert_eq!(store.set_aside("again").unwrap(), None);
     assert_eq!(open(&dir).1, Database::new());
 }
+
+#[test]
+fn diverged_replica_is_set_aside_although_the_queue_is_full() {
+    let dir = TestDir::new();
+    let (mut store, mut database, _) = open(&dir);
+    let record = next_record(&database, CLUSTER, "apart");
+    apply_and_store(&mut store, &mut database, CLUSTER, &["apart"]);
+    // The writer's thread hangs in its first notice until `resume` is dropped.
+    let (noticed, notices) = std::sync::mpsc::channel();
+    let (resume, resumed) = std::sync::mpsc::channel::<()>();
+    let on_notice = move |notice| {
+        noticed.send(notice).unwrap();
+        resumed.recv().unwrap_err();
+    };
+    let mut writer = StoreWriter::start(store, database.clone(), on_notice).unwrap();
+    writer.set_aside("first");
+    notices.recv().unwrap();
+    writer.replace(&database);
+    (0..10_000).for_each(|_| writer.follow(&record, &database));
+    writer.set_aside("second");
+    drop(resume);
+    writer.finish(&Database::new());
+    assert!(dir.path().join("database.apart-2").exists());
+}

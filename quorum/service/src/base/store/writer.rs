@@ -125,7 +125,10 @@ impl StoreWriter {
 
     fn enqueue_task(&mut self, order: Task) {
         let Some(orders) = &self.orders else { return };
-        if self.waiting.fetch_add(1, Ordering::Relaxed) < QUEUE_MAX {
+        // No later snapshot makes up for a lost rename, so a full queue has one more place for it.
+        // If that place is taken, the last task already renames the file.
+        let limit = QUEUE_MAX + usize::from(matches!(order, Task::SetAside(_)));
+        if self.waiting.fetch_add(1, Ordering::Relaxed) < limit {
             // If the thread has exited, it has already reported why.
             drop(orders.send(order));
         } else {
