@@ -18,7 +18,6 @@ pub(crate) mod args;
 pub(crate) mod clock;
 mod context;
 pub(crate) mod exit;
-pub(crate) mod hash;
 pub(crate) mod interrupt;
 pub(crate) mod named;
 pub(crate) mod output;

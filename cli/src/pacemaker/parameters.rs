@@ -5,8 +5,8 @@
 //! wins, and unknown names are ignored.
 
 use crate::common::exit::Failure;
-use crate::common::hash::fnv1a64;
 use crate::pacemaker::host_name;
+use scsi::internal::hash::fnv1a64;
 use scsi::reservation::Key;
 use std::io::{self, Read};
 

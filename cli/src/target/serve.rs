@@ -2,12 +2,12 @@
 
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::common::hash::fnv1a64;
 use crate::common::output::Report;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use schemars::JsonSchema;
 use scsi::device::schedule::Schedule;
+use scsi::internal::hash::fnv1a64;
 use scsi::iscsi::keyring::Keyring;
 use scsi::iscsi::name::check_name;
 use scsi::iscsi::target::{Backend, FileStore, Quirk, ServeError, Server, Settings, StoreError};

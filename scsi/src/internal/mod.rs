@@ -1,8 +1,9 @@
-//! Procedures over all paths of a disk, for this project's own crates. They may change in any
-//! release.
+//! Procedures over all paths of a disk, and a hash, for this project's own crates. Their interfaces
+//! may change in any release.
 
 pub mod admission;
 pub mod fence;
+pub mod hash;
 mod sending;
 
 pub use sending::{is_path_failure, is_rejected_request, read_capabilities, read_state};

@@ -49,13 +49,7 @@ impl Config {
     /// followed by 60 bits of a hash of the serial number.
     #[must_use]
     pub fn naa(&self) -> u64 {
-        // FNV-1a. The hash must never change, because hosts identify disks by it.
-        let hash = self
-            .serial
-            .bytes()
-            .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-                (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-            });
+        let hash = crate::internal::hash::fnv1a64(self.serial.as_bytes());
         3 << 60 | hash >> 4
     }
 }

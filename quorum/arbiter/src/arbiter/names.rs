@@ -3,6 +3,8 @@
 //! Different lists of names never share a file name, barring a 64-bit hash collision between
 //! truncated names. A file name has no slash, no leading dot, and at most 200 bytes.
 
+use scsi::internal::hash::fnv1a64;
+
 /// Maximum length of a file name before it is truncated and hashed. NAME_MAX is 255, and a suffix
 /// may follow.
 const FILE_NAME_MAX: usize = 180;
@@ -24,16 +26,9 @@ pub(super) fn file_name(kind: &str, names: &[&str]) -> String {
     if escaped.len() <= FILE_NAME_MAX {
         return escaped;
     }
-    let hash = fnv1a(escaped.as_bytes());
+    let hash = fnv1a64(escaped.as_bytes());
     escaped.truncate(FILE_NAME_MAX - 17);
     format!("{escaped}~{hash:016x}")
-}
-
-/// Computes 64-bit FNV-1a, which is stable across hosts and versions.
-fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
 }
 
 #[cfg(test)]
