@@ -1,9 +1,10 @@
 //! Atomic file operations: a file is either complete or absent.
 
+pub use quorum_arbiter::internal::files::{replace, sync_parent_dir, with_suffix, write_new};
+
 use crate::random;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::{self, File};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// Creates a file. If it already exists, leaves it unchanged and returns `false`.
@@ -20,14 +21,6 @@ pub(crate) fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(error),
     }
-}
-
-/// Replaces a file atomically. After a power loss, either the old or the new file exists.
-pub fn replace(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
-    let new = with_suffix(path, "new");
-    write_new(&new, mode, bytes)?;
-    fs::rename(&new, path)?;
-    sync_parent_dir(path)
 }
 
 /// Renames a file to `NAME.WHY` (or `NAME.WHY-2` and so on), so that it is preserved but no longer
@@ -61,37 +54,4 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     }
     Ok(Some(bytes))
-}
-
-/// Returns the path with an additional extension.
-pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".");
-    name.push(suffix);
-    name.into()
-}
-
-/// Writes a file that has no readers yet, and syncs it to disk.
-pub fn write_new(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
-    // A leftover file may have different permissions.
-    if let Err(error) = fs::remove_file(path)
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        return Err(error);
-    }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
-}
-
-/// Syncs the parent directory, to make the file's name durable.
-pub fn sync_parent_dir(path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(dir) => File::open(dir)?.sync_all(),
-        None => Ok(()),
-    }
 }

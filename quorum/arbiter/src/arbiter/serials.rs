@@ -18,10 +18,11 @@
 
 use super::names::file_name;
 use crate::host::random::random_u32;
+use crate::internal::files::{self, DEFAULT_MODE};
 use nix::fcntl::{Flock, FlockArg};
 use quorum_core::arbitration::{ClusterTag, NodeNumber};
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// The largest serial number that fits in the 24-bit field of a reservation key.
@@ -195,12 +196,7 @@ impl Serials {
     }
 
     fn save(&self, mark: u32) -> Result<(), SaveError> {
-        let new = self.dir.join(format!("{}.new", self.name));
-        let mut file = File::create(&new)?;
-        file.write_all(mark_text(mark).as_bytes())?;
-        file.sync_all()?;
-        std::fs::rename(&new, self.path())?;
-        File::open(&self.dir)?.sync_all()?;
+        files::replace(&self.path(), DEFAULT_MODE, mark_text(mark).as_bytes())?;
         Ok(())
     }
 

@@ -1,7 +1,8 @@
-//! Keeps a process working on a host that is short of memory, descriptors or threads. Not part of
-//! the supported API.
+//! Helpers for this project's drivers, most of which keep a process working on a host that is short
+//! of memory, descriptors or threads. Not part of the supported API.
 
 pub mod descriptors;
+pub mod files;
 pub mod memory;
 pub mod oom;
 pub mod periodic;

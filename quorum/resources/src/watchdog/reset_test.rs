@@ -6,9 +6,10 @@
 use super::petting::Shared;
 use super::protocol::{Test, read_json};
 use quorum_arbiter::host::{boot_id, now};
+use quorum_arbiter::internal::files::{self, DEFAULT_MODE};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs::File;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -30,12 +31,7 @@ struct Progress {
 
 impl Progress {
     fn write(&self, path: &Path) -> io::Result<()> {
-        let new = path.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_all()?;
-        fs::rename(new, path)?;
-        File::open(path.parent().unwrap_or(path))?.sync_all()
+        files::replace(path, DEFAULT_MODE, &serde_json::to_vec(self)?)
     }
 }
 

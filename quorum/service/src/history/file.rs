@@ -4,10 +4,11 @@
 //! file, which only makes a bound wider.
 
 use minicbor::{Decode, Encode};
+use quorum_arbiter::internal::files::{self, DEFAULT_MODE};
 use quorum_core::history::{Downtime, LatencyLog, Snapshot, Update};
 use quorum_core::wire;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -105,11 +106,7 @@ impl StateFile {
 }
 
 fn replace(path: &Path, stored: &Stored) -> io::Result<()> {
-    let (body, new) = (wire::to_bytes(stored), path.with_extension("new"));
-    let mut file = File::create(&new)?;
-    file.write_all(&[&crc32fast::hash(&body).to_be_bytes(), &body[..]].concat())?;
-    file.sync_data()?;
-    fs::rename(new, path)?;
-    path.parent()
-        .map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    let body = wire::to_bytes(stored);
+    let bytes = [&crc32fast::hash(&body).to_be_bytes(), &body[..]].concat();
+    files::replace(path, DEFAULT_MODE, &bytes)
 }
