@@ -5,6 +5,7 @@
 //! Otherwise this module writes the units to `/run`, which is cleared at boot.
 
 use quorum::monitor::has_groups_systemd_unit;
+use quorum_arbiter::internal::children::wait_within;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -94,21 +95,14 @@ fn start(reloads: bool) -> io::Result<()> {
 }
 
 fn systemctl(until: Instant, arguments: &[&str]) -> io::Result<()> {
-    let mut child = Command::new("systemctl")
+    let child = Command::new("systemctl")
         .args(arguments)
         .stdin(Stdio::null())
         .spawn()?;
-    let why = loop {
-        match child.try_wait()? {
-            Some(status) if status.success() => return Ok(()),
-            Some(status) => break status.to_string(),
-            None if Instant::now() >= until => {
-                child.kill()?;
-                child.wait()?;
-                break format!("timed out after {START_TIMEOUT:?}");
-            }
-            None => std::thread::sleep(Duration::from_millis(5)),
-        }
+    let why = match wait_within(child, until.saturating_duration_since(Instant::now()))? {
+        Some(status) if status.success() => return Ok(()),
+        Some(status) => status.to_string(),
+        None => format!("timed out after {START_TIMEOUT:?}"),
     };
     Err(io::Error::other(format!(
         "systemctl {}: {why}",

@@ -3,18 +3,17 @@
 use super::super::Trouble;
 use super::driver::{self, Driver};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use quorum_arbiter::block::content::{self, WINDOW_BYTES};
-use quorum_arbiter::host::now;
+use quorum_arbiter::internal::children::wait_watched;
+use quorum_arbiter::keeper::SpawnedChild;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread::sleep;
 use std::time::Duration;
 
-/// Interval between checks of whether mkfs has finished.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of bytes read from the standard error of mkfs.
@@ -112,30 +111,26 @@ impl Format {
         let mut command = Command::new(program);
         command.args(arguments).arg(device).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        let mut child = command.stderr(Stdio::piped()).spawn().map_err(failed)?;
+        let errors = memfd_create(c"errors", MFdFlags::MFD_CLOEXEC);
+        let mut errors = File::from(errors.map_err(|errno| failed(errno.into()))?);
+        command.stderr(errors.try_clone().map_err(failed)?);
+        let child = SpawnedChild::start(&mut command).map_err(failed)?;
         // Formatting a large disk takes minutes. Report progress to show that the worker process is
         // alive.
-        let mut next_report = now();
-        let ended = loop {
-            if let Some(ended) = child.try_wait().map_err(failed)? {
-                break ended;
-            }
-            if now() >= next_report {
-                report(&format!("formatting {} as {word}", device.display()));
-                next_report = now() + PROGRESS_INTERVAL;
-            }
-            sleep(POLL_INTERVAL);
-        };
+        let progress = format!("formatting {} as {word}", device.display());
+        report(&progress);
+        let ended = wait_watched::<Trouble>(child, PROGRESS_INTERVAL, || {
+            report(&progress);
+            Ok(())
+        });
+        let ended = ended?.map_err(failed)?;
         if ended.success() {
             report("");
             return Ok(());
         }
         let mut stderr = String::new();
-        let errors = child
-            .stderr
-            .take()
-            .map(|errors| errors.take(STDERR_BYTES_MAX));
-        let _best_effort = errors.map(|mut errors| errors.read_to_string(&mut stderr));
+        errors.rewind().map_err(failed)?;
+        let _best_effort = errors.take(STDERR_BYTES_MAX).read_to_string(&mut stderr);
         Err(Trouble(format!(
             "{program} {}: {ended}: {}",
             device.display(),

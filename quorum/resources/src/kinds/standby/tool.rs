@@ -3,8 +3,7 @@
 use crate::kinds::subprocess::{SEARCH_PATH, last_line};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use nix::sys::signal::{Signal, killpg};
-use quorum_arbiter::internal::threads::ReservedThread;
+use quorum_arbiter::internal::children::wait_watched;
 use quorum_arbiter::keeper::{SpawnedChild, die_with_parent, unblock_signals};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -12,7 +11,6 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// Number of trailing output bytes that are read.
@@ -22,8 +20,6 @@ const LISTING_MAX: usize = 16 << 20;
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 /// Timeout of a short-running tool.
 const SHORT_RUN_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time within which a killed tool exits, unless it is blocked in the kernel.
-const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A command with a plain environment, in a process group of its own.
 pub(in crate::kinds) fn command(program: impl AsRef<OsStr>) -> Command {
@@ -96,22 +92,9 @@ fn run_to_file(
     command.stderr(output.try_clone().map_err(cannot)?);
     // The tool must not still be running when the service restarts.
     die_with_parent(command);
-    let waiter = ReservedThread::new("tool").map_err(cannot)?;
-    let mut child = SpawnedChild::start(command).map_err(cannot)?;
-    let (pid, (ended, end)) = (child.pid(), channel());
-    waiter.run(move || ended.send(child.wait()));
-    let status = loop {
-        match end.recv_timeout(REPORT_EVERY) {
-            Ok(status) => break status.map_err(cannot)?,
-            Err(RecvTimeoutError::Disconnected) => return Err(cannot(io::ErrorKind::Other.into())),
-            Err(RecvTimeoutError::Timeout) => {}
-        }
-        if let Err(why) = watch(last_line(&tail(&output)).unwrap_or_default()) {
-            let _gone = killpg(pid, Signal::SIGKILL);
-            let _hangs = end.recv_timeout(KILL_TIMEOUT);
-            return Err(why);
-        }
-    };
+    let child = SpawnedChild::start(command).map_err(cannot)?;
+    let report = || watch(last_line(&tail(&output)).unwrap_or_default());
+    let status = wait_watched(child, REPORT_EVERY, report)?.map_err(cannot)?;
     if status.success() {
         return Ok(output);
     }
