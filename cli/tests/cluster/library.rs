@@ -5,6 +5,7 @@
 mod example;
 
 use crate::world::{World, until};
+use nix::unistd::{User, geteuid};
 use quorum::service::founding::{
     DiskError, Founding, FoundingError, LocalNode, Overwrite, Recovery, prepare_disk,
 };
@@ -12,7 +13,9 @@ use quorum::service::node::{Places, Seat};
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
 use scsi::disk::Options;
+use std::fs::DirBuilder;
 use std::io::Write;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -52,6 +55,32 @@ fn the_example_founds_a_cluster_joins_it_and_takes_over() {
             .starts_with("b ")
             .then_some(())
     });
+}
+
+/// The host program does not know the helper's role, so only `qctl` can find this objection.
+#[test]
+fn an_embedded_node_tests_permissions_with_qctl() {
+    if !geteuid().is_root() || User::from_name("nobody").unwrap().is_none() {
+        return test_support::skip("it needs root and the user nobody");
+    }
+    let world = World::new();
+    let found = [
+        "found",
+        "a",
+        &world.address("a"),
+        &disk(&world, "a"),
+        "alpha",
+    ];
+    let _node = Daemon::start(&world, "a", &found, "");
+    until("a to own the disk", || {
+        (world.run("a", &["status"]).document["owner"] == "a").then_some(())
+    });
+    let private = world.file("private");
+    DirBuilder::new().mode(0o700).create(&private).unwrap();
+    let create = format!("group create job --user nobody --directory {private:?} -- sleep 1000");
+    world
+        .run_line("a", &create)
+        .refused(107, "the user nobody cannot enter");
 }
 
 #[test]

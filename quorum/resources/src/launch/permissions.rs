@@ -7,28 +7,57 @@ use super::account::Account;
 use crate::kinds::{Outcome, Trouble};
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, faccessat, geteuid};
+use quorum_arbiter::internal::children::wait_within;
 use std::fs::File;
-use std::io::Read;
+use std::io::{Read, read_to_string};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::sync::OnceLock;
+use std::time::Duration;
 
 /// The hidden first argument that makes a program run as the helper.
 pub const ROLE: &str = "keep-permissions";
 
-/// Runs the helper, which prints its objection. A helper that cannot run proves nothing about the
-/// paths, so that does not rule out the node.
+/// Time after which the helper is killed.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The executable that knows [`ROLE`]. A program that embeds the service does not know it.
+static HELPER: OnceLock<PathBuf> = OnceLock::new();
+
+/// Names the `qctl` executable for this process. Until then, no permissions are tested.
+pub fn set_helper(program: &Path) {
+    HELPER.get_or_init(|| program.to_owned());
+}
+
 pub(super) fn verify(user: &str, paths: &[PathBuf]) -> Outcome {
     // Root needs no permissions, and only root can take on another identity.
     if !geteuid().is_root() || Account::find(user, "")?.uid().is_root() {
         return Ok(());
     }
-    let mut helper = Command::new("/proc/self/exe");
-    match helper.args([ROLE, "--", user]).args(paths).output() {
-        Ok(output) if output.status.success() && !output.stdout.is_empty() => Err(Trouble(
-            String::from_utf8_lossy(&output.stdout).trim().to_owned(),
+    HELPER.get().map_or(Ok(()), |program| {
+        let mut helper = Command::new(program);
+        run_helper(helper.args([ROLE, "--", user]).args(paths), user, TIMEOUT)
+    })
+}
+
+/// Runs the helper, which prints its objection. A helper that cannot run proves nothing about the
+/// paths, so that does not rule out the node. One that hangs does, because a start would hang too.
+fn run_helper(helper: &mut Command, user: &str, timeout: Duration) -> Outcome {
+    helper.stdin(Stdio::null()).stderr(Stdio::null());
+    let Ok(mut child) = helper.stdout(Stdio::piped()).spawn() else {
+        return Ok(());
+    };
+    let output = child.stdout.take();
+    let objection = match wait_within(child, timeout) {
+        Ok(Some(status)) if status.success() => output.and_then(|pipe| read_to_string(pipe).ok()),
+        Ok(None) => Some(format!(
+            "testing the permissions of the user {user} timed out after {timeout:?}"
         )),
-        Ok(_) | Err(_) => Ok(()),
-    }
+        Ok(Some(_)) | Err(_) => None,
+    };
+    objection
+        .filter(|text| !text.is_empty())
+        .map_or(Ok(()), |text| Err(Trouble(text.trim().to_owned())))
 }
 
 /// Tests the paths as the user. Call this in a dedicated process.
@@ -59,5 +88,20 @@ fn required_access(path: &Path) -> (&'static str, AccessFlags) {
         ("run", AccessFlags::X_OK | AccessFlags::R_OK)
     } else {
         ("run", AccessFlags::X_OK)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Command, Duration, run_helper};
+
+    #[test]
+    fn helper_that_hangs_rules_out_the_node() {
+        let timeout = Duration::from_millis(10);
+        let why = run_helper(Command::new("sleep").arg("1000"), "ann", timeout).unwrap_err();
+        assert!(
+            why.0.ends_with("the user ann timed out after 10ms"),
+            "{why}"
+        );
     }
 }

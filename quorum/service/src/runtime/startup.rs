@@ -58,6 +58,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let identity = Identity::open(&places.config)?.ok_or(ServeError::NoKey)?;
     memory::lock(memory::Code::All);
     oom::protect();
+    quorum_resources::launch::permissions::set_helper(&program);
     let identity = Arc::new(identity);
     std::fs::create_dir_all(&places.run)?;
     let (Some(cluster), Some(mode), Some(profile)) = (seat.id(), seat.mode(), seat.profile())
