@@ -7,251 +7,97 @@ use crate::membership::readdress::set_node_verb;
 use crate::requests::configuration::verb_of;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{
-    AcceptNoAptpl, AddNetwork, AddResource, AdoptGuest, ApplyStep, CheckStep, ClearNode,
-    ClearResource, CreateGroup, DeleteConfig, DeleteGroup, EvictNode, FollowFiles, ForgetDisk,
-    HoldCluster, HoldGroup, LeaveNode, MoveDisplacing, MoveGroup, NewDisk, NewResource,
-    PauseDisplacing, PauseNode, RedefineGuest, RefillCopy, ReleaseGroup, RemoveNetwork,
-    RemoveResource, RenameGroup, RestartGroup, RestoreGroup, ResumeNode, SetConfig, SetGroup,
-    SetNetwork, SetNode, SetResource, Settings, StartCluster, StartGroup, StartGroupFrom,
-    StartResource, StopCluster, StopGroup, StopResource, StopWithDependents, UnfollowFiles,
-    UnholdCluster, UnholdGroup, WantDisk, WantDisks,
+    AddResource, ApplyStep, CheckStep, CreateGroup, DeleteConfig, FollowFiles, HoldCluster,
+    NewDisk, NewResource, PauseNode, SetConfig, SetNode, Settings, StartCluster, StopCluster,
+    UnfollowFiles, UnholdCluster, WantDisks,
 };
 use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
 use quorum_core::views::{Cluster, DiskPlace};
 
+/// Defines a function for each request that has the name and the fields of its verb.
+///
+/// `FIELD: FUNCTION` converts a field, `+ FIELD` adds the current time, and `until` names the
+/// [`Goal`].
+macro_rules! plain_changes {
+    ($(
+        $function:ident: $name:ident { $($field:ident $(: $convert:ident)?),+ }
+        $(+ $time:ident)? $(until $goal:ident($($subject:ident),+))?;
+    )+) => {$(
+        pub(crate) fn $function(request: quorum_api::requests::$name) -> ParsedChange {
+            let goal = plain_changes!(@option $(Goal::$goal($(request.$subject.clone()),+))?);
+            $(let $field = request.$field; $(let $field = $convert($field);)?)+
+            Ok((Verb::$name { $($field,)+ $($time: clock().clock.wall_ms)? }, goal))
+        }
+    )+};
+    (@option) => { None };
+    (@option $goal:expr) => { Some($goal) };
+}
+
+plain_changes! {
+    start_group: StartGroup { group } until Settled(group);
+    start_group_from: StartGroupFrom { group, node, yes } + at_ms until Settled(group);
+    restore_group: RestoreGroup { group, node, yes } + at_ms until Settled(group);
+    refill_copy: RefillCopy { group, node, yes } + at_ms;
+    rename_group: RenameGroup { group, name };
+    stop_group: StopGroup { group } until Settled(group);
+    stop_with_dependents: StopWithDependents { group } until Settled(group);
+    restart_group: RestartGroup { group } until Settled(group);
+    move_group: MoveGroup { group, to } until Moved(group, to);
+    move_displacing: MoveDisplacing { group, to } until Moved(group, to);
+    set_group: SetGroup { group, settings: to_list };
+    hold_group: HoldGroup { group };
+    unhold_group: UnholdGroup { group };
+    delete_group: DeleteGroup { group, yes } until Settled(group);
+    adopt_guest: AdoptGuest { group, yes } until Settled(group);
+    release_group: ReleaseGroup { group, node, yes } until Settled(group);
+    forget_disk: ForgetDisk { group, wwid, yes };
+    set_resource: SetResource { group, resource, settings: to_list } until Settled(group);
+    redefine_guest: RedefineGuest { group, resource, settings: to_list } until Settled(group);
+    remove_resource: RemoveResource { group, resource } until Settled(group);
+    start_resource: StartResource { group, resource } until Settled(group);
+    stop_resource: StopResource { group, resource } until Settled(group);
+    clear_resource: ClearResource { group, resource } until Settled(group);
+    pause_displacing: PauseDisplacing { node } until Drained(node);
+    resume_node: ResumeNode { node, failback };
+    leave_node: LeaveNode { node } until Empty(node);
+    evict_node: EvictNode { node, yes };
+    clear_node: ClearNode { node };
+    add_network: AddNetwork { network, prefix };
+    set_network: SetNetwork { network, settings: to_list };
+    remove_network: RemoveNetwork { network };
+    want_disk: WantDisk { disk: to_disk_place };
+    accept_no_aptpl: AcceptNoAptpl { wwid };
+}
+
 pub(crate) fn create_group(request: CreateGroup) -> ParsedChange {
     let goal = Goal::Settled(request.group.clone());
     let verb = Verb::CreateGroup {
         group: request.group,
-        settings: to_setting_list(request.settings),
+        settings: to_list(request.settings),
         resources: request.resources.into_iter().map(new_resource).collect(),
     };
     Ok((verb, Some(goal)))
 }
 
-pub(crate) fn start_group(StartGroup { group }: StartGroup) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::StartGroup { group }, Some(goal)))
-}
-
-pub(crate) fn start_group_from(request: StartGroupFrom) -> ParsedChange {
+pub(crate) fn follow_files(request: FollowFiles) -> ParsedChange {
     let goal = Goal::Settled(request.group.clone());
-    let verb = Verb::StartGroupFrom {
-        group: request.group,
-        node: request.node,
-        yes: request.yes,
-        at_ms: clock().clock.wall_ms,
-    };
-    Ok((verb, Some(goal)))
-}
-
-pub(crate) fn restore_group(request: RestoreGroup) -> ParsedChange {
-    let goal = Goal::Settled(request.group.clone());
-    let verb = Verb::RestoreGroup {
-        group: request.group,
-        node: request.node,
-        yes: request.yes,
-        at_ms: clock().clock.wall_ms,
-    };
-    Ok((verb, Some(goal)))
-}
-
-pub(crate) fn refill_copy(request: RefillCopy) -> ParsedChange {
-    let verb = Verb::RefillCopy {
-        group: request.group,
-        node: request.node,
-        yes: request.yes,
-        at_ms: clock().clock.wall_ms,
-    };
-    Ok((verb, None))
-}
-
-pub(crate) fn rename_group(RenameGroup { group, name, .. }: RenameGroup) -> ParsedChange {
-    Ok((Verb::RenameGroup { group, name }, None))
-}
-
-pub(crate) fn stop_group(StopGroup { group }: StopGroup) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::StopGroup { group }, Some(goal)))
-}
-
-pub(crate) fn stop_with_dependents(
-    StopWithDependents { group, .. }: StopWithDependents,
-) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::StopWithDependents { group }, Some(goal)))
-}
-
-pub(crate) fn restart_group(RestartGroup { group }: RestartGroup) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::RestartGroup { group }, Some(goal)))
-}
-
-pub(crate) fn move_group(MoveGroup { group, to }: MoveGroup) -> ParsedChange {
-    let goal = Goal::Moved(group.clone(), to.clone());
-    Ok((Verb::MoveGroup { group, to }, Some(goal)))
-}
-
-pub(crate) fn move_displacing(MoveDisplacing { group, to, .. }: MoveDisplacing) -> ParsedChange {
-    let goal = Goal::Moved(group.clone(), to.clone());
-    Ok((Verb::MoveDisplacing { group, to }, Some(goal)))
-}
-
-pub(crate) fn set_group(request: SetGroup) -> ParsedChange {
-    let verb = Verb::SetGroup {
-        group: request.group,
-        settings: to_setting_list(request.settings),
-    };
-    Ok((verb, None))
-}
-
-pub(crate) fn hold_group(HoldGroup { group }: HoldGroup) -> ParsedChange {
-    Ok((Verb::HoldGroup { group }, None))
-}
-
-pub(crate) fn unhold_group(UnholdGroup { group }: UnholdGroup) -> ParsedChange {
-    Ok((Verb::UnholdGroup { group }, None))
-}
-
-pub(crate) fn delete_group(DeleteGroup { group, yes }: DeleteGroup) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::DeleteGroup { group, yes }, Some(goal)))
-}
-
-pub(crate) fn adopt_guest(AdoptGuest { group, yes, .. }: AdoptGuest) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::AdoptGuest { group, yes }, Some(goal)))
-}
-
-pub(crate) fn release_group(ReleaseGroup { group, node, yes }: ReleaseGroup) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::ReleaseGroup { group, node, yes }, Some(goal)))
-}
-
-pub(crate) fn forget_disk(request: ForgetDisk) -> ParsedChange {
-    let (group, wwid, yes) = (request.group, request.wwid, request.yes);
-    Ok((Verb::ForgetDisk { group, wwid, yes }, None))
-}
-
-pub(crate) fn set_resource(request: SetResource) -> ParsedChange {
-    let goal = Goal::Settled(request.group.clone());
-    let verb = Verb::SetResource {
+    let verb = Verb::Follow {
         group: request.group,
         resource: request.resource,
-        settings: to_setting_list(request.settings),
+        paths: request.paths,
     };
     Ok((verb, Some(goal)))
 }
 
-pub(crate) fn redefine_guest(request: RedefineGuest) -> ParsedChange {
+pub(crate) fn unfollow_files(request: UnfollowFiles) -> ParsedChange {
     let goal = Goal::Settled(request.group.clone());
-    let verb = Verb::RedefineGuest {
+    let verb = Verb::Unfollow {
         group: request.group,
         resource: request.resource,
-        settings: to_setting_list(request.settings),
+        paths: request.paths,
     };
     Ok((verb, Some(goal)))
-}
-
-pub(crate) fn remove_resource(RemoveResource { group, resource }: RemoveResource) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::RemoveResource { group, resource }, Some(goal)))
-}
-
-pub(crate) fn start_resource(StartResource { group, resource }: StartResource) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::StartResource { group, resource }, Some(goal)))
-}
-
-pub(crate) fn stop_resource(StopResource { group, resource }: StopResource) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::StopResource { group, resource }, Some(goal)))
-}
-
-pub(crate) fn clear_resource(ClearResource { group, resource }: ClearResource) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((Verb::ClearResource { group, resource }, Some(goal)))
-}
-
-pub(crate) fn follow_files(
-    FollowFiles {
-        group,
-        resource,
-        paths,
-    }: FollowFiles,
-) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((
-        Verb::Follow {
-            group,
-            resource,
-            paths,
-        },
-        Some(goal),
-    ))
-}
-
-pub(crate) fn unfollow_files(
-    UnfollowFiles {
-        group,
-        resource,
-        paths,
-    }: UnfollowFiles,
-) -> ParsedChange {
-    let goal = Goal::Settled(group.clone());
-    Ok((
-        Verb::Unfollow {
-            group,
-            resource,
-            paths,
-        },
-        Some(goal),
-    ))
-}
-
-pub(crate) fn resume_node(ResumeNode { node, failback }: ResumeNode) -> ParsedChange {
-    Ok((Verb::ResumeNode { node, failback }, None))
-}
-
-pub(crate) fn leave_node(LeaveNode { node }: LeaveNode) -> ParsedChange {
-    let goal = Goal::Empty(node.clone());
-    Ok((Verb::LeaveNode { node }, Some(goal)))
-}
-
-pub(crate) fn evict_node(EvictNode { node, yes }: EvictNode) -> ParsedChange {
-    Ok((Verb::EvictNode { node, yes }, None))
-}
-
-pub(crate) fn clear_node(ClearNode { node }: ClearNode) -> ParsedChange {
-    Ok((Verb::ClearNode { node }, None))
-}
-
-pub(crate) fn add_network(AddNetwork { network, prefix }: AddNetwork) -> ParsedChange {
-    Ok((Verb::AddNetwork { network, prefix }, None))
-}
-
-pub(crate) fn set_network(request: SetNetwork) -> ParsedChange {
-    let verb = Verb::SetNetwork {
-        network: request.network,
-        settings: to_setting_list(request.settings),
-    };
-    Ok((verb, None))
-}
-
-pub(crate) fn remove_network(RemoveNetwork { network }: RemoveNetwork) -> ParsedChange {
-    Ok((Verb::RemoveNetwork { network }, None))
-}
-
-pub(crate) fn want_disk(request: WantDisk) -> ParsedChange {
-    let verb = Verb::WantDisk {
-        disk: to_disk_place(request.disk),
-    };
-    Ok((verb, None))
-}
-
-pub(crate) fn accept_no_aptpl(AcceptNoAptpl { wwid, .. }: AcceptNoAptpl) -> ParsedChange {
-    Ok((Verb::AcceptNoAptpl { wwid }, None))
 }
 
 pub(crate) fn want_disks(request: WantDisks) -> ParsedChange {
@@ -266,11 +112,6 @@ pub(crate) fn want_disks(request: WantDisks) -> ParsedChange {
 pub(crate) fn pause_node(PauseNode { node, keep }: PauseNode) -> ParsedChange {
     let goal = (!keep).then(|| Goal::Drained(node.clone()));
     Ok((Verb::PauseNode { node, keep }, goal))
-}
-
-pub(crate) fn pause_displacing(PauseDisplacing { node, .. }: PauseDisplacing) -> ParsedChange {
-    let goal = Goal::Drained(node.clone());
-    Ok((Verb::PauseDisplacing { node }, Some(goal)))
 }
 
 pub(crate) fn set_node(request: SetNode) -> ParsedChange {
@@ -305,7 +146,7 @@ fn to_disk_place(disk: NewDisk) -> DiskPlace {
     DiskPlace::new(disk.wwid, disk.name, disk.log_bytes)
 }
 
-fn to_setting_list(settings: Settings) -> Vec<Setting> {
+fn to_list(settings: Settings) -> Vec<Setting> {
     let settings = settings.into_iter();
     settings
         .map(|(name, value)| Setting::new(name, value))
@@ -316,7 +157,7 @@ fn new_resource(resource: NewResource) -> change::NewResource {
     change::NewResource {
         name: resource.name,
         kind: resource.kind,
-        settings: to_setting_list(resource.settings),
+        settings: to_list(resource.settings),
     }
 }
 
