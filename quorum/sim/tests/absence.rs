@@ -1,5 +1,6 @@
 //! Absence marks in whole clusters. Their scripts are in `testscripts/absence`.
 
+use crate::seeds;
 use crate::whole::run_script;
 use crate::worlds::read_script;
 use quorum_core::membership::{AbsenceGuard as Guard, AbsenceGuards as Guards};
@@ -51,17 +52,7 @@ fn each_guard_prevents_damage() {
 /// `ABSENCE_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn returning_nodes_run_no_group_twice() {
-    let range = std::env::var("ABSENCE_SEEDS").unwrap_or_else(|_| "0..12".into());
-    let (from, end) = range.split_once("..").unwrap();
-    let mut has_used_excuse = false;
-    for seed in from.parse().unwrap()..end.parse().unwrap() {
-        let report = run_with_absent_nodes(seed);
-        let (timeline, violations) = (report.timeline.join("\n"), report.violations);
-        assert!(
-            violations.is_empty(),
-            "{timeline}\nseed {seed}: {violations:?}"
-        );
-        has_used_excuse |= report.counts.contains_key("groups run by an excuse");
-    }
-    assert!(has_used_excuse);
+    let range = seeds::selected("ABSENCE_SEEDS", 0..12);
+    let reached = seeds::check(range, run_with_absent_nodes);
+    assert!(reached.contains("groups run by an excuse"));
 }

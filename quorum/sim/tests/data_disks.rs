@@ -1,24 +1,14 @@
 //! Tests that no data disk is open to a lost node, and that the checker notices a broken rule.
 
+use crate::seeds;
 use quorum_sim::cluster::internal::{Mistake, run_with_data_disks};
 
 /// `DATA_DISK_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn no_disk_is_open_to_queued_writes_and_all_become_free() {
-    let range = std::env::var("DATA_DISK_SEEDS").unwrap_or_else(|_| "0..14".into());
-    let (from, end) = range.split_once("..").unwrap();
-    let (mut released, mut failures, mut timeline) = (0, Vec::new(), Vec::new());
-    for seed in from.parse().unwrap()..end.parse().unwrap() {
-        let report = run_with_data_disks(seed, None);
-        released += report.counts.get("data disk released").unwrap_or(&0);
-        if let Some(violation) = report.violations.first() {
-            failures.push(format!("seed {seed}: {violation}"));
-            timeline = report.timeline;
-        }
-    }
-    let (timeline, failures) = (timeline.join("\n"), failures.join("\n"));
-    assert!(failures.is_empty(), "{timeline}\n{failures}");
-    assert!(released > 0);
+    let range = seeds::selected("DATA_DISK_SEEDS", 0..14);
+    let reached = seeds::check(range, |seed| run_with_data_disks(seed, None));
+    assert!(reached.contains("data disk released"));
 }
 
 fn assert_found(mistake: Mistake) {

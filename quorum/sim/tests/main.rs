@@ -19,6 +19,7 @@ mod random;
 mod replicated;
 mod roll;
 mod scripts;
+mod seeds;
 mod steps;
 mod topology;
 mod traces;

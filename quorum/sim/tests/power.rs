@@ -1,11 +1,11 @@
 //! Power fencing in whole clusters. Its scripts are in `testscripts/power`.
 
+use crate::seeds;
 use crate::whole::run_script;
 use crate::worlds::read_script;
 use quorum_core::power::{Guard, Guards, Method};
 use quorum_sim::cluster::run_with_power_devices;
 use quorum_sim::cluster::script::Script;
-use std::collections::BTreeSet;
 
 /// Returns the script that needs `guard`, and what it prints only without the guard.
 const fn damage_without(guard: Guard) -> (&'static str, &'static str) {
@@ -42,18 +42,8 @@ fn each_guard_prevents_damage() {
 /// `POWER_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn hung_hosts_and_faulty_devices_cause_no_late_write() {
-    let range = std::env::var("POWER_SEEDS").unwrap_or_else(|_| "0..12".into());
-    let (from, end) = range.split_once("..").unwrap();
-    let mut reached = BTreeSet::new();
-    for seed in from.parse().unwrap()..end.parse().unwrap() {
-        let report = run_with_power_devices(seed);
-        let (timeline, violations) = (report.timeline.join("\n"), report.violations);
-        assert!(
-            violations.is_empty(),
-            "{timeline}\nseed {seed}: {violations:?}"
-        );
-        reached.extend(report.counts.into_keys());
-    }
+    let range = seeds::selected("POWER_SEEDS", 0..12);
+    let reached = seeds::check(range, run_with_power_devices);
     for case in ["hung host switched off", "switched on", "no response"] {
         assert!(
             reached.contains(format!("power: {case}").as_str()),

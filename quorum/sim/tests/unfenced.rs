@@ -1,6 +1,7 @@
 //! Tests that no write reaches unfenced storage after its group has started elsewhere, and that the
 //! checker notices when a wait is missing or too weak.
 
+use crate::seeds;
 use crate::whole::run_cluster_script;
 use quorum_core::node::Guards;
 use quorum_sim::cluster::UnfencedRun;
@@ -13,14 +14,7 @@ const LEASE_ONLY: UnfencedRun = UnfencedRun {
 };
 
 fn assert_safe(run: UnfencedRun) {
-    for seed in SEEDS {
-        let report = run.simulate(seed);
-        let (violations, timeline) = (report.violations, report.timeline.join("\n"));
-        assert!(
-            violations.is_empty(),
-            "{timeline}\nseed {seed}: {violations:?}"
-        );
-    }
+    seeds::check(SEEDS, |seed| run.simulate(seed));
 }
 
 fn assert_late_write(run: UnfencedRun) {

@@ -1,14 +1,13 @@
 //! Random runs in which absent nodes return while the owner relies on their marks.
 
 use super::initial_log::{GROUPS, apply_verb, database, node_name};
-use super::plan::{build_world_with, heal_and_check, pick};
+use super::plan::{heal_and_check, pick};
+use super::random_runs::play;
 use super::{Report, World};
-use crate::phases::run_fault_phase;
 use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
 use std::time::Duration;
 
 /// The time after which a node that is off is excused, with a margin for slow clocks.
@@ -20,50 +19,47 @@ const FAULT_PHASE: Duration = Duration::from_secs(80);
 pub fn run_with_absent_nodes(seed: u64) -> Report {
     let mut rng = Rng(seed);
     let has_watchdogs = rng.chance(500);
-    let mut world = build_world_with(&mut rng, Guards::default(), |nodes| {
-        initial_log(nodes, has_watchdogs)
-    });
-    if has_watchdogs {
-        world.checkers.unfenced_groups = GROUPS.map(str::to_owned).into();
-    }
-    // The simulator's disks can lose writes of any age, but a mark is trusted after a minute.
-    world.keeps_writes = true;
-    world.timeline = Some(Vec::new());
-    let lease = world.times.lease;
-    world.run(lease * 4);
-    if rng.chance(300) {
-        let request = world.disk_set_request(&["x", "y", "z"], &[]);
-        world.request_change(1, request);
+    let log = |nodes| initial_log(nodes, has_watchdogs);
+    play(rng, log, |world, rng| {
+        if has_watchdogs {
+            world.checkers.unfenced_groups = GROUPS.map(str::to_owned).into();
+        }
+        // The simulator's disks can lose writes of any age, but a mark is trusted after a minute.
+        world.keeps_writes = true;
+        let lease = world.times.lease;
         world.run(lease * 4);
-    }
-    let mut nodes = world.host_numbers();
-    nodes.retain(|node| world.is_cluster_node(*node));
-    let first = pick(&mut rng, &nodes[1..]);
-    let (absent, present): (Vec<u8>, Vec<u8>) = nodes
-        .iter()
-        .partition(|&&node| node == first || node > 1 && rng.chance(300));
-    absent.iter().for_each(|node| world.kill(*node));
-    world.run(EXCUSED_AFTER + lease * 2);
+        if rng.chance(300) {
+            let request = world.disk_set_request(&["x", "y", "z"], &[]);
+            world.request_change(1, request);
+            world.run(lease * 4);
+        }
+        let mut nodes = world.host_numbers();
+        nodes.retain(|node| world.is_cluster_node(*node));
+        let first = pick(rng, &nodes[1..]);
+        let (absent, present): (Vec<u8>, Vec<u8>) = nodes
+            .iter()
+            .partition(|&&node| node == first || node > 1 && rng.chance(300));
+        absent.iter().for_each(|node| world.kill(*node));
+        world.run(EXCUSED_AFTER + lease * 2);
 
-    world.silent.extend(&present);
-    world.run(lease * 3 / 2);
-    if world
-        .hosts
-        .values()
-        .any(|host| host.monitors.running().next().is_some())
-    {
-        world.count("groups run by an excuse");
-    }
-    world.network.cut_between(&absent, &present);
-    absent.iter().for_each(|node| world.start_again(*node));
-    world.schedule_all_link_updates();
-    let end = world.now + FAULT_PHASE;
-    run_fault_phase(&mut world, end, |world| {
-        world.run(Duration::from_millis(rng.below(6000)));
-        world.inject_absence_event(&mut rng, &nodes);
-    });
-    heal_and_check(&mut world);
-    Report::from_world(world)
+        world.silent.extend(&present);
+        world.run(lease * 3 / 2);
+        if world
+            .hosts
+            .values()
+            .any(|host| host.monitors.running().next().is_some())
+        {
+            world.count("groups run by an excuse");
+        }
+        world.network.cut_between(&absent, &present);
+        absent.iter().for_each(|node| world.start_again(*node));
+        world.schedule_all_link_updates();
+        world.inject_for(FAULT_PHASE, |world| {
+            world.run_below(rng, Duration::from_secs(6));
+            world.inject_absence_event(rng, &nodes);
+        });
+        heal_and_check(world);
+    })
 }
 
 fn initial_log(nodes: u8, has_watchdogs: bool) -> Database {

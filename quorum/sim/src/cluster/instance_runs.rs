@@ -2,14 +2,14 @@
 
 use super::initial_log::{GROUPS, apply_verb, database, node_name};
 use super::monitors::FAILING_COMMAND;
-use super::plan::{build_world_with, clear_failure_records, heal_and_check, pick};
+use super::plan::{clear_failure_records, heal_and_check, pick};
+use super::random_runs::play;
 use super::{Report, World};
-use crate::phases::{run_fault_phase, run_recovery_phase};
+use crate::phases::run_recovery_phase;
 use crate::rng::Rng;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
 use std::time::Duration;
 
 const EVERYWHERE: &str = "proxy";
@@ -24,44 +24,42 @@ const UPDATE_TIME_MAX: Duration = Duration::from_mins(1);
 /// Simulates the cluster generated from `seed`.
 #[must_use]
 pub fn run_with_instances(seed: u64) -> Report {
-    let mut rng = Rng(seed);
-    let mut world = build_world_with(&mut rng, Guards::default(), initial_log);
-    world.keeps_writes = true;
-    world.timeline = Some(Vec::new());
-    world.run(world.times.lease * 4);
-    let (end, hosts) = (world.now + FAULT_PHASE, world.host_numbers());
-    run_fault_phase(&mut world, end, |world| {
-        if rng.chance(250) {
-            world.request_change(pick(&mut rng, &hosts), random_verb(&mut rng));
-        } else {
-            world.inject_random_event(&mut rng);
-        }
-        world.run(Duration::from_millis(rng.below(2000)));
-    });
-    heal_and_check(&mut world);
-    clear_failure_records(&mut world, &hosts);
-    world.complete_change(set_count(FINAL_COUNT));
-    for parent in PARENTS {
-        world.complete_change(Verb::StartGroup {
-            group: parent.into(),
+    play(Rng(seed), initial_log, |world, rng| {
+        world.keeps_writes = true;
+        world.run(world.times.lease * 4);
+        let hosts = world.host_numbers();
+        world.inject_for(FAULT_PHASE, |world| {
+            if rng.chance(250) {
+                world.request_change(pick(rng, &hosts), random_verb(rng));
+            } else {
+                world.inject_random_event(rng);
+            }
+            world.run_below(rng, Duration::from_secs(2));
         });
-        world.complete_change(set_command(parent, FINAL_COMMAND));
-    }
-    world.expect_final_command(&hosts, 0);
-    // A node that joins later never had the final command, so its instance cannot keep it.
-    let updated = world.members_among(&hosts);
+        heal_and_check(world);
+        clear_failure_records(world, &hosts);
+        world.complete_change(set_count(FINAL_COUNT));
+        for parent in PARENTS {
+            world.complete_change(Verb::StartGroup {
+                group: parent.into(),
+            });
+            world.complete_change(set_command(parent, FINAL_COMMAND));
+        }
+        world.expect_final_command(&hosts, 0);
+        // A node that joins later never had the final command, so its instance cannot keep it.
+        let updated = world.members_among(&hosts);
 
-    for parent in PARENTS {
-        world.complete_change(set_command(parent, FAILING_COMMAND));
-    }
-    if let Some(owner) = world.owner() {
-        world.inject_fault("fault: host dies", |world| world.kill(owner));
-    }
-    world.run(Duration::from_millis(rng.below(10_000)));
-    heal_and_check(&mut world);
-    world.run(UPDATE_TIME_MAX);
-    world.expect_final_command(&updated, 1);
-    Report::from_world(world)
+        for parent in PARENTS {
+            world.complete_change(set_command(parent, FAILING_COMMAND));
+        }
+        if let Some(owner) = world.owner() {
+            world.inject_fault("fault: host dies", |world| world.kill(owner));
+        }
+        world.run_below(rng, Duration::from_secs(10));
+        heal_and_check(world);
+        world.run(UPDATE_TIME_MAX);
+        world.expect_final_command(&updated, 1);
+    })
 }
 
 fn initial_log(nodes: u8) -> Database {

@@ -42,6 +42,7 @@
 //! | writes that fail while reservation commands pass | `write_faults` |
 //! | racks, and the other faults of large clusters | `large` |
 //! | generating a run from a seed, and ending it | `plan` |
+//! | the driver of the runs that test one feature | `random_runs` |
 //! | every single fault at every moment | `one_fault` |
 //! | groups with instances | `instance_runs` |
 //! | live migration | `guests` |
@@ -87,6 +88,7 @@ mod partitions;
 mod peer_views;
 mod plan;
 mod power;
+mod random_runs;
 mod recovery;
 mod roll;
 #[cfg(feature = "script")]

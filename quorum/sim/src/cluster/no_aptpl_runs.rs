@@ -2,15 +2,13 @@
 
 use super::contender::nexus;
 use super::initial_log::{GROUPS, database};
-use super::plan::{build_world_with, heal_and_check, pick};
+use super::plan::{heal_and_check, pick};
+use super::random_runs::play;
 use super::{Report, World};
 use crate::arbitration::disk::{Disk, MissingFeatures};
-use crate::phases::run_fault_phase;
 use crate::rng::Rng;
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
 use scsi::logical_unit::Behaviour;
-use std::time::Duration;
 
 /// Length of the fault phase, in leases.
 const FAULT_PHASE_LEASES: u32 = 40;
@@ -18,48 +16,44 @@ const FAULT_PHASE_LEASES: u32 = 40;
 /// Simulates the cluster generated from `seed`. Odd seeds use sets of quorum disks.
 #[must_use]
 pub fn run_without_aptpl(seed: u64) -> Report {
-    let mut rng = Rng(seed);
-    let mut world = build_world_with(&mut rng, Guards::default(), |nodes| {
-        database(nodes, &GROUPS, Level::NEWEST)
-    });
-    // Without lost writes, the checkers have no excuse for a missing change.
-    world.keeps_writes = true;
-    world.timeline = Some(Vec::new());
-    // NVMe has neither resets nor unit attentions, and tgt has no PREEMPT AND ABORT.
-    let (is_nvme, is_tgt) = pick(&mut rng, &[(false, false), (true, false), (false, true)]);
-    let lacks = MissingFeatures {
-        aptpl: true,
-        reset: is_nvme,
-        clear_task_set: is_nvme,
-        attentions: is_nvme,
-        abort: is_tgt,
-    };
-    world.remove_features_of_new_disks(lacks);
-    let (lease, has_sets) = (world.times.lease, seed % 2 == 1);
-    world.run(lease * 4);
-    if has_sets {
-        let request = world.disk_set_request(&["wwid-1", "wwid-2", "wwid-3"], &[]);
-        world.request_change(1, request);
+    let log = |nodes| database(nodes, &GROUPS, Level::NEWEST);
+    play(Rng(seed), log, |world, rng| {
+        // Without lost writes, the checkers have no excuse for a missing change.
+        world.keeps_writes = true;
+        // NVMe has neither resets nor unit attentions, and tgt has no PREEMPT AND ABORT.
+        let (is_nvme, is_tgt) = pick(rng, &[(false, false), (true, false), (false, true)]);
+        let lacks = MissingFeatures {
+            aptpl: true,
+            reset: is_nvme,
+            clear_task_set: is_nvme,
+            attentions: is_nvme,
+            abort: is_tgt,
+        };
         world.remove_features_of_new_disks(lacks);
+        let (lease, has_sets) = (world.times.lease, seed % 2 == 1);
         world.run(lease * 4);
-    }
-    let pause = u64::try_from(lease.as_millis()).unwrap_or(0) / 4;
-    let (end, mut takes) = (world.now + lease * FAULT_PHASE_LEASES, None);
-    run_fault_phase(&mut world, end, |world| {
-        world.inject_random_event(&mut rng);
         if has_sets {
-            world.inject_disk_set_event(&mut rng);
+            let request = world.disk_set_request(&["wwid-1", "wwid-2", "wwid-3"], &[]);
+            world.request_change(1, request);
             world.remove_features_of_new_disks(lacks);
+            world.run(lease * 4);
         }
-        // A power loss is most dangerous just after a take, when the old owner may not know yet.
-        let before = std::mem::replace(&mut takes, world.counts.get("held").copied());
-        if rng.chance(if before == takes { 15 } else { 300 }) {
-            world.cut_power_of_some_disks(&mut rng);
-        }
-        world.run(Duration::from_millis(rng.below(pause)));
-    });
-    heal_and_check(&mut world);
-    Report::from_world(world)
+        let mut takes = None;
+        world.inject_for(lease * FAULT_PHASE_LEASES, |world| {
+            world.inject_random_event(rng);
+            if has_sets {
+                world.inject_disk_set_event(rng);
+                world.remove_features_of_new_disks(lacks);
+            }
+            // A power loss is most dangerous just after a take, when the old owner may not know yet.
+            let before = std::mem::replace(&mut takes, world.counts.get("held").copied());
+            if rng.chance(if before == takes { 15 } else { 300 }) {
+                world.cut_power_of_some_disks(rng);
+            }
+            world.run_below(rng, lease / 4);
+        });
+        heal_and_check(world);
+    })
 }
 
 impl World {

@@ -2,15 +2,13 @@
 
 use super::checkers::ordering::{Starts, check_settled};
 use super::initial_log::{GROUPS, apply_verb, database, node_name};
-use super::plan::{build_world_with, heal_and_check, pick, recovery_timeout, repair_all};
+use super::plan::{heal_and_check, pick, recovery_timeout, repair_all};
+use super::random_runs::play;
 use super::{Report, World};
-use crate::phases::run_fault_phase;
 use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::database::{Database, Value};
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
-use std::time::Duration;
 
 /// Length of the fault phase, in leases.
 const FAULT_PHASE_LEASES: u32 = 40;
@@ -20,31 +18,26 @@ const PROXY: &str = "proxy";
 /// Simulates the cluster generated from `seed`.
 #[must_use]
 pub fn run_with_order_and_priority(seed: u64) -> Report {
-    let mut rng = Rng(seed);
-    let mut world = build_world_with(&mut rng, Guards::default(), |nodes| {
-        initial_log(&mut Rng(!seed), nodes)
-    });
-    world.checkers.starts = Some(Starts::default());
-    world.timeline = Some(Vec::new());
-    let lease = world.times.lease;
-    world.run(lease * 2);
-    let pause = u64::try_from(lease.as_millis()).unwrap_or(0) / 2;
-    let end = world.now + lease * FAULT_PHASE_LEASES;
-    run_fault_phase(&mut world, end, |world| {
-        inject_event(world, &mut rng);
-        world.run(Duration::from_millis(rng.below(pause)));
-    });
+    let log = |nodes| initial_log(&mut Rng(!seed), nodes);
+    play(Rng(seed), log, |world, rng| {
+        world.checkers.starts = Some(Starts::default());
+        let lease = world.times.lease;
+        world.run(lease * 2);
+        world.inject_for(lease * FAULT_PHASE_LEASES, |world| {
+            inject_event(world, rng);
+            world.run_below(rng, lease / 2);
+        });
 
-    repair_all(&mut world);
-    world.run(recovery_timeout(&world.times, false) * 2);
-    if let Some(violation) = check_settled(&world) {
-        world.checkers.record_violation(world.now, violation);
-    }
-    if !world.is_broken() {
-        lift_limits(&mut world);
-        heal_and_check(&mut world);
-    }
-    Report::from_world(world)
+        repair_all(world);
+        world.run(recovery_timeout(&world.times, false) * 2);
+        if let Some(violation) = check_settled(world) {
+            world.checkers.record_violation(world.now, violation);
+        }
+        if !world.is_broken() {
+            lift_limits(world);
+            heal_and_check(world);
+        }
+    })
 }
 
 fn initial_log(rng: &mut Rng, nodes: u8) -> Database {

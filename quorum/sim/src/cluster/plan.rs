@@ -241,16 +241,7 @@ fn build_world(seed: u64, rng: &mut Rng, hosts: Option<u8>, guards: Guards) -> W
 }
 
 /// Builds a random world. `initial_log` returns the database for a given number of nodes.
-pub(super) fn build_world_with(
-    rng: &mut Rng,
-    guards: Guards,
-    initial_log: impl FnOnce(u8) -> Database,
-) -> World {
-    build_world_of(rng, None, guards, initial_log)
-}
-
-/// Like `build_world_with`, optionally with a given number of hosts.
-fn build_world_of(
+pub(super) fn build_world_of(
     rng: &mut Rng,
     hosts: Option<u8>,
     guards: Guards,

@@ -7,13 +7,13 @@
 //!   can run elsewhere, and a group that starts avoids the rack of its `apart` group.
 
 use super::initial_log::{GROUPS, apply_verb, database, node_name};
-use super::plan::{build_world_with, clear_failure_records, heal_and_check};
+use super::plan::{clear_failure_records, heal_and_check};
+use super::random_runs::play;
 use super::{Report, World};
 use crate::rng::Rng;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::{Database, Effect, TransactionPayload};
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
 use quorum_core::placement::Obstacle;
 use quorum_core::reach::{ROUND_INTERVAL, Tracker};
 use std::collections::BTreeMap;
@@ -26,30 +26,28 @@ const SETTLE_ROUNDS: u32 = 30;
 /// Simulates the cluster generated from `seed`.
 #[must_use]
 pub fn run_with_topology(seed: u64) -> Report {
-    let mut rng = Rng(seed);
-    let mut world = build_world_with(&mut rng, Guards::default(), initial_log);
-    world.keeps_writes = true;
-    world.timeline = Some(Vec::new());
-    world.truth.unread = Some(Vec::new());
-    let mut run = Run {
-        world,
-        trackers: BTreeMap::new(),
-        is_gateway_up: true,
-        cut_off: None,
-    };
-    for _ in 0..FAULT_ROUNDS {
-        run.is_gateway_up ^= rng.chance(100);
-        if rng.chance(500) {
-            run.world.inject_random_event(&mut rng);
+    play(Rng(seed), initial_log, |world, rng| {
+        world.keeps_writes = true;
+        world.truth.unread = Some(Vec::new());
+        let mut run = Run {
+            world,
+            trackers: BTreeMap::new(),
+            is_gateway_up: true,
+            cut_off: None,
+        };
+        for _ in 0..FAULT_ROUNDS {
+            run.is_gateway_up ^= rng.chance(100);
+            if rng.chance(500) {
+                run.world.inject_random_event(rng);
+            }
+            run.probe_round();
         }
-        run.probe_round();
-    }
-    run.is_gateway_up = true;
-    run.settle();
-    heal_and_check(&mut run.world);
-    run.check_spread();
-    run.check_groups_leave_cut_off_node();
-    Report::from_world(run.world)
+        run.is_gateway_up = true;
+        run.settle();
+        heal_and_check(run.world);
+        run.check_spread();
+        run.check_groups_leave_cut_off_node();
+    })
 }
 
 /// Puts the odd nodes into the rack `r1`, and the even ones into `r0`.
@@ -76,8 +74,8 @@ fn initial_log(nodes: u8) -> Database {
     log
 }
 
-struct Run {
-    world: World,
+struct Run<'a> {
+    world: &'a mut World,
     /// The tracker of each incarnation of each host's service.
     trackers: BTreeMap<(u8, u64), Tracker>,
     is_gateway_up: bool,
@@ -85,7 +83,7 @@ struct Run {
     cut_off: Option<String>,
 }
 
-impl Run {
+impl Run<'_> {
     /// Lets each host probe once, at its own moment within the round.
     fn probe_round(&mut self) {
         let hosts = self.world.host_numbers();
@@ -140,7 +138,7 @@ impl Run {
     /// Creates a group that prefers the rack of `mail`, but is spread away from it.
     fn check_spread(&mut self) {
         let hosts = self.world.host_numbers();
-        clear_failure_records(&mut self.world, &hosts);
+        clear_failure_records(self.world, &hosts);
         self.settle();
         let settings = [
             ("apart", "mail"),
@@ -187,7 +185,7 @@ impl Run {
         // This group may have no other node, and must then keep running.
         self.cut_off = self.node_of("mail");
         self.settle();
-        super::checkers::Checkers::finish(&mut self.world);
+        super::checkers::Checkers::finish(self.world);
     }
 
     fn node_of(&self, group: &str) -> Option<String> {

@@ -2,13 +2,11 @@
 
 use super::Report;
 use super::initial_log::{GROUPS, apply_verb, database};
-use super::plan::{build_world_with, heal_and_check, pick};
-use crate::phases::run_fault_phase;
+use super::plan::{heal_and_check, pick};
+use super::random_runs::play;
 use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
-use std::time::Duration;
 
 /// Length of the fault phase, in leases.
 const FAULT_PHASE_LEASES: u32 = 30;
@@ -28,8 +26,7 @@ impl UnfencedRun {
     /// Simulates the cluster generated from `seed`.
     #[must_use]
     pub fn simulate(self, seed: u64) -> Report {
-        let mut rng = Rng(seed);
-        let mut world = build_world_with(&mut rng, Guards::default(), |nodes| {
+        let log = |nodes| {
             let mut log = database(nodes, &GROUPS, Level::NEWEST);
             if self.has_watchdogs {
                 let verbs: Vec<_> = log
@@ -46,29 +43,28 @@ impl UnfencedRun {
                 apply_verb(&mut log, Verb::SetGroup { group, settings });
             }
             log
-        });
-        world.checkers.unfenced_groups = GROUPS.map(str::to_owned).into();
-        // A quorum disk that loses an assignment also loses its wait.
-        world.keeps_writes = true;
-        world.timeline = Some(Vec::new());
-        let lease = world.times.lease;
-        world.run(lease * 2);
-        let pause = u64::try_from(lease.as_millis()).unwrap_or(0) / 3;
-        let (end, hosts) = (world.now + lease * FAULT_PHASE_LEASES, world.host_numbers());
-        run_fault_phase(&mut world, end, |world| {
-            let host = pick(&mut rng, &hosts);
-            match rng.below(20) {
-                0 if self.has_watchdogs && !world.has_watchdog(host) => {}
-                0 if self.has_hung_hosts => {
-                    world.inject_fault("fault: host hangs", |world| world.hang(host));
+        };
+        play(Rng(seed), log, |world, rng| {
+            world.checkers.unfenced_groups = GROUPS.map(str::to_owned).into();
+            // A quorum disk that loses an assignment also loses its wait.
+            world.keeps_writes = true;
+            let lease = world.times.lease;
+            world.run(lease * 2);
+            let hosts = world.host_numbers();
+            world.inject_for(lease * FAULT_PHASE_LEASES, |world| {
+                let host = pick(rng, &hosts);
+                match rng.below(20) {
+                    0 if self.has_watchdogs && !world.has_watchdog(host) => {}
+                    0 if self.has_hung_hosts => {
+                        world.inject_fault("fault: host hangs", |world| world.hang(host));
+                    }
+                    1..=3 => world.end_hang(host),
+                    _ => world.inject_random_event(rng),
                 }
-                1..=3 => world.end_hang(host),
-                _ => world.inject_random_event(&mut rng),
-            }
-            world.run(Duration::from_millis(rng.below(pause)));
-        });
-        hosts.iter().for_each(|host| world.end_hang(*host));
-        heal_and_check(&mut world);
-        Report::from_world(world)
+                world.run_below(rng, lease / 3);
+            });
+            hosts.iter().for_each(|host| world.end_hang(*host));
+            heal_and_check(world);
+        })
     }
 }

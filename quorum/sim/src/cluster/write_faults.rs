@@ -1,12 +1,11 @@
 //! Lasting faults of log I/O on disks that still execute reservation commands.
 
 use super::initial_log::{GROUPS, database};
-use super::plan::{build_world_with, heal_and_check, pick};
+use super::plan::{heal_and_check, pick};
+use super::random_runs::play;
 use super::{Report, World};
-use crate::phases::run_fault_phase;
 use crate::rng::Rng;
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
 use std::time::Duration;
 
 /// The commands that a fault affects.
@@ -64,29 +63,26 @@ impl World {
 /// Simulates the cluster generated from `seed`, with write faults among all the others.
 #[must_use]
 pub fn run_with_write_faults(seed: u64) -> Report {
-    let mut rng = Rng(seed);
     let log = |nodes| database(nodes, &GROUPS, Level::NEWEST);
-    let mut world = build_world_with(&mut rng, Guards::default(), log);
-    world.timeline = Some(Vec::new());
-    let lease = world.times.lease;
-    world.run(lease * 4);
-    if rng.chance(400) {
-        let request = world.disk_set_request(&["x", "y", "z"], &[]);
-        world.request_change(1, request);
+    play(Rng(seed), log, |world, rng| {
+        let lease = world.times.lease;
         world.run(lease * 4);
-    }
-    let end = world.now + lease * 30;
-    run_fault_phase(&mut world, end, |world| {
-        match rng.below(8) {
-            0 | 1 => world.inject_write_fault(&mut rng),
-            2 => world.write_faults.clear(),
-            _ => world.inject_random_event(&mut rng),
+        if rng.chance(400) {
+            let request = world.disk_set_request(&["x", "y", "z"], &[]);
+            world.request_change(1, request);
+            world.run(lease * 4);
         }
-        world.run(pick(
-            &mut rng,
-            &[Duration::ZERO, lease / 7, lease / 2, lease * 3],
-        ));
-    });
-    heal_and_check(&mut world);
-    Report::from_world(world)
+        world.inject_for(lease * 30, |world| {
+            match rng.below(8) {
+                0 | 1 => world.inject_write_fault(rng),
+                2 => world.write_faults.clear(),
+                _ => world.inject_random_event(rng),
+            }
+            world.run(pick(
+                rng,
+                &[Duration::ZERO, lease / 7, lease / 2, lease * 3],
+            ));
+        });
+        heal_and_check(world);
+    })
 }

@@ -3,6 +3,7 @@
 mod rounds;
 mod waits;
 
+use crate::seeds;
 use quorum_sim::cluster::internal::run_with_write_faults;
 use std::collections::BTreeSet;
 
@@ -22,17 +23,11 @@ fn explore<S: Copy + Ord>(
 /// `WRITE_FAULT_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn failing_writes_break_no_property() {
-    let range = std::env::var("WRITE_FAULT_SEEDS").unwrap_or_else(|_| "0..12".into());
-    let (from, end) = range.split_once("..").unwrap();
     let mut has_given_way = false;
-    for seed in from.parse().unwrap()..end.parse().unwrap() {
+    seeds::check(seeds::selected("WRITE_FAULT_SEEDS", 0..12), |seed| {
         let report = run_with_write_faults(seed);
-        let (timeline, violations) = (report.timeline.join("\n"), report.violations);
-        assert!(
-            violations.is_empty(),
-            "{timeline}\nseed {seed}: {violations:?}"
-        );
-        has_given_way |= timeline.contains("cannot write the log");
-    }
+        has_given_way |= report.timeline.join("\n").contains("cannot write the log");
+        report
+    });
     assert!(has_given_way);
 }

@@ -2,14 +2,14 @@
 
 use super::{Mistake, RESOURCE};
 use crate::cluster::initial_log::{GROUPS, apply_verb, database, node_name};
-use crate::cluster::plan::{build_world_with, heal_and_check, pick};
+use crate::cluster::plan::{heal_and_check, pick};
+use crate::cluster::random_runs::play;
 use crate::cluster::{Report, World};
-use crate::phases::run_fault_phase;
 use crate::rng::Rng;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::level::Level;
-use quorum_core::node::{Guards, Node};
+use quorum_core::node::Node;
 use std::time::Duration;
 
 /// Simulates the cluster generated from `seed`, with a data disk for each group.
@@ -25,44 +25,40 @@ pub fn run_with_faulty_steps(seed: u64, mistake: Option<Mistake>) -> Report {
 }
 
 fn run(seed: u64, mistake: Option<Mistake>, has_faulty_steps: bool) -> Report {
-    let mut rng = Rng(seed);
-    let mut world = build_world_with(&mut rng, Guards::default(), |nodes| {
-        initial_log(nodes, has_faulty_steps)
-    });
-    world.data_disks.mistake = mistake;
-    world.enable_order_steps();
-    world.order_steps.are_faulty = has_faulty_steps;
-    world.order_steps.confuses_attempts = mistake == Some(Mistake::ConfusesAttempts);
-    // A quorum disk that loses acknowledged entries also loses holders.
-    world.keeps_writes = true;
-    world.timeline = Some(Vec::new());
-    world.poll_data_disks();
-    let (lease, hosts) = (world.times.lease, world.host_numbers());
-    world.run(lease * 3);
-    let end = world.now + lease * 30;
-    run_fault_phase(&mut world, end, |world| {
-        let (host, group) = (pick(&mut rng, &hosts), pick(&mut rng, &GROUPS).to_owned());
-        match rng.below(16) {
-            0 | 1 => drop(world.request_change(host, Verb::StopGroup { group })),
-            2..=4 => drop(world.request_change(host, Verb::StartGroup { group })),
-            5 | 6 => drop(world.data_disks.cut.insert((host, group))),
-            7 => world.data_disks.cut.retain(|(on, _)| *on != host),
-            _ => world.inject_random_event(&mut rng),
+    let log = |nodes| initial_log(nodes, has_faulty_steps);
+    play(Rng(seed), log, |world, rng| {
+        world.data_disks.mistake = mistake;
+        world.enable_order_steps();
+        world.order_steps.are_faulty = has_faulty_steps;
+        world.order_steps.confuses_attempts = mistake == Some(Mistake::ConfusesAttempts);
+        // A quorum disk that loses acknowledged entries also loses holders.
+        world.keeps_writes = true;
+        world.poll_data_disks();
+        let (lease, hosts) = (world.times.lease, world.host_numbers());
+        world.run(lease * 3);
+        world.inject_for(lease * 30, |world| {
+            let (host, group) = (pick(rng, &hosts), pick(rng, &GROUPS).to_owned());
+            match rng.below(16) {
+                0 | 1 => drop(world.request_change(host, Verb::StopGroup { group })),
+                2..=4 => drop(world.request_change(host, Verb::StartGroup { group })),
+                5 | 6 => drop(world.data_disks.cut.insert((host, group))),
+                7 => world.data_disks.cut.retain(|(on, _)| *on != host),
+                _ => world.inject_random_event(rng),
+            }
+            world.run(pick(
+                rng,
+                &[Duration::ZERO, lease / 20, lease / 7, lease / 2],
+            ));
+        });
+        world.data_disks.cut.clear();
+        world.order_steps.are_faulty = false;
+        if !world.is_broken() {
+            heal_and_check(world);
         }
-        world.run(pick(
-            &mut rng,
-            &[Duration::ZERO, lease / 20, lease / 7, lease / 2],
-        ));
-    });
-    world.data_disks.cut.clear();
-    world.order_steps.are_faulty = false;
-    if !world.is_broken() {
-        heal_and_check(&mut world);
-    }
-    if !world.is_broken() {
-        check_disks_become_free(&mut world);
-    }
-    Report::from_world(world)
+        if !world.is_broken() {
+            check_disks_become_free(world);
+        }
+    })
 }
 
 fn initial_log(nodes: u8, has_short_timeouts: bool) -> Database {

@@ -2,14 +2,13 @@
 
 use super::{Behaviour, Defect};
 use crate::cluster::initial_log::{GROUPS, apply_effects, apply_verb, database, node_name};
-use crate::cluster::plan::{build_world_with, heal_and_check, pick};
+use crate::cluster::plan::{heal_and_check, pick};
+use crate::cluster::random_runs::play;
 use crate::cluster::{Report, World};
-use crate::phases::run_fault_phase;
 use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::database::{Database, Effect};
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
 use quorum_core::power::internal::method_id;
 use std::time::Duration;
 
@@ -21,37 +20,34 @@ const CLOSING_STEP: Duration = Duration::from_secs(5);
 /// Simulates the cluster generated from `seed`.
 #[must_use]
 pub fn run_with_power_devices(seed: u64) -> Report {
-    let mut rng = Rng(seed);
     let log = if seed.is_multiple_of(2) {
         log_with_passed_tests
     } else {
         initial_log
     };
-    let mut world = build_world_with(&mut rng, Guards::default(), log);
-    // A quorum disk that loses a request also loses its protection.
-    world.keeps_writes = true;
-    world.timeline = Some(Vec::new());
-    world.run(world.times.lease * 4);
-    let end = world.now + FAULT_PHASE;
-    run_fault_phase(&mut world, end, |world| {
-        world.inject_power_event(&mut rng);
-        world.run(Duration::from_millis(rng.below(4000)));
-    });
-    world.finish_fencing();
-    // An evicted node keeps its groups until it is fenced, which a new owner's uptime may delay.
-    if world
-        .truth
-        .database
-        .views()
-        .nodes
-        .values()
-        .any(|node| node.evicted)
-        && !world.is_broken()
-    {
-        world.run(CLOSING_MAX);
-    }
-    heal_and_check(&mut world);
-    Report::from_world(world)
+    play(Rng(seed), log, |world, rng| {
+        // A quorum disk that loses a request also loses its protection.
+        world.keeps_writes = true;
+        world.run(world.times.lease * 4);
+        world.inject_for(FAULT_PHASE, |world| {
+            world.inject_power_event(rng);
+            world.run_below(rng, Duration::from_secs(4));
+        });
+        world.finish_fencing();
+        // An evicted node keeps its groups until it is fenced, which a new owner's uptime may delay.
+        if world
+            .truth
+            .database
+            .views()
+            .nodes
+            .values()
+            .any(|node| node.evicted)
+            && !world.is_broken()
+        {
+            world.run(CLOSING_MAX);
+        }
+        heal_and_check(world);
+    })
 }
 
 fn initial_log(nodes: u8) -> Database {

@@ -4,15 +4,12 @@
 //! none, and must neither halt nor freeze a group.
 
 use crate::cluster::initial_log::{GROUPS, database, node_name};
-use crate::cluster::plan::{
-    build_world_with, clear_failure_records, heal_and_check, pick, repair_all,
-};
+use crate::cluster::plan::{clear_failure_records, heal_and_check, pick, repair_all};
+use crate::cluster::random_runs::play;
 use crate::cluster::{Report, World};
-use crate::phases::run_fault_phase;
 use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::level::Level;
-use quorum_core::node::Guards;
 use quorum_core::placement::roll_progress;
 use quorum_core::roll::{Outcome, Reboot, Spec};
 use std::time::Duration;
@@ -24,48 +21,44 @@ const FINISH_STEP: Duration = Duration::from_secs(10);
 /// Simulates the cluster generated from `seed`.
 #[must_use]
 pub fn run_with_roll(seed: u64) -> Report {
-    let mut rng = Rng(seed);
-    let mut world = build_world_with(&mut rng, Guards::default(), |nodes| {
-        database(nodes, &GROUPS, Level::NEWEST)
-    });
-    // A disk that loses the entry which began a command also loses the node's protection.
-    world.keeps_writes = true;
-    world.timeline = Some(Vec::new());
-    if seed % 2 == 1 {
-        world.create_named_hosted_disks(rng.chance(500));
-    }
-    world.run(world.times.lease * 4 + FINISH_STEP);
-    let mut spec = Spec::default();
-    (spec.command, spec.check) = (vec!["patch".into()], vec!["check".into()]);
-    (spec.reboot, spec.settle_s) = (Reboot::Always, 2);
-    (spec.at_once, spec.failback) = (pick(&mut rng, &[1, 2, 4]), rng.chance(700));
-    let start = Verb::StartRoll {
-        spec,
-        nodes: Vec::new(),
-        yes: false,
-        at_ms: 0,
-    };
-
-    let end = world.now + FAULT_PHASE;
-    run_fault_phase(&mut world, end, |world| {
-        if world.truth.database.views().open_roll().is_none() {
-            world.ask_owner(start.clone());
+    let log = |nodes| database(nodes, &GROUPS, Level::NEWEST);
+    play(Rng(seed), log, |world, rng| {
+        // A disk that loses the entry which began a command also loses the node's protection.
+        world.keeps_writes = true;
+        if seed % 2 == 1 {
+            world.create_named_hosted_disks(rng.chance(500));
         }
-        world.run(Duration::from_millis(rng.below(6000)));
-        world.inject_roll_event(&mut rng);
-    });
-    world
-        .roll
-        .hosts
-        .values_mut()
-        .for_each(|host| host.next_outcome = None);
-    world.finish_roll(World::repair_for_roll);
-    world.run(FINISH_STEP);
-    heal_and_check(&mut world);
-    if !world.is_broken() {
-        world.check_undisturbed_roll(start);
-    }
-    Report::from_world(world)
+        world.run(world.times.lease * 4 + FINISH_STEP);
+        let mut spec = Spec::default();
+        (spec.command, spec.check) = (vec!["patch".into()], vec!["check".into()]);
+        (spec.reboot, spec.settle_s) = (Reboot::Always, 2);
+        (spec.at_once, spec.failback) = (pick(rng, &[1, 2, 4]), rng.chance(700));
+        let start = Verb::StartRoll {
+            spec,
+            nodes: Vec::new(),
+            yes: false,
+            at_ms: 0,
+        };
+
+        world.inject_for(FAULT_PHASE, |world| {
+            if world.truth.database.views().open_roll().is_none() {
+                world.ask_owner(start.clone());
+            }
+            world.run_below(rng, Duration::from_secs(6));
+            world.inject_roll_event(rng);
+        });
+        world
+            .roll
+            .hosts
+            .values_mut()
+            .for_each(|host| host.next_outcome = None);
+        world.finish_roll(World::repair_for_roll);
+        world.run(FINISH_STEP);
+        heal_and_check(world);
+        if !world.is_broken() {
+            world.check_undisturbed_roll(start);
+        }
+    })
 }
 
 impl World {

@@ -1,0 +1,37 @@
+//! Plays a range of seeds of a random world.
+
+use quorum_sim::cluster::Report;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Returns the range `FROM..END` in this environment variable, or else `default`.
+pub(crate) fn selected(variable: &str, default: Range<u64>) -> Range<u64> {
+    std::env::var(variable).map_or(default, |range| {
+        let (from, end) = range.split_once("..").expect("a range");
+        from.parse().expect("a seed")..end.parse().expect("a seed")
+    })
+}
+
+/// Asserts that no seed violates a property. Returns the names of the events that occurred.
+pub(crate) fn check(
+    seeds: Range<u64>,
+    mut run: impl FnMut(u64) -> Report,
+) -> BTreeSet<&'static str> {
+    let (mut reached, mut failures, mut timeline) = (BTreeSet::new(), Vec::new(), Vec::new());
+    for seed in seeds {
+        let report = run(seed);
+        reached.extend(
+            report
+                .counts
+                .into_iter()
+                .filter_map(|(name, count)| (count > 0).then_some(name)),
+        );
+        if !report.violations.is_empty() {
+            failures.push(format!("seed {seed}: {:?}", report.violations));
+            timeline = report.timeline;
+        }
+    }
+    let (timeline, failures) = (timeline.join("\n"), failures.join("\n"));
+    assert!(failures.is_empty(), "{timeline}\n{failures}");
+    reached
+}
