@@ -18,9 +18,17 @@ fn run(path: &Path) {
         return goldenscript::run(&mut script, path).expect("the script runs as written");
     }
     let written = std::fs::read_to_string(path).expect("the script is there");
-    let is_cluster = ["absence", "cluster", "giving_way", "power", "roll", "star"]
-        .into_iter()
-        .any(is_in);
+    let is_cluster = [
+        "absence",
+        "cluster",
+        "giving_way",
+        "node",
+        "power",
+        "roll",
+        "star",
+    ]
+    .into_iter()
+    .any(is_in);
     let has_guest = is_in("guests");
     let actual = if has_guest {
         let played =

@@ -10,6 +10,7 @@ use quorum_core::Instant;
 use quorum_core::database::Standing as Place;
 use quorum_core::disks::manager::{self, DiskManager, LastSet, Slot, Start};
 use quorum_core::ids::{Epoch, NodeNumber, Position};
+use quorum_core::level::Level;
 use quorum_core::membership::Datagram;
 use quorum_core::node::Node;
 use quorum_core::update::DatabaseReplica;
@@ -49,6 +50,10 @@ pub(super) struct Host {
     pub(super) granted: Option<(u8, Datagram)>,
     /// Whether the monitors freeze processes with signals, which takes longer.
     pub(super) by_signals: bool,
+    /// The protocol level that the peers see in this host's datagrams.
+    pub(super) level: Level,
+    /// Whether the service may contend for the disk although it starts without a replica.
+    pub(super) belongs: bool,
     /// Whether a script has corrupted the replica detectably, so that it differs from the others.
     pub(super) is_visibly_corrupt: bool,
     /// Whether a bit has flipped in the service's memory, so that the replica may not match its
@@ -101,6 +106,8 @@ impl Host {
             packets: 0,
             granted: None,
             by_signals,
+            level: Level::NEWEST,
+            belongs: false,
             is_visibly_corrupt: false,
             has_bit_flip: false,
             files: VecDeque::from([file]),

@@ -344,8 +344,9 @@ impl World {
                         host.granted = Some((from, datagram));
                     }
                 }
+                let level = self.hosts[&from].level;
                 self.with_node(to, |node, now| {
-                    node.on_packet(now, NodeNumber(from), &packet, Level::NEWEST);
+                    node.on_packet(now, NodeNumber(from), &packet, level);
                 });
             }
             Step::Message(from, to, link, message) => {
@@ -526,7 +527,7 @@ impl World {
             by_signals: host.by_signals,
             copy: file.with_guards(guards.update),
             known: host.known.clone(),
-            belongs: false,
+            belongs: host.belongs,
         };
         let mut node = Node::new(origin, now).with_guards(guards);
         node.set_node_limit(node_limit);

@@ -322,6 +322,19 @@ impl World {
         }
     }
 
+    /// Ends a log handle. Returns whether the node claims the log again before any new proof.
+    #[cfg(feature = "script")]
+    pub(super) fn fail_log_handle(&mut self, number: u8, slot: Slot) -> bool {
+        self.close_log(number, slot);
+        self.report_log(number, slot, LogUpdate::Ended("no proof in time".into()));
+        self.run(Duration::ZERO);
+        let mut jobs = self
+            .slot(number, slot)
+            .into_iter()
+            .flat_map(|one| &one.writer.queue);
+        jobs.any(|job| matches!(job, Job::Claim(_)))
+    }
+
     fn report_log(&mut self, number: u8, slot: Slot, news: LogUpdate) {
         if let LogUpdate::Ended(why) = &news {
             self.count("log has ended");

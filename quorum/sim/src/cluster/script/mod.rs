@@ -7,6 +7,8 @@
 //!     [clocks=fast/slow/right]        the drift of each clock
 //!     [log=large+fragile]             a log for the largest database; one that may lose any write
 //!     [level=N]                       the protocol level, if not the newest
+//!     [signals=b/c]                   exactly these hosts have no cgroup freezer
+//!     [--new]                         continues as soon as every node is a member
 //!     [--scsi2]                       SCSI-2 reservations
 //! group G [SETTING=V]…   qctl NOUN VERB …
 //!                      sends a request on the first running node, and waits for the reply
@@ -96,6 +98,15 @@
 //! checked N            prints whether N has tried every peer that it reports as unreachable
 //! roles                counts the nodes in each role, and those with frozen groups
 //! copies               prints each replica's position
+//! level N [L]          N's datagrams show protocol level L, or the newest
+//! belongs N            from its next start, N contends for the disk even without a replica
+//! log-fails N          ends N's log handle, and prints when N claims the log again
+//! leased               prints the nodes whose lease runs
+//! lagging              prints the nodes that each node sees lagging
+//! latest N             prints the position that a linearizable read on N waits for
+//! starts G             waits until G runs, and prints where
+//! everywhere           waits until the last change is reported as applied on every node
+//! lap [D]              restarts a stopwatch; with D, first compares its time with D
 //! count WHAT…          prints event counters
 //! ```
 //!
@@ -192,7 +203,9 @@ impl Script {
                 self.power_guards,
                 self.absence_guards,
             )?);
-            self.settle(None);
+            if !words.has("--new") {
+                self.settle(None);
+            }
             self.orders.clear();
             return Ok(String::new());
         }
@@ -519,6 +532,11 @@ fn build_world(
         let large = log.split('+').any(|word| word == "large");
         let fragile = log.split('+').any(|word| word == "fragile");
         world.disks[0].log = RegionHandle::create(&world.truth.database, large, fragile);
+    }
+    if let Some(names) = setting("signals") {
+        for (number, host) in &mut world.hosts {
+            host.by_signals = names.split('/').any(|name| name == node_name(*number));
+        }
     }
     world.guards = guards;
     world.absence_guards = absence_guards;

@@ -3,11 +3,15 @@
 
 use super::{Script, parse_node_number};
 use crate::cluster::World;
+use crate::phases::run_recovery_phase;
 use crate::typed::{self, Words};
+use quorum_core::Instant;
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Key, Value};
-use quorum_core::ids::Position;
-use quorum_core::node::{Answer, Node};
+use quorum_core::disks::manager::Slot;
+use quorum_core::ids::{Position, RequestId};
+use quorum_core::level::Level;
+use quorum_core::node::{Answer, Node, Request};
 use quorum_core::update::Watched;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -20,6 +24,8 @@ pub(super) struct ScriptState {
     asked: Vec<u64>,
     /// The position at which the watch resumes.
     watched: Position,
+    /// When the stopwatch was last restarted.
+    lap: Instant,
 }
 
 impl Script {
@@ -170,6 +176,60 @@ impl Script {
                 let node = node.ok_or("its service does not run")?;
                 return Ok(Some(node.has_checked_unreachable_peers().to_string()));
             }
+            "level" => {
+                let level = words
+                    .at(1)
+                    .ok()
+                    .map(str::parse)
+                    .transpose()
+                    .map_err(|_| "which level?")?;
+                world.host(place(0)?).level = level.map_or(Level::NEWEST, Level::new);
+            }
+            "belongs" => world.host(place(0)?).belongs = true,
+            "log-fails" => {
+                let at_once = world.fail_log_handle(place(0)?, Slot::FIRST);
+                return Ok(Some(format!("claims at once: {at_once}")));
+            }
+            "leased" => {
+                return Ok(Some(describe_each(world, |node, now| {
+                    node.lease().runs(now).to_string()
+                })));
+            }
+            "lagging" => {
+                return Ok(Some(describe_each(world, |node, now| {
+                    let names =
+                        Vec::from_iter(node.lagging(now).map(|one| super::node_name(one.0)));
+                    format!("[{}]", names.join(" "))
+                })));
+            }
+            "latest" => return read_latest(world, place(0)?).map(Some),
+            "starts" => {
+                let group = words.at(0)?;
+                let host = wait_for(world, |world| {
+                    let runs =
+                        |host: &u8| world.hosts[host].monitors.running().any(|one| one == group);
+                    world.host_numbers().into_iter().find(runs)
+                })?;
+                return Ok(Some(format!("{group} runs on {}", super::node_name(host))));
+            }
+            "everywhere" => {
+                let Some((_, &Answer::Done { position, .. })) =
+                    world.operators.answers.last_key_value()
+                else {
+                    return Err("no change was made".into());
+                };
+                wait_for(world, |world| {
+                    (world.checkers.everywhere >= position).then_some(())
+                })?;
+            }
+            "lap" => {
+                let began = std::mem::replace(&mut memory.lap, world.now);
+                if let Ok(limit) = words.at(0) {
+                    let is_over = world.now > began + span(0)?;
+                    let relation = if is_over { "after" } else { "within" };
+                    return Ok(Some(format!("{relation} {limit}")));
+                }
+            }
             "roles" => return Ok(Some(count_roles(world))),
             "views" => return Ok(Some(format_views(world))),
             "traffic" => return measure_traffic(world, words.at(0).unwrap_or("30")).map(Some),
@@ -191,6 +251,47 @@ impl Script {
             _ => return Ok(None),
         }
         Ok(Some(String::new()))
+    }
+}
+
+fn wait_for<T>(world: &mut World, found: impl FnMut(&World) -> Option<T>) -> Result<T, String> {
+    run_recovery_phase(world, super::TIMEOUT, Duration::from_millis(1), found)
+        .ok_or_else(|| format!("it does not happen: {:?}", world.checkers.violations))
+}
+
+/// Describes each running node at its local time.
+fn describe_each(world: &World, describe: fn(&Node, Instant) -> String) -> String {
+    let nodes = world.hosts.iter().filter_map(|(number, host)| {
+        let text = describe(host.node.as_ref()?, world.local_time(*number));
+        Some(format!("{}={text}", super::node_name(*number)))
+    });
+    nodes.collect::<Vec<_>>().join(" ")
+}
+
+/// Sends the empty change with which a node learns the latest position.
+fn read_latest(world: &mut World, on: u8) -> Result<String, String> {
+    let node = world.hosts[&on]
+        .node
+        .as_ref()
+        .ok_or("its service does not run")?;
+    let (known, random) = (
+        node.copy().position(),
+        u128::from(world.moment).to_be_bytes(),
+    );
+    let entries = Vec::new();
+    let request = Request {
+        id: RequestId { known, random },
+        who: "sim".into(),
+        reason: String::new(),
+        change: Change::from(Verb::SetConfig { entries }).to_bytes(),
+        everywhere: false,
+    };
+    let ticket = world.submit_request(on, request);
+    match wait_for(world, |world| {
+        world.operators.answers.get(&ticket?).cloned()
+    })? {
+        Answer::Done { position, changed } => Ok(format!("{position}, changed: {changed}")),
+        other => Err(format!("{other:?}")),
     }
 }
 
