@@ -1,7 +1,6 @@
 //! Refuses a new quorum disk that fails the library's admission test, before anything is written.
 //! `disk check` reports the results of the same test.
 
-use super::session::unopened_paths;
 use super::temporary_key;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output;
@@ -10,7 +9,7 @@ use quorum::lun::Lun;
 use quorum_core::arbitration::Mode;
 use scsi::disk::Disk;
 use scsi::internal::admission::{Defect, arbitration_type, declared_defects, test_paths};
-use scsi::internal::{read_capabilities, read_state};
+use scsi::internal::{read_capabilities, read_state, unopened_paths};
 use scsi::reservation::{Answer, Verb};
 use std::io;
 use std::time::Duration;

@@ -12,7 +12,7 @@ use super::own::{self, Attribution};
 use crate::common::exit::Failure;
 use crate::common::{Context, Global, output, words};
 use scsi::disk::{AccessMethod, Disk, Identity, Options, Purpose};
-use scsi::internal::is_path_failure;
+use scsi::internal::{is_path_failure, unopened_paths};
 use scsi::reservation::{
     Answer, Attention, Capabilities, Exchange, NexusId, PersistentState, Registration, Reply, Verb,
 };
@@ -426,12 +426,6 @@ impl Session {
             attention,
         }));
     }
-}
-
-/// Returns a remark for each path that could not be opened. Such a path appears nowhere else.
-pub(super) fn unopened_paths(disk: &Disk) -> impl Iterator<Item = &String> {
-    let remarks = disk.remarks.iter();
-    remarks.filter(|remark| remark.starts_with("a path was left out"))
 }
 
 fn no_paths_error(name: &str) -> Failure {

@@ -2,6 +2,7 @@
 
 mod forward;
 mod methods;
+pub(crate) mod texts;
 
 /// Declares the hidden aliases of one module: the names that its items had in version 0.1.2.
 macro_rules! aliases {

@@ -27,6 +27,7 @@ use super::scsi_paths::{ScsiPath, open_all};
 use super::sg_io::SgIo;
 use super::sysfs::Roots;
 use super::users::Inventory;
+use crate::compat::texts::UNOPENED_PATH;
 use crate::disk::paths::{attach_blocks, open_with_timeout, path_from_verbs};
 use crate::disk::{AccessMethod, Disk, OpenError, Options, Path, Purpose, Usage};
 use crate::reservations::{OverDevice, Reservations};
@@ -392,7 +393,7 @@ impl Host<'_> {
                 opened.push(path?);
                 remarks.push(format!("a path will be retried later: {error}"));
             } else {
-                remarks.push(format!("a path was left out: {error}"));
+                remarks.push(format!("{UNOPENED_PATH}: {error}"));
             }
         }
         Ok(opened)

@@ -10,6 +10,7 @@ use super::open::{command_nodes, ensure_same_disk, open_first_available};
 use super::resolve::{ResolvedDevice, ScsiDisk, disk_at, disk_of_block, resolve};
 use super::sg_io::SgIo;
 use super::sysfs::{self, Roots};
+use crate::compat::texts::UNOPENED_PATH;
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
 use crate::disk::attempt::{Attempt, Progress, gather, timeout_error};
 use crate::disk::paths::{path_from_device, path_from_lazy_device};
@@ -219,7 +220,7 @@ pub(super) fn open_all(
             kept.push(path);
             remarks.push(format!("a path will be retried later: {error}"));
         } else {
-            remarks.push(format!("a path was left out: {error}"));
+            remarks.push(format!("{UNOPENED_PATH}: {error}"));
         }
     }
     kept.into_iter()

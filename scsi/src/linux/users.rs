@@ -16,6 +16,7 @@
 
 use super::resolve::{self, ResolvedDevice, ScsiDisk};
 use super::sysfs::{self, Roots};
+use crate::compat::texts::LVM_HOLDER;
 use crate::disk::{Disk, Identity, Usage, UsageKind};
 use crate::wire::vpd::DeviceIdentification;
 use std::collections::{BTreeMap, BTreeSet};
@@ -329,7 +330,7 @@ fn describe_holder(holder: &str, roots: &Roots) -> String {
     let name = sysfs::read_text(&dir.join("dm/name")).unwrap_or_default();
     let uuid = sysfs::read_text(&dir.join("dm/uuid")).unwrap_or_default();
     let kind = match uuid.split('-').next().unwrap_or_default() {
-        "LVM" => "lvm",
+        "LVM" => LVM_HOLDER,
         "CRYPT" => "encrypted",
         "mpath" => "multipath",
         _ if dir.join("dm").is_dir() => "device mapper",

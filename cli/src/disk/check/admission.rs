@@ -1,9 +1,10 @@
 //! Reports the admission test of `cluster create` as points of a check.
 
 use super::point::{Answer, Point};
-use crate::disk::session::{Session, unopened_paths};
+use crate::disk::session::Session;
 use quorum::lun::Lun;
 use scsi::internal::admission::{Defect, PathFindings};
+use scsi::internal::unopened_paths;
 use std::io;
 
 /// Returns whether all paths share their registrations. A sound single path has no such point.

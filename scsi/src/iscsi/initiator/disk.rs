@@ -5,6 +5,7 @@ use super::identify::{Connected, Detail, Login};
 use super::reconnect::BackgroundLogin;
 use super::url::Url;
 use super::{arbiter_isid, os, own_isid, verbs_isid};
+use crate::compat::texts::UNOPENED_PATH;
 use crate::device::Device;
 use crate::disk::attempt::{Progress, gather, timeout_error};
 use crate::disk::paths::path_from_device;
@@ -64,12 +65,12 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>, wait: Wait) -> Result
     };
     paths.append(&mut late_paths);
     let fate = if logs_in_later {
-        "will be retried later"
+        "a path will be retried later"
     } else {
-        "was left out"
+        UNOPENED_PATH
     };
     let mut remarks = remarks(options.purpose, &keyring);
-    remarks.extend(errors.iter().map(|error| format!("a path {fate}: {error}")));
+    remarks.extend(errors.iter().map(|error| format!("{fate}: {error}")));
     Ok(Disk {
         name: name.to_owned(),
         identity,

@@ -3,7 +3,8 @@
 mod fstab;
 mod multipath;
 
-use scsi::disk::{Disk, Identity, Usage, UsageKind};
+use scsi::disk::{Disk, Identity, Usage};
+use scsi::internal::is_held_by_lvm;
 use scsi::linux::{Roots, block_nodes};
 use std::path::{Path, PathBuf};
 
@@ -106,15 +107,8 @@ fn read_lossy(file: &Path) -> Option<String> {
 }
 
 fn describe_lvm_usage(usage: &Usage) -> Option<String> {
-    match &usage.kind {
-        UsageKind::HeldBy { what, .. } if what.to_lowercase().contains("lvm") => Some(format!(
-            "the disk is active in LVM ({usage}) and would also be activated at boot"
-        )),
-        UsageKind::HeldBy { .. }
-        | UsageKind::Mounted { .. }
-        | UsageKind::Root
-        | UsageKind::Swap => None,
-    }
+    is_held_by_lvm(usage)
+        .then(|| format!("the disk is active in LVM ({usage}) and would also be activated at boot"))
 }
 
 /// Returns all of the disk's block device nodes on this host: whole disks, maps and partitions. The
