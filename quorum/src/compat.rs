@@ -69,5 +69,9 @@ macro_rules! aliases {
         #[doc(hidden)]
         pub use AccessRequirement as Need;
     };
+    (service::store) => {
+        #[doc(hidden)]
+        pub use StoreWriter as Keeper;
+    };
 }
 pub(crate) use aliases;

@@ -342,9 +342,8 @@ pub mod service {
     #[doc(hidden)]
     #[cfg(feature = "cluster")]
     pub mod store {
-        pub use quorum_service::base::store::{
-            Keeper, Store, StoreNotice, StoreWriter, Unusable, read,
-        };
+        pub use quorum_service::base::store::{Store, StoreNotice, StoreWriter, Unusable, read};
+        crate::compat::aliases!(service::store);
     }
 
     #[doc(hidden)]

@@ -1,8 +1,11 @@
 //! The integration tests of the code that performs I/O for the state machines, built as one binary.
 
 mod arbiter;
+mod compat;
 mod kinds;
 mod kinds_disk;
 mod kinds_unit;
 mod service;
+mod sources;
 mod type_names;
+mod wildcards;

@@ -4,9 +4,9 @@
 //! This test searches the source text line by line. It finds the usual ways of comparing a resource
 //! type's name, but not all of them.
 
+use crate::sources;
 use quorum_core::kinds::ALL;
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::io;
 
 /// The product code that handles resources, relative to this crate.
 const CHECKED_PATHS: [&str; 6] = [
@@ -18,8 +18,8 @@ const CHECKED_PATHS: [&str; 6] = [
     "../cli/src",
 ];
 
-/// The files that are not checked: the table that describes the resource types, and unit tests.
-const SKIPPED_PATHS: [&str; 3] = ["core/src/kinds.rs", "tests.rs", "tests"];
+/// The files that are not checked: the table that describes the resource types.
+const SKIPPED_PATHS: [&str; 1] = ["core/src/kinds.rs"];
 
 /// The constants that hold a resource type's name. They are meant for code that creates a resource.
 const TYPE_NAME_CONSTANTS: [&str; 3] = ["COMMAND", "GUEST", "TYPE"];
@@ -44,10 +44,8 @@ fn names_a_type(code: &str) -> bool {
 }
 
 /// Returns the lines that compare or match a resource's kind against the name of a resource type.
-/// Searches only the code before the unit tests.
 fn find_type_comparisons(source: &str) -> Vec<&str> {
-    let product = source.split("\nmod tests {").next().unwrap_or_default();
-    let lines = product
+    let lines = source
         .lines()
         .map(str::trim)
         .filter(|line| !line.starts_with("//"));
@@ -71,23 +69,7 @@ fn find_type_comparisons(source: &str) -> Vec<&str> {
 
 #[test]
 fn product_code_compares_no_type_name() -> io::Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut paths: Vec<PathBuf> = CHECKED_PATHS.map(|dir| root.join(dir)).into();
-    let mut found = Vec::new();
-    while let Some(path) = paths.pop() {
-        if SKIPPED_PATHS.iter().any(|skipped| path.ends_with(skipped)) {
-            continue;
-        }
-        if path.metadata()?.is_dir() {
-            for entry in fs::read_dir(&path)? {
-                paths.push(entry?.path());
-            }
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            for line in find_type_comparisons(&fs::read_to_string(&path)?) {
-                found.push(format!("{}: {line}", path.display()));
-            }
-        }
-    }
+    let found = sources::search(&CHECKED_PATHS, &SKIPPED_PATHS, find_type_comparisons)?;
     assert!(found.is_empty(), "ask TypeFacts or HostFacts: {found:#?}");
     Ok(())
 }

@@ -5,6 +5,7 @@
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
 pub mod base;
+mod compat;
 pub mod disks;
 pub(crate) mod groups;
 pub(crate) mod history;

@@ -10,6 +10,7 @@ use crate::arbitrate::setup::STILL_IN_USE_HINT;
 use crate::arbitrate::{event_text, quorum_log};
 use crate::common::exit::{Exit, Failure, Outcome};
 use quorum::keeper::SupervisedCommand;
+use quorum_core::internal::outputs::TenancyOutput;
 use quorum_core::tenancy::{Input, Output, Phase};
 use std::time::Duration;
 
@@ -19,10 +20,12 @@ const RELEASE_MARGIN: Duration = Duration::from_secs(5);
 impl Session<'_> {
     /// Executes `output`. Returns the resulting input if it is available immediately.
     pub(super) fn execute(&mut self, output: Output) -> Option<Input> {
-        match output {
-            Output::Enter(phase) => self.notify_manager(phase),
-            Output::Mount => self.spawn_mount_action(|mount| Message::Mounted(mount.mount())),
-            Output::Unmount => {
+        match output.into() {
+            TenancyOutput::Enter(phase) => self.notify_manager(phase),
+            TenancyOutput::Mount => {
+                self.spawn_mount_action(|mount| Message::Mounted(mount.mount()))
+            }
+            TenancyOutput::Unmount => {
                 let log = self.claimed.take();
                 self.spawn_mount_action(move |mount| {
                     // Ignore a failure to close the log. The next owner then only has to read a
@@ -31,27 +34,31 @@ impl Session<'_> {
                     Message::Unmounted(mount.unmount())
                 });
             }
-            Output::Detach => self.spawn_mount_action(|mount| Message::Detached(mount.detach())),
-            Output::ClaimLog => return self.claim_log(),
-            Output::KeepLog => {
+            TenancyOutput::Detach => {
+                self.spawn_mount_action(|mount| Message::Detached(mount.detach()))
+            }
+            TenancyOutput::ClaimLog => return self.claim_log(),
+            TenancyOutput::KeepLog => {
                 if let Some(Ok(log)) = self.claim_result.take() {
                     self.arbiter.record_log_claim(log.incarnation());
                     self.claimed = Some(log);
                 }
             }
-            Output::DropLog => self.claimed = None,
-            Output::BlameLog => self.report_log_failure(),
-            Output::Mark => return self.send_hand_over_mark(),
-            Output::Start => return self.start_command(),
-            Output::StartErrand => self.start_then_command(),
-            Output::Stop => self.command.iter().for_each(|it| it.stop(self.args.grace)),
-            Output::Kill => self.command.iter().for_each(SupervisedCommand::kill),
-            Output::Fence => self.command.iter().for_each(SupervisedCommand::fence),
-            Output::KillKeeper => self.command.iter().for_each(SupervisedCommand::kill_keeper),
-            Output::Release => self.arbiter.release(),
-            Output::Park => self.arbiter.park(),
-            Output::DisarmWatchdog => self.arbiter.disarm_watchdog(),
-            Output::TellStopped {
+            TenancyOutput::DropLog => self.claimed = None,
+            TenancyOutput::BlameLog => self.report_log_failure(),
+            TenancyOutput::Mark => return self.send_hand_over_mark(),
+            TenancyOutput::Start => return self.start_command(),
+            TenancyOutput::StartErrand => self.start_then_command(),
+            TenancyOutput::Stop => self.command.iter().for_each(|it| it.stop(self.args.grace)),
+            TenancyOutput::Kill => self.command.iter().for_each(SupervisedCommand::kill),
+            TenancyOutput::Fence => self.command.iter().for_each(SupervisedCommand::fence),
+            TenancyOutput::KillKeeper => {
+                self.command.iter().for_each(SupervisedCommand::kill_keeper)
+            }
+            TenancyOutput::Release => self.arbiter.release(),
+            TenancyOutput::Park => self.arbiter.park(),
+            TenancyOutput::DisarmWatchdog => self.arbiter.disarm_watchdog(),
+            TenancyOutput::TellStopped {
                 at,
                 why,
                 handed_over,
@@ -63,22 +70,21 @@ impl Session<'_> {
                 };
                 self.print_at(instant_to_moment(at), what);
             }
-            Output::TellUnmounted { error } => self.report_unmounted(error),
-            Output::TellMarked { error } => {
+            TenancyOutput::TellUnmounted { error } => self.report_unmounted(error),
+            TenancyOutput::TellMarked { error } => {
                 let epoch = self.claimed.take().map_or(0, |log| log.epoch().0);
                 self.print(What::LogParked { epoch, error });
             }
-            Output::TellLogHangs => {
+            TenancyOutput::TellLogHangs => {
                 self.print_remark(
                     "the log is not responding; releasing the disk without updating the log",
                 );
             }
-            Output::TellAllHangs => {
+            TenancyOutput::TellAllHangs => {
                 self.print_remark(
                     "shutdown is blocked in the kernel; giving up on the remaining cleanup",
                 );
             }
-            _ => unreachable!("`Tenancy` is built from the same version"),
         }
         None
     }
@@ -107,7 +113,8 @@ impl Session<'_> {
                 manager.set_status("the disk is lost");
                 manager.notify_stopping(self.stop_time);
             }
-            Phase::Contending | _ => {}
+            Phase::Contending => {}
+            _ => {}
         }
     }
 

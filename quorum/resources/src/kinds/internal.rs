@@ -3,3 +3,4 @@
 pub use super::data_disks::*;
 pub use super::ocf::external::{external_work, probe_agent};
 pub use super::unit::stray::probe_service;
+pub use crate::compat::texts::{GuestRemark, describe_exit, is_process_exit};

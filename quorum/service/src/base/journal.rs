@@ -74,9 +74,6 @@ pub struct NewJournalEvent {
     pub details: Map<String, Value>,
 }
 
-#[doc(hidden)]
-pub use NewJournalEvent as Happening;
-
 /// A node's journal. Clones share one journal, which is flushed and closed when the last clone is
 /// dropped.
 #[derive(Clone, Debug)]
@@ -402,16 +399,4 @@ fn format_time(time: OffsetDateTime) -> String {
     let format =
         format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
     time.format(format).unwrap_or_default()
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Journal {
-    pub fn tell(&self, happening: NewJournalEvent) -> u64 {
-        self.log_event(happening)
-    }
-
-    pub fn news(&self) -> Reader {
-        self.reader_from_now()
-    }
 }

@@ -40,8 +40,9 @@ use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::coordination::give_up::RecoveryCoordinator;
 use quorum_core::disks::manager::{
-    ArbiterOrder, DiskManager, LastSet, LogUpdate, Output, Slot, SlotEvent, Start,
+    ArbiterOrder, DiskManager, LastSet, LogUpdate, Slot, SlotEvent, Start,
 };
+use quorum_core::internal::outputs::DiskOutput;
 use quorum_core::node;
 use quorum_core::views::DiskPlace;
 use quorum_net::seat::Seat;
@@ -150,25 +151,25 @@ impl Disks {
                 self.custody.settle(&mut cx.node, clock());
                 self.custody.poll_output()
             });
-            match output? {
-                Output::Node(output) => return Some(output),
+            match output?.into() {
+                DiskOutput::Node(output) => return Some(output),
                 // The cluster is being destroyed, so this node no longer contends for disks or
                 // writes to them.
                 _ if self.is_released => {}
-                Output::Find(slot, place) => self.spawn_disk_search(cx, slot, place),
-                Output::AtSeat(slot) => {
+                DiskOutput::Find(slot, place) => self.spawn_disk_search(cx, slot, place),
+                DiskOutput::AtSeat(slot) => {
                     if let Err(why) = self.open_slot(cx, slot, self.own_disk(cx), None) {
                         cx.journal.log_event(event_text::trouble_event("disk", why));
                     }
                 }
-                Output::Arbiter(slot, ArbiterOrder::Leave) => {
+                DiskOutput::Arbiter(slot, ArbiterOrder::Leave) => {
                     let left = self.slots.remove(&slot);
                     left.into_iter().for_each(|one| one.contender.leave());
                 }
-                Output::Claim(slot, claim) => self.with_slot(slot, |one| {
+                DiskOutput::Claim(slot, claim) => self.with_slot(slot, |one| {
                     one.claim(*claim, cx.node.copy().database().clone());
                 }),
-                Output::Arbiter(slot, order) => {
+                DiskOutput::Arbiter(slot, order) => {
                     // This command may start an arbiter, whose first reservation key must include
                     // the node's current flags.
                     let marks = cx.node.key_marks(now());
@@ -179,22 +180,20 @@ impl Disks {
                         one.contender.send_arbiter_order(order);
                     });
                 }
-                Output::Log(slot, job) => self.with_slot(slot, |one| one.writer.perform(job)),
-                Output::Look(slot) => self.with_slot(slot, |one| {
+                DiskOutput::Log(slot, job) => self.with_slot(slot, |one| one.writer.perform(job)),
+                DiskOutput::Look(slot) => self.with_slot(slot, |one| {
                     one.contender
                         .read_log_with(cx.node.copy().database().clone());
                 }),
-                Output::Uses(slot, place) => self.use_disk(cx, slot, &place),
-                Output::KeepSeat => self.write_seat(cx),
-                Output::HasReturned => {
+                DiskOutput::Uses(slot, place) => self.use_disk(cx, slot, &place),
+                DiskOutput::KeepSeat => self.write_seat(cx),
+                DiskOutput::HasReturned => {
                     cx.seat.returns = false;
                     self.write_seat(cx);
                 }
-                Output::Voters(found) => self.keep_seat_in_set(cx, &found),
-                Output::RemoveNote => giving_up::remove_give_up_marker(cx),
-                Output::Report(report) => self.report(cx, report),
-                // Ignore outputs that a later version of the core may add.
-                _ => {}
+                DiskOutput::Voters(found) => self.keep_seat_in_set(cx, &found),
+                DiskOutput::RemoveNote => giving_up::remove_give_up_marker(cx),
+                DiskOutput::Report(report) => self.report(cx, report),
             }
         }
     }

@@ -6,6 +6,7 @@ use crate::disks::Disks;
 use quorum_arbiter::host::now;
 use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
 use quorum_core::disks::manager::Report;
+use quorum_core::internal::outputs::DiskReport;
 use quorum_core::views::DiskPlace;
 
 /// What has already been reported, so that retries do not report it again.
@@ -49,19 +50,19 @@ impl Disks {
 
     pub(super) fn report(&mut self, cx: &Context, report: Report) {
         let reports = &mut self.reports;
-        let happening = match report {
-            Report::Event(event) => return self.report_event(cx, &event),
-            Report::Holds => return reports.no_disk.reset(),
-            Report::TermOver(why) => event_text::term_ended_event(&why),
-            Report::CannotContend(why) if reports.no_disk.should_report(now(), &why) => {
+        let happening = match report.into() {
+            DiskReport::Event(event) => return self.report_event(cx, &event),
+            DiskReport::Holds => return reports.no_disk.reset(),
+            DiskReport::TermOver(why) => event_text::term_ended_event(&why),
+            DiskReport::CannotContend(why) if reports.no_disk.should_report(now(), &why) => {
                 event_text::trouble_event("disk", why)
             }
-            Report::LogEnded(why) => event_text::trouble_event("log", why),
-            Report::HasLeftFor(place) => event_text::quorum_disk_event(format!(
+            DiskReport::LogEnded(why) => event_text::trouble_event("log", why),
+            DiskReport::HasLeftFor(place) => event_text::quorum_disk_event(format!(
                 "the log on this disk shows that the cluster has moved to another quorum disk, {} ({})",
                 place.name, place.wwid
             )),
-            Report::NotSeen(place, why) => {
+            DiskReport::NotSeen(place, why) => {
                 let text = format!(
                     "the quorum disk is now {} ({}), but this machine cannot see it: {why}. The \
                      disk will be used as soon as it appears",
@@ -72,7 +73,7 @@ impl Disks {
                 }
                 event_text::quorum_disk_event(text)
             }
-            Report::NextFails(why) if reports.move_error != why => {
+            DiskReport::NextFails(why) if reports.move_error != why => {
                 let Some(next) = &cx.node.views().cluster.next_disk else {
                     return;
                 };
@@ -84,7 +85,7 @@ impl Disks {
                 reports.move_error = why;
                 event_text::quorum_disk_event(text)
             }
-            Report::OfTheSet(place, trouble) => {
+            DiskReport::OfTheSet(place, trouble) => {
                 reports.unseen = None;
                 let name = place.short_name();
                 event_text::quorum_disk_event(match trouble {
@@ -92,7 +93,7 @@ impl Disks {
                     None => format!("this machine can use the quorum disk {name} again"),
                 })
             }
-            Report::CannotContend(_) | Report::NextFails(_) | _ => return,
+            DiskReport::CannotContend(_) | DiskReport::NextFails(_) => return,
         };
         cx.journal.log_event(happening);
     }

@@ -10,8 +10,6 @@ mod links;
 pub(crate) mod units;
 mod updates;
 
-pub(crate) use updates::is_process_exit;
-
 use crate::watchdog::StartGuard;
 use backstop::Backstop;
 use links::{COMMON_MONITOR, ConnectedMonitors, LinkEvent, LinkMessage, Links};

@@ -26,6 +26,7 @@ use quorum_core::resource::internal::{Step, StepOutput};
 use quorum_core::times::ClusterTimes;
 use quorum_core::{Instant, wire};
 use quorum_net::seat::Seat;
+use quorum_resources::kinds::internal::is_process_exit;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -136,7 +137,7 @@ impl Recorder {
             News::Failed(unit, why) | News::Failing(unit, why) | News::Unfit(unit, why),
         ) = event
         {
-            let is_exit = crate::groups::monitors::is_process_exit(why);
+            let is_exit = is_process_exit(why);
             let scene = scene(cx.me, &cx.node);
             self.tracker.on_failure(&scene, unit, why, is_exit);
         }

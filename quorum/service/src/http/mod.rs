@@ -10,8 +10,6 @@ mod server;
 
 pub use crate::base::AdminStartError;
 pub use crate::base::client::{Ask, Envelope, Gone, LineWriter, Reply, RequesterIdentity, Verb};
-#[doc(hidden)]
-pub use RequesterIdentity as Who;
 pub(crate) use https::{HttpsServer, ListenSettings, Policy, Token};
 pub use https::{new_token, token_hash};
 pub use server::{AdminServer, AdminSettings};

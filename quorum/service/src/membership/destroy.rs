@@ -10,9 +10,10 @@ use quorum_api::extensible::Fields;
 use quorum_api::requests::{DestroyCluster, Destruction};
 use quorum_arbiter::host::now;
 use quorum_core::arbitration::Event;
-use quorum_core::coordination::destroy::{Destroy, Reply, Step};
+use quorum_core::coordination::destroy::{Destroy, Reply};
 use quorum_core::coordination::{Failure, Query, Replies};
 use quorum_core::disks::manager::{Slot, SlotEvent};
+use quorum_core::internal::outputs::DestroyStep;
 
 /// The state machine, and the handles for its deferred replies.
 #[derive(Default)]
@@ -57,20 +58,20 @@ impl DestroyDriver {
         let replies = Replies::new(answers, replies.unresponsive);
         let confirmed = ask.read().is_ok_and(|request: DestroyCluster| request.yes);
         let facts = cx.facts();
-        match self.machine.on_replies(now(), &facts, confirmed, &replies) {
-            Ok(Step::Preview) => ask.reply.answer(destruction_document(cx, false)),
-            Ok(Step::End(query)) => {
+        let step = self.machine.on_replies(now(), &facts, confirmed, &replies);
+        match step.map(DestroyStep::from) {
+            Ok(DestroyStep::Preview) => ask.reply.answer(destruction_document(cx, false)),
+            Ok(DestroyStep::End(query)) => {
                 let by = ask.who.name.clone();
                 start_query(cx, queries, ask, &query, &Question::End { by });
             }
-            Ok(Step::DeferResponse(result)) => {
+            Ok(DestroyStep::DeferResponse(result)) => {
                 let result = result.map_err(|failure| Problem {
                     outcome: Outcome::Done,
                     ..failure.into()
                 });
                 self.response = Some((ask, result.map(|()| destruction_document(cx, true))));
             }
-            Ok(step) => debug_assert!(false, "unhandled step {step:?}"),
             Err(failure) => ask.reply.fail(failure.into()),
         }
     }

@@ -113,9 +113,6 @@ pub fn has_left_cluster(places: &Places, seat: &Seat) -> io::Result<bool> {
     Ok(has_left(&views, seat.number(), &fingerprint))
 }
 
-#[doc(hidden)]
-pub use has_left_cluster as is_out;
-
 /// Forgets the cluster if the local replica shows that this machine is no longer a node. For use
 /// while the service is not running.
 ///
@@ -258,12 +255,4 @@ pub(crate) fn evicted_error(cx: &Context) -> Problem {
     let next =
         "on one of those nodes: qctl cluster invite; then on this machine: qctl cluster join";
     Problem::new(code::REFUSED, what, next)
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl SetAside {
-    pub fn so_far(places: &Places) -> io::Result<Self> {
-        Self::record_existing(places)
-    }
 }

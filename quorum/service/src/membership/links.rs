@@ -200,7 +200,8 @@ impl Links {
                 cx.journal
                     .log_event(event_text::trouble_event("priority", why));
             }
-            BeatEvent::Received(_) | _ => {}
+            BeatEvent::Received(_) => {}
+            _ => {}
         }
     }
 

@@ -24,6 +24,7 @@ use quorum_core::Instant;
 use quorum_core::change::{Change, Verb, code};
 use quorum_core::completion::{AbandonedChangeOutcome, Completion, Decision, Stage, Until};
 use quorum_core::ids::Position;
+use quorum_core::internal::outputs::CompletionStep;
 use quorum_core::node::{Answer, Request};
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::invite::Invitations;
@@ -102,27 +103,28 @@ impl PendingChange {
         decision: Decision,
         envelope: &mut Envelope,
     ) -> Option<Box<Self>> {
-        match decision {
-            Decision::Wait(stage) => {
+        match decision.into() {
+            CompletionStep::Wait(stage) => {
                 self.stage = Some(stage);
                 Some(self)
             }
-            Decision::Complete(answer) => self.reply(cx, hosting, answer, envelope).map(Box::new),
-            Decision::Stranded => {
+            CompletionStep::Complete(answer) => {
+                self.reply(cx, hosting, answer, envelope).map(Box::new)
+            }
+            CompletionStep::Stranded => {
                 let answer = texts::substitute_for_lost_answer();
                 self.reply(cx, hosting, answer, envelope).map(Box::new)
             }
-            Decision::Undeliverable => {
+            CompletionStep::Undeliverable => {
                 self.requester.fail(leaving::evicted_error(cx));
                 None
             }
-            Decision::TimedOut(stage, fate) => {
+            CompletionStep::TimedOut(stage, fate) => {
                 self.requester.fail(texts::timeout_error(&stage, fate));
                 let requester = Requester::Late(late::reconstruct_command(&self.who, &self.path));
                 (fate == AbandonedChangeOutcome::Late)
                     .then_some(Box::new(Self::new(requester, self.completion)))
             }
-            _ => Some(self),
         }
     }
 

@@ -51,6 +51,7 @@ use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
 use quorum_arbiter::host::realtime::make_thread_preferred;
 use quorum_core::ids::Position;
+use quorum_core::internal::outputs::NodeOutput;
 use quorum_core::level::Level;
 use quorum_core::node::Output;
 use quorum_core::resource::internal::Stepping;
@@ -323,45 +324,47 @@ impl Service {
         self.disks.custody.settle(&mut self.cx.node, clock());
         while let Some(output) = self.next_output() {
             let datagrams_before = datagrams.len();
-            match output {
-                Output::Datagram(to, datagram) => {
+            match output.into() {
+                NodeOutput::Datagram(to, datagram) => {
                     datagrams.push(Outgoing {
                         to,
                         bytes: datagram.to_bytes_with_level(Level::NEWEST),
                         turn: datagram.heartbeat_number(),
                     });
                 }
-                Output::Packet(to, packet) => datagrams.push(Outgoing {
+                NodeOutput::Packet(to, packet) => datagrams.push(Outgoing {
                     to,
                     bytes: packet.to_bytes(Level::NEWEST),
                     turn: packet.turn(),
                 }),
-                Output::Message(to, message) => self.cx.send(&to, &message),
-                Output::HealthCheck(output) => {
+                NodeOutput::Message(to, message) => self.cx.send(&to, &message),
+                NodeOutput::HealthCheck(output) => {
                     self.history.on_check_output(&self.cx, &output);
                     self.resources.on_check_output(&self.cx, *output);
                 }
-                Output::Power(output) => self.fence_agents.execute(&self.cx, *output),
-                Output::Monitor(order) => self.resources.execute(&self.cx, order),
-                Output::Answer { ticket, answer } if self.cx.changes.is_waiting(ticket) => {
+                NodeOutput::Power(output) => self.fence_agents.execute(&self.cx, *output),
+                NodeOutput::Monitor(order) => self.resources.execute(&self.cx, order),
+                NodeOutput::Answer { ticket, answer } if self.cx.changes.is_waiting(ticket) => {
                     self.cx.changes.on_reply(ticket, answer);
                 }
-                Output::Answer { ticket, answer } if copies::Replication::owns_ticket(ticket) => {
+                NodeOutput::Answer { ticket, answer }
+                    if copies::Replication::owns_ticket(ticket) =>
+                {
                     self.copies.on_reply(ticket, &answer);
                 }
-                Output::Answer { ticket, answer } if self.history.owns_ticket(ticket) => {
+                NodeOutput::Answer { ticket, answer } if self.history.owns_ticket(ticket) => {
                     self.history.on_reply(&self.cx, &answer);
                 }
-                Output::Answer { ticket, answer }
+                NodeOutput::Answer { ticket, answer }
                     if self.resources.follower.owns_ticket(ticket) =>
                 {
                     self.resources
                         .follower
                         .on_reply(&mut self.cx, ticket, answer);
                 }
-                Output::Answer { ticket, answer } => self.pending.on_reply(ticket, answer),
-                Output::Everywhere { ticket, .. } => self.pending.on_applied_everywhere(ticket),
-                Output::SetAside(aside) => {
+                NodeOutput::Answer { ticket, answer } => self.pending.on_reply(ticket, answer),
+                NodeOutput::Everywhere { ticket, .. } => self.pending.on_applied_everywhere(ticket),
+                NodeOutput::SetAside(aside) => {
                     self.stored
                         .writer
                         .set_aside(event_text::mismatch_text(aside.why));
@@ -369,14 +372,14 @@ impl Service {
                         .journal
                         .log_event(event_text::set_aside_event(&aside, &self.cx.node));
                 }
-                Output::Event(event) => {
+                NodeOutput::Event(event) => {
                     if let Some(happening) = event_text::node_event(&event, &self.cx.node) {
                         self.cx.journal.log_event(happening);
                     }
                 }
                 // `next_output` has already passed disk and log commands to the quorum disk
                 // manager.
-                Output::Disk(_) | Output::Log(_) | _ => {}
+                NodeOutput::Disk(_) | NodeOutput::Log(_) => {}
             }
             if datagrams.len() == datagrams_before {
                 self.routine.interrupt();

@@ -1,5 +1,6 @@
 //! The guest resource: boots or resumes the guest, checks it, and stops it.
 
+use super::MOVED_LIVE;
 use super::Machine;
 use super::briefing::Briefing;
 use super::census::GuestUuidCache;
@@ -23,9 +24,6 @@ use quorum_core::migration::{MIGRATION_ID_PARAMETER, Verdict};
 use std::path::Path;
 use std::thread::{Builder, sleep};
 use std::time::{Duration, SystemTime};
-
-/// The prefix of a guest's status remark after a live migration.
-pub const MOVED_LIVE: &str = "moved here live";
 
 const MONITOR_COMMAND_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for creating a guest. libvirt may have to clear all its memory first.

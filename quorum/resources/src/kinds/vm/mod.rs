@@ -60,13 +60,13 @@ mod storage;
 mod virsh;
 mod xml;
 
+pub use crate::compat::texts::MOVED_LIVE;
 pub use census::GuestUuidCache;
 pub use conflicts::{ImageOwners, check_not_outdated};
 pub use definition::Definition;
 pub use departure::stop_tracking;
 pub use fence::ClaimedDisks;
 pub use follower::{Findings, Follower, Record, Task};
-pub use guest::MOVED_LIVE;
 pub use handover::HandOver;
 pub use handover::define_in_libvirt;
 pub use image_history::{objection_to_images, remember_images};

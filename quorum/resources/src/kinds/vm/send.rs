@@ -10,6 +10,7 @@ use super::Machine;
 use super::notes::Sent;
 use super::records::StatusFileWatch;
 use super::virsh::Virsh;
+use crate::compat::texts::describe_progress;
 use crate::kinds::Trouble;
 use crate::kinds::subprocess::{Subprocess, TimeoutAction};
 use nix::sys::signal::{Signal, kill};
@@ -296,9 +297,8 @@ impl Machine {
 fn format_progress(stats: &str, took: Duration) -> String {
     let figure = |name| Virsh::job_statistic(stats, name).unwrap_or_default();
     let size = |name| memory_text(figure(name).div_ceil(1 << 20));
-    let seconds = took.as_secs();
     if figure("memory_total") == 0 {
-        return format!("{seconds} s, libvirt is preparing the copy");
+        return describe_progress(took, "libvirt is preparing the copy");
     }
     let (left, all, rate) = (
         size("memory_remaining"),
@@ -306,5 +306,6 @@ fn format_progress(stats: &str, took: Duration) -> String {
         size("memory_bps"),
     );
     let downtime = figure("downtime");
-    format!("{seconds} s, {left} of {all} left, {rate}/s, expected downtime {downtime} ms")
+    let figures = format!("{left} of {all} left, {rate}/s, expected downtime {downtime} ms");
+    describe_progress(took, &figures)
 }

@@ -174,11 +174,3 @@ impl LineWriter {
         !self.0.is_closed()
     }
 }
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Reply {
-    pub fn look<T: Serialize>(self, find: impl FnOnce() -> T + Send + 'static) {
-        self.answer_in_background(find);
-    }
-}

@@ -20,8 +20,6 @@ mod writer;
 pub use file::{Unusable, read};
 pub use writer::StoreWriter;
 // An alias that keeps the type's previously released name available.
-#[doc(hidden)]
-pub use writer::StoreWriter as Keeper;
 
 use file::Frames;
 use quorum_core::database::Database;
@@ -241,13 +239,5 @@ fn load_or_set_aside(
             notices.push(StoreNotice::SetAside { path, why });
             Ok(None)
         }
-    }
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Store {
-    pub fn keep(&mut self, records: &[Record], database: &Database) -> io::Result<()> {
-        self.store_records(records, database)
     }
 }

@@ -16,8 +16,9 @@ use quorum_arbiter::lun::{Lun, LunReader};
 use quorum_core::arbitration::{ClusterTag, Config, KeyMarks};
 use quorum_core::database::Database;
 use quorum_core::disks::manager::{
-    ArbiterOrder, Contention, Hold, LogState, SlotEvent, SlotTransition, Step,
+    ArbiterOrder, Contention, Hold, LogState, SlotEvent, SlotTransition,
 };
+use quorum_core::internal::outputs::ContentionStep;
 use quorum_net::hosted::{DiskName, ReadPurpose, open_log};
 use scsi::disk::internal::open_promptly;
 use scsi::disk::{Disk, Options, Purpose};
@@ -99,7 +100,8 @@ impl Contender {
                 SlotEvent::CannotContend(why) => Some(DiskUpdate::CannotContend(why)),
                 SlotEvent::Event(event) => Some(DiskUpdate::Event(event)),
                 SlotEvent::Seen(log) => log.map(|log| DiskUpdate::LogSeen(log.database)),
-                SlotEvent::Found(_) | SlotEvent::Proved(_) | SlotEvent::Log(..) | _ => None,
+                SlotEvent::Found(_) | SlotEvent::Proved(_) | SlotEvent::Log(..) => None,
+                _ => None,
             };
             update.into_iter().for_each(&notify);
         };
@@ -304,8 +306,8 @@ impl Worker {
 
     fn run_steps(&mut self) {
         while let Some(step) = self.contention.poll_step() {
-            match step {
-                Step::Start {
+            match step.into() {
+                ContentionStep::Start {
                     in_line,
                     asks_first,
                 } => self.begin_term(ContendOptions {
@@ -313,12 +315,12 @@ impl Worker {
                     asks_first,
                     ..ContendOptions::default()
                 }),
-                Step::MayTake => self.with_arbiter(Arbiter::start_contending),
-                Step::Permit => self.with_arbiter(Arbiter::permit),
-                Step::Release => self.with_arbiter(Arbiter::release),
-                Step::Park => self.with_arbiter(Arbiter::park),
-                Step::LookForMark => self.with_arbiter(Arbiter::notify_handover),
-                Step::Report(turn) => match turn {
+                ContentionStep::MayTake => self.with_arbiter(Arbiter::start_contending),
+                ContentionStep::Permit => self.with_arbiter(Arbiter::permit),
+                ContentionStep::Release => self.with_arbiter(Arbiter::release),
+                ContentionStep::Park => self.with_arbiter(Arbiter::park),
+                ContentionStep::LookForMark => self.with_arbiter(Arbiter::notify_handover),
+                ContentionStep::Report(turn) => match turn {
                     SlotTransition::Held => self.report_hold(SlotEvent::Held),
                     SlotTransition::Owner => self.report_hold(SlotEvent::Owner),
                     SlotTransition::Ended(ended) => (self.report)(SlotEvent::Ended(ended), None),
@@ -326,8 +328,6 @@ impl Worker {
                         (self.report)(SlotEvent::CannotContend(why), None);
                     }
                 },
-                // Ignore steps that a later version of the core may add.
-                _ => {}
             }
         }
     }
@@ -531,16 +531,4 @@ fn read_log_state(seat: &Seat, lun: &Lun, replica: &Database) -> Option<LogState
         .check(found.cluster())
         .ok()?;
     replayed.into_log_state(&found)
-}
-
-// The method names of version 0.1.2, kept for compatibility.
-#[doc(hidden)]
-impl Contender {
-    pub fn stand_in_line(&self) {
-        self.register_only();
-    }
-
-    pub fn look(&self) {
-        self.request_log_read();
-    }
 }

@@ -18,8 +18,6 @@ mod contender;
 mod rehearsal;
 mod writer;
 
-#[doc(hidden)]
-pub use InitialState as Brought;
 pub use contender::Contender;
 pub(crate) use contender::{check_disk_responds, create_log, read_wwid};
 pub use quorum_core::disks::manager::{Ended, InitialState};
@@ -75,9 +73,6 @@ impl Seat {
         log_name_with_id(name, u128::from_be_bytes(id.0))
     }
 }
-
-#[doc(hidden)]
-pub use DiskUpdate as Told;
 
 /// An update for the node about its quorum disk.
 #[derive(Debug)]

@@ -91,7 +91,8 @@ impl Writer {
                 LogUpdate::WantsCheckpoint => DiskUpdate::WantsCheckpoint,
                 LogUpdate::MarkSent => DiskUpdate::MarkSent,
                 LogUpdate::Ended(why) => DiskUpdate::LogEnded(why),
-                LogUpdate::EpochClaimed(_) | _ => return,
+                LogUpdate::EpochClaimed(_) => return,
+                _ => return,
             });
         };
         Self::for_slot(log_name, times, node, Box::new(report))

@@ -107,7 +107,9 @@ impl Guests {
         self.unfit.clone_from(&groups);
         let groups = groups.into_iter().chain(cx.secrets.unfit.clone());
         let groups = groups.chain(cx.unfit_for_copies.clone());
-        let all = groups.chain(self.notices.clone()).collect();
+        let notices = self.notices.iter();
+        let notices = notices.map(|((group, notice), text)| (notice.key(group), text.clone()));
+        let all = groups.chain(notices).collect();
         cx.node.set_unfit_groups(clock(), all);
     }
 
@@ -176,11 +178,8 @@ impl Guests {
         let new = notices
             .iter()
             .filter(|(key, text)| self.notices.get(*key) != Some(text));
-        for (key, text) in new {
-            if let Some(group) = Notice::Foreign
-                .group_of(key)
-                .or(Notice::Fault.group_of(key))
-            {
+        for ((group, notice), text) in new {
+            if matches!(notice, Notice::Foreign | Notice::Fault) {
                 cx.journal.log_event(new_event(
                     "trouble",
                     &["guest", group],

@@ -23,12 +23,12 @@ use quorum_api::extensible::Fields;
 use quorum_core::guest::Notice;
 use quorum_core::guest::internal::unreported_guests;
 use quorum_core::level::Level;
-use quorum_core::migration::{Stage, Step, Verdict, group_of_side, source_side};
+use quorum_core::migration::{Stage, Step, group_of_side, source_side};
 use quorum_core::node::Node;
 use quorum_core::placement::{Seen, capacity, used_capacity};
 use quorum_core::resource::News;
 use quorum_core::views::{self, Group, Size, Subset};
-use quorum_resources::kinds::vm::MOVED_LIVE;
+use quorum_resources::kinds::internal::GuestRemark;
 use std::collections::BTreeMap;
 
 /// Memory reserved for the host, in MiB, in addition to a sixteenth of its total.
@@ -140,17 +140,15 @@ pub(crate) fn report_migration(cx: &Context, news: &News) -> bool {
     let endpoint = group_of_side(news.group());
     let (group, node) = (endpoint.unwrap_or(news.group()), cx.name_of(cx.me));
     let text = if let News::Says(_, text) = news {
-        let seconds = text
-            .split_once(" s, ")
-            .and_then(|(seconds, _)| seconds.parse::<u64>().ok());
-        let is_due = seconds.is_none_or(|seconds| {
-            seconds < PROGRESS_EVENT_INTERVAL_S || seconds % PROGRESS_EVENT_INTERVAL_S == 0
-        });
-        if endpoint.is_some() && is_due && !text.is_empty() && Verdict::of(text).is_none() {
-            Some(format!("{group} is leaving {node}: {text}"))
-        } else {
-            text.starts_with(MOVED_LIVE)
-                .then(|| format!("{group} on {node} {text}"))
+        let leaving = || endpoint.map(|_| format!("{group} is leaving {node}: {text}"));
+        let is_due = |seconds: u64| {
+            seconds < PROGRESS_EVENT_INTERVAL_S || seconds.is_multiple_of(PROGRESS_EVENT_INTERVAL_S)
+        };
+        match GuestRemark::of(text) {
+            GuestRemark::Progress(elapsed) if is_due(elapsed.as_secs()) => leaving(),
+            GuestRemark::Other => leaving(),
+            GuestRemark::MovedLive => Some(format!("{group} on {node} {text}")),
+            GuestRemark::Progress(_) | GuestRemark::Finished | GuestRemark::Cleared => None,
         }
     } else if let (Some(_), News::Failed(_, why) | News::Failing(_, why)) = (endpoint, news) {
         Some(format!(

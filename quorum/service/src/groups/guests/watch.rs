@@ -39,8 +39,8 @@ const DISK_PARAMETERS: [&str; 4] = ["disk", "fence", "volume", "device"];
 
 /// Identifies a guest by group name and resource name.
 type GuestKey = (String, String);
-/// The text of each notice, by its key.
-pub(crate) type Notices = BTreeMap<String, String>;
+/// The text of each notice, by its group and kind.
+pub(crate) type Notices = BTreeMap<(String, Notice), String>;
 
 /// A message from the watch to the service.
 pub(crate) enum Report {
@@ -128,7 +128,7 @@ fn guest_place(known: &Snapshot, group: &Group, guest: &Resource) -> Place {
     place
 }
 
-fn join_notices(all: impl Iterator<Item = (String, String)>) -> Notices {
+fn join_notices(all: impl Iterator<Item = ((String, Notice), String)>) -> Notices {
     let mut notices = Notices::new();
     for (key, text) in all {
         let known = notices.entry(key).or_default();
@@ -159,9 +159,9 @@ pub(super) fn initial_guest_notices(known: &Snapshot) -> Notices {
 fn host_notices(
     machine: &Machine,
     census: &GuestUuidCache,
-) -> impl Iterator<Item = (String, String)> {
+) -> impl Iterator<Item = ((String, Notice), String)> {
     let notices = machine.notices(census);
-    notices.map(|(notice, text)| (notice.key(&machine.place().group), text))
+    notices.map(|(notice, text)| ((machine.place().group.clone(), notice), text))
 }
 
 /// A follower's task, and the images that foreign guests had left when it was made.
@@ -416,7 +416,7 @@ impl Watcher {
                 .map(|text| (Notice::Warning, text));
             let hazards = one.hazards.iter().map(|(notice, text)| (*notice, text));
             let all = faults.chain(warnings).chain(hazards);
-            all.map(|(notice, text)| (notice.key(group), text.clone()))
+            all.map(|(notice, text)| ((group.clone(), notice), text.clone()))
         });
         let notices = join_notices(of_host.chain(of_guests));
         if self.reported.as_ref() != Some(&notices) {

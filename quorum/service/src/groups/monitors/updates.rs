@@ -11,6 +11,7 @@ use quorum_arbiter::host::now;
 use quorum_core::ids::Position;
 use quorum_core::resource::News;
 use quorum_resources::kinds::CANNOT_RUN_HERE;
+use quorum_resources::kinds::internal::describe_exit;
 use quorum_resources::monitor::{State as MonitorState, Status};
 use std::path::Path;
 
@@ -211,23 +212,13 @@ fn is_unfit(status: &Status) -> bool {
     }
 }
 
-/// Returns whether a result of [`exit_reason`] is the exit of a process, which is noticed at once.
-pub(crate) fn is_process_exit(why: &str) -> bool {
-    why.starts_with("it was killed by signal") || why.starts_with("it exited with status")
-}
-
 /// Returns a human-readable reason why a unit no longer runs.
 fn exit_reason(status: &Status, program: &str) -> String {
     if let Some(why) = &status.why {
         return why.clone();
     }
     match status.state {
-        MonitorState::Ended { status } | MonitorState::Clearing { status } if status > 128 => {
-            format!("it was killed by signal {}", status - 128)
-        }
-        MonitorState::Ended { status } | MonitorState::Clearing { status } => {
-            format!("it exited with status {status}")
-        }
+        MonitorState::Ended { status } | MonitorState::Clearing { status } => describe_exit(status),
         MonitorState::NotStarted { errno } => {
             let why = std::io::Error::from_raw_os_error(errno);
             // For a script that exists, ENOENT refers to the interpreter in its first line.

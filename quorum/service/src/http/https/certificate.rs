@@ -30,6 +30,17 @@ const FILE_BYTES_MAX: u64 = 256 * 1024;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
+/// Why no certificate was loaded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    /// Its files cannot be read, written or used.
+    #[error("cannot use the certificate: {0}")]
+    Unusable(String),
+    /// The attempt has no result.
+    #[error("{0}")]
+    Unfinished(String),
+}
+
 /// A certificate with its key, ready for handshakes.
 pub(super) struct Certificate {
     /// The certificate for the cluster's address, if that is a different one.
@@ -40,13 +51,13 @@ pub(super) struct Certificate {
 }
 
 impl Certificate {
-    /// Loads the certificate, which may block. The error is a message for the operator.
-    pub(super) fn load(directory: &Path, listen: &ListenSettings) -> Result<Self, String> {
+    /// Loads the certificate, which may block.
+    pub(super) fn load(directory: &Path, listen: &ListenSettings) -> Result<Self, LoadError> {
         let loaded = match &listen.files {
             Some((certificate, key)) => Self::read(certificate, key),
             None => Self::self_signed(directory, listen),
         };
-        loaded.map_err(|why| format!("cannot use the certificate: {why}"))
+        loaded.map_err(|why| LoadError::Unusable(why.to_string()))
     }
 
     /// Returns whether the certificate is valid for this host name or address.

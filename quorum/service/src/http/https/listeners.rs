@@ -1,6 +1,6 @@
 //! Keeps the listening sockets and the certificate in sync with the HTTPS settings.
 
-use super::certificate::Certificate;
+use super::certificate::{Certificate, LoadError};
 use super::connection::{ConnectionLimiter, serve_connection};
 use super::gate::Gate;
 use super::{ListenSettings, Policy, State};
@@ -43,7 +43,7 @@ pub(super) struct Listeners {
     failure: Option<String>,
     /// The running task that loads the certificate. At most one thread reads the certificate files,
     /// however long the read takes.
-    loading: Option<JoinHandle<Result<Certificate, String>>>,
+    loading: Option<JoinHandle<Result<Certificate, LoadError>>>,
     /// The accept task for each listen address. Each task owns its connections, so they close when
     /// the task ends.
     accepting: BTreeMap<SocketAddr, JoinHandle<()>>,
@@ -132,9 +132,9 @@ impl Listeners {
         match loaded {
             Ok(certificate) => self.adopt(certificate, wall_ms),
             Err(why) => {
-                let cause = why.trim_start_matches("cannot use the certificate: ");
+                let (LoadError::Unusable(cause) | LoadError::Unfinished(cause)) = &why;
                 self.failure = Some(format!("cannot be loaded: {cause}"));
-                listening.troubles.push(why);
+                listening.troubles.push(why.to_string());
             }
         }
         if let Some(why) = self.dates().and_then(|dates| dates.error(wall_ms)) {
@@ -189,13 +189,20 @@ impl Listeners {
         })
     }
 
-    async fn load_certificate(&mut self, listen: &ListenSettings) -> Result<Certificate, String> {
+    async fn load_certificate(
+        &mut self,
+        listen: &ListenSettings,
+    ) -> Result<Certificate, LoadError> {
         let (directory, listen) = (self.directory.clone(), listen.clone());
         let load = || {
             let loaded = blocking::run("certificate", move || {
                 Certificate::load(&directory, &listen)
             });
-            tokio::spawn(async move { loaded.await.unwrap_or_else(|why| Err(why.to_string())) })
+            tokio::spawn(async move {
+                loaded
+                    .await
+                    .unwrap_or_else(|why| Err(LoadError::Unfinished(why.to_string())))
+            })
         };
         // Discard the result of a certificate load that finished late. It may be for different
         // settings.
@@ -206,9 +213,10 @@ impl Listeners {
             timeout(CERTIFICATE_LOAD_TIMEOUT, self.loading.insert(load())).await
         {
             self.loading = None;
-            return loaded.map_err(|why| why.to_string())?;
+            return loaded.map_err(|why| LoadError::Unfinished(why.to_string()))?;
         }
-        Err("timed out reading or writing the certificate files".to_owned())
+        let why = "timed out reading or writing the certificate files";
+        Err(LoadError::Unfinished(why.to_owned()))
     }
 
     async fn bind(&mut self, address: SocketAddr, is_floating: bool) -> std::io::Result<()> {

@@ -30,10 +30,6 @@ mod write;
 use super::secrets::holds_secret;
 pub use super::secrets::is_secret;
 pub use crate::http::FILE_BYTES_MAX;
-#[doc(hidden)]
-pub use PlanningState as Outlook;
-#[doc(hidden)]
-pub use ValidationErrors as Mistakes;
 pub use offline::{OfflineCluster, PlacedGroup};
 pub use plan::PlanningState;
 pub use steps::verb_of;

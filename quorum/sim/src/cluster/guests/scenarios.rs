@@ -12,7 +12,7 @@ use crate::rng::Rng;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::level::Level;
-use quorum_core::migration::{GUEST, group_of_side};
+use quorum_core::migration::{GUEST, group_of_side, source_side, target_side};
 use quorum_core::node::Guards;
 use quorum_core::resource::News;
 use quorum_core::times::{ClusterTimes, Profile};
@@ -114,12 +114,12 @@ const FAULTS: &[(&str, Impact, Fault)] = &[
         },
     ),
     ("fault: a worker of the source dies", NO_IMPACT, |world| {
-        end_workers(world, "+out");
+        end_workers(world, source_side);
     }),
     (
         "fault: a worker of the target dies",
         Impact::Failover,
-        |world| end_workers(world, "+in"),
+        |world| end_workers(world, target_side),
     ),
     ("fault: QEMU dies", Impact::Failover, |world| {
         end_qemu(world, 1);
@@ -152,10 +152,10 @@ fn restart(world: &mut World, number: u8) {
     world.start_again(number);
 }
 
-fn end_workers(world: &mut World, side: &str) {
+fn end_workers(world: &mut World, side: fn(&str) -> String) {
     for number in 1..=3 {
         for (unit, _) in world.hosts[&number].monitors.active_units() {
-            if group_of_side(&unit.group).is_some() && unit.group.ends_with(side) {
+            if group_of_side(&unit.group).is_some_and(|group| side(group) == unit.group) {
                 world.host(number).monitors.forget(&unit);
                 world.send_monitor_updates(number, [News::Failed(unit, "it has ended".into())]);
             }

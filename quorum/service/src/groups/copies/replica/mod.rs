@@ -14,6 +14,7 @@ use quorum_core::copies::{
     Action, Data, Inspection, Question, ReplicaController, ReplicationContext, Role,
 };
 use quorum_core::ids::Position;
+use quorum_core::internal::outputs::CopyAction;
 use quorum_resources::kinds::standby::gate::{self, Permission};
 use quorum_resources::kinds::standby::{Progress, files};
 use quorum_resources::kinds::{Outcome, Trouble};
@@ -220,10 +221,10 @@ impl Replica {
             assignment == input.assignment() && Instant::now() < until
         });
         let before = std::mem::replace(&mut self.last, action.clone());
+        if is_backing_off && matches!(action, Some(Action::Follow(_) | Action::Continue(_))) {
+            return Ok(PAUSE_MIN);
+        }
         match action {
-            Some(Action::Follow(_) | Action::Continue(_)) if is_backing_off => {
-                return Ok(PAUSE_MIN);
-            }
             Some(action) => {
                 // An action that changes nothing must not be repeated without a pause.
                 let is_repeat = before.as_ref() == Some(&action);
@@ -413,8 +414,8 @@ impl Replica {
     fn perform(&mut self, input: &WorkerInput, action: Action) -> Result<bool, Trouble> {
         let (site, began, link) = (&input.site, input.assignment(), &mut self.link);
         let mut progress = |doing: &str, filled| link.report_progress(began, doing, filled);
-        let (index, done) = match action {
-            Action::Record(proposal) => {
+        let (index, done) = match action.into() {
+            CopyAction::Record(proposal) => {
                 self.proposal_count += 1;
                 self.pending = Some((
                     self.proposal_count,
@@ -425,23 +426,27 @@ impl Replica {
                 // The reply wakes this thread.
                 return Ok(false);
             }
-            Action::Follow(index) => return self.follow_primary(input, index, true),
-            Action::Continue(index) => return self.follow_primary(input, index, false),
-            Action::Part(index) => return self.parts[index].detach(site).map(|()| true),
-            Action::Create(index) => (index, self.parts[index].standby.create(site, &mut progress)),
-            Action::WaitFor(index, nodes) => {
+            CopyAction::Follow(index) => return self.follow_primary(input, index, true),
+            CopyAction::Continue(index) => return self.follow_primary(input, index, false),
+            CopyAction::Part(index) => return self.parts[index].detach(site).map(|()| true),
+            CopyAction::Create(index) => {
+                (index, self.parts[index].standby.create(site, &mut progress))
+            }
+            CopyAction::WaitFor(index, nodes) => {
                 let part = &mut self.parts[index];
                 match part.standby.wait_for(site, &nodes) {
                     Err(why) if part.is_closed() => (index, Err(why)),
                     done => return done.map(|()| true),
                 }
             }
-            Action::WaitForAny(index, nodes, acks) => {
+            CopyAction::WaitForAny(index, nodes, acks) => {
                 let standby = &mut self.parts[index].standby;
                 return standby.wait_for_any(site, &nodes, acks).map(|()| true);
             }
-            Action::Promote(index, awaited) => (index, self.parts[index].promote(input, &awaited)),
-            Action::Open(index) => {
+            CopyAction::Promote(index, awaited) => {
+                (index, self.parts[index].promote(input, &awaited))
+            }
+            CopyAction::Open(index) => {
                 let part = &mut self.parts[index];
                 let opened = part.standby.open(site);
                 (
@@ -449,11 +454,10 @@ impl Replica {
                     opened.and_then(|()| part.signal_gate(Permission::Open)),
                 )
             }
-            Action::Finish(index) => {
+            CopyAction::Finish(index) => {
                 return self.parts[index].allow_clean_stop(input).map(|()| true);
             }
-            Action::Refuse(index, why) => (index, Err(Trouble(why))),
-            other => return Err(Trouble(format!("unknown action {other:?}"))),
+            CopyAction::Refuse(index, why) => (index, Err(Trouble(why))),
         };
         done.or_else(|Trouble(why)| self.parts[index].refuse_start(&why))?;
         Ok(true)

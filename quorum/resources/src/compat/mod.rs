@@ -1,5 +1,7 @@
 //! Keeps programs that were written against earlier releases working.
 
+pub(crate) mod texts;
+
 use crate::kinds::Outcome;
 use crate::kinds::description::Description;
 use crate::monitor::Client;
