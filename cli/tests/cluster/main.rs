@@ -35,6 +35,7 @@ mod health;
 mod health_checks;
 mod history;
 mod http;
+mod hung_probes;
 mod importing;
 mod instances;
 mod kinds;

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// Each copy is represented by a file that contains the copy's role. A standby counts as absent
 /// while the file `cut` exists.
-const MOCK_MIRROR_SCRIPT: &str = r#"#!/bin/sh
+pub(crate) const MOCK_MIRROR_SCRIPT: &str = r#"#!/bin/sh
 cd "${0%/*}" || exit
 input=$(cat)
 [ "$QCTL_NODE" = a ] && other=b || other=a
@@ -105,7 +105,7 @@ fn create_group(world: &World, script: &str, only: &str) {
     add_replicated_resource(world, script);
 }
 
-fn add_replicated_resource(world: &World, script: &str) {
+pub(crate) fn add_replicated_resource(world: &World, script: &str) {
     let program = world.file("mirrored");
     if !program.exists() {
         std::fs::write(&program, script).unwrap();

@@ -34,7 +34,7 @@ fn run(world: &World, line: &str) {
 }
 
 /// Creates a cluster whose group `db` has the volume group `lun`.
-fn create() -> Option<World> {
+pub(crate) fn create() -> Option<World> {
     let (world, none) = (World::new(), None::<&str>);
     for (name, body) in [
         ("ocf/resource.d/heartbeat/LVM-activate", AGENT),

@@ -51,7 +51,7 @@ fn listed(world: &World) -> Value {
 }
 
 /// Returns one node with a trusted watchdog.
-fn single_node() -> World {
+pub(crate) fn single_node() -> World {
     let world = World::cluster(&["a"]);
     fs::write(world.file("device"), "0").unwrap();
     world

@@ -6,6 +6,7 @@
 //! Nodes of different versions must reach the same decisions from the same database. Once a
 //! resource type is released, its facts can therefore change only with a new protocol level.
 
+use crate::conditions::{Probe, TypeNeeds};
 use crate::fencing::FencingMethod;
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ pub struct TypeFacts {
     /// The parameter that holds the client-facing IP address.
     pub(crate) address_parameter: Option<&'static str>,
     pub(crate) claims: &'static [Claim],
+    pub(crate) needs: &'static TypeNeeds,
 }
 
 /// What runs a resource.
@@ -117,6 +119,11 @@ pub const COMMAND: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: None,
     claims: &[],
+    needs: &TypeNeeds {
+        running: "its process runs, and its health check passes",
+        takeover: "its user, its files and its check program exist",
+        probes: &[],
+    },
 };
 
 /// The values of `fstype` for which several nodes can mount the same source without a lock manager.
@@ -150,6 +157,11 @@ pub const ADDRESS: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: Some("address"),
     claims: &[],
+    needs: &TypeNeeds {
+        running: "the address is on its interface",
+        takeover: "an interface on its network has a link",
+        probes: &[Probe::Interfaces],
+    },
 };
 
 /// A TCP port for a load balancer's health checks.
@@ -161,6 +173,11 @@ pub const PROBE: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: None,
     claims: &[Claim::Port(DefaultPort::None)],
+    needs: &TypeNeeds {
+        running: "its port is open",
+        takeover: "its parameters are valid",
+        probes: &[],
+    },
 };
 
 /// An OCF agent. [`TypeFacts::of`] refines this entry for well-known agents.
@@ -172,6 +189,11 @@ pub const OCF: TypeFacts = TypeFacts {
     replication: Replication::Optional,
     address_parameter: None,
     claims: &[],
+    needs: &TypeNeeds {
+        running: "the agent's `monitor` succeeds",
+        takeover: "the agent exists and accepts the parameters",
+        probes: &[Probe::Interfaces, Probe::DataPaths, Probe::Copy],
+    },
 };
 
 /// A third-party type.
@@ -183,6 +205,11 @@ pub const PROGRAM: TypeFacts = TypeFacts {
     replication: Replication::Optional,
     address_parameter: None,
     claims: &[],
+    needs: &TypeNeeds {
+        running: "the program's `check` succeeds",
+        takeover: "the program and the files that it requires exist",
+        probes: &[Probe::Copy],
+    },
 };
 
 /// A file system on a shared disk.
@@ -194,6 +221,11 @@ pub const FILESYSTEM: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: None,
     claims: &[Claim::MountPoint("at")],
+    needs: &TypeNeeds {
+        running: "it is mounted, and writable if it should be",
+        takeover: "its disk exists and responds",
+        probes: &[Probe::DataPaths],
+    },
 };
 
 /// An LVM volume group on shared disks.
@@ -205,6 +237,11 @@ pub(crate) const VOLUME_GROUP: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: None,
     claims: &[],
+    needs: &TypeNeeds {
+        running: "its volumes are active",
+        takeover: "LVM is installed",
+        probes: &[Probe::DataPaths],
+    },
 };
 
 /// A DRBD volume.
@@ -216,6 +253,11 @@ pub const MIRROR: TypeFacts = TypeFacts {
     replication: Replication::Blocks,
     address_parameter: None,
     claims: &[Claim::Port(DefaultPort::Offset(7700, "minor"))],
+    needs: &TypeNeeds {
+        running: "DRBD is primary, and has current data",
+        takeover: "DRBD can use the volume",
+        probes: &[Probe::Copy],
+    },
 };
 
 /// A PostgreSQL server with standbys.
@@ -230,6 +272,11 @@ pub const POSTGRESQL: TypeFacts = TypeFacts {
         Claim::DataDirectory("data"),
         Claim::Port(DefaultPort::Fixed(5432)),
     ],
+    needs: &TypeNeeds {
+        running: "the server runs as the primary",
+        takeover: "its programs and its user exist",
+        probes: &[Probe::Copy],
+    },
 };
 
 /// A systemd service.
@@ -241,6 +288,11 @@ pub const UNIT: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: None,
     claims: &[Claim::Unit("unit")],
+    needs: &TypeNeeds {
+        running: "the service is active, and its health check passes",
+        takeover: "the unit and cgroup 2 exist",
+        probes: &[],
+    },
 };
 
 /// A systemd timer, with the service that it starts.
@@ -252,6 +304,11 @@ pub const TIMER: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: None,
     claims: &[Claim::Timer("unit"), Claim::TimerService("unit")],
+    needs: &TypeNeeds {
+        running: "the timer is active",
+        takeover: "the timer, its service and cgroup 2 exist",
+        probes: &[],
+    },
 };
 
 /// A virtual machine.
@@ -263,6 +320,11 @@ pub const VM: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: None,
     claims: &[Claim::Guest("name")],
+    needs: &TypeNeeds {
+        running: "the guest runs",
+        takeover: "the host has what the definition names",
+        probes: &[Probe::DataPaths, Probe::Guests],
+    },
 };
 
 /// The facts assumed for a type that this version does not know.
@@ -274,6 +336,11 @@ const UNKNOWN_TYPE_FACTS: TypeFacts = TypeFacts {
     replication: Replication::Never,
     address_parameter: None,
     claims: &[],
+    needs: &TypeNeeds {
+        running: "",
+        takeover: "",
+        probes: &[],
+    },
 };
 
 /// All built-in types.

@@ -22,9 +22,6 @@ const ABSENCE: Duration = Duration::from_secs(5);
 /// The interval between probes of work that is not known to be absent.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The time after which a probe without a result is reported.
-const OVERDUE: Duration = Duration::from_secs(30);
-
 /// How long after the service's start a daemon may still restart what it ran before the boot.
 const BOOT_PERIOD: Duration = Duration::from_mins(10);
 
@@ -105,7 +102,6 @@ struct Entry {
 #[derive(Debug)]
 struct Running {
     action: ProbeAction,
-    since: Instant,
     /// Whether the target has changed since the action began.
     is_outdated: bool,
 }
@@ -207,21 +203,6 @@ impl Prober {
             return actions;
         }
         for lane in self.lanes.values_mut() {
-            let overdue = lane
-                .running
-                .iter()
-                .filter(|(_, one)| now >= one.since + OVERDUE);
-            for (work, _) in overdue {
-                if self
-                    .entries
-                    .get(work)
-                    .is_some_and(|entry| !entry.target.is_assigned)
-                {
-                    self.strays
-                        .entry(work.clone())
-                        .or_insert_with(|| Stray::Unknown("the probe does not end".to_owned()));
-                }
-            }
             while let Some((work, is_urgent)) = lane.take_due(now) {
                 let Some(entry) = self.entries.get_mut(&work) else {
                     continue;
@@ -249,7 +230,6 @@ impl Prober {
                     work.clone(),
                     Running {
                         action,
-                        since: now,
                         is_outdated: false,
                     },
                 );

@@ -32,6 +32,8 @@ impl Gap {
             Self::PowerDevice(id) => format!("(power) {id}"),
             Self::Fencing(name) => format!("(fencing) {name}"),
             Self::Mount(path) => format!("(mount) {path}"),
+            Self::UncheckedGroup(name) => format!("(unchecked-group) {name}"),
+            Self::UncheckedType(name) => format!("(unchecked-type) {name}"),
             Self::StateDirectory => "(state) directory".to_owned(),
             Self::Certificate => "(https) certificate".to_owned(),
         }
@@ -44,6 +46,8 @@ impl Gap {
             ("(power)", id) => Some(Self::PowerDevice(id.to_owned())),
             ("(fencing)", name) => Some(Self::Fencing(name.to_owned())),
             ("(mount)", path) => Some(Self::Mount(path.to_owned())),
+            ("(unchecked-group)", name) => Some(Self::UncheckedGroup(name.to_owned())),
+            ("(unchecked-type)", name) => Some(Self::UncheckedType(name.to_owned())),
             ("(state)", "directory") => Some(Self::StateDirectory),
             ("(https)", "certificate") => Some(Self::Certificate),
             _ => None,

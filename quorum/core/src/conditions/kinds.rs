@@ -195,8 +195,12 @@ kinds! {
             "Nothing of a group runs outside the cluster's control."
         HostRule "host-rule" Takeover Degraded
             "No host activates the cluster's storage by itself."
-        DataDiskWatch "data-disk-watch" Takeover Degraded
-            "Every node can watch the data disks."
+        TeardownFailed "teardown-failed" Takeover Degraded
+            "Every node has removed the volumes of the groups that left it."
+        PrerequisiteMissing "prerequisite-missing" Takeover Degraded
+            "Every node knows whether it has what its possible groups need."
+        ReportMissing "report-missing" Takeover Degraded
+            "Every member has the conditions of the other members."
         Unrecognized "unrecognized" Running Degraded
             "No later version reports a fault that this one does not know."
     }

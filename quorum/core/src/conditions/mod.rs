@@ -3,9 +3,13 @@
 //! A kind names a fault, so a healthy cluster has no true or unknown condition above a warning.
 //! The service adds the details and the sentences.
 
+mod evidence;
 mod kinds;
+mod probes;
 
+pub use evidence::{EvidenceId, EvidenceTable, ProbeInstance};
 pub use kinds::{Declaration, Kind, Need};
+pub use probes::{Expiry, Probe, ProbeDeclaration, TypeNeeds, unchecked_gaps};
 
 /// What a condition is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

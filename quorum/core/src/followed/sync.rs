@@ -2,6 +2,7 @@
 
 use super::{Update, stored_files};
 use crate::Instant;
+use crate::conditions::Probe;
 use crate::database::Database;
 use crate::ids::Position;
 use crate::level::Level;
@@ -13,7 +14,7 @@ use std::time::Duration;
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long reading and storing may take while the resource runs. It outlasts a change of owner.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(20);
+const SCAN_TIMEOUT: Duration = Probe::FollowedFiles.limit();
 
 /// How long reading and storing may take after a stop. The service is down meanwhile, and a
 /// shutdown gives up after ten idle seconds.

@@ -1,9 +1,10 @@
 //! Which nodes may run a group, and which of them is the best.
 
 use super::board::{Board, FAILURE_PERIOD, MOVES_PERIOD};
-use super::{Clock, Facts, Guard, Guards, Seen};
+use super::{Clock, Facts, Gap, Guard, Guards, Seen};
 use crate::database::Database;
 use crate::fencing::FencingMethod;
+use crate::kinds::TypeFacts;
 use crate::roll::Stage;
 use crate::views::{Group, Node, Resource, Subset, Views};
 use std::fmt;
@@ -331,6 +332,7 @@ impl<'a> Board<'a> {
             lacks_mount: self.lacks_mount(group, node),
             failed: self.has_failed_on(group, node) && self.is_enabled(Guard::FailedThereLast),
             lacks_replies: self.lacks_replies(group, node),
+            unchecked: self.is_unchecked(group, node),
             returning: node.roll_stage() == Some(Stage::Return),
             quarantined: self.is_quarantined(node) && self.is_enabled(Guard::QuarantinedLast),
             separated,
@@ -341,6 +343,20 @@ impl<'a> Board<'a> {
             preferred: if_enabled(Guard::PreferredFirst, base.preferred),
             ..base
         }
+    }
+
+    /// Returns whether an overdue probe leaves it unknown whether `node` could run the group.
+    pub(super) fn is_unchecked(&self, group: &Group, node: &Node) -> bool {
+        let observed = self.seen.nodes.get(&node.name);
+        let Some(observed) = observed.filter(|one| !one.faults.gaps.is_empty()) else {
+            return false;
+        };
+        let mut types = group
+            .resources
+            .values()
+            .map(|one| TypeFacts::of(&one.kind).name);
+        observed.has_gap(&Gap::UncheckedGroup(group.name.clone()))
+            || types.any(|name| observed.has_gap(&Gap::UncheckedType(name.to_owned())))
     }
 
     /// Returns the number of the group's current node, or zero.
@@ -394,6 +410,7 @@ pub(super) struct Rank {
     lacks_mount: bool,
     failed: bool,
     lacks_replies: bool,
+    unchecked: bool,
     returning: bool,
     quarantined: bool,
     separated: usize,

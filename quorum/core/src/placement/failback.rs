@@ -64,6 +64,7 @@ impl Board<'_> {
         let just_failed = self.failures_on(group, &node.name, FAILURE_PERIOD) > 0;
         !self.migration_failed_recently(group, node)
             && !self.lacks_mount(group, node)
+            && !self.is_unchecked(group, node)
             && !self.lacks_replies(group, node)
             && node.roll_stage() != Some(crate::roll::Stage::Return)
             && (steady || !self.is_enabled(Guard::FailbackWaitsForASteadyNode))

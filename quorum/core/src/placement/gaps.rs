@@ -26,6 +26,10 @@ pub enum Gap {
     StateDirectory,
     /// The node's HTTPS certificate, which is invalid or about to expire.
     Certificate,
+    /// A group whose prerequisites the node cannot check, by its name.
+    UncheckedGroup(String),
+    /// A resource type whose prerequisites the node cannot check, by its name.
+    UncheckedType(String),
 }
 
 impl NodeFacts {

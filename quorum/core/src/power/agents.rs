@@ -2,6 +2,7 @@
 
 use super::{Device, Guard, Guards};
 use crate::Instant;
+use crate::conditions::Probe;
 use crate::views::one_line;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -199,7 +200,7 @@ impl Action {
     /// Returns how long the agent may run. It gets the time to give up by itself.
     fn time_limit(self, device: &Device) -> Duration {
         match self {
-            Self::Status => Duration::from_secs(30),
+            Self::Status => Probe::Power.limit(),
             Self::Off | Self::On => device
                 .switching_time()
                 .map_or(Duration::MAX, |time| time + Duration::from_mins(1))

@@ -31,8 +31,7 @@ pub(crate) struct Context {
     pub(crate) exit: Exit,
     pub(crate) changes: crate::base::changes::Changes,
     pub(crate) secrets: crate::base::secrets::Holdings,
-    pub(crate) disk_health: crate::probes::disk_health::DiskHealth,
-    pub(crate) host_rules: crate::probes::host_rules::HostRules,
+    pub(crate) probes: crate::base::evidence::Probes,
     pub(crate) node_faults: crate::base::node_faults::NodeFaults,
     /// The groups that this node should not get because of its standbys, each with the reason.
     pub(crate) unfit_for_copies: std::collections::BTreeMap<String, String>,

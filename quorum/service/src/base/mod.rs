@@ -3,10 +3,12 @@
 pub(crate) mod changes;
 pub(crate) mod client;
 mod clock;
+pub(crate) mod conditions;
 pub(crate) mod context;
 mod error;
 mod event;
 pub(crate) mod event_text;
+pub(crate) mod evidence;
 pub(crate) mod host;
 pub(crate) mod inbox;
 pub mod journal;

@@ -15,7 +15,9 @@ mod check_program;
 mod checker;
 mod disk;
 mod files;
+mod pool;
 
+use crate::base::evidence::Probes;
 use checker::Checker;
 use files::FileWatcher;
 use quorum_core::SharedMap;
@@ -57,13 +59,15 @@ impl Fitness {
     /// Starts the checker. `notify` receives the groups that this node cannot run, each with the
     /// reason, whenever the groups or the reasons change.
     pub(crate) fn start(
+        probes: &Probes,
         notify: impl Fn(BTreeMap<String, String>) + Send + 'static,
     ) -> io::Result<Self> {
-        Self::with_interval(MISSING_RECHECK_INTERVAL, notify)
+        Self::with_interval(probes, MISSING_RECHECK_INTERVAL, notify)
     }
 
     /// Like `start`, but with a custom polling interval for missing prerequisites.
     fn with_interval(
+        probes: &Probes,
         interval: Duration,
         notify: impl Fn(BTreeMap<String, String>) + Send + 'static,
     ) -> io::Result<Self> {
@@ -71,9 +75,10 @@ impl Fitness {
         let to = triggers.clone();
         // If the files cannot be watched, only the periodic checks notice changes to them.
         let files = FileWatcher::watch(move || to.send(Trigger::Files).is_ok()).ok();
+        let checker = Checker::new(probes, files, interval);
         thread::Builder::new()
             .name("fitness".into())
-            .spawn(move || Checker::new(files, interval).run(&orders, &notify))?;
+            .spawn(move || checker.run(&orders, &notify))?;
         Ok(Self {
             triggers,
             known: SharedMap::default(),

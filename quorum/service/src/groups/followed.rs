@@ -11,14 +11,13 @@
 //! merged.
 
 mod attributes;
-mod fault;
 mod packed;
 mod swap;
 mod worker;
 
-pub(crate) use fault::Fault;
 pub(crate) use worker::FilesEvent;
 
+use crate::base::conditions::reported::followed::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::{Context, EventSender, clock, event_text};
 use quorum_core::node::Answer;

@@ -10,12 +10,14 @@ mod links;
 pub(crate) mod units;
 mod updates;
 
+use crate::base::evidence::{Evidence, Probes};
 use crate::watchdog::StartGuard;
 use backstop::Backstop;
 use links::{COMMON_MONITOR, ConnectedMonitors, LinkEvent, LinkMessage, Links};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
+use quorum_core::internal::Probe;
 use quorum_core::resource::{Found, News, Order, Spec, State, Unit};
 use quorum_core::times::ClusterTimes;
 use quorum_resources::monitor::{
@@ -112,6 +114,7 @@ pub(crate) struct ResourceContext {
 impl Monitors {
     /// Starts the supervisor thread, which immediately asks the monitors what they are running.
     pub(crate) fn start(
+        probes: &Probes,
         program: PathBuf,
         socket: &Path,
         context: ResourceContext,
@@ -143,9 +146,10 @@ impl Monitors {
             old_monitor_groups: BTreeSet::new(),
             units: BTreeMap::new(),
         };
+        let evidence = probes.expect(Probe::Monitors, None);
         std::thread::Builder::new()
             .name("monitors".into())
-            .spawn(move || supervisor.run(&inbox))?;
+            .spawn(move || supervisor.run(&inbox, &evidence))?;
         Ok(Self {
             watchdog,
             inbox_tx,
@@ -270,7 +274,7 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn run(mut self, inbox: &Receiver<SupervisorEvent>) {
+    fn run(mut self, inbox: &Receiver<SupervisorEvent>, evidence: &Evidence) {
         for name in self.links.known_monitors() {
             self.backstop.guard_inherited_resources(&name);
             self.links.connect(&name);
@@ -298,6 +302,7 @@ impl Supervisor {
                 self.kill_hung_monitors();
                 self.report_lost_thaws();
                 self.report_old_monitors();
+                evidence.renew(POLL_INTERVAL);
             }
         }
     }

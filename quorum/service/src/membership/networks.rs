@@ -7,12 +7,14 @@
 //!   the networks' purposes ─┘
 //! ```
 
+use crate::base::evidence::Probes;
 use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::membership::links::Links;
 use quorum_api::documents::{Interface as InterfaceDocument, Network as NetworkDocument};
 use quorum_core::SharedMap;
 use quorum_core::change::Verb;
 use quorum_core::ids::NodeNumber;
+use quorum_core::internal::Probe;
 use quorum_core::node::{Interface, Node};
 use quorum_core::reach::Reach;
 use quorum_core::views::{Network, check_name};
@@ -30,21 +32,27 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 const FALLBACK_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches this host's interfaces until the service exits. `notify` is called after each change.
-pub(crate) fn watch(inbox: EventSender, notify: impl Fn() + Send + 'static) -> io::Result<()> {
+pub(crate) fn watch(
+    probes: &Probes,
+    inbox: EventSender,
+    notify: impl Fn() + Send + 'static,
+) -> io::Result<()> {
     // Scan once before the node starts, because the node assumes that it has a link until the first
     // scan arrives. A scan can block in the kernel for so long that the node would take the disk in
     // the meantime.
     if let Ok(on_host) = on_host() {
         let _ended = inbox.send(Event::Interfaces(on_host));
     }
+    let evidence = probes.expect(Probe::Interfaces, None);
     let scan = move || {
         let changes = Changes::listen();
         loop {
             // A failure to list the interfaces says nothing about the links, so just retry later.
-            if let Ok(on_host) = on_host()
-                && inbox.send(Event::Interfaces(on_host)).is_err()
-            {
-                return;
+            if let Ok(on_host) = on_host() {
+                evidence.renew(SCAN_INTERVAL);
+                if inbox.send(Event::Interfaces(on_host)).is_err() {
+                    return;
+                }
             }
             match &changes {
                 Ok(changes) if changes.wait(SCAN_INTERVAL) => notify(),

@@ -1,14 +1,15 @@
 //! Runs the probes for [`quorum_core::reach`], and describes what the nodes report.
 
+use crate::base::evidence::ProbeThread;
 use crate::base::{Context, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
+use quorum_core::internal::Probe;
 use quorum_core::node::{Interface, Node, NodeState};
 use quorum_core::placement::Seen;
 use quorum_core::reach::{Outcome, ROUND_INTERVAL, Reach, Tracker, member_states, probed_networks};
 use quorum_core::views::Network;
 use quorum_resources::kinds::address::references::probe_references;
-use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
 
 /// How long a reference has to reply. The rest of a round is left for collecting the outcome.
@@ -21,12 +22,12 @@ pub(crate) struct ReferenceProber {
     tracker: Tracker,
     next_round: Instant,
     round: Option<Round>,
+    thread: ProbeThread<Vec<Outcome>>,
 }
 
 struct Round {
     started: Instant,
     networks: Vec<Network>,
-    outcomes: Receiver<Vec<Outcome>>,
 }
 
 impl ReferenceProber {
@@ -58,31 +59,24 @@ impl ReferenceProber {
         self.next_round = started + ROUND_INTERVAL;
         let networks = self.tracker.start_round(cx.node.views(), cx.node.states());
         if networks.is_empty() {
+            self.thread = ProbeThread::default();
             return;
         }
-        let ((sender, outcomes), probed) = (channel(), networks.clone());
-        let probe = move || drop(sender.send(probe_references(&probed, REPLY_TIMEOUT)));
-        // If the thread cannot be spawned, the channel closes, which `collect` reports.
-        drop(
-            std::thread::Builder::new()
-                .name("references".into())
-                .spawn(probe),
-        );
-        self.round = Some(Round {
-            started,
-            networks,
-            outcomes,
-        });
+        let probed = networks.clone();
+        let check = move || probe_references(&probed, REPLY_TIMEOUT);
+        self.thread
+            .begin(&cx.probes, Probe::References, None, check);
+        self.round = Some(Round { started, networks });
     }
 
     fn collect(&mut self, cx: &Context) {
         let Some(round) = &self.round else {
             return;
         };
-        let outcomes = match round.outcomes.try_recv() {
-            Ok(outcomes) => outcomes,
-            Err(TryRecvError::Empty) => return,
-            Err(TryRecvError::Disconnected) => {
+        let outcomes = match self.thread.take_result() {
+            Some(outcomes) => outcomes,
+            None if self.thread.is_running() => return,
+            None => {
                 vec![Err("cannot start a thread".to_owned()); round.networks.len()]
             }
         };

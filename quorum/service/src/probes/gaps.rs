@@ -5,22 +5,24 @@
 //! take gaps into account in `status`, in forecasts, and when choosing the next owner.
 
 use crate::base::Context;
+use crate::base::evidence::{ProbeThread, Probes};
+use crate::disks::Disks;
 use crate::disks::hosting::{Hosting, votes};
-use crate::disks::{Disks, Finder};
 use crate::membership::links::Links;
 use crate::membership::references::ReferenceProber;
 use crate::probes::missing_mounts::MountCheck;
+use crate::probes::overdue::OverdueProbes;
 use crate::probes::state_directory::Watcher;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
+use quorum_core::internal::Probe;
 use quorum_core::membership::Role;
 use quorum_core::node::Interface;
 use quorum_core::placement::Gap;
 use quorum_core::views::DiskPlace;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -45,17 +47,21 @@ pub(crate) struct ReachabilityGaps {
     /// The unreachable members, each with the time at which it became unreachable.
     unreached: BTreeMap<NodeNumber, Instant>,
     /// The probes of the shared disks, by world-wide name.
-    probes: BTreeMap<String, Probe>,
+    probes: BTreeMap<String, DiskProbe>,
     found: BTreeMap<Gap, String>,
     state_directory: Watcher,
+    overdue: OverdueProbes,
     mounts: MountCheck,
     pub(crate) references: ReferenceProber,
 }
 
 impl ReachabilityGaps {
-    pub(crate) fn start(state_directory: &std::path::Path) -> std::io::Result<Self> {
+    pub(crate) fn start(
+        probes: &Probes,
+        state_directory: &std::path::Path,
+    ) -> std::io::Result<Self> {
         Ok(Self {
-            state_directory: Watcher::start(state_directory.to_owned())?,
+            state_directory: Watcher::start(probes, state_directory.to_owned())?,
             ..Self::default()
         })
     }
@@ -70,45 +76,31 @@ impl ReachabilityGaps {
 }
 
 /// Checks that one shared disk responds. The query neither needs nor affects a reservation.
-struct Probe {
+struct DiskProbe {
     /// When the next probe is due, or when the running one started.
     probe_at: Instant,
-    answer: Option<Receiver<Result<(), String>>>,
+    thread: ProbeThread<Result<(), String>>,
     /// When the current run of failed probes began, and its first error.
     failure: Option<(Instant, String)>,
 }
 
-impl Probe {
-    fn advance(&mut self, finder: impl FnOnce() -> Finder, place: &DiskPlace, pause: Duration) {
+impl DiskProbe {
+    fn advance(&mut self, cx: &Context, disks: &Disks, place: &DiskPlace, pause: Duration) {
         let at = now();
-        match self.answer.as_ref().map(Receiver::try_recv) {
-            Some(Err(TryRecvError::Empty)) => {}
-            Some(answer) => {
-                let failed = answer.ok().and_then(Result::err);
-                let first = failed.map(|why| (self.probe_at, why));
-                self.failure = first.map(|first| self.failure.take().unwrap_or(first));
-                let is_healthy = self.failure.is_none();
-                self.probe_at = at
-                    + if is_healthy {
-                        pause
-                    } else {
-                        PROBE_PAUSE_AFTER_FAILURE
-                    };
-                self.answer = None;
-            }
-            None if at >= self.probe_at => {
-                let ((sender, answer), finder, place) = (channel(), finder(), place.clone());
-                let ask = move || drop(sender.send(finder.probe(&place)));
-                // If the thread cannot be spawned, the channel closes, and the next probe follows
-                // after the pause.
-                drop(
-                    std::thread::Builder::new()
-                        .name("disk-probe".into())
-                        .spawn(ask),
-                );
-                (self.probe_at, self.answer) = (at, Some(answer));
-            }
-            None => {}
+        if let Some(result) = self.thread.take_result() {
+            let first = result.err().map(|why| (self.probe_at, why));
+            self.failure = first.map(|first| self.failure.take().unwrap_or(first));
+            self.probe_at = at
+                + self
+                    .failure
+                    .as_ref()
+                    .map_or(pause, |_| PROBE_PAUSE_AFTER_FAILURE);
+        } else if !self.thread.is_running() && at >= self.probe_at {
+            let (finder, probed) = (disks.finder(cx), place.clone());
+            let check = move || finder.probe(&probed);
+            self.thread
+                .begin(&cx.probes, Probe::QuorumDisk, Some(&place.wwid), check);
+            self.probe_at = at;
         }
     }
 
@@ -141,6 +133,8 @@ impl ReachabilityGaps {
         found.extend(certificate_fault().map(|why| (Gap::Certificate, why)));
         found.extend(crate::power::status::gaps(cx));
         found.extend(self.mounts.poll(cx));
+        self.overdue.poll(cx);
+        found.extend(self.overdue.gaps());
         if let Role::Member { owner } = cx.node.role(at) {
             found.extend(self.unreached_members(cx, owner));
             found.extend(hosting.unreached_hosted_disks(cx, REPORT_FAILURE_AFTER));
@@ -186,12 +180,12 @@ impl ReachabilityGaps {
         let mut before = std::mem::take(&mut self.probes);
         let mut gaps = Vec::new();
         for place in votes::shared_disks(cx) {
-            let mut probe = before.remove(&place.wwid).unwrap_or_else(|| Probe {
+            let mut probe = before.remove(&place.wwid).unwrap_or_else(|| DiskProbe {
                 probe_at: now() + pause.min(first_pause),
-                answer: None,
+                thread: ProbeThread::default(),
                 failure: None,
             });
-            probe.advance(|| disks.finder(cx), &place, pause);
+            probe.advance(cx, disks, &place, pause);
             let gap = || Gap::Disk(place.wwid.clone());
             gaps.extend(probe.lasting_failure().map(|why| (gap(), why)));
             self.probes.insert(place.wwid, probe);

@@ -4,16 +4,17 @@
 //! mount without a gate.
 
 use crate::base::Context;
+use crate::base::evidence::ProbeThread;
 use crate::status::health::{Kind, Problem};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::fencing::UnfencedStorage;
+use quorum_core::internal::Probe;
 use quorum_core::placement::{Gap, Seen};
 use quorum_core::views::{Group, Subset, Views};
 use quorum_resources::unfenced::local_paths;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -25,17 +26,17 @@ const REPORTED_MAX: usize = 8;
 #[derive(Default)]
 pub(crate) struct MountCheck {
     next: Instant,
-    running: Option<JoinHandle<Vec<String>>>,
+    thread: ProbeThread<Vec<String>>,
     missing: Vec<String>,
 }
 
 impl MountCheck {
     /// Starts a check if one is due, and returns the result of the last one.
     pub(crate) fn poll(&mut self, cx: &Context) -> impl Iterator<Item = (Gap, String)> {
-        if let Some(thread) = self.running.take_if(|thread| thread.is_finished()) {
-            self.missing = thread.join().unwrap_or_default();
+        if let Some(missing) = self.thread.take_result() {
+            self.missing = missing;
         }
-        if self.running.is_none() && now() >= self.next {
+        if !self.thread.is_running() && now() >= self.next {
             self.next = now() + CHECK_INTERVAL;
             let views = cx.node.views();
             if views
@@ -44,12 +45,11 @@ impl MountCheck {
                 .is_some()
             {
                 let (views, me) = (views.clone(), cx.name_of(cx.me));
-                let thread = Builder::new().name("mount-check".into());
-                self.running = thread
-                    .spawn(move || local_paths(required_paths(&views, &me)))
-                    .ok();
+                let check = move || local_paths(required_paths(&views, &me));
+                self.thread.begin(&cx.probes, Probe::Mounts, None, check);
             } else {
                 self.missing.clear();
+                self.thread = ProbeThread::default();
             }
         }
         let reported = self.missing.iter().take(REPORTED_MAX);

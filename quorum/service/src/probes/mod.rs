@@ -5,5 +5,6 @@ pub(crate) mod disk_health;
 pub(crate) mod gaps;
 pub(crate) mod host_rules;
 pub(crate) mod missing_mounts;
+mod overdue;
 pub(crate) mod state_directory;
 pub(crate) mod validity;

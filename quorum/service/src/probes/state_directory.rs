@@ -3,7 +3,9 @@
 //! Such a node keeps working, but stores neither its replica nor its journal. It reports the fault
 //! as a gap in its state, so that every node shows it.
 
+use crate::base::evidence::Probes;
 use nix::sys::statvfs::{FsFlags, statvfs};
+use quorum_core::internal::Probe;
 use quorum_core::placement::{Gap, Seen};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -49,15 +51,17 @@ pub(crate) fn problems(seen: &Seen) -> impl Iterator<Item = String> {
 pub(crate) struct Watcher(Arc<Mutex<Option<String>>>);
 
 impl Watcher {
-    pub(crate) fn start(directory: PathBuf) -> io::Result<Self> {
+    pub(crate) fn start(probes: &Probes, directory: PathBuf) -> io::Result<Self> {
         let watcher = Self::default();
         let shared = Arc::downgrade(&watcher.0);
+        let evidence = probes.expect(Probe::StateDirectory, None);
         std::thread::Builder::new()
-            .name("qctl-space".into())
+            .name("state-directory".into())
             .spawn(move || {
                 while let Some(latest) = shared.upgrade() {
                     let found = fault(&directory);
                     *latest.lock().unwrap_or_else(PoisonError::into_inner) = found;
+                    evidence.renew(CHECK_INTERVAL);
                     std::thread::sleep(CHECK_INTERVAL);
                 }
             })?;

@@ -98,6 +98,8 @@ pub struct Service {
     stored: StoredReplica,
     pub(crate) disks: Disks,
     gaps: ReachabilityGaps,
+    disk_health: crate::probes::disk_health::DiskHealth,
+    host_rules: crate::probes::host_rules::HostRules,
     alarms: AlarmDriver,
     hosting: Hosting,
     seat_sync: SeatSync,
@@ -263,8 +265,8 @@ impl Service {
         );
         self.links
             .report_changed_links(&mut self.cx, self.gaps.entries());
-        crate::probes::disk_health::poll(&mut self.cx, &self.disks);
-        crate::probes::host_rules::poll(&mut self.cx);
+        self.disk_health.poll(&mut self.cx, &self.disks);
+        self.host_rules.poll(&mut self.cx);
         self.resources
             .strays
             .poll(&mut self.cx, self.resources.adoption.as_ref());

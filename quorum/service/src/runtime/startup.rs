@@ -161,9 +161,16 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         &name,
         inputs.wrapping(|event| Input::DataDisks(Box::new(event))),
     )?;
+    let probes = crate::base::evidence::Probes::default();
     let held = HeldGroupFiles::open(places.maintenance_holds_dir())?;
-    let health_checks = HealthChecks::start(program.clone(), places, &mut node, inbox_tx.clone())?;
-    let watchdog = crate::watchdog::KeeperLink::start(program.clone(), &places.run)?;
+    let health_checks = HealthChecks::start(
+        &probes,
+        program.clone(),
+        places,
+        &mut node,
+        inbox_tx.clone(),
+    )?;
+    let watchdog = crate::watchdog::KeeperLink::start(&probes, program.clone(), &places.run)?;
     let roll_worker = crate::roll::hook::RollWorker::start(program.clone(), places)?;
     let fence_agents = crate::power::FenceAgents::new(program.clone(), &mut node);
     let alert_origin = AlertOrigin {
@@ -180,14 +187,21 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         inputs.wrapping(|event| Input::Files(Box::new(event))),
     )?;
     let to = inbox_tx.clone();
-    let fitness = Fitness::start(move |unfit| {
+    let fitness = Fitness::start(&probes, move |unfit| {
         let _ended = to.send(Event::Unfit(unfit));
     })?;
-    networks::watch(inbox_tx.clone(), fitness.network_change_callback())?;
+    networks::watch(&probes, inbox_tx.clone(), fitness.network_change_callback())?;
     let to = inputs.clone();
-    let monitors = Monitors::start(program, &places.monitor(), context, &times, move |heard| {
-        let _ended = to.send(Input::Monitor(heard));
-    })?;
+    let monitors = Monitors::start(
+        &probes,
+        program,
+        &places.monitor(),
+        context,
+        &times,
+        move |heard| {
+            let _ended = to.send(Input::Monitor(heard));
+        },
+    )?;
     let to = journal.clone();
     let store_writer = StoreWriter::start(store, replica.database().clone(), move |notice| {
         to.log_event(event_text::store_event(&notice));
@@ -197,6 +211,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         let _ended = to.send_all(asks.into_iter().map(|ask| Event::Request(Box::new(ask))));
     };
     let https = HttpsServer::start(
+        &probes,
         places.config.clone(),
         on_requests.clone(),
         move |listening| {
@@ -233,8 +248,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             unsent: UnsentMessages::default(),
             exit: Exit::default(),
             changes: crate::base::changes::Changes::default(),
-            disk_health: crate::probes::disk_health::DiskHealth::default(),
-            host_rules: crate::probes::host_rules::HostRules::default(),
+            probes: probes.clone(),
             node_faults: crate::base::node_faults::NodeFaults::default(),
             unfit_for_copies: BTreeMap::new(),
             secrets: crate::base::secrets::Holdings::load(places, &cluster.to_string()),
@@ -281,7 +295,9 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             position: replica.position(),
         },
         disks,
-        gaps: crate::probes::gaps::ReachabilityGaps::start(&places.state)?,
+        gaps: crate::probes::gaps::ReachabilityGaps::start(&probes, &places.state)?,
+        disk_health: crate::probes::disk_health::DiskHealth::default(),
+        host_rules: crate::probes::host_rules::HostRules::default(),
         alarms: crate::status::alarms::AlarmDriver::start(&places.state, cluster, me, &times)?,
         hosting,
         alerts,

@@ -8,11 +8,13 @@ pub(crate) use start_guard::StartGuard;
 
 use crate::base::Context;
 use crate::base::event_text::trouble_event;
+use crate::base::evidence::{Evidence, Probes};
 use crate::disks::hosting::Hosting;
 use crate::membership::links::Links;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
+use quorum_core::internal::Probe;
 use quorum_core::views::Node;
 use quorum_core::watchdog::{Report, Watchdog};
 use quorum_resources::watchdog::{Client, Configuration, Settings, Status, Test};
@@ -44,13 +46,14 @@ pub(crate) struct KeeperLink {
 }
 
 impl KeeperLink {
-    pub(crate) fn start(program: PathBuf, run_dir: &Path) -> io::Result<Self> {
+    pub(crate) fn start(probes: &Probes, program: PathBuf, run_dir: &Path) -> io::Result<Self> {
+        let evidence = probes.expect(Probe::Watchdog, None);
         let client = Client::new(program, run_dir);
         let ((configurations, inbox), (outbox, replies)) = (channel(), channel());
         let thread = std::thread::Builder::new()
             .name("watchdog".into())
             .spawn(move || {
-                contact_keeper(&client, &inbox, &outbox);
+                contact_keeper(&client, &evidence, &inbox, &outbox);
                 client
             })?;
         Ok(Self {
@@ -108,14 +111,21 @@ impl KeeperLink {
     }
 }
 
-fn contact_keeper(client: &Client, inbox: &Receiver<Configuration>, outbox: &Sender<Reply>) {
+fn contact_keeper(
+    client: &Client,
+    evidence: &Evidence,
+    inbox: &Receiver<Configuration>,
+    outbox: &Sender<Reply>,
+) {
     let mut next = inbox.recv().ok();
     while let Some(wanted) = inbox.try_iter().last().or(next) {
+        evidence.renew(Duration::ZERO);
         let mut pause = Duration::MAX;
         if wanted.settings.is_some() || client.files.is_armed() {
             let _ended = outbox.send((wanted.clone(), client.configure(wanted.clone())));
             pause = CONTACT_INTERVAL;
         }
+        evidence.renew(pause);
         next = match inbox.recv_timeout(pause) {
             Err(RecvTimeoutError::Timeout) => Some(wanted),
             received => received.ok(),

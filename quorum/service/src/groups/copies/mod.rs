@@ -251,7 +251,7 @@ impl Replication {
         let (inbox, group) = (self.inbox.clone(), name.to_owned());
         let emit = move |event| drop(inbox.send((group.clone(), event)));
         // If the thread cannot be spawned, the next poll retries.
-        if let Ok(sender) = replica::start(&self.places, name, input.clone(), emit) {
+        if let Ok(sender) = replica::start(&cx.probes, &self.places, name, input.clone(), emit) {
             let asked = None;
             let worker = WorkerHandle {
                 sender,

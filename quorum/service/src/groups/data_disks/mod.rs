@@ -16,8 +16,6 @@ mod shared;
 mod taking;
 mod verifying;
 
-pub(crate) use faults::Fault;
-
 use crate::base::{Context, clock, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;

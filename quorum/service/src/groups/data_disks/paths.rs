@@ -75,7 +75,7 @@ fn run(shared: &Shared) {
     while !shared.state().is_closed {
         let views = shared.views();
         if paths.refresh() {
-            shared.state().paths_awaited_since = None;
+            shared.state().paths_awaited = None;
         }
         let (mut lost, time) = (BTreeMap::new(), now());
         for record in records(&views) {

@@ -81,7 +81,7 @@ impl RunHandle {
                 holdings,
                 access,
                 resources,
-                awaited_since: None,
+                awaited: None,
                 teardown_error: None,
             },
         );
@@ -142,7 +142,7 @@ impl Run {
                 (Ok(Task::Check), _) | (_, StorageAccess::Suspended) => {}
             }
             if let Some(run) = self.shared.state().runs.get_mut(&self.holdings.group) {
-                (run.awaited_since, run.teardown_error) = (None, teardown_error);
+                (run.awaited, run.teardown_error) = (None, teardown_error);
             }
         }
     }

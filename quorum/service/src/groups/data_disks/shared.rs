@@ -2,6 +2,7 @@
 
 use super::DiskEvent;
 use crate::base::EventSender;
+use crate::base::evidence::Evidence;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::resource::internal::Holdings;
@@ -28,8 +29,8 @@ pub(super) struct SharedState {
     pub(super) runs: BTreeMap<String, RunState>,
     /// The WWIDs of the disks that this node is releasing. They are not taken meanwhile.
     pub(super) releasing: BTreeSet<String>,
-    /// Since when the node has waited for the next complete check of the paths.
-    pub(super) paths_awaited_since: Option<Instant>,
+    /// The expected result of the next complete check of the paths.
+    pub(super) paths_awaited: Option<Evidence>,
     /// Whether the service has stopped.
     pub(super) is_closed: bool,
 }
@@ -38,8 +39,8 @@ pub(super) struct RunState {
     pub(super) holdings: Holdings,
     pub(super) access: StorageAccess,
     pub(super) resources: BTreeMap<String, State>,
-    /// Since when the node has waited for the run's thread to finish a step.
-    pub(super) awaited_since: Option<Instant>,
+    /// The expected result of the next step of the run's thread.
+    pub(super) awaited: Option<Evidence>,
     pub(super) teardown_error: Option<String>,
 }
 
@@ -69,7 +70,7 @@ impl Shared {
                 lease_end: Instant::ZERO,
                 runs: BTreeMap::new(),
                 releasing: BTreeSet::new(),
-                paths_awaited_since: None,
+                paths_awaited: None,
                 is_closed: false,
             }),
             changed: Condvar::new(),

@@ -1,13 +1,17 @@
 //! The checker thread. It schedules one resource at a time, so that urgent checks do not queue
-//! behind slow ones.
+//! behind slow ones. It never touches a file itself: the checks run in a [`Pool`].
 
+use super::pool::{Pool, Progress};
 use super::{Candidate, FileWatcher, Trigger, candidates, check_program, disk};
+use crate::base::evidence::{Evidence, Probes};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
+use quorum_core::internal::Probe;
 use quorum_core::kinds::TypeFacts;
 use quorum_resources::kinds::{HostFacts, Outcome, Prerequisite, Trouble, open, prerequisite_dirs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
@@ -26,18 +30,36 @@ const CPU_SHARE_DIVISOR: u32 = 5;
 /// server, and its result may already be outdated.
 const THROTTLE_MAX: Duration = Duration::from_secs(10);
 
+/// Interval at which the checks that continue in the background are polled.
+const BACKGROUND_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// Identifies a resource by group name and resource name.
 type ResourceKey = (String, String);
 
 /// A resource and the result of its last check.
 struct CheckState {
-    candidate: Candidate,
+    candidate: Arc<Candidate>,
     /// Whether the resource has been checked.
     is_checked: bool,
     missing: Option<String>,
+    /// Whether its directories have been watched since the last change to any file.
+    is_watched: bool,
+    /// The expected result of a check that runs in the background or waits for a thread.
+    awaited: Option<Evidence>,
+}
+
+impl CheckState {
+    fn record(&mut self, outcome: Outcome) {
+        self.missing = outcome.err().map(|why| why.0);
+        (self.is_checked, self.awaited) = (true, None);
+    }
 }
 
 impl Candidate {
+    fn key(&self) -> ResourceKey {
+        (self.place.group.clone(), self.place.resource.clone())
+    }
+
     /// Checks that this node has all of the resource's prerequisites.
     pub(super) fn check_prerequisites(&self) -> Outcome {
         if let Some(program) = &self.check_program {
@@ -76,6 +98,10 @@ pub(super) struct Checker {
     /// The resources whose check is due, split into quick and slow ones.
     quick: BTreeSet<ResourceKey>,
     slow: BTreeSet<ResourceKey>,
+    /// The resources whose check is due, but must wait until a thread returns.
+    deferred: BTreeSet<ResourceKey>,
+    pool: Pool,
+    probes: Probes,
     all_at: Instant,
     missing_at: Instant,
     missing_interval: Duration,
@@ -90,15 +116,22 @@ pub(super) struct Checker {
     /// The earliest time at which a slow prerequisite check may be repeated.
     throttled_until: Instant,
     reported: BTreeMap<String, String>,
-    files: Option<FileWatcher>,
+    files: Option<Arc<FileWatcher>>,
 }
 
 impl Checker {
-    pub(super) fn new(files: Option<FileWatcher>, missing_interval: Duration) -> Self {
+    pub(super) fn new(
+        probes: &Probes,
+        files: Option<FileWatcher>,
+        missing_interval: Duration,
+    ) -> Self {
         Self {
             candidates: BTreeMap::new(),
             quick: BTreeSet::new(),
             slow: BTreeSet::new(),
+            deferred: BTreeSet::new(),
+            pool: Pool::default(),
+            probes: probes.clone(),
             all_at: now() + FULL_CHECK_INTERVAL,
             missing_at: now() + missing_interval,
             missing_interval,
@@ -108,7 +141,7 @@ impl Checker {
             networks_throttled_until: Instant::ZERO,
             throttled_until: Instant::ZERO,
             reported: BTreeMap::new(),
-            files,
+            files: files.map(Arc::new),
         }
     }
 
@@ -117,11 +150,15 @@ impl Checker {
         orders: &Receiver<Trigger>,
         notify: &dyn Fn(BTreeMap<String, String>),
     ) {
+        let evidence = self.probes.expect(Probe::Prerequisites, None);
         loop {
-            match orders.recv_timeout(self.next_timeout()) {
+            let timeout = self.next_timeout();
+            evidence.renew(timeout);
+            match orders.recv_timeout(timeout) {
                 Ok(Trigger::Stop) | Err(RecvTimeoutError::Disconnected) => return,
                 Ok(trigger) => self.handle(&trigger),
                 Err(RecvTimeoutError::Timeout) => {
+                    self.collect_late_results();
                     self.schedule_due_checks();
                     self.check_next();
                     if self.quick.is_empty() {
@@ -148,6 +185,9 @@ impl Checker {
             Some(self.all_at),
             Some(self.missing_at),
             self.files_at,
+            self.pool
+                .is_busy()
+                .then(|| now() + BACKGROUND_POLL_INTERVAL),
             networks,
             slow,
         ];
@@ -181,7 +221,9 @@ impl Checker {
                 self.files_at
                     .get_or_insert(now() + FILE_CHANGE_RECHECK_DELAY);
                 // A directory that was missing may have been created.
-                self.watch_files();
+                for state in self.candidates.values_mut() {
+                    state.is_watched = false;
+                }
             }
             Trigger::Failed(group) => {
                 self.schedule_checks(|state| state.candidate.place.group == *group);
@@ -203,6 +245,10 @@ impl Checker {
         if now >= self.missing_at {
             self.missing_at = now + self.missing_interval;
             self.schedule_checks(|state| state.missing.is_some());
+            if !self.pool.is_busy() {
+                // The host may have denied a thread.
+                self.resume_deferred_checks();
+            }
         }
         if self.files_at.is_some_and(|at| now >= at) {
             self.files_at = None;
@@ -215,22 +261,20 @@ impl Checker {
     fn set_candidates(&mut self, candidates: Vec<Candidate>) {
         let mut before = std::mem::take(&mut self.candidates);
         for candidate in candidates {
-            let name = (
-                candidate.place.group.clone(),
-                candidate.place.resource.clone(),
-            );
+            let name = candidate.key();
             let known = before
                 .remove(&name)
-                .filter(|known| known.candidate == candidate);
-            let state = known.unwrap_or(CheckState {
-                candidate,
+                .filter(|known| *known.candidate == candidate);
+            let state = known.unwrap_or_else(|| CheckState {
+                candidate: Arc::new(candidate),
                 is_checked: false,
                 missing: None,
+                is_watched: false,
+                awaited: None,
             });
             self.candidates.insert(name, state);
         }
         self.schedule_checks(|state| !state.is_checked);
-        self.watch_files();
     }
 
     fn schedule_checks(&mut self, is_selected: impl Fn(&CheckState) -> bool) {
@@ -248,9 +292,23 @@ impl Checker {
         }
     }
 
-    fn watch_files(&self) {
-        if let Some(files) = &self.files {
-            files.add_watches(self.candidates.values().map(|state| &state.candidate.place));
+    fn collect_late_results(&mut self) {
+        for (candidate, began, outcome) in self.pool.take_finished() {
+            let state = self.candidates.get_mut(&candidate.key());
+            if let Some(state) = state.filter(|state| Arc::ptr_eq(&state.candidate, &candidate)) {
+                state.record(outcome);
+            }
+            if !candidate.is_quick() {
+                self.throttled_until = throttle_deadline(began);
+            }
+            self.resume_deferred_checks();
+        }
+    }
+
+    fn resume_deferred_checks(&mut self) {
+        let deferred = std::mem::take(&mut self.deferred);
+        if !deferred.is_empty() {
+            self.schedule_checks(|state| deferred.contains(&state.candidate.key()));
         }
     }
 
@@ -266,12 +324,28 @@ impl Checker {
         };
         self.slow.remove(&name);
         // The resource may have been removed.
-        if let Some(state) = self.candidates.get_mut(&name) {
-            state.missing = state.candidate.check_prerequisites().err().map(|why| why.0);
-            state.is_checked = true;
+        let Some(state) = self.candidates.get_mut(&name) else {
+            return;
+        };
+        let files = self.files.clone().filter(|_| !state.is_watched);
+        let progress = self.pool.run(&state.candidate, move |candidate| {
+            if let Some(files) = files {
+                files.add_watches(&candidate.place);
+            }
+            candidate.check_prerequisites()
+        });
+        state.is_watched |= progress != Progress::Refused;
+        if let Progress::Done(outcome) = progress {
+            state.record(outcome);
             if !state.candidate.is_quick() {
                 self.throttled_until = throttle_deadline(began);
             }
+            return;
+        }
+        let expect = || self.probes.expect(Probe::Prerequisites, Some(&name.0));
+        state.awaited.get_or_insert_with(expect);
+        if progress == Progress::Refused {
+            self.deferred.insert(name);
         }
     }
 
@@ -281,7 +355,9 @@ impl Checker {
             .iter()
             .filter_map(|((group, resource), state)| {
                 let why = state.missing.as_ref()?;
-                Some((group.clone(), format!("{resource}: {why}")))
+                // An expired result no longer keeps the group from this node.
+                let has_expired = state.awaited.as_ref().is_some_and(Evidence::is_overdue);
+                (!has_expired).then(|| (group.clone(), format!("{resource}: {why}")))
             });
         let missing: BTreeMap<String, String> = missing.collect();
         if missing != self.reported {

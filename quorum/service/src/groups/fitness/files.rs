@@ -5,7 +5,7 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use quorum_resources::kinds::{Place, prerequisite_dirs};
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -44,9 +44,10 @@ impl FileWatcher {
         })
     }
 
-    /// Starts watching the directories in which these resources find their prerequisites.
-    pub(super) fn add_watches<'a>(&self, places: impl Iterator<Item = &'a Place>) {
-        let dirs: BTreeSet<PathBuf> = places.flat_map(prerequisite_dirs).collect();
+    /// Starts watching the directories in which a resource finds its prerequisites. May block on
+    /// their file systems.
+    pub(super) fn add_watches(&self, place: &Place) {
+        let dirs = prerequisite_dirs(place);
         let existing = dirs.iter().filter_map(|dir| nearest_existing_dir(dir));
         let existing: BTreeSet<&Path> = existing.collect();
         let names = AddWatchFlags::IN_CREATE

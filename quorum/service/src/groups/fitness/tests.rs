@@ -1,5 +1,6 @@
 use super::files::FileWatcher;
 use super::{Fitness, candidates};
+use crate::base::evidence::Probes;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use nix::sched::{CloneFlags, unshare};
@@ -105,10 +106,10 @@ fn a_file_that_appears_is_reported_by_the_kernel() {
     place.parameters = [("command".into(), program.display().to_string())].into();
 
     // The program's directory does not exist yet.
-    files.add_watches([&place].into_iter());
+    files.add_watches(&place);
     create_dir(dir.join("later")).unwrap();
     reports.recv_timeout(TIMEOUT).unwrap();
-    files.add_watches([&place].into_iter());
+    files.add_watches(&place);
     while reports.try_recv().is_ok() {}
     write(&program, "").unwrap();
     reports.recv_timeout(TIMEOUT).unwrap();
@@ -129,7 +130,10 @@ fn a_node_is_fit_again_when_its_link_is_back() {
         ip("link set near up");
         let (to, reports) = channel();
         let mut fitness =
-            Fitness::with_interval(ENDLESS_INTERVAL, move |unfit| drop(to.send(unfit))).unwrap();
+            Fitness::with_interval(&Probes::default(), ENDLESS_INTERVAL, move |unfit| {
+                drop(to.send(unfit))
+            })
+            .unwrap();
         let address = "groups/web/resources/ip/parameters/address";
         let groups = views(&[
             ("groups/web/resources/ip/kind", "address".into()),
@@ -163,8 +167,10 @@ fn node_is_fit_as_soon_as_a_missing_program_appears() {
     let program = dir.join("type");
     let command = program.display().to_string();
     let (to, reports) = channel();
-    let mut fitness =
-        Fitness::with_interval(ENDLESS_INTERVAL, move |unfit| drop(to.send(unfit))).unwrap();
+    let mut fitness = Fitness::with_interval(&Probes::default(), ENDLESS_INTERVAL, move |unfit| {
+        drop(to.send(unfit))
+    })
+    .unwrap();
     let groups = views(&[
         ("groups/web/resources/site/kind", "program".into()),
         (

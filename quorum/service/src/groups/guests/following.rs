@@ -85,7 +85,7 @@ impl Guests {
         {
             return self.on_report(cx, Report::Notices(Notices::new()));
         }
-        match watch.map_or_else(|| Watch::start(Arc::clone(&self.reporter)), Ok) {
+        match watch.map_or_else(|| Watch::start(&cx.probes, Arc::clone(&self.reporter)), Ok) {
             Ok(watch) => {
                 watch.update(guest_snapshot(cx));
                 self.watched = Some((watch, replica.database().reader_snapshot()));

@@ -12,11 +12,13 @@
 
 use super::image_history;
 use super::image_history::Groups;
+use crate::base::evidence::Probes;
 use quorum_core::guest::Notice;
 use quorum_core::guest::internal::{
     Image, Process, Update, due_updates, foreign_images, is_departure_logged, missing_from,
 };
 use quorum_core::ids::Position;
+use quorum_core::internal::Probe;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Resource, Views};
 use quorum_resources::kinds::Place;
@@ -82,10 +84,10 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) fn start(report: Reporter) -> io::Result<Self> {
+    pub(super) fn start(probes: &Probes, report: Reporter) -> io::Result<Self> {
         let (inputs, inbox) = channel();
         let history = image_history::start(Arc::clone(&report))?;
-        let watcher = Watcher::new(inputs.clone(), report);
+        let watcher = Watcher::new(probes.clone(), inputs.clone(), report);
         Builder::new()
             .name("guests".into())
             .spawn(move || watcher.run(&inbox))?;
@@ -179,6 +181,7 @@ struct AssignedGuest {
 }
 
 struct Watcher {
+    probes: Probes,
     inputs: Sender<Input>,
     report: Reporter,
     census: GuestUuidCache,
@@ -189,8 +192,9 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn new(inputs: Sender<Input>, report: Reporter) -> Self {
+    fn new(probes: Probes, inputs: Sender<Input>, report: Reporter) -> Self {
         Self {
+            probes,
             inputs,
             report,
             census: GuestUuidCache::default(),
@@ -203,6 +207,7 @@ impl Watcher {
 
     fn run(mut self, inbox: &Receiver<Input>) {
         let mut snapshot: Option<Box<Snapshot>> = None;
+        let evidence = self.probes.expect(Probe::Guests, None);
         while let Ok(first) = inbox.recv() {
             let (mut known, mut needs_scan) = (None, false);
             for input in [first].into_iter().chain(inbox.try_iter()) {
@@ -233,6 +238,7 @@ impl Watcher {
                 if needs_scan {
                     self.brief_workers(known);
                     self.report_foreign_guests(known);
+                    evidence.renew(SCAN_INTERVAL);
                 }
                 self.report_notices();
             }
@@ -323,6 +329,7 @@ impl Watcher {
     fn start_follower(&self, name: &GuestKey, assignment: Position) -> (Sender<Job>, Findings) {
         let (tasks, inbox) = channel::<Job>();
         let (inputs, report, name) = (self.inputs.clone(), Arc::clone(&self.report), name.clone());
+        let probes = self.probes.clone();
         let follow = move || {
             let mut follower = Follower::default();
             let propose =
@@ -331,6 +338,7 @@ impl Watcher {
             while let Ok(task) = inbox.recv() {
                 let task = inbox.try_iter().last().unwrap_or(task);
                 let (task, images) = &*task;
+                let _awaited = probes.expect(Probe::Guests, Some(&name.0));
                 let findings = follower.inspect(task, &propose);
                 if findings.is_settled && !images.is_empty() {
                     let update = Update::Superseded(name.1.clone(), images.clone());

@@ -13,6 +13,7 @@ mod tls;
 mod watcher;
 
 use super::Resources;
+use crate::base::evidence::Probes;
 use crate::base::journal::time_text;
 use crate::base::{Context, EventSender, clock, event_text};
 use crate::groups::resource_events::report_resource_event;
@@ -39,6 +40,7 @@ pub(crate) struct HealthChecks {
 impl HealthChecks {
     /// Starts the thread, and gives `node` the readiness that an earlier service stored.
     pub(crate) fn start(
+        probes: &Probes,
         program: PathBuf,
         places: &Places,
         node: &mut Node,
@@ -50,7 +52,7 @@ impl HealthChecks {
         }
         let monitor = places.monitor();
         Ok(Self {
-            requests: watcher::start(ProgramRunner { program, monitor }, inbox)?,
+            requests: watcher::start(probes.clone(), ProgramRunner { program, monitor }, inbox)?,
             readiness,
         })
     }

@@ -2,10 +2,12 @@
 
 use super::network::Network;
 use super::program::ProgramRunner;
+use crate::base::evidence::Probes;
 use crate::base::{Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
 use quorum_core::health_check::{Attempt, Tally, Target, Watch};
+use quorum_core::internal::Probe;
 use quorum_core::resource::Unit;
 use quorum_resources::kinds::Place;
 use quorum_resources::monitor::output;
@@ -27,6 +29,7 @@ const MANY_CHECKS: usize = 128;
 pub(super) type Request = (Unit, Option<(Watch, Place)>);
 
 struct Watcher {
+    probes: Probes,
     network: Network,
     programs: ProgramRunner,
     inbox: EventSender,
@@ -34,12 +37,14 @@ struct Watcher {
 
 /// Starts the thread, which runs until the returned sender is dropped.
 pub(super) fn start(
+    probes: Probes,
     programs: ProgramRunner,
     inbox: EventSender,
 ) -> io::Result<UnboundedSender<Request>> {
     let (sender, mut requests) = unbounded_channel::<Request>();
     let network = Network::new()?;
     let watcher = Arc::new(Watcher {
+        probes,
         network,
         programs,
         inbox,
@@ -68,8 +73,12 @@ impl Watcher {
     async fn watch(self: Arc<Self>, unit: Unit, watch: Watch, place: Place) {
         let mut tally = Tally::new(now(), watch.clone());
         let check = &watch.check;
+        let name = format!("{}.{}", unit.group, unit.resource);
+        let evidence = self.probes.expect(Probe::HealthCheck, Some(&name));
         while let Some(due) = tally.next_attempt() {
-            tokio::time::sleep(due.saturating_since(now())).await;
+            let pause = due.saturating_since(now());
+            evidence.renew(pause.saturating_add(check.timeout));
+            tokio::time::sleep(pause).await;
             let (began, mut output) = (now(), Vec::new());
             let attempt = match &check.target {
                 Target::Tcp(host, port) => self.network.check_tcp(host, *port, check).await,

@@ -2,6 +2,7 @@
 
 use super::units::{name_of, tag_of, unknown_spec};
 use super::{MonitorEvent, Monitors, ResourceContext};
+use crate::base::evidence::Probes;
 use quorum_arbiter::host::now;
 use quorum_core::ids::{Epoch, Mode, Position};
 use quorum_core::resource::{Found, News, Order, Unit};
@@ -47,6 +48,7 @@ impl Fixture {
         let socket = dir.join("monitor.sock");
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
         let monitors = Monitors::start(
+            &Probes::default(),
             "/bin/false".into(),
             &socket,
             context,

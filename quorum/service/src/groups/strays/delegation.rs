@@ -3,8 +3,8 @@
 //! An older version may have accepted them, or their script may have changed since. Each is read
 //! when it has come online, because its script may be on the group's disk.
 
-use super::fault::{Condition, Fault};
 use crate::base::Context;
+use crate::base::conditions::reported::stray::{Fault, Symptom};
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::groups::adoption::units_of;
 use quorum_arbiter::host::now;
@@ -86,7 +86,7 @@ fn search_group(group: &Group, report: &Report) -> Vec<Fault> {
             };
             Some(Fault {
                 resource: format!("{}.{}", group.name, one.name),
-                condition: Condition::Delegates {
+                symptom: Symptom::Delegates {
                     by: found.by,
                     instead: found.instead,
                 },

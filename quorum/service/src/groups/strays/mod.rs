@@ -2,21 +2,22 @@
 //! each of its actions runs on a thread of its own.
 
 mod delegation;
-mod fault;
 mod inventory;
-
-pub(crate) use fault::Fault;
 
 use super::adoption::Adoption;
 use crate::base::Context;
+use crate::base::conditions::reported::stray::Fault;
 use crate::base::event_text::new_event;
+use crate::base::evidence::Evidence;
 use crate::base::node_faults::{NodeFault, Reporter};
 use delegation::Delegations;
 use inventory::{Inventory, User};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
+use quorum_core::internal::Probe;
 use quorum_core::resource::internal::{ProbeAction, Prober, Sighting, may_be_running};
 use quorum_resources::kinds::internal::{probe_agent, probe_service};
+use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::Builder;
 use std::time::Duration;
@@ -30,6 +31,8 @@ pub(crate) struct Strays {
     prober: Prober,
     inventory: Inventory,
     delegations: Delegations,
+    /// The running probes by their work, each with its evidence if the result still matters.
+    running: BTreeMap<String, Option<Evidence>>,
     results: Receiver<Ended>,
     results_tx: Sender<Ended>,
     next_poll: Instant,
@@ -42,6 +45,7 @@ impl Strays {
             prober: Prober::new(at),
             inventory: Inventory::default(),
             delegations: Delegations::default(),
+            running: BTreeMap::new(),
             results,
             results_tx,
             next_poll: at,
@@ -76,6 +80,7 @@ impl Strays {
                 cx.journal
                     .log_event(new_event(kind, &[&name, &place.group], text));
             }
+            self.running.remove(&work);
             self.prober.on_result(at, &work, sighting);
         }
         let is_in_use = |work: &str| {
@@ -86,13 +91,25 @@ impl Strays {
         for (work, action) in self.prober.poll(at, cx.node.lease().acts(at), is_in_use) {
             self.begin(&work, action);
         }
-        let faults =
-            self.prober.strays().iter().filter_map(|(work, stray)| {
-                Some(Fault::of(self.inventory.main_user(work)?, stray))
-            });
+        self.expect_results(cx);
+        let faults = self.prober.strays().iter().filter_map(|(work, stray)| {
+            Some(Fault::of(self.inventory.main_user(work)?.name(), stray))
+        });
         cx.node_faults
             .set(Reporter::Strays, faults.map(NodeFault::Stray));
         self.delegations.poll(cx);
+    }
+
+    fn expect_results(&mut self, cx: &Context) {
+        for (work, awaited) in &mut self.running {
+            let is_elsewhere = self
+                .inventory
+                .target(work)
+                .is_some_and(|one| !one.is_assigned);
+            let user = self.inventory.main_user(work).filter(|_| is_elsewhere);
+            let expect = |user: &User| cx.probes.expect(Probe::Stray, Some(&user.name()));
+            *awaited = user.map(|user| awaited.take().unwrap_or_else(|| expect(user)));
+        }
     }
 
     fn begin(&mut self, work: &str, action: ProbeAction) {
@@ -108,6 +125,9 @@ impl Strays {
                 work,
                 Sighting::Failed(format!("cannot start a thread: {why}")),
             );
+        } else if action != ProbeAction::Stop {
+            // A stop may take longer, and is reported from its beginning.
+            self.running.insert(work.to_owned(), None);
         }
     }
 }

@@ -5,6 +5,7 @@ use super::connection::{ConnectionLimiter, serve_connection};
 use super::gate::Gate;
 use super::{ListenSettings, Policy, State};
 use crate::base::clock;
+use crate::base::evidence::Evidence;
 use crate::http::blocking;
 use crate::probes::certificate::CertificateDates;
 use crate::probes::validity::Validity;
@@ -66,6 +67,7 @@ impl Listeners {
     /// Applies each new HTTPS policy, until the policy channel closes.
     pub(super) async fn run(
         mut self,
+        evidence: &Evidence,
         mut policies: watch::Receiver<Arc<Policy>>,
         states: watch::Sender<Option<State>>,
         report: impl Fn(&Listening),
@@ -73,6 +75,7 @@ impl Listeners {
         let mut reported = Listening::default();
         let mut failing_since = None;
         loop {
+            evidence.renew(Duration::ZERO);
             let listen = policies.borrow_and_update().listen.clone();
             let wanted = listen.as_ref().map(ListenSettings::all_addresses);
             self.close_all_but(&wanted.unwrap_or_default()).await;
@@ -99,6 +102,11 @@ impl Listeners {
                 dates: self.dates(),
                 failure: failure.filter(|_| since.elapsed() >= CHECK_INTERVAL),
             }));
+            evidence.renew(if is_open {
+                CHECK_INTERVAL
+            } else {
+                Duration::MAX
+            });
             tokio::select! {
                 changed = policies.changed() => if changed.is_err() {
                     return self.close_all_but(&[]).await;

@@ -30,10 +30,12 @@ pub use policy::{new_token, token_hash};
 
 use super::intake::Intake;
 use crate::base::client::Ask;
+use crate::base::evidence::Probes;
 use crate::probes::certificate::CertificateDates;
 use gate::Gate;
 use listeners::Listeners;
 use quorum_api::requests::Listening;
+use quorum_core::internal::Probe;
 use quorum_net::runtime;
 use std::io;
 use std::path::PathBuf;
@@ -64,16 +66,18 @@ impl HttpsServer {
     /// `directory`. It passes its state to `report`, for the journal, whenever the addresses, the
     /// certificate or an error change.
     pub(crate) fn start(
+        probes: &Probes,
         directory: PathBuf,
         on_requests: impl Fn(Vec<Ask>) + Send + Sync + 'static,
         report: impl Fn(&Listening) + Send + 'static,
     ) -> io::Result<Self> {
         let (policy, policies) = watch::channel(Arc::default());
         let (states, state) = watch::channel(None);
+        let evidence = probes.expect(Probe::Certificate, None);
         let thread = runtime::thread("qctl-https", move || async move {
             let gate = Gate::new(policies.clone(), Intake::open(on_requests));
             Listeners::new(directory, gate)
-                .run(policies, states, report)
+                .run(&evidence, policies, states, report)
                 .await;
         })?;
         Ok(Self {

@@ -4,7 +4,7 @@
 //! Names change when a path returns, so each new path replaces a missing one. Deleting the file
 //! retires the paths that are missing.
 
-use super::fault::Condition;
+use crate::base::conditions::reported::quorum_disk::Symptom;
 use quorum_net::files;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,8 +29,8 @@ impl KnownPaths {
         }
     }
 
-    /// Records the paths that exist now, and returns a condition for each missing one.
-    pub(super) fn update(&mut self, mut present: BTreeSet<String>) -> Vec<Condition> {
+    /// Records the paths that exist now, and returns a symptom for each missing one.
+    pub(super) fn update(&mut self, mut present: BTreeSet<String>) -> Vec<Symptom> {
         if !self.is_unsaved
             && let Ok(bytes) = files::read(&self.file, BYTES_MAX)
         {
@@ -52,7 +52,7 @@ impl KnownPaths {
         let file = || self.file.display().to_string();
         missing
             .into_iter()
-            .map(|path| Condition::PathMissing { path, file: file() })
+            .map(|path| Symptom::PathMissing { path, file: file() })
             .collect()
     }
 }
@@ -68,7 +68,7 @@ mod tests {
         let known = || KnownPaths::new(&dir, "naa.1");
         let missing = |present: &[&str]| {
             let found = known().update(present.iter().map(ToString::to_string).collect());
-            found.iter().filter_map(Condition::path).collect::<String>()
+            found.iter().filter_map(Symptom::path).collect::<String>()
         };
         assert_eq!(missing(&["sda", "sdb"]), "");
         assert_eq!(missing(&["sda"]), "sdb");

@@ -1,22 +1,20 @@
 //! Finds this node's faults in using the quorum disks: lost paths, and a log that it cannot write.
 
-mod fault;
 mod known_paths;
 mod monitor;
 mod verdict;
 
-pub(crate) use fault::Fault;
-
 use crate::base::Context;
+use crate::base::conditions::reported::quorum_disk::{Fault, Symptom};
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::disks::Disks;
 use crate::disks::hosting::votes::all_shared_disks;
-use fault::Condition;
 use monitor::PathMonitor;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::disks::internal::write_failure;
+use quorum_core::internal::Probe;
 use quorum_core::membership::Role;
 use scsi::disk::internal::Attentions;
 use std::collections::BTreeMap;
@@ -32,47 +30,49 @@ pub(crate) struct DiskHealth {
     monitors: BTreeMap<String, PathMonitor>,
 }
 
-/// Reports the current faults.
-pub(crate) fn poll(cx: &mut Context, disks: &Disks) {
-    if now() < cx.disk_health.next_poll {
-        return;
+impl DiskHealth {
+    /// Reports the current faults.
+    pub(crate) fn poll(&mut self, cx: &mut Context, disks: &Disks) {
+        if now() < self.next_poll {
+            return;
+        }
+        self.next_poll = now() + POLL_INTERVAL;
+        let faults = log_fault(cx).into_iter().chain(self.path_faults(cx, disks));
+        cx.node_faults
+            .set(Reporter::QuorumDisks, faults.map(NodeFault::QuorumDisk));
     }
-    cx.disk_health.next_poll = now() + POLL_INTERVAL;
-    let faults = log_fault(cx).into_iter().chain(path_faults(cx, disks));
-    cx.node_faults
-        .set(Reporter::QuorumDisks, faults.map(NodeFault::QuorumDisk));
+
+    fn path_faults(&mut self, cx: &Context, disks: &Disks) -> Vec<Fault> {
+        let mut before = std::mem::take(&mut self.monitors);
+        if !cx.node.views().uses_disk(&cx.seat.own_name) || cx.node.has_left() {
+            return Vec::new();
+        }
+        // SCSI-2 arbitration must see every reset, and a member can begin to contend at any time.
+        let attentions = match cx.node.role(now()) {
+            _ if cx.seat.mode() != Some(Mode::Persistent) => Attentions::Keep,
+            Role::Member { .. } => Attentions::MayClear,
+            Role::Owner { .. } | Role::Orphan | Role::Seeking => Attentions::KeepOnUsablePaths,
+        };
+        let mut faults = Vec::new();
+        for place in all_shared_disks(cx) {
+            let mut monitor = before.remove(&place.wwid).unwrap_or_else(|| {
+                PathMonitor::start(cx.probes.expect(Probe::QuorumPaths, Some(&place.wwid)))
+            });
+            let symptoms = monitor.poll(now(), || (disks.finder(cx), place.clone(), attentions));
+            faults.extend(symptoms.into_iter().map(|symptom| Fault {
+                disk: Some(place.wwid.clone()),
+                symptom,
+            }));
+            self.monitors.insert(place.wwid, monitor);
+        }
+        faults
+    }
 }
 
 fn log_fault(cx: &Context) -> Option<Fault> {
     let failure = quorum_core::wire::to_bytes(write_failure(&cx.node)?);
     Some(Fault {
         disk: None,
-        condition: Condition::CannotWrite { failure },
+        symptom: Symptom::CannotWrite { failure },
     })
-}
-
-fn path_faults(cx: &mut Context, disks: &Disks) -> Vec<Fault> {
-    let mut before = std::mem::take(&mut cx.disk_health.monitors);
-    if !cx.node.views().uses_disk(&cx.seat.own_name) || cx.node.has_left() {
-        return Vec::new();
-    }
-    // SCSI-2 arbitration must see every reset, and a member can begin to contend at any time.
-    let attentions = match cx.node.role(now()) {
-        _ if cx.seat.mode() != Some(Mode::Persistent) => Attentions::Keep,
-        Role::Member { .. } => Attentions::MayClear,
-        Role::Owner { .. } | Role::Orphan | Role::Seeking => Attentions::KeepOnUsablePaths,
-    };
-    let mut faults = Vec::new();
-    for place in all_shared_disks(cx) {
-        let mut monitor = before
-            .remove(&place.wwid)
-            .unwrap_or_else(PathMonitor::start);
-        let conditions = monitor.poll(now(), || (disks.finder(cx), place.clone(), attentions));
-        faults.extend(conditions.into_iter().map(|condition| Fault {
-            disk: Some(place.wwid.clone()),
-            condition,
-        }));
-        cx.disk_health.monitors.insert(place.wwid, monitor);
-    }
-    faults
 }

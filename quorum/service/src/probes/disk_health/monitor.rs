@@ -1,8 +1,9 @@
-//! Probes the paths of one quorum disk on a thread, and lets the results expire if that hangs.
+//! Probes the paths of one quorum disk on a thread.
 
-use super::fault::Condition;
 use super::known_paths::KnownPaths;
 use super::verdict::Verdict;
+use crate::base::conditions::reported::quorum_disk::Symptom;
+use crate::base::evidence::Evidence;
 use crate::disks::Finder;
 use quorum_core::Instant;
 use quorum_core::views::DiskPlace;
@@ -14,22 +15,20 @@ use std::time::Duration;
 /// Interval between probes, and the time that a path has to respond.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long a probe may run before the earlier results no longer count.
-const STALLED_AFTER: Duration = Duration::from_secs(10);
-
 type Order = (Finder, DiskPlace, Attentions);
 
 /// The handle on the thread, which exits when this is dropped.
 pub(super) struct PathMonitor {
     orders: Sender<Order>,
-    results: Receiver<Vec<Condition>>,
+    results: Receiver<Option<Vec<Symptom>>>,
+    evidence: Evidence,
     ordered_at: Option<Instant>,
     is_running: bool,
-    conditions: Vec<Condition>,
+    symptoms: Vec<Symptom>,
 }
 
 impl PathMonitor {
-    pub(super) fn start() -> Self {
+    pub(super) fn start(evidence: Evidence) -> Self {
         let ((orders, inbox), (outbox, results)) = (channel::<Order>(), channel());
         let serve = move || {
             let mut prober = Prober::default();
@@ -37,7 +36,7 @@ impl PathMonitor {
                 drop(outbox.send(prober.run(&finder, &place, attentions)));
             }
         };
-        // Without a thread, the first probe is reported as stalled.
+        // Without a thread, the first probe becomes overdue.
         drop(
             std::thread::Builder::new()
                 .name("disk-paths".into())
@@ -46,28 +45,33 @@ impl PathMonitor {
         Self {
             orders,
             results,
+            evidence,
             ordered_at: None,
             is_running: false,
-            conditions: Vec::new(),
+            symptoms: Vec::new(),
         }
     }
 
-    /// Orders a probe if one is due, and returns the current faults.
-    pub(super) fn poll(&mut self, now: Instant, order: impl FnOnce() -> Order) -> Vec<Condition> {
-        if let Ok(conditions) = self.results.try_recv() {
-            (self.conditions, self.is_running) = (conditions, false);
+    /// Orders a probe if one is due, and returns the last faults.
+    pub(super) fn poll(&mut self, now: Instant, order: impl FnOnce() -> Order) -> Vec<Symptom> {
+        if let Ok(symptoms) = self.results.try_recv() {
+            self.is_running = false;
+            match symptoms {
+                Some(symptoms) => {
+                    self.symptoms = symptoms;
+                    self.evidence.renew(PROBE_INTERVAL);
+                }
+                None => self.evidence.expire(),
+            }
         }
         let age = self
             .ordered_at
             .map_or(Duration::MAX, |at| now.saturating_since(at));
-        if self.is_running && age >= STALLED_AFTER {
-            return vec![Condition::ProbeStalled];
-        }
         if !self.is_running && age >= PROBE_INTERVAL {
             drop(self.orders.send(order()));
             (self.ordered_at, self.is_running) = (Some(now), true);
         }
-        self.conditions.clone()
+        self.symptoms.clone()
     }
 }
 
@@ -83,32 +87,31 @@ struct Prober {
 }
 
 impl Prober {
+    /// Returns `None` if the disk cannot be found.
     fn run(
         &mut self,
         finder: &Finder,
         place: &DiskPlace,
         attentions: Attentions,
-    ) -> Vec<Condition> {
-        if self.locate(finder, place).is_none() {
-            return vec![Condition::ProbeStalled];
-        }
+    ) -> Option<Vec<Symptom>> {
+        self.locate(finder, place)?;
         let Some(probe) = &mut self.probe else {
-            return Vec::new();
+            return Some(Vec::new());
         };
         let states = probe.run(attentions, PROBE_INTERVAL);
         if states.is_empty() {
             self.names.clear();
         }
-        let mut conditions = self.verdict.update(&states);
+        let mut symptoms = self.verdict.update(&states);
         if !probe.has_fixed_paths() {
             let new = || KnownPaths::new(&finder.seat_disk().state_dir, &place.wwid);
-            conditions.extend(
+            symptoms.extend(
                 self.known
                     .get_or_insert_with(new)
                     .update(states.into_keys().collect()),
             );
         }
-        conditions
+        Some(symptoms)
     }
 
     /// Points the probe at the disk's present name. Returns `None` if the disk cannot be found.
@@ -132,22 +135,5 @@ impl Prober {
         }
         self.names = names;
         Some(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn good_results_expire_while_a_probe_hangs() {
-        let mut monitor = PathMonitor {
-            ordered_at: Some(Instant::ZERO),
-            is_running: true,
-            ..PathMonitor::start()
-        };
-        let mut poll = |age| monitor.poll(Instant::ZERO + age, || panic!("a second probe"));
-        assert_eq!(poll(PROBE_INTERVAL), []);
-        assert_eq!(poll(STALLED_AFTER), [Condition::ProbeStalled]);
     }
 }

@@ -1,6 +1,6 @@
 //! Decides which results of successive probes are faults.
 
-use super::fault::Condition;
+use crate::base::conditions::reported::quorum_disk::Symptom;
 use scsi::disk::internal::PathState;
 use std::collections::BTreeMap;
 
@@ -10,9 +10,9 @@ const FAILED_PROBES_MIN: u32 = 2;
 /// The same number while a port changes its role, which takes an array many seconds.
 const TRANSITION_PROBES_MIN: u32 = 15;
 
-/// A condition that the latest probes have all found.
+/// A symptom that the latest probes have all found.
 struct Streak {
-    condition: Condition,
+    symptom: Symptom,
     probes: u32,
     is_fault: bool,
 }
@@ -21,27 +21,27 @@ struct Streak {
 pub(super) struct Verdict(Vec<Streak>);
 
 impl Verdict {
-    /// Records one probe of all paths, and returns the conditions that have lasted.
-    pub(super) fn update(&mut self, states: &BTreeMap<String, PathState>) -> Vec<Condition> {
+    /// Records one probe of all paths, and returns the symptoms that have lasted.
+    pub(super) fn update(&mut self, states: &BTreeMap<String, PathState>) -> Vec<Symptom> {
         let before = std::mem::take(&mut self.0);
-        for (condition, probes_min) in conditions(states) {
-            let last = before.iter().find(|one| one.condition.is_same(&condition));
+        for (symptom, probes_min) in symptoms(states) {
+            let last = before.iter().find(|one| one.symptom.is_same(&symptom));
             let probes = last.map_or(1, |last| last.probes.saturating_add(1));
             // Keep a fault's reason, so that alternating errors cause no new reports.
             let reported = last.filter(|last| last.is_fault);
             self.0.push(Streak {
-                condition: reported.map_or(condition, |last| last.condition.clone()),
+                symptom: reported.map_or(symptom, |last| last.symptom.clone()),
                 probes,
                 is_fault: reported.is_some() || probes >= probes_min,
             });
         }
         let faults = self.0.iter().filter(|one| one.is_fault);
-        faults.map(|one| one.condition.clone()).collect()
+        faults.map(|one| one.symptom.clone()).collect()
     }
 }
 
 /// Returns what is wrong now, each with the number of probes after which it is a fault.
-fn conditions(states: &BTreeMap<String, PathState>) -> Vec<(Condition, u32)> {
+fn symptoms(states: &BTreeMap<String, PathState>) -> Vec<(Symptom, u32)> {
     let mut found = Vec::new();
     for (path, state) in states {
         let (why, probes_min) = match state {
@@ -51,10 +51,10 @@ fn conditions(states: &BTreeMap<String, PathState>) -> Vec<(Condition, u32)> {
             PathState::Lost(why) => (why.as_str(), FAILED_PROBES_MIN),
         };
         let (path, why) = (path.clone(), why.to_owned());
-        found.push((Condition::PathLost { path, why }, probes_min));
+        found.push((Symptom::PathLost { path, why }, probes_min));
     }
     if !states.values().any(|state| *state == PathState::Active) {
-        found.push((Condition::NoActivePath, FAILED_PROBES_MIN));
+        found.push((Symptom::NoActivePath, FAILED_PROBES_MIN));
     }
     found
 }

@@ -1,6 +1,7 @@
 //! The messages between the thread of a replicated group and the service.
 
 use super::one_line;
+use crate::base::evidence::Evidence;
 use crate::groups::copies::CopyEvent;
 use crate::groups::copies::report::Report;
 use crate::groups::copies::worker_input::{WorkerInput, WorkerMessage};
@@ -17,6 +18,8 @@ pub(super) enum End {
 
 /// The thread's connection to the service.
 pub(super) struct ServiceLink {
+    /// Renewed after each step, and whenever a long action reports progress.
+    evidence: Evidence,
     inbox: Receiver<WorkerMessage>,
     pub(super) emit: Box<dyn Fn(CopyEvent)>,
     pub(super) input: WorkerInput,
@@ -30,11 +33,13 @@ pub(super) struct ServiceLink {
 
 impl ServiceLink {
     pub(super) fn new(
+        evidence: Evidence,
         inbox: Receiver<WorkerMessage>,
         emit: Box<dyn Fn(CopyEvent)>,
         input: WorkerInput,
     ) -> Self {
         Self {
+            evidence,
             inbox,
             emit,
             input,
@@ -52,6 +57,7 @@ impl ServiceLink {
     /// Drains the inbox, waiting at most `within` for the first message. Returns whether there was
     /// any.
     pub(super) fn drain_inbox(&mut self, mut within: Duration) -> bool {
+        self.evidence.renew(within);
         let mut has_message = false;
         while self.end.is_none() {
             match self.inbox.recv_timeout(std::mem::take(&mut within)) {

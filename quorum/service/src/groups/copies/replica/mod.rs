@@ -8,12 +8,14 @@ use super::CopyEvent;
 use super::contents::Contents;
 use super::resource_copy::ResourceCopy;
 use super::worker_input::{WorkerInput, WorkerMessage};
+use crate::base::evidence::Probes;
 use link::{End, ServiceLink};
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::copies::{
     Action, Data, Inspection, Question, ReplicaController, ReplicationContext, Role,
 };
 use quorum_core::ids::Position;
+use quorum_core::internal::Probe;
 use quorum_core::internal::outputs::CopyAction;
 use quorum_resources::kinds::standby::gate::{self, Permission};
 use quorum_resources::kinds::standby::{Progress, files};
@@ -50,6 +52,7 @@ const TEXT_MAX: usize = 400;
 
 /// Starts the thread. When the sender is dropped, the thread exits and leaves the copies unchanged.
 pub(super) fn start(
+    probes: &Probes,
     places: &Places,
     group: &str,
     input: WorkerInput,
@@ -59,6 +62,7 @@ pub(super) fn start(
     let (dir, state_dir) = (places.copies(), places.state.join("copies").join(group));
     let joined_dir = places.state.join("joined").join(group);
     let lock = dir.join(format!(".{group}.lock"));
+    let evidence = probes.expect(Probe::Copy, Some(group));
     let run = move || {
         // The thread of an earlier incarnation of the service, or of a deleted group, may still be
         // running.
@@ -66,7 +70,7 @@ pub(super) fn start(
         if let Ok(Ok(lock)) = &lock {
             let _or_without = lock.lock();
         }
-        let link = ServiceLink::new(inbox, Box::new(emit), input);
+        let link = ServiceLink::new(evidence, inbox, Box::new(emit), input);
         Replica::new(link, state_dir, joined_dir).run();
     };
     std::thread::Builder::new()

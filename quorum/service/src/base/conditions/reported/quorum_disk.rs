@@ -1,8 +1,8 @@
 //! A node's fault in using a quorum disk, and its wording.
 
+use super::Describe;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use crate::base::node_faults::Describe;
 use quorum_core::disks::internal::WriteFailure;
 use serde::{Deserialize, Serialize};
 use std::mem::discriminant;
@@ -10,13 +10,13 @@ use std::mem::discriminant;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Fault {
     /// The disk's world-wide name, if the fault concerns a particular disk.
-    pub(super) disk: Option<String>,
-    pub(super) condition: Condition,
+    pub(crate) disk: Option<String>,
+    pub(crate) symptom: Symptom,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
-pub(super) enum Condition {
+pub(crate) enum Symptom {
     PathLost {
         path: String,
         why: String,
@@ -27,20 +27,18 @@ pub(super) enum Condition {
         file: String,
     },
     NoActivePath,
-    /// The last results of the probes have expired.
-    ProbeStalled,
     /// The node cannot write the log, or has given way for that reason.
     CannotWrite {
         /// A [`WriteFailure`] as CBOR.
         failure: Vec<u8>,
     },
-    /// A condition that a later version reports.
+    /// A symptom that a later version reports.
     #[serde(other)]
     Unknown,
 }
 
-impl Condition {
-    pub(super) fn path(&self) -> Option<&str> {
+impl Symptom {
+    pub(crate) fn path(&self) -> Option<&str> {
         if let Self::PathLost { path, .. } | Self::PathMissing { path, .. } = self {
             Some(path)
         } else {
@@ -49,7 +47,7 @@ impl Condition {
     }
 
     /// Returns whether both are the same fault, possibly for different reasons.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.path() == other.path()
             && (self.path().is_some() || discriminant(self) == discriminant(other))
     }
@@ -57,11 +55,7 @@ impl Condition {
 
 impl Fault {
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.disk == other.disk && self.condition.is_same(&other.condition)
-    }
-
-    pub(crate) fn is_stall(&self) -> bool {
-        self.condition == Condition::ProbeStalled
+        self.disk == other.disk && self.symptom.is_same(&other.symptom)
     }
 
     fn disk_phrase(&self) -> String {
@@ -82,39 +76,37 @@ impl Describe for Fault {
     }
 
     fn is_minor(&self) -> bool {
-        self.condition.path().is_some()
+        self.symptom.path().is_some()
     }
 
     fn describe(&self, node: &str) -> String {
         let disk = self.disk_phrase();
-        match &self.condition {
-            Condition::PathLost { path, why } => {
+        match &self.symptom {
+            Symptom::PathLost { path, why } => {
                 format!("{node} has lost the path {path} to {disk}: {why}")
             }
-            Condition::PathMissing { path, .. } => {
+            Symptom::PathMissing { path, .. } => {
                 format!("{node} has lost the path {path} to {disk}: it has been removed")
             }
-            Condition::NoActivePath => format!("{node} has no active path to {disk}"),
-            Condition::ProbeStalled => format!("{node} cannot check its paths to {disk}"),
-            Condition::CannotWrite { failure } => match minicbor::decode::<WriteFailure>(failure) {
+            Symptom::NoActivePath => format!("{node} has no active path to {disk}"),
+            Symptom::CannotWrite { failure } => match minicbor::decode::<WriteFailure>(failure) {
                 Ok(failure) => failure.describe(node),
                 Err(_) => format!("{node} cannot write the log on {disk}"),
             },
-            Condition::Unknown => format!("{node} reports a fault of {disk}"),
+            Symptom::Unknown => format!("{node} reports a fault of {disk}"),
         }
     }
 
     fn next_step(&self, node: &str) -> String {
-        match &self.condition {
-            Condition::PathLost { .. } => {
+        match &self.symptom {
+            Symptom::PathLost { .. } => {
                 "check that path's cables, switch and array port".to_owned()
             }
-            Condition::PathMissing { file, .. } => {
+            Symptom::PathMissing { file, .. } => {
                 format!("restore the path. If it is gone for good: rm {file}   (on {node})")
             }
-            Condition::NoActivePath => format!("make one of the array's ports active for {node}"),
-            Condition::ProbeStalled => format!("qctl disk check   (on {node})"),
-            Condition::CannotWrite { .. } | Condition::Unknown => {
+            Symptom::NoActivePath => format!("make one of the array's ports active for {node}"),
+            Symptom::CannotWrite { .. } | Symptom::Unknown => {
                 format!("qctl events   (on {node})")
             }
         }
@@ -126,14 +118,13 @@ impl Describe for Fault {
 
     fn end_event(&self, node: &str) -> NewJournalEvent {
         let disk = self.disk_phrase();
-        let what = match &self.condition {
-            Condition::PathLost { path, .. } | Condition::PathMissing { path, .. } => {
+        let what = match &self.symptom {
+            Symptom::PathLost { path, .. } | Symptom::PathMissing { path, .. } => {
                 format!("the path {path} to {disk} as lost")
             }
-            Condition::NoActivePath => format!("all paths to {disk} as inactive"),
-            Condition::ProbeStalled => format!("its paths to {disk} as unchecked"),
-            Condition::CannotWrite { .. } => format!("failing writes to {disk}"),
-            Condition::Unknown => format!("a fault of {disk}"),
+            Symptom::NoActivePath => format!("all paths to {disk} as inactive"),
+            Symptom::CannotWrite { .. } => format!("failing writes to {disk}"),
+            Symptom::Unknown => format!("a fault of {disk}"),
         };
         NewJournalEvent {
             text: format!("{node} no longer reports {what}"),

@@ -2,11 +2,10 @@
 //!
 //! A node sends its [`Report`] directly to every peer when the report changes, and on each new
 //! connection. The report therefore needs no owner and no log, and older programs ignore it.
-//! It informs operators only: no decision depends on it.
+//! It counts for as long as heartbeats arrive from the same incarnation, because the thread that
+//! sends them also lets the node's evidence expire. Placement does not depend on it.
 
-mod fault;
-
-pub(crate) use fault::{Describe, NodeFault, Reporter};
+pub(crate) use super::conditions::reported::{NodeFault, Reporter};
 
 use crate::base::Context;
 use crate::base::question::Question;
@@ -15,6 +14,7 @@ use quorum_api::documents::Finding;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
+use quorum_core::level::Level;
 use quorum_core::node::Message;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +38,7 @@ pub(crate) struct Report {
     incarnation: u64,
     /// A sequence number, because a new connection can overtake the previous one.
     number: u64,
-    #[serde(deserialize_with = "fault::deserialize_all")]
+    #[serde(deserialize_with = "super::conditions::reported::deserialize_all")]
     faults: Vec<NodeFault>,
     /// The host ID of a node that may import a ZFS pool.
     host_id: Option<u32>,
@@ -72,7 +72,7 @@ impl NodeFaults {
 
 /// Updates this node's report, and sends it to the peers that lack it.
 pub(crate) fn poll(cx: &mut Context) {
-    if cx.node_faults.has_changed
+    if (cx.node_faults.has_changed || !cx.node_faults.reports.contains_key(&cx.me))
         && let Some(state) = cx.node.states().get(&cx.me)
     {
         let last = cx.node_faults.reports.get(&cx.me);
@@ -124,7 +124,7 @@ pub(crate) fn on_report(cx: &mut Context, from: NodeNumber, mut report: Report) 
         None => &[],
     };
     let node = cx.name_of(from);
-    for ended in before.iter().filter(|one| one.has_ended(&report.faults)) {
+    for ended in before.iter().filter(|one| !one.is_among(&report.faults)) {
         cx.journal.log_event(ended.wording().end_event(&node));
     }
     for begun in report.faults.iter().filter(|one| !one.is_among(before)) {
@@ -140,6 +140,21 @@ pub(crate) fn compare_host_id(cx: &mut Context, id: Option<u32>) -> Option<Strin
     current_reports(cx)
         .find(|(node, report)| **node < cx.me && id.is_some() && report.host_id == id)
         .map(|(node, _)| cx.name_of(*node))
+}
+
+/// Returns the members whose version sends a report, but whose current one has not arrived.
+pub(crate) fn unreported_peers(cx: &Context) -> impl Iterator<Item = NodeNumber> {
+    let unreported = cx.node.others().filter(|peer| {
+        let reported = cx
+            .node_faults
+            .reports
+            .get(&peer.node)
+            .map(|one| one.incarnation);
+        peer.member
+            && peer.life.is_some_and(|life| reported != Some(life.0))
+            && cx.node.level_of(peer.node) >= Some(Level::FOUR)
+    });
+    unreported.map(|peer| peer.node)
 }
 
 fn current_reports(cx: &Context) -> impl Iterator<Item = (&NodeNumber, &Report)> {

@@ -1,15 +1,15 @@
 //! The fault of followed files that no longer replicate.
 
+use super::Describe;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use crate::base::node_faults::Describe;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Fault {
-    pub(super) group: String,
-    pub(super) resource: String,
-    pub(super) why: String,
+    pub(crate) group: String,
+    pub(crate) resource: String,
+    pub(crate) why: String,
 }
 
 impl Fault {

@@ -1,7 +1,6 @@
 //! The wording of strays, and of resources that can leave some.
 
-use super::inventory::User;
-use crate::base::node_faults::Describe;
+use super::Describe;
 use quorum_core::resource::internal::Stray;
 use serde::{Deserialize, Serialize};
 
@@ -11,13 +10,13 @@ const REASON_MAX: usize = 200;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Fault {
     /// `GROUP.RESOURCE`.
-    pub(super) resource: String,
-    pub(super) condition: Condition,
+    pub(crate) resource: String,
+    pub(crate) symptom: Symptom,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Condition {
+pub(crate) enum Symptom {
     Stopping,
     Unstoppable { why: String },
     Held,
@@ -27,20 +26,17 @@ pub(super) enum Condition {
 }
 
 impl Fault {
-    pub(super) fn of(user: &User, stray: &Stray) -> Self {
+    pub(crate) fn of(resource: String, stray: &Stray) -> Self {
         let short =
             |why: &str| String::from_iter(why.chars().filter(|c| !c.is_control()).take(REASON_MAX));
-        let condition = match stray {
-            Stray::Stopping => Condition::Stopping,
-            Stray::Unstoppable(why) => Condition::Unstoppable { why: short(why) },
-            Stray::Held => Condition::Held,
-            Stray::Unproven => Condition::Unproven,
-            Stray::Unknown(why) => Condition::Unknown { why: short(why) },
+        let symptom = match stray {
+            Stray::Stopping => Symptom::Stopping,
+            Stray::Unstoppable(why) => Symptom::Unstoppable { why: short(why) },
+            Stray::Held => Symptom::Held,
+            Stray::Unproven => Symptom::Unproven,
+            Stray::Unknown(why) => Symptom::Unknown { why: short(why) },
         };
-        Self {
-            resource: user.name(),
-            condition,
-        }
+        Self { resource, symptom }
     }
 }
 
@@ -52,17 +48,17 @@ impl Describe for Fault {
     fn describe(&self, node: &str) -> String {
         let resource = &self.resource;
         let runs = format!("{resource} runs on {node} without its group");
-        match &self.condition {
-            Condition::Stopping => format!("{runs}, and is being stopped"),
-            Condition::Unstoppable { why } => format!(
+        match &self.symptom {
+            Symptom::Stopping => format!("{runs}, and is being stopped"),
+            Symptom::Unstoppable { why } => format!(
                 "{resource} may run on {node} without its group, and cannot be stopped ({why})"
             ),
-            Condition::Held => format!("{runs}, and is left alone during the hold"),
-            Condition::Unproven => format!("{runs}, and the cluster has no record of starting it"),
-            Condition::Unknown { why } => {
+            Symptom::Held => format!("{runs}, and is left alone during the hold"),
+            Symptom::Unproven => format!("{runs}, and the cluster has no record of starting it"),
+            Symptom::Unknown { why } => {
                 format!("{node} cannot determine whether it runs {resource} ({why})")
             }
-            Condition::Delegates { by, .. } => {
+            Symptom::Delegates { by, .. } => {
                 format!(
                     "{resource} can run twice, because {by} keeps its work running if {node} loses its lease"
                 )
@@ -71,18 +67,18 @@ impl Describe for Fault {
     }
 
     fn next_step(&self, node: &str) -> String {
-        match &self.condition {
-            Condition::Stopping => format!("make sure that {node} does not start it at boot"),
-            Condition::Unstoppable { .. } | Condition::Unproven => {
+        match &self.symptom {
+            Symptom::Stopping => format!("make sure that {node} does not start it at boot"),
+            Symptom::Unstoppable { .. } | Symptom::Unproven => {
                 format!("stop it on {node}, and make sure that it does not start at boot")
             }
-            Condition::Held => format!("stop it on {node}, or end the hold"),
-            Condition::Unknown { .. } => format!("repair that on {node}"),
-            Condition::Delegates { instead, .. } => instead.clone(),
+            Symptom::Held => format!("stop it on {node}, or end the hold"),
+            Symptom::Unknown { .. } => format!("repair that on {node}"),
+            Symptom::Delegates { instead, .. } => instead.clone(),
         }
     }
 
     fn is_warning(&self) -> bool {
-        matches!(self.condition, Condition::Delegates { .. })
+        matches!(self.symptom, Symptom::Delegates { .. })
     }
 }

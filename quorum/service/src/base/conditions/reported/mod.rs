@@ -1,5 +1,12 @@
 //! The kinds of faults that a node reports. All but warnings make the cluster degraded.
 
+pub(crate) mod followed;
+pub(crate) mod host_rule;
+pub(crate) mod overdue;
+pub(crate) mod quorum_disk;
+pub(crate) mod stray;
+pub(crate) mod teardown;
+
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -13,46 +20,41 @@ pub(crate) enum Reporter {
     FollowedFiles,
     HostRules,
     DataDisks,
+    Evidence,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(tag = "reason", rename_all = "kebab-case")]
 pub(crate) enum NodeFault {
-    QuorumDisk(crate::probes::disk_health::Fault),
-    FollowedFiles(crate::groups::followed::Fault),
-    Stray(crate::groups::strays::Fault),
-    HostRule(crate::probes::host_rules::Fault),
-    DataDisks(crate::groups::data_disks::Fault),
+    QuorumDisk(quorum_disk::Fault),
+    FollowedFiles(followed::Fault),
+    Stray(stray::Fault),
+    HostRule(host_rule::Fault),
+    Teardown(teardown::Fault),
+    Overdue(overdue::Fault),
     /// A fault that a later version reports.
     Unknown,
 }
 
 impl NodeFault {
-    pub(super) fn wording(&self) -> &dyn Describe {
+    pub(crate) fn wording(&self) -> &dyn Describe {
         match self {
             Self::QuorumDisk(fault) => fault,
             Self::FollowedFiles(fault) => fault,
             Self::Stray(fault) => fault,
             Self::HostRule(fault) => fault,
-            Self::DataDisks(fault) => fault,
+            Self::Teardown(fault) => fault,
+            Self::Overdue(fault) => fault,
             Self::Unknown => &Unknown,
         }
     }
 
     /// Returns whether `faults` has this fault, possibly for another reason.
-    pub(super) fn is_among(&self, faults: &[Self]) -> bool {
+    pub(crate) fn is_among(&self, faults: &[Self]) -> bool {
         faults.iter().any(|other| match (self, other) {
             (Self::QuorumDisk(one), Self::QuorumDisk(other)) => one.is_same(other),
             _ => self == other,
         })
-    }
-
-    /// Returns whether a report with `faults` shows that this fault is over.
-    pub(super) fn has_ended(&self, faults: &[Self]) -> bool {
-        // A stalled probe says nothing about a path.
-        let is_stalled = |one: &Self| matches!(one, Self::QuorumDisk(fault) if fault.is_stall());
-        let is_hidden = matches!(self, Self::QuorumDisk(_)) && faults.iter().any(is_stalled);
-        !is_hidden && !self.is_among(faults)
     }
 }
 
@@ -111,7 +113,7 @@ impl Describe for Unknown {
 }
 
 /// Reads a list of faults, in which one of an unknown kind must not hide the others.
-pub(super) fn deserialize_all<'de, D: Deserializer<'de>>(
+pub(crate) fn deserialize_all<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Vec<NodeFault>, D::Error> {
     let values = Vec::<serde_json::Value>::deserialize(from)?.into_iter();
@@ -123,12 +125,20 @@ pub(super) fn deserialize_all<'de, D: Deserializer<'de>>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::probes::host_rules::Fault;
+    use quorum_core::internal::Probe;
 
     #[test]
     fn unknown_fault_counts_and_hides_no_other() {
-        let sent = serde_json::json!([{"fan": {"speed": 0}}, {"host-rule": "stalled"}]);
-        let expected = [NodeFault::Unknown, NodeFault::HostRule(Fault::Stalled)];
+        let sent = serde_json::json!([
+            {"reason": "fan", "speed": 0},
+            {"reason": "overdue", "probe": "fan"},
+            {"reason": "overdue", "probe": "mounts"},
+        ]);
+        let known = NodeFault::Overdue(overdue::Fault {
+            probe: Probe::Mounts,
+            target: None,
+        });
+        let expected = [NodeFault::Unknown, NodeFault::Unknown, known];
         assert_eq!(deserialize_all(sent).unwrap(), expected);
     }
 }

@@ -1,0 +1,161 @@
+//! A cluster is not healthy while one of its probes hangs.
+
+mod hangs;
+mod scenes;
+
+use crate::namespace::shell;
+use crate::world::World;
+use hangs::{FrozenThread, HungMount};
+use nix::sched::{CloneFlags, unshare};
+use quorum_core::internal::{Expiry, Probe};
+use scenes::Hang;
+use serde_json::Value;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+/// The waits here outlast the probes' limits, so they poll rarely.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_mins(3);
+
+/// Gives this thread its own network and mounts. Returns whether that is permitted.
+fn isolate() -> bool {
+    let is_isolated = unshare(CloneFlags::CLONE_NEWNET).is_ok();
+    if is_isolated {
+        crate::mount::unshare_mounts();
+        shell("ip link set lo up");
+    }
+    is_isolated
+}
+
+fn until_status(world: &World, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    let began = Instant::now();
+    loop {
+        let status = world.run_line("a", "status").document;
+        if holds(&status) {
+            return status;
+        }
+        assert!(began.elapsed() < TIMEOUT, "no {what}: {status}");
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn until_healthy(world: &World) -> Value {
+    until_status(world, "health", |status| status["healthy"] == true)
+}
+
+fn conditions(status: &Value) -> impl Iterator<Item = &Value> {
+    status["conditions"].as_array().into_iter().flatten()
+}
+
+/// Waits for the condition that the probe declares. No other probe may be overdue then.
+fn until_overdue(world: &World, probe: Probe) {
+    let declared = probe.declaration();
+    let is_reported = |one: &Value| {
+        one["kind"] == declared.kind.name()
+            && match declared.expiry {
+                Expiry::Fails => one["status"] == "true",
+                Expiry::Unknown | Expiry::TriedLast => {
+                    one["status"] == "unknown" && one["details"]["probe"] == declared.name
+                }
+            }
+    };
+    let status = until_status(world, declared.name, |status| {
+        conditions(status).any(is_reported)
+    });
+    assert_eq!(status["healthy"], false);
+    let mut overdue = conditions(&status).filter_map(|one| one["details"]["probe"].as_str());
+    assert!(overdue.all(|name| name == declared.name), "{status}");
+}
+
+fn hang_and_release(probe: Probe, world: &World, hang: Hang) {
+    until_healthy(world);
+    let _restarted = match hang {
+        Hang::Thread(host, name) => {
+            let _frozen = FrozenThread::new(world, host, name);
+            until_overdue(world, probe);
+            None
+        }
+        Hang::Program { rerun } => {
+            fs::write(world.file("hang"), "").unwrap();
+            rerun(world);
+            until_overdue(world, probe);
+            fs::remove_file(world.file("hang")).unwrap();
+            rerun(world);
+            None
+        }
+        Hang::Sender => {
+            let _frozen = FrozenThread::new(world, "c", "qctl-records");
+            world.kill_service("b");
+            let service = world.serve("b");
+            until_overdue(world, probe);
+            Some(service)
+        }
+    };
+    until_healthy(world);
+}
+
+/// Each probe gets its own cluster. They are created one at a time, and then wait together.
+#[test]
+fn health_ends_while_any_probe_hangs() {
+    if hangs::own_freezer().is_none() || !isolate() {
+        return test_support::skip("it needs root and the freezer of cgroup 1");
+    }
+    let mut probes = Probe::ALL.to_vec();
+    probes.sort_by_key(|probe| std::cmp::Reverse(probe.limit()));
+    let turns = Mutex::new(probes.into_iter());
+    let test_next = || {
+        assert!(isolate());
+        let mut turn = turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let probe = turn.next().unwrap();
+        let scene = scenes::create(probe);
+        drop(turn);
+        if let Some((world, hang)) = scene {
+            hang_and_release(probe, &world, hang);
+            println!("{} has hung and returned", probe.name());
+        }
+    };
+    thread::scope(|scope| {
+        for _ in Probe::ALL {
+            scope.spawn(test_next);
+        }
+    });
+}
+
+#[test]
+fn a_hung_mount_hides_no_other_prerequisite() {
+    if !isolate() {
+        return test_support::skip("it needs root");
+    }
+    let world = World::cluster(&["a", "b"]);
+    let (share, settings) = (world.file("srv/share"), world.file("srv/web.env"));
+    fs::create_dir_all(share.join("mail")).unwrap();
+    fs::write(&settings, "").unwrap();
+    for options in [
+        format!("mail --directory {}/mail", share.display()),
+        format!("web --env-file {}", settings.display()),
+    ] {
+        let line = format!("group create {options} --prefer a -- sleep 1000");
+        world.run_line("a", &line).done();
+    }
+    until_healthy(&world);
+    let Some(mount) = HungMount::new(share) else {
+        return test_support::skip("it needs FUSE");
+    };
+    fs::remove_file(&settings).unwrap();
+    let status = until_status(&world, "report of both groups", |status| {
+        let problems = status["problems"].to_string();
+        problems.contains("b cannot check the prerequisites of mail")
+            && problems.contains("web has nowhere to go")
+    });
+    let mail = &status["groups"][0];
+    assert!(
+        mail["state"] == "online" && mail["node"] == "a" && mail["next"] == "b",
+        "{mail}"
+    );
+    assert!(!status.to_string().contains("prerequisites of web"));
+
+    drop(mount);
+    fs::write(&settings, "").unwrap();
+    until_healthy(&world);
+}

@@ -1,0 +1,3 @@
+//! Conditions: what is wrong with the cluster, as typed values.
+
+pub(crate) mod reported;

@@ -1,0 +1,49 @@
+//! Publishes the probes whose evidence has expired: as conditions, and as gaps for the planner.
+
+use crate::base::Context;
+use crate::base::conditions::reported::overdue::Fault;
+use crate::base::evidence::Evidence;
+use crate::base::node_faults::{NodeFault, Reporter, unreported_peers};
+use quorum_arbiter::host::now;
+use quorum_core::Instant;
+use quorum_core::ids::NodeNumber;
+use quorum_core::internal::{Probe, ProbeInstance, unchecked_gaps};
+use quorum_core::placement::Gap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct OverdueProbes {
+    next_poll: Instant,
+    awaited_reports: BTreeMap<NodeNumber, Evidence>,
+    gaps: BTreeSet<Gap>,
+}
+
+impl OverdueProbes {
+    pub(super) fn poll(&mut self, cx: &mut Context) {
+        if now() < self.next_poll {
+            return;
+        }
+        self.next_poll = now() + POLL_INTERVAL;
+        let mut before = std::mem::take(&mut self.awaited_reports);
+        for peer in unreported_peers(cx) {
+            let expect = || cx.probes.expect(Probe::PeerReport, Some(&cx.name_of(peer)));
+            self.awaited_reports
+                .insert(peer, before.remove(&peer).unwrap_or_else(expect));
+        }
+        drop(before);
+        let overdue = cx.probes.poll(now());
+        self.gaps = unchecked_gaps(&overdue);
+        let fault = |ProbeInstance { probe, target }| NodeFault::Overdue(Fault { probe, target });
+        cx.node_faults
+            .set(Reporter::Evidence, overdue.into_iter().map(fault));
+    }
+
+    pub(super) fn gaps(&self) -> impl Iterator<Item = (Gap, String)> {
+        self.gaps
+            .iter()
+            .map(|gap| (gap.clone(), "a probe is overdue".to_owned()))
+    }
+}
