@@ -272,6 +272,7 @@ pub mod service {
             Metrics, Network, Node as NodeStatus, Plan, Pulse, Resource, Room, Seen, SetDisk,
             Status,
         };
+        pub use quorum_api::documents::{Condition, GroupFacts, ResourceFault};
         pub use quorum_api::documents::{DiskMetrics, GroupMetrics, NodeMetrics};
         pub use quorum_api::documents::{
             GroupFencing, Health, HealthState, ParentGroup, PlanWithFencing, StatusWithHealth,

@@ -16,6 +16,7 @@ mod certificates;
 mod changing;
 mod checking;
 mod command_line;
+mod conditions;
 mod config_file;
 mod configuring;
 mod console;

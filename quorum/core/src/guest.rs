@@ -10,7 +10,7 @@
 pub mod internal {
     pub use crate::foreign_guests::{
         Image, Origin, Process, Update, blocking_node, due_updates, foreign_images, is_adopting,
-        is_departure_logged, missing_from, process_to_adopt, unreported_guests,
+        is_departure_logged, missing_from, process_to_adopt, sighted_guests,
     };
 }
 

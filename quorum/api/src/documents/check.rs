@@ -20,10 +20,10 @@ pub struct Check {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// `nodes`, `disk`, `times`, `clocks`, `networks`, `versions`, `programs`, `resources`,
-    /// `alerts` or `fencing`.
+    /// `alerts`, `fencing`, `watchdog`, or `status` for any other condition.
     #[schemars(extend("enum" = [
         "nodes", "disk", "times", "clocks", "networks", "versions", "programs", "resources", "alerts",
-        "fencing", "watchdog"
+        "fencing", "watchdog", "status"
     ]))]
     pub about: String,
     /// Whether the check passed.

@@ -48,13 +48,6 @@ impl Status {
     #[doc(hidden)]
     pub const BEHIND: &str =
         "this machine has not caught up with the cluster yet, and may show an earlier state";
-
-    /// Returns whether the responding node is still catching up. If so, this document may lack some
-    /// groups and nodes.
-    #[must_use]
-    pub fn is_behind(&self) -> bool {
-        self.problems.iter().any(|problem| problem == Self::BEHIND)
-    }
 }
 
 /// A hold on all groups.
@@ -201,33 +194,11 @@ impl Group {
     /// The text in `why` before the groups that a failover would displace.
     #[doc(hidden)]
     pub const DISPLACES: &str = "; a failover would displace ";
-
-    /// Returns whether a failover of this group would displace others.
-    #[must_use]
-    pub fn failover_displaces(&self) -> bool {
-        self.why.contains(Self::DISPLACES)
-    }
 }
 
 impl Resource {
     /// The value of `why` after `qctl resource stop`.
     pub const STOPPED: &str = "stopped on request";
-
-    /// Returns why the resource's health check is failing, while the resource is still online.
-    #[must_use]
-    pub fn check_failure(&self) -> Option<&str> {
-        let why = self.why.as_deref().filter(|_| self.state == "online")?;
-        why.strip_prefix(quorum_core::health_check::FAILING_PREFIX)
-    }
-
-    /// Returns why the job of an online timer has failed or will not run.
-    #[must_use]
-    pub fn job_failure(&self) -> Option<&str> {
-        use quorum_core::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX, TypeFacts};
-        let is_online_timer = self.state == "online" && TypeFacts::of(&self.kind).is_timer();
-        let why = self.why.as_deref().filter(|_| is_online_timer)?;
-        (why.starts_with(RUN_FAILED_PREFIX) || why.starts_with(NO_RUN_PREFIX)).then_some(why)
-    }
 }
 
 /// A network.

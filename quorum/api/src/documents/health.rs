@@ -1,6 +1,6 @@
 //! The verdict on a cluster's health, which is sent together with its status.
 
-use super::{GroupFencing, ParentGroup, Status};
+use super::{Condition, GroupFacts, GroupFencing, ParentGroup, Status};
 use crate::extensible::extensible;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,15 @@ extensible!(
         /// The groups that have instances, by name.
         #[serde(default)]
         pub parents: BTreeMap<String, ParentGroup>,
+        /// The conditions, the worst first. Services up to version 0.1.3 send none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub conditions: Option<Vec<Condition>>,
+        /// The worst condition in one line, unless the cluster is healthy.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub headline: Option<String>,
+        /// The facts behind `why`, for each group that has any.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        pub group_facts: BTreeMap<String, GroupFacts>,
     }
 );
 
@@ -75,6 +84,10 @@ impl<'de> Deserialize<'de> for StatusWithHealth {
             roll: Option<crate::requests::RollStatus>,
             #[serde(default)]
             parents: BTreeMap<String, ParentGroup>,
+            conditions: Option<Vec<Condition>>,
+            headline: Option<String>,
+            #[serde(default)]
+            group_facts: BTreeMap<String, GroupFacts>,
             #[serde(flatten)]
             rest: Map<String, Value>,
         }
@@ -83,6 +96,9 @@ impl<'de> Deserialize<'de> for StatusWithHealth {
             fencing,
             roll,
             parents,
+            conditions,
+            headline,
+            group_facts,
             mut rest,
         } = Parts::deserialize(deserializer)?;
         rest.insert("groups".to_owned(), Value::Array(Vec::new()));
@@ -94,6 +110,9 @@ impl<'de> Deserialize<'de> for StatusWithHealth {
             fencing,
             roll,
             parents,
+            conditions,
+            headline,
+            group_facts,
         })
     }
 }
@@ -110,5 +129,8 @@ extensible!(
         /// What the failover of each affected group waits for, by group name.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         pub fencing: BTreeMap<String, GroupFencing>,
+        /// The conditions that make the cluster unhealthy already.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub conditions: Vec<Condition>,
     }
 );

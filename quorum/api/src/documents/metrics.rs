@@ -50,6 +50,9 @@ extensible!(
         /// When this node's HTTPS certificate expires, in seconds since 1970.
         #[serde(default)]
         pub certificate_expiry: Option<u64>,
+        /// How many conditions of each kind keep the cluster from being healthy.
+        #[serde(default)]
+        pub conditions: BTreeMap<String, u64>,
     }
 );
 

@@ -2,6 +2,7 @@
 
 mod check;
 mod cluster;
+mod conditions;
 mod event;
 mod fencing;
 mod health;
@@ -13,6 +14,7 @@ mod versions;
 
 pub use check::*;
 pub use cluster::*;
+pub use conditions::{Condition, GroupFacts, ResourceFault};
 pub use event::*;
 pub use fencing::GroupFencing;
 pub use health::*;

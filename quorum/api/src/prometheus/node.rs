@@ -55,6 +55,11 @@ fn add_cluster(page: &mut Page, metrics: &Metrics) {
     cluster.by_label("qctl_cluster_state", help, "state", |all| {
         states.map(|(word, state)| (word, (all.state == Some(state)).into()))
     });
+    let help = "The conditions of this kind that keep the cluster from being healthy.";
+    cluster.by_label("qctl_conditions", help, "kind", |all| {
+        let counts = all.conditions.iter();
+        counts.map(|(kind, count)| (kind.as_str(), as_f64(*count)))
+    });
     let help = "How many more quorum disks may fail without a loss of quorum.";
     cluster.count("qctl_quorum_disks_may_fail", help, |all| {
         Some(all.disks_may_fail)
@@ -109,7 +114,7 @@ fn add_copies(page: &mut Page, metrics: &Metrics) {
         vec![("group", &copy.group), ("node", &copy.node)]
     });
     let help = "1 while this copy of a replicated group is current.";
-    copies.flag("qctl_copy_current", help, |copy| copy.state == "current");
+    copies.flag("qctl_copy_current", help, crate::compat::is_current);
     let help = "1 while this copy is the primary.";
     copies.flag("qctl_copy_primary", help, |copy| copy.primary);
     let help = "How much of its primary's log a connected standby has yet to replay.";

@@ -32,7 +32,7 @@ pub use source::{
     Policy, Source, activates_volumes, attaches_disks, groups_with_disks_on, lost_disk_wait,
     sources_before, sources_of,
 };
-pub use status::{fault, problems, warnings};
+pub use status::{DiskProblem, describe_kept_reservation, fault, problems, warnings};
 pub use update::{Update, check_claim};
 
 /// The facts about the resource type `volume-group`.

@@ -17,9 +17,27 @@ pub fn fault(group: &Group) -> Option<&str> {
     (group.assignment.as_ref()?.at == *of).then_some(text)
 }
 
+/// A fault of data disks that makes the cluster degraded.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the fields are names and WWIDs")]
+pub enum DiskProblem {
+    /// A node has no path to disks that a group needs.
+    NoPath {
+        node: String,
+        group: String,
+        disks: Vec<String>,
+    },
+    /// No node reaches a disk.
+    Gone { group: String, disk: String },
+    /// The group's current assignment has a [`fault`].
+    Unprotected { group: String, why: String },
+    /// A deleted group keeps its reservations, because a node may have writes queued.
+    Kept { group: String, node: String },
+}
+
 /// Returns what makes the cluster degraded.
-pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> {
-    let mut lost: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<DiskProblem> {
+    let mut lost: BTreeMap<_, Vec<String>> = BTreeMap::new();
     let mut gone = Vec::new();
     for record in records_with_lost_paths(views) {
         let is_needed = record.user(views).is_some_and(|group| group.wanted);
@@ -30,32 +48,31 @@ pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> 
         };
         let lacks = |node: &Node| is_member(&node.name) && record.reach(node) != Reach::Present;
         if is_needed && views.nodes.values().any(lacks) && !views.nodes.values().any(reaches) {
-            let (group, wwid) = (&record.group, &record.disk.wwid);
-            gone.push(format!(
-                "no node reaches {wwid}. If it is gone for good: qctl group forget-disk {group} {wwid}"
-            ));
+            let (group, disk) = (record.group.clone(), record.disk.wwid.clone());
+            gone.push(DiskProblem::Gone { group, disk });
         }
         for (name, node) in &views.nodes {
             if is_needed && is_member(name) && record.reach(node) != Reach::Present {
                 lost.entry((name, &record.group))
                     .or_default()
-                    .push(&record.disk.wwid);
+                    .push(record.disk.wwid.clone());
             }
         }
     }
     let lost = lost.into_iter().map(|((node, group), disks)| {
-        let disks = disks.join(", ");
-        format!("{node} has no path to {disks}, which {group} needs: check its cables and the LUN mapping")
+        let (node, group) = (node.clone(), group.clone());
+        DiskProblem::NoPath { node, group, disks }
     });
     let groups = views.groups.values();
-    let faults = groups.filter_map(|one| Some(format!("{}: {}", one.name, fault(one)?)));
+    let faults = groups.filter_map(|one| {
+        let (why, group) = (fault(one)?.to_owned(), one.name.clone());
+        Some(DiskProblem::Unprotected { group, why })
+    });
     let names = records(views).map(|record| &record.group);
     let deleted = BTreeSet::from_iter(names.filter(|name| !views.groups.contains_key(*name)));
     let kept = deleted.into_iter().filter_map(|name| {
-        Some(format!(
-            "the deleted group {name} {}",
-            kept_reservation(views, name)?
-        ))
+        let (node, group) = (earlier_holder(views, name)?, name.clone());
+        Some(DiskProblem::Kept { group, node })
     });
     lost.chain(gone).chain(faults).chain(kept).collect()
 }
@@ -63,7 +80,9 @@ pub fn problems(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> 
 /// Returns the remarks that follow the group's name, and do not make the cluster degraded.
 pub fn warnings(views: &Views, group: &Group) -> impl Iterator<Item = String> + use<> {
     let gap = old_fencing(views, group).or_else(|| unprotected_volume(views, group));
-    let kept = kept_reservation(views, &group.name).or_else(|| detached_disk(views, group));
+    let kept = earlier_holder(views, &group.name)
+        .map(|node| describe_kept_reservation(&group.name, &node))
+        .or_else(|| detached_disk(views, group));
     gap.into_iter().chain(kept)
 }
 
@@ -107,18 +126,23 @@ fn old_fencing(views: &Views, group: &Group) -> Option<String> {
     ))
 }
 
-fn kept_reservation(views: &Views, group: &str) -> Option<String> {
-    let node = records_of(views, group).find_map(|record| {
+fn earlier_holder(views: &Views, group: &str) -> Option<String> {
+    records_of(views, group).find_map(|record| {
         let earlier = record
             .holders
             .iter()
             .find(|one| !record.is_current(views, one));
-        Some(earlier?.name(views))
-    })?;
-    Some(format!(
+        Some(earlier?.name(views).to_owned())
+    })
+}
+
+/// Returns the phrase that follows the name of a group whose disks stay reserved for `node`.
+#[must_use]
+pub fn describe_kept_reservation(group: &str, node: &str) -> String {
+    format!(
         "keeps its disks reserved until {node} has cleaned up or rebooted, because {node} may have \
          writes queued. If it is off: qctl group release {group} --node {node} --yes"
-    ))
+    )
 }
 
 impl Update {

@@ -164,18 +164,13 @@ pub fn foreign_images(group: &Group, resource: &str) -> BTreeSet<Image> {
         .collect()
 }
 
-/// Describes the foreign guests on nodes that cannot report them now.
-pub fn unreported_guests(views: &Views, is_member: impl Fn(&str) -> bool) -> Vec<String> {
-    let mut texts = Vec::new();
-    for group in views.groups_with_foreign_guest() {
-        texts.extend(describe_missing(group));
-        let (name, nodes) = (&group.name, group.sightings().map(|one| one.name(views)));
-        texts.extend(nodes.filter(|node| !is_member(node)).map(|node| {
-            format!(
-                "{name}: a guest that the cluster did not start may still run on {node}. If it \
-                 does not: qctl group release {name} --node {node} --yes"
-            )
-        }));
-    }
-    texts
+/// Returns each group with a foreign guest, and the nodes on which the log has sighted one.
+pub fn sighted_guests(views: &Views) -> impl Iterator<Item = (&Group, Vec<&str>)> {
+    let groups = views.groups_with_foreign_guest();
+    groups.map(|group| {
+        (
+            group,
+            group.sightings().map(|one| one.name(views)).collect(),
+        )
+    })
 }

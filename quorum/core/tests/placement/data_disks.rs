@@ -103,7 +103,8 @@ fn do_chores(world: &mut World, node: &str, is_dirty: bool) -> Result<String, St
 
 fn status(world: &World) -> String {
     let views = world.database.views();
-    let mut lines = problems(views, |name| world.seen.is_member(name));
+    let found = problems(views, |name| world.seen.is_member(name));
+    let mut lines = Vec::from_iter(found.iter().map(|one| format!("problem: {one:?}")));
     for (name, group) in &views.groups {
         lines.extend(warnings(views, group).map(|text| format!("warning: {name} {text}")));
     }

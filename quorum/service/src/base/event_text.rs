@@ -1,5 +1,6 @@
 //! The human-readable journal entries for a node's events.
 
+use crate::base::conditions::DiskDetails;
 use crate::base::journal::NewJournalEvent;
 use crate::base::store::StoreNotice;
 use quorum_core::arbitration::Event as DiskEvent;
@@ -7,7 +8,7 @@ use quorum_core::ids::NodeNumber;
 use quorum_core::membership::{MembershipEvent, Stage, Suspicion};
 use quorum_core::node::{Event, Node};
 use quorum_core::resource::{News, Unit};
-use quorum_core::update::{Contradiction, Found, ReplicaMismatch, SetAsideReplica};
+use quorum_core::update::{Found, ReplicaMismatch, SetAsideReplica};
 use std::net::SocketAddr;
 
 pub(crate) fn new_event(kind: &'static str, of: &[&str], text: String) -> NewJournalEvent {
@@ -368,7 +369,7 @@ fn database_event(found: &Found, name: impl Fn(NodeNumber) -> String) -> NewJour
         Found::Contradicts(found) => new_event(
             "contradiction",
             &[&name(found.node)],
-            describe_contradiction(found, &name(found.node)),
+            DiskDetails::contradiction(found, &name(found.node)).text(""),
         ),
         Found::Unlike { node, why, .. } => {
             let node = name(*node);
@@ -380,19 +381,6 @@ fn database_event(found: &Found, name: impl Fn(NodeNumber) -> String) -> NewJour
         }
         _ => new_event("database", &[], format!("{found:?}")),
     }
-}
-
-/// Describes a conflict between the log and a replica that only an operator can resolve. Includes
-/// instructions for resolving it.
-pub(crate) fn describe_contradiction(found: &Contradiction, node: &str) -> String {
-    let Contradiction { log, copy, .. } = found;
-    format!(
-        "the quorum disk (at {log}) and the database copy on {node} (at {copy}) each \
-         have changes that the other lacks, possibly because the disk was restored from \
-         an older image. To keep the disk's changes, run on {node}: qctl cluster start \
-         --from-disk. To keep the changes on {node}, stop the service on every machine \
-         (systemctl stop qctl), then run on {node}: qctl cluster recover --yes"
-    )
 }
 
 /// Returns the event for the cluster's destruction.

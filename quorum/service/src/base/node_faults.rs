@@ -8,12 +8,12 @@
 pub(crate) use super::conditions::reported::{NodeFault, Reporter};
 
 use crate::base::Context;
+use crate::base::conditions::{Condition, Details};
 use crate::base::question::Question;
-use crate::status::health::{Kind, Problem};
-use quorum_api::documents::Finding;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
+use quorum_core::internal::{Severity, Subject};
 use quorum_core::level::Level;
 use quorum_core::node::Message;
 use serde::{Deserialize, Serialize};
@@ -27,9 +27,6 @@ const REPORTER_FAULTS_MAX: usize = 64;
 
 /// Maximum number of faults that are kept from one node.
 const NODE_FAULTS_MAX: usize = 512;
-
-/// Maximum number of faults that `status` lists. A lost fabric affects every node.
-const LISTED_MAX: usize = 20;
 
 /// The faults of one incarnation of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -176,29 +173,17 @@ pub(crate) fn current(cx: &Context) -> impl Iterator<Item = (String, &NodeFault)
     })
 }
 
-/// Returns the problems for `status`.
-pub(crate) fn problems(cx: &Context) -> Vec<Problem> {
-    let mut faults = Vec::from_iter(current(cx).map(|(node, one)| (node, one.wording())));
-    faults.retain(|(_, fault)| !fault.is_warning());
-    faults.sort_by_key(|(_, fault)| fault.is_minor());
-    let listed = faults.iter().take(LISTED_MAX);
-    let mut problems =
-        Vec::from_iter(listed.map(|(node, one)| Kind::Other.with(one.problem(node))));
-    if faults.len() > LISTED_MAX {
-        let count = faults.len();
-        let text = format!("the nodes have {count} faults in all: qctl cluster check lists them");
-        problems.push(Kind::Other.with(text));
-    }
-    problems
-}
-
-/// Returns the findings for `cluster check`.
-pub(crate) fn findings(cx: &Context) -> Vec<Finding> {
-    let findings = current(cx).map(|(node, fault)| Finding {
-        about: fault.wording().topic().to_owned(),
-        good: false,
-        text: fault.wording().describe(&node),
-        next: Some(fault.wording().next_step(&node)),
+/// Returns what the running nodes report, with the minor faults last.
+pub(crate) fn conditions(cx: &Context) -> Vec<Condition> {
+    let mut faults = Vec::from_iter(current(cx));
+    faults.sort_by_key(|(_, fault)| fault.wording().is_minor());
+    let conditions = faults.into_iter().map(|(node, fault)| {
+        let condition = Condition::new(Subject::Node(node), Details::Reported(fault.clone()));
+        if fault.wording().is_warning() {
+            condition.at_most(Severity::Warning)
+        } else {
+            condition
+        }
     });
-    findings.collect()
+    conditions.collect()
 }

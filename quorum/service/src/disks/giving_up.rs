@@ -39,11 +39,6 @@ fn parse_marker(marker: &str, own: &str) -> Option<u64> {
     }
 }
 
-/// The problem that is reported while a node has given up its disks.
-pub(super) const DISKS_GIVEN_UP_PROBLEM: &str = "this machine has given up the quorum disks for `qctl cluster recover`, and is \
-    waiting for the recovering node. If the recovery was abandoned, run on every \
-    node: qctl cluster start --from-disk";
-
 impl Disks {
     /// Handles a request to give up the quorum disks, which precedes recovering the cluster on this
     /// node.

@@ -29,8 +29,8 @@ mod without_disk;
 pub use finder::DiskNames;
 pub(crate) use finder::Finder;
 pub(crate) use set::{
-    disk_set_document, document_without_owner, plan_for_next_disk_loss, problems,
-    shared_failure_domains, wwid_of,
+    disk_set_document, document_without_owner, plan_for_next_disk_loss, shared_failure_domains,
+    unresponsive_disks, wwid_of,
 };
 
 use crate::base::{Context, Event, EventSender, clock, event_text};
@@ -126,20 +126,6 @@ impl Disks {
     pub(crate) fn slowest_round(&self) -> Option<Duration> {
         let held = self.slots.values().filter_map(|one| one.ownership.as_ref());
         held.filter_map(Ownership::last_round).max()
-    }
-
-    /// Returns the quorum disk problems to show to the operator.
-    pub(crate) fn troubles(&self) -> Vec<String> {
-        let alone = self.outage.warning();
-        let waits = self.custody.has_given_up_disks();
-        let waits = waits.then(|| giving_up::DISKS_GIVEN_UP_PROBLEM.to_owned());
-        let troubles = [
-            alone,
-            self.reports.unseen_disk_problem(),
-            waits,
-            self.seat_writer.trouble(),
-        ];
-        troubles.into_iter().flatten().collect()
     }
 
     /// Executes the node's disk-related outputs, and returns the first output that is not about a

@@ -1,5 +1,6 @@
-//! Turns the quorum disk manager's reports into journal events and problems for `status`.
+//! Turns the quorum disk manager's reports into journal events and conditions.
 
+use crate::base::conditions::{Condition, DiskDetails, NodeDetails};
 use crate::base::throttle::ReportThrottle;
 use crate::base::{Context, event_text};
 use crate::disks::Disks;
@@ -15,7 +16,7 @@ pub(super) struct Reports {
     /// Why this node cannot contend for the quorum disk.
     no_disk: ReportThrottle,
     /// Why the current quorum disk cannot be found.
-    unseen: Option<String>,
+    unseen: Option<Condition>,
     /// Why the cluster cannot move to the requested disk.
     move_error: String,
     /// The previous owner from which this node is taking the disk. `None` if that owner handed the
@@ -23,29 +24,25 @@ pub(super) struct Reports {
     victim: Option<NodeNumber>,
 }
 
-impl Reports {
-    pub(super) fn unseen_disk_problem(&self) -> Option<String> {
-        self.unseen.clone()
-    }
-}
-
 impl Disks {
-    /// Returns the problems that keep this node from using the quorum disk or running its groups.
-    pub(crate) fn problems(&self, cx: &Context) -> Vec<String> {
-        let mut troubles = self.troubles();
-        if cx.node.waits_for_link() {
-            troubles.push(
-                "no network leads to this machine: it has been disconnected since boot, and \
-                 will not start groups because another machine may be running them. If all \
-                 other machines are off and will stay off: qctl cluster start --alone"
-                    .to_owned(),
-            );
-        }
-        if let Some(found) = cx.node.contradiction() {
-            let node = cx.name_of(found.node);
-            troubles.push(event_text::describe_contradiction(&found, &node));
-        }
-        troubles
+    /// Returns what keeps this node from using the quorum disk or running its groups.
+    pub(crate) fn conditions(&self, cx: &Context) -> Vec<Condition> {
+        let of_disk = |details: DiskDetails| details.about(&cx.seat.disk);
+        let contradiction = cx.node.contradiction();
+        let all = [
+            self.outage.condition(),
+            self.reports.unseen.clone(),
+            self.custody
+                .has_given_up_disks()
+                .then(|| of_disk(DiskDetails::GivenUp)),
+            self.seat_writer.trouble().map(of_disk),
+            cx.node
+                .waits_for_link()
+                .then(|| NodeDetails::NeverConnected.about(&cx.name_of(cx.me))),
+            contradiction
+                .map(|found| of_disk(DiskDetails::contradiction(&found, &cx.name_of(found.node)))),
+        ];
+        all.into_iter().flatten().collect()
     }
 
     pub(super) fn report(&mut self, cx: &Context, report: Report) {
@@ -63,12 +60,14 @@ impl Disks {
                 place.name, place.wwid
             )),
             DiskReport::NotSeen(place, why) => {
-                let text = format!(
-                    "the quorum disk is now {} ({}), but this machine cannot see it: {why}. The \
-                     disk will be used as soon as it appears",
-                    place.name, place.wwid
-                );
-                if reports.unseen.replace(text.clone()).as_ref() == Some(&text) {
+                let (disk, wwid) = (place.name.clone(), place.wwid.clone());
+                let unseen = DiskDetails::NotSeen { disk, wwid, why }.about(place.short_name());
+                let text = unseen.text();
+                if reports
+                    .unseen
+                    .replace(unseen)
+                    .is_some_and(|last| last.text() == text)
+                {
                     return;
                 }
                 event_text::quorum_disk_event(text)

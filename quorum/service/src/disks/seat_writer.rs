@@ -5,6 +5,7 @@
 //! change triggers only one write. Without a retry, the stale seat could name a disk that is gone.
 
 use super::last_set;
+use crate::base::conditions::DiskDetails;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::disks::manager::LastSet;
@@ -63,12 +64,9 @@ impl SeatWriter {
     }
 
     /// Returns the write failure for `status` to show. A successful write clears it.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<DiskDetails> {
         let why = lock(&self.failure).as_ref()?.why.clone();
-        Some(format!(
-            "this node cannot record which quorum disks it uses, and may not find them after a \
-             restart: {why}; check its state folder"
-        ))
+        Some(DiskDetails::NotRecorded { why })
     }
 }
 

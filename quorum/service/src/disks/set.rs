@@ -1,6 +1,6 @@
 //! Describes a set of quorum disks for `status`, `plan` and `cluster check`.
 
-use crate::status::health::{Kind, Problem};
+use crate::base::conditions::{Condition, DiskDetails, Machine};
 use quorum_api::documents;
 use quorum_api::documents::{Plan, SetDisk};
 use quorum_core::placement::Votes;
@@ -62,32 +62,20 @@ pub(crate) fn document_without_owner(set: &DiskSet, votes: &Votes) -> documents:
     document
 }
 
-/// Returns a problem for each unresponsive disk. Such a disk causes no outage, but still needs an
+/// Returns a condition for each unresponsive disk. Such a disk causes no outage, but still needs an
 /// operator's attention.
-pub(crate) fn problems(set: &DiskSet) -> Vec<Problem> {
+pub(crate) fn unresponsive_disks(set: &DiskSet) -> impl Iterator<Item = Condition> {
     let unresponsive = set.all().into_iter().filter(|one| !set.responds(&one.wwid));
-    let text = |place: &DiskPlace| {
-        let name = place.short_name();
-        match (set.is_voter(&place.wwid), set.tolerable_failures()) {
-            (false, _) => format!("the quorum disk {name}, which has no vote, does not respond"),
-            (true, 0) => format!(
-                "the quorum disk {name} does not respond; one more disk failure will stop the cluster"
-            ),
-            (true, more) => {
-                format!(
-                    "the quorum disk {name} does not respond; the cluster can survive the loss of {more} more"
-                )
-            }
-        }
-    };
-    let problem = |place: &DiskPlace| {
-        let hosted = DiskName::parse(&place.name);
-        hosted
-            .as_ref()
-            .map_or(Kind::Other, Kind::of_disk)
-            .with(text(place))
-    };
-    unresponsive.map(problem).collect()
+    unresponsive.map(|place| {
+        let (disk, may_fail) = (place.name.clone(), set.tolerable_failures());
+        let host = DiskName::parse(&disk).as_ref().map(Machine::hosting);
+        let details = if set.is_voter(&place.wwid) {
+            DiskDetails::NotResponding { disk, may_fail }
+        } else {
+            DiskDetails::SpareNotResponding { disk }
+        };
+        details.about(place.short_name()).explained_by(host)
+    })
 }
 
 /// Returns the effect of losing one more disk, if a majority would remain.

@@ -11,6 +11,7 @@
 //! that case.
 
 use crate::base::client::Ask;
+use crate::base::conditions::{Condition, DiskDetails};
 use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::disks::{Disks, driver as disk};
 use quorum_api::admin::Problem;
@@ -48,13 +49,10 @@ pub(super) struct DiskOutage {
 }
 
 impl DiskOutage {
-    pub(super) fn warning(&self) -> Option<String> {
-        let disk = self.seat.as_ref().filter(|_| self.pending.is_none())?;
-        Some(format!(
-            "the quorum disk {} does not respond, and this machine runs without it: nothing \
-             prevents another machine from running the same groups",
-            disk.disk
-        ))
+    pub(super) fn condition(&self) -> Option<Condition> {
+        let seat = self.seat.as_ref().filter(|_| self.pending.is_none())?;
+        let disk = seat.disk.clone();
+        Some(DiskDetails::RunsWithout { disk }.about(&seat.disk))
     }
 }
 
@@ -224,7 +222,8 @@ impl Disks {
         self.open_slot(cx, slot, seat, None)?;
         cx.seat.without_disk = true;
         self.write_seat(cx);
-        let text = self.outage.warning().unwrap_or_default();
+        let condition = self.outage.condition();
+        let text = condition.map(|one| one.text()).unwrap_or_default();
         cx.journal.log_event(event_text::quorum_disk_event(text));
         Ok(())
     }

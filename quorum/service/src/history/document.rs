@@ -10,8 +10,20 @@ use quorum_api::requests::{GetHistory, GroupHistory, History, Outage, OutagePhas
 use quorum_core::history::{Entry, Ledger, Precision, Update};
 use quorum_core::level::Level;
 use quorum_core::views::configured_name;
+use std::collections::BTreeMap;
 
 impl Recorder {
+    /// Returns the wall-clock time at which each group with an ongoing outage went down.
+    pub(crate) fn outage_starts(&self, cx: &Context) -> BTreeMap<String, u64> {
+        let ongoing = self
+            .tracker
+            .all_ongoing(&scene(cx.me, &cx.node))
+            .into_iter();
+        ongoing
+            .map(|(group, entry)| (group, entry.start_ms))
+            .collect()
+    }
+
     pub(crate) fn show(&self, cx: &Context, ask: Ask, request: &GetHistory) {
         let (views, only) = (cx.node.views(), request.group.as_ref());
         if let Err(refusal) = views.cluster.require_level(Level::THREE, "the history") {

@@ -1,5 +1,6 @@
 //! Runs the probes for [`quorum_core::reach`], and describes what the nodes report.
 
+use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::evidence::ProbeThread;
 use crate::base::{Context, event_text};
 use quorum_arbiter::host::now;
@@ -105,37 +106,44 @@ pub(crate) fn fault(state: &NodeState, network: &Network) -> Option<String> {
     }
 }
 
-/// Returns the problems for `status`: one for each network with lost references, and one for each
-/// member that cannot probe.
-pub(crate) fn problems(node: &Node, seen: &Seen) -> Vec<String> {
-    let mut problems = Vec::new();
-    for network in probed_networks(node.views()) {
-        let (name, addresses) = (&network.name, addresses(network));
-        let (mut lost, mut is_reached) = (Vec::new(), false);
+/// Returns a condition for each network with lost references, and for each member that cannot probe.
+pub(crate) fn conditions(node: &Node, seen: &Seen) -> Vec<Condition> {
+    let mut found = Vec::new();
+    for probed in probed_networks(node.views()) {
+        let network = probed.name.clone();
+        let (mut nodes, mut is_reached) = (Vec::new(), false);
         for (member, state) in member_states(node.views(), node.states(), seen) {
-            match Reach::of(state, name) {
+            match Reach::of(state, &network) {
                 Some(Reach::Reached(_)) => is_reached = true,
-                Some(Reach::Lost(_)) => lost.push(member.name.as_str()),
-                Some(Reach::Unprobed(why)) => problems.push(format!(
-                    "{} cannot probe the references of network {name}: {why}",
-                    member.name
-                )),
+                Some(Reach::Lost(_)) => nodes.push(member.name.clone()),
+                Some(Reach::Unprobed(why)) => {
+                    let (network, node) = (network.clone(), member.name.clone());
+                    let details = ClusterDetails::ReferenceUnprobed { network, node, why };
+                    found.push(details.into_condition().unknown());
+                }
                 Some(Reach::Doubtful) | None => {}
             }
         }
-        match (lost.join(", "), is_reached) {
-            (lost, _) if lost.is_empty() => {}
-            (lost, true) => problems.push(format!(
-                "{lost} cannot reach {addresses} on network {name}: check the switch port, the \
-                 VLAN and the routes"
-            )),
-            (_, false) => problems.push(format!(
-                "no node reaches {addresses} on network {name}: repair the reference, or run \
-                 qctl network set {name} reference=ADDRESS"
-            )),
+        if nodes.is_empty() {
+            continue;
         }
+        let references = probed.references.iter().map(ToString::to_string).collect();
+        let details = if is_reached {
+            ClusterDetails::ReferenceLost {
+                network,
+                nodes,
+                references,
+            }
+        } else {
+            ClusterDetails::ReferenceDown {
+                network,
+                nodes,
+                references,
+            }
+        };
+        found.push(details.into_condition());
     }
-    problems
+    found
 }
 
 fn addresses(network: &Network) -> String {

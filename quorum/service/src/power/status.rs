@@ -5,7 +5,7 @@
 
 use crate::base::Context;
 use crate::base::client::Ask;
-use crate::status::health::{Kind, Problem};
+use crate::base::conditions::{Condition, NodeDetails};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{NodePower, PowerDevice};
 use quorum_arbiter::host::now;
@@ -27,12 +27,11 @@ pub(crate) fn gaps(cx: &Context) -> impl Iterator<Item = (Gap, String)> {
     }))
 }
 
-pub(crate) fn problems(views: &Views, seen: &Seen) -> impl Iterator<Item = Problem> {
-    let texts = views
-        .nodes
-        .values()
-        .flat_map(|node| problems_of(node, seen));
-    texts.map(|text| Kind::Other.with(text))
+pub(crate) fn conditions(views: &Views, seen: &Seen) -> impl Iterator<Item = Condition> {
+    views.nodes.values().flat_map(|node| {
+        let faults = faults_of(node, seen).into_iter();
+        faults.map(|details| details.about(&node.name))
+    })
 }
 
 /// Returns a warning and the next step for each method of `node` that has passed no test.
@@ -64,51 +63,42 @@ pub(super) fn obstacle<'a>(node: &str, seen: &'a Seen) -> Option<&'a str> {
         .next()
 }
 
-fn problems_of(node: &Node, seen: &Seen) -> Vec<String> {
-    let Node { name, power, .. } = node;
-    let mut problems = Vec::new();
+fn faults_of(node: &Node, seen: &Seen) -> Vec<NodeDetails> {
+    let (power, mut faults) = (&node.power, Vec::new());
     if power.is_confirmed_off() {
-        problems.push(format!(
-            "{name} is fenced, and rejoins within a minute of being reachable again"
-        ));
-    } else if let Some(why) = obstacle(name, seen) {
-        problems.push(format!(
-            "{name} is not fenced yet: {why}. If you have made sure that it is off: qctl node fence {name} --confirm"
-        ));
+        faults.push(NodeDetails::Fenced);
+    } else if let Some(why) = obstacle(&node.name, seen).map(str::to_owned) {
+        faults.push(NodeDetails::FencingBlocked { why });
     } else if power.request.is_some() {
-        problems.push(format!(
-            "{name} gets no lease while a request to switch it off is open"
-        ));
+        faults.push(NodeDetails::FencingRequested);
     }
-    for (number, method) in (1..).zip(&power.methods) {
-        if power.trusts_method(method) && test_result(power, method) == TestResult::Failed {
-            problems.push(format!(
-                "power method {number} of {name} has failed its test: correct it, then run qctl node fence {name} --test --method {number}"
-            ));
+    for (method, settings) in (1..).zip(&power.methods) {
+        if power.trusts_method(settings) && test_result(power, settings) == TestResult::Failed {
+            faults.push(NodeDetails::PowerTestFailed { method });
         }
-        if method.devices.len() > 1 {
-            let feeds = reporters(seen, &Gap::PowerDevice(method_id(method))).into_keys();
-            problems.extend(feeds.map(|why| {
-                format!("{why} while {name} is running: switch it on, or check its wiring")
+        if settings.devices.len() > 1 {
+            let feeds = reporters(seen, &Gap::PowerDevice(method_id(settings))).into_keys();
+            faults.extend(feeds.map(|why| NodeDetails::PowerFeedOff {
+                method,
+                why: why.to_owned(),
             }));
         }
-        for device in &method.devices {
+        for device in &settings.devices {
             if !power.trusts(device) {
-                problems.push(format!(
-                    "power method {number} of {name} is not trusted, because {} reported \"off\" while {name} was running, may switch another machine, or the machine was replaced: correct it, or run qctl node fence {name} --test",
-                    device.label()
-                ));
+                let device = device.label();
+                faults.push(NodeDetails::PowerUntrusted { method, device });
                 continue;
             }
             for (why, nodes) in reporters(seen, &Gap::PowerDevice(device.id())) {
-                let nodes = nodes.join(", ");
-                problems.push(format!(
-                    "power method {number} of {name} does not work from {nodes}: {why}"
-                ));
+                faults.push(NodeDetails::PowerUnreachable {
+                    method,
+                    nodes: nodes.into_iter().map(str::to_owned).collect(),
+                    why: why.to_owned(),
+                });
             }
         }
     }
-    problems
+    faults
 }
 
 /// Returns the members that report a gap, grouped by their reason.
@@ -144,7 +134,10 @@ fn document(node: &Node, seen: &Seen) -> NodePower {
         stays_off: node.power.stays_off,
         request_open: node.power.request.is_some(),
         confirmed_off: node.power.is_confirmed_off(),
-        problems: problems_of(node, seen),
+        problems: faults_of(node, seen)
+            .iter()
+            .map(|one| one.text(&node.name))
+            .collect(),
         tests: node.power.methods.iter().map(test).collect(),
     })
 }

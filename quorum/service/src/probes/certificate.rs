@@ -2,9 +2,11 @@
 //!
 //! A node reports such a fault as a gap in its state, so that every node shows it.
 
+use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::journal::time_text;
 use crate::probes::validity::Validity;
 use quorum_api::documents::Finding;
+use quorum_core::internal::is_not_served;
 use quorum_core::placement::{Gap, Seen};
 use serde::{Deserialize, Serialize};
 
@@ -82,14 +84,21 @@ fn describe_invalid(validity: Validity, wall_ms: u64) -> Option<String> {
 }
 
 fn describe(node: &str, predicate: &str) -> String {
-    format!("the HTTPS certificate of {node} {predicate}")
+    let why = predicate.to_owned();
+    NodeDetails::Certificate { why }.text(node)
 }
 
-/// Returns a problem for each node that reports a fault.
-pub(crate) fn problems(seen: &Seen) -> impl Iterator<Item = String> {
+/// Returns a condition for each node that reports a fault.
+pub(crate) fn conditions(seen: &Seen) -> impl Iterator<Item = Condition> {
     seen.nodes.iter().filter_map(|(name, node)| {
         let (_, fault) = node.gaps().find(|(gap, _)| *gap == Gap::Certificate)?;
-        Some(describe(name, fault))
+        let why = fault.to_owned();
+        let details = if is_not_served(fault) {
+            NodeDetails::HttpsNotServed { why }
+        } else {
+            NodeDetails::Certificate { why }
+        };
+        Some(details.about(name))
     })
 }
 

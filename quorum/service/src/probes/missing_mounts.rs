@@ -4,8 +4,8 @@
 //! mount without a gate.
 
 use crate::base::Context;
+use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::ProbeThread;
-use crate::status::health::{Kind, Problem};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::fencing::UnfencedStorage;
@@ -80,15 +80,13 @@ fn paths_mounted_by_host(group: &Group) -> Vec<String> {
     declared
 }
 
-pub(crate) fn problems(seen: &Seen) -> impl Iterator<Item = Problem> {
+pub(crate) fn conditions(seen: &Seen) -> impl Iterator<Item = Condition> {
     let members = seen.nodes.iter().filter(|(_, node)| node.member);
     members.flat_map(|(name, node)| {
         node.gaps().filter_map(move |(gap, why)| {
             let Gap::Mount(path) = gap else { return None };
-            Some(Kind::Other.with(format!(
-                "the unfenced storage {path} {why} on {name}; mount it, or correct the group's \
-                 setting unfenced_storage"
-            )))
+            let why = why.to_owned();
+            Some(NodeDetails::MountMissing { path, why }.about(name))
         })
     })
 }

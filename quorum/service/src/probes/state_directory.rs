@@ -3,6 +3,7 @@
 //! Such a node keeps working, but stores neither its replica nor its journal. It reports the fault
 //! as a gap in its state, so that every node shows it.
 
+use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::Probes;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use quorum_core::internal::Probe;
@@ -34,15 +35,12 @@ pub(crate) fn fault(directory: &Path) -> Option<String> {
     Some(format!("{} {why}", directory.display()))
 }
 
-pub(crate) fn describe(node: &str, fault: &str) -> String {
-    format!("{node} cannot store its state: {fault}")
-}
-
-/// Returns a problem for each node that reports a fault.
-pub(crate) fn problems(seen: &Seen) -> impl Iterator<Item = String> {
+/// Returns a condition for each node that reports a fault.
+pub(crate) fn conditions(seen: &Seen) -> impl Iterator<Item = Condition> {
     seen.nodes.iter().filter_map(|(name, node)| {
         let (_, fault) = node.gaps().find(|(gap, _)| *gap == Gap::StateDirectory)?;
-        Some(describe(name, fault))
+        let why = fault.to_owned();
+        Some(NodeDetails::StateDirectory { why }.about(name))
     })
 }
 

@@ -171,7 +171,10 @@ impl MachineFacts {
 fn hash_status_inputs(cx: &Context, disks: &Disks, now: Instant) -> u64 {
     let mut hash = DefaultHasher::new();
     (cx.me, cx.started, cx.journal.last()).hash(&mut hash);
-    (cx.node.copy().position(), disks.problems(cx)).hash(&mut hash);
+    cx.node.copy().position().hash(&mut hash);
+    for condition in disks.conditions(cx) {
+        condition.text().hash(&mut hash);
+    }
     discriminant(&cx.node.role(now)).hash(&mut hash);
     cx.node.lease().runs(now).hash(&mut hash);
     for other in cx.node.others() {

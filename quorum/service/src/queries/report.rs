@@ -5,11 +5,8 @@ use crate::base::journal::time_text;
 use crate::base::peer_query::{PeerQueries, Purpose};
 use crate::base::question::{Question, Replies};
 use crate::base::{Context, clock};
-use crate::disks::Disks;
-use crate::disks::hosting::Hosting;
-use crate::groups::copies::Replication;
 use crate::requests::secrets;
-use crate::status::builder;
+use crate::status::builder::Sources;
 use crate::status::metrics;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::SupportReport;
@@ -44,17 +41,12 @@ pub(crate) fn gather_report(cx: &mut Context, queries: &mut PeerQueries, ask: As
 
 /// Returns a closure that builds this node's part of the support report. Run the closure on another
 /// thread.
-pub(crate) fn own_report_builder(
-    cx: &Context,
-    copies: &Replication,
-    disks: &Disks,
-    hosting: &Hosting,
-) -> impl FnOnce() -> Value + Send + use<> {
-    let now = clock();
+pub(crate) fn own_report_builder(sources: Sources<'_>) -> impl FnOnce() -> Value + Send + use<> {
+    let (cx, now) = (sources.cx, clock());
     let seat = cx.seat.clone();
     let (status, metrics, times) = (
-        builder::status_builder(cx, copies, disks, hosting, now),
-        metrics::metrics(cx, copies, disks, hosting, now),
+        sources.status(now),
+        metrics::metrics(sources, now),
         cx.times,
     );
     let (mut reader, journal_trouble) = (cx.journal.reader(0), cx.journal.trouble());

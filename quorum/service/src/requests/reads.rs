@@ -2,19 +2,16 @@
 
 use super::secrets;
 use crate::base::client::{Ask, not_found_error};
+use crate::base::conditions::Condition;
 use crate::base::{Context, clock};
-use crate::disks::Disks;
-use crate::disks::hosting::Hosting;
-use crate::groups::copies::Replication;
 use crate::membership::networks;
 use crate::requests::pending::PendingRequests;
 use crate::requests::watches::Watches;
-use crate::status::builder::assessment_builder;
+use crate::status::builder::Sources;
 use crate::status::encoder::StatusEncoder;
-use crate::status::health::Assessment;
-use crate::status::view;
+use crate::status::{listing, view};
 use quorum_api::admin::Problem;
-use quorum_api::documents::{PlanWithFencing, StatusWithHealth};
+use quorum_api::documents::{GroupFacts, Plan, PlanWithFencing, StatusWithHealth};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{
     GetEvents, GetWaiting, PlanNetworkFails, PlanNodeFails, Waits, WatchConfig,
@@ -22,6 +19,7 @@ use quorum_api::requests::{
 use quorum_core::change::code;
 use quorum_core::history::is_history;
 use quorum_core::ids::Position;
+use quorum_core::node::{Node, Now};
 use quorum_core::placement::WhatIf;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,30 +40,27 @@ pub(crate) fn show_waiting(pending: &PendingRequests, ask: Ask) {
     });
 }
 
-pub(crate) fn show_status(
-    cx: &Context,
-    copies: &Replication,
-    disks: &Disks,
-    hosting: &Hosting,
-    ask: Ask,
-) {
-    let (assess, sees_secrets) = (
-        assessment_builder(cx, copies, disks, hosting, clock()),
-        ask.who.is_operator(),
-    );
-    let (node, times, now) = (cx.node.take_snapshot(), cx.times, clock());
+pub(crate) fn show_status(sources: Sources<'_>, ask: Ask) {
+    let (cx, now) = (sources.cx, clock());
+    let (assess, sees_secrets) = (sources.assessment(now), ask.who.is_operator());
+    let (node, times) = (cx.node.take_snapshot(), cx.times);
     ask.reply.answer_with_json(move || {
-        let mut encoder = StatusEncoder::new();
-        let Assessment { status, health, .. } = assess(&mut |mut group| {
+        let (mut encoder, mut group_facts) = (StatusEncoder::new(), BTreeMap::new());
+        let found = assess(&mut |mut group| {
             if !sees_secrets {
-                secrets::hide_in_group(&mut group);
+                secrets::hide_in_group(&mut group.document);
             }
-            encoder.add(&group);
+            encoder.add(&group.document);
+            if group.facts != GroupFacts::default() {
+                group_facts.insert(group.document.name, group.facts);
+            }
         });
-        let health = Some(health);
         let rest = StatusWithHealth::from(Fields::<StatusWithHealth> {
-            status,
-            health,
+            status: found.status,
+            health: Some(found.health),
+            conditions: Some(listing::documents(&found.conditions)),
+            headline: found.headline,
+            group_facts,
             fencing: BTreeMap::new(),
             roll: node
                 .views()
@@ -128,51 +123,68 @@ pub(crate) fn show_events(cx: &Context, ask: Ask, events: &GetEvents) {
     });
 }
 
-pub(crate) fn plan_node_failure(cx: &Context, hosting: &Hosting, ask: Ask) {
-    let scenario = ask.read().and_then(|plan| node_failure_scenario(cx, plan));
-    reply_with_failure_plan(cx, hosting, ask, scenario);
-}
-
-pub(crate) fn plan_network_failure(cx: &Context, hosting: &Hosting, ask: Ask) {
+pub(crate) fn plan_node_failure(sources: Sources<'_>, ask: Ask) {
     let scenario = ask
         .read()
-        .and_then(|plan| network_failure_scenario(cx, plan));
-    reply_with_failure_plan(cx, hosting, ask, scenario);
+        .and_then(|plan| node_failure_scenario(sources.cx, plan));
+    reply_with_failure_plan(sources, ask, scenario);
 }
 
-pub(crate) fn plan_disk_failure(cx: &Context, hosting: &Hosting, ask: Ask) {
-    let set = cx.node.views().cluster.disks.as_ref();
+pub(crate) fn plan_network_failure(sources: Sources<'_>, ask: Ask) {
+    let scenario = ask
+        .read()
+        .and_then(|plan| network_failure_scenario(sources.cx, plan));
+    reply_with_failure_plan(sources, ask, scenario);
+}
+
+pub(crate) fn plan_disk_failure(sources: Sources<'_>, ask: Ask) {
+    let set = sources.cx.node.views().cluster.disks.as_ref();
     if let Some(plan) = set.and_then(crate::disks::plan_for_next_disk_loss) {
-        return ask.reply.answer(plan);
+        return reply_with_plan(sources, ask, |_, _| plan);
     }
     let scenario = ("the quorum disk fails".to_owned(), WhatIf::DiskFails);
-    reply_with_failure_plan(cx, hosting, ask, Ok(scenario));
+    reply_with_failure_plan(sources, ask, Ok(scenario));
 }
 
 /// Replies with the predicted effect of a failure.
 fn reply_with_failure_plan(
-    cx: &Context,
-    hosting: &Hosting,
+    sources: Sources<'_>,
     ask: Ask,
     scenario: Result<(String, WhatIf), Problem>,
 ) {
+    let (times, votes) = (sources.cx.times, sources.hosting.votes(sources.cx));
     match scenario {
-        Ok((text, what)) => {
-            let (node, times, now) = (cx.node.take_snapshot(), cx.times, clock());
-            let votes = hosting.votes(cx);
-            ask.reply.answer_in_background(move || {
-                let plan = view::predict_failover(&node, &times, now, &votes, text, &what);
-                let affected = plan
-                    .groups
-                    .iter()
-                    .filter_map(|fate| node.views().groups.get(&fate.group));
-                let fencing =
-                    crate::status::fencing::documents(&node, &times, now, affected).collect();
-                PlanWithFencing::from(Fields::<PlanWithFencing> { plan, fencing })
-            });
-        }
+        Ok((text, what)) => reply_with_plan(sources, ask, move |node, now| {
+            view::predict_failover(node, &times, now, &votes, text, &what)
+        }),
         Err(problem) => ask.reply.fail(problem),
     }
+}
+
+/// Replies with a prediction, and with the fencing and the conditions that it depends on.
+fn reply_with_plan(
+    sources: Sources<'_>,
+    ask: Ask,
+    predict: impl FnOnce(&Node, Now) -> Plan + Send + 'static,
+) {
+    let (node, times, now) = (sources.cx.node.take_snapshot(), sources.cx.times, clock());
+    let assess = sources.assessment(now);
+    ask.reply.answer_in_background(move || {
+        let plan = predict(&node, now);
+        let affected = plan
+            .groups
+            .iter()
+            .filter_map(|fate| node.views().groups.get(&fate.group));
+        let fencing = crate::status::fencing::documents(&node, &times, now, affected).collect();
+        let mut conditions = assess(&mut drop).conditions;
+        conditions.retain(Condition::is_problem);
+        let conditions = listing::documents(&conditions);
+        PlanWithFencing::from(Fields::<PlanWithFencing> {
+            plan,
+            fencing,
+            conditions,
+        })
+    });
 }
 
 /// Returns the scenario of a node failure, as text and as input for the planner.

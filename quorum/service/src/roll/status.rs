@@ -1,8 +1,8 @@
 //! Builds the status of a roll.
 
 use crate::base::client::Ask;
+use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::{Context, clock, seen_with_owner};
-use crate::status::health::{Kind, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{RollNode, RollState, RollStatus};
 use quorum_core::node::{Node, Now};
@@ -74,8 +74,8 @@ fn summary(turns: &[TurnProgress]) -> String {
     line
 }
 
-/// Returns a problem if the roll has halted.
-pub(crate) fn problem(views: &Views) -> Option<Problem> {
-    let why = views.open_roll()?.halted.as_ref()?;
-    Some(Kind::Other.with(format!("the roll has halted: {why}")))
+/// Returns a condition if the roll has halted.
+pub(crate) fn condition(views: &Views) -> Option<Condition> {
+    let why = views.open_roll()?.halted.clone()?;
+    Some(ClusterDetails::RollHalted { why }.into_condition())
 }

@@ -43,9 +43,7 @@ impl Service {
     fn handler(ask: &Ask) -> Option<Handler> {
         use Handler::{AllNodes, Change, Local, Member, Read};
         Some(match Kind::of(ask.verb == Method::Post, &ask.path)? {
-            Kind::GetStatus => {
-                Read(|s, ask| reads::show_status(&s.cx, &s.copies, &s.disks, &s.hosting, ask))
-            }
+            Kind::GetStatus => Read(|s, ask| reads::show_status(s.sources(), ask)),
             Kind::GetPulse => Read(|s, ask| {
                 s.machine_facts
                     .show_pulse(&mut s.cx, &s.versions, &s.disks, &s.hosting, ask);
@@ -63,18 +61,16 @@ impl Service {
                 Read(|s, ask| check::start_cluster_check(&mut s.cx, &mut s.queries, ask))
             }
             Kind::GetMetrics => Read(|s, ask| {
-                let build = metrics::metrics(&s.cx, &s.copies, &s.disks, &s.hosting, clock());
+                let build = metrics::metrics(s.sources(), clock());
                 metrics::show_metrics(ask, build, s.https.certificate().map(|one| one.served));
             }),
             Kind::GetWaiting => Read(|s, ask| reads::show_waiting(&s.pending, ask)),
             Kind::SeeDisk => {
                 Read(|s, ask| visibility::query_disk_visibility(&mut s.cx, &mut s.queries, ask))
             }
-            Kind::PlanNodeFails => Read(|s, ask| reads::plan_node_failure(&s.cx, &s.hosting, ask)),
-            Kind::PlanNetworkFails => {
-                Read(|s, ask| reads::plan_network_failure(&s.cx, &s.hosting, ask))
-            }
-            Kind::PlanDiskFails => Read(|s, ask| reads::plan_disk_failure(&s.cx, &s.hosting, ask)),
+            Kind::PlanNodeFails => Read(|s, ask| reads::plan_node_failure(s.sources(), ask)),
+            Kind::PlanNetworkFails => Read(|s, ask| reads::plan_network_failure(s.sources(), ask)),
+            Kind::PlanDiskFails => Read(|s, ask| reads::plan_disk_failure(s.sources(), ask)),
             Kind::GetHistory => Read(|s, ask| {
                 ask.parse_and_handle(|ask, request| s.history.show(&s.cx, ask, &request));
             }),

@@ -259,7 +259,7 @@ impl Service {
             Question::Report => question::reply_later(
                 &self.cx,
                 reply_to,
-                report::own_report_builder(&self.cx, &self.copies, &self.disks, &self.hosting),
+                report::own_report_builder(self.sources()),
             ),
             Question::Outages { snapshot } => {
                 self.history.on_snapshot(&self.cx, reply_to.node, &snapshot);
@@ -301,13 +301,9 @@ impl Service {
     pub(super) fn poll_queries(&mut self) {
         for (ask, purpose, outcome) in self.queries.advance(&mut self.cx) {
             match purpose {
-                Purpose::ClusterCheck => check::finish_cluster_check(
-                    &self.cx,
-                    &self.versions,
-                    &self.hosting,
-                    ask,
-                    outcome,
-                ),
+                Purpose::ClusterCheck => {
+                    check::finish_cluster_check(self.sources(), &self.versions, ask, outcome)
+                }
                 Purpose::Preflight(verb, goal) => preflight::finish_preflight(
                     &mut self.cx,
                     &mut self.pending,

@@ -40,8 +40,9 @@ use crate::requests::access;
 use crate::requests::pending::PendingRequests;
 use crate::requests::watches::Watches;
 use crate::status::alarms::AlarmDriver;
-use crate::status::builder::assessment_builder;
+use crate::status::builder::Sources;
 use crate::status::change_events::change_events_after;
+use crate::status::onsets::Onsets;
 use crate::status::{alerts, departures};
 use crate::{history, power};
 use alerts::Alerts;
@@ -101,6 +102,7 @@ pub struct Service {
     disk_health: crate::probes::disk_health::DiskHealth,
     host_rules: crate::probes::host_rules::HostRules,
     alarms: AlarmDriver,
+    onsets: Onsets,
     hosting: Hosting,
     seat_sync: SeatSync,
     queries: PeerQueries,
@@ -272,8 +274,27 @@ impl Service {
             .poll(&mut self.cx, self.resources.adoption.as_ref());
         crate::base::node_faults::poll(&mut self.cx);
         self.alarms.poll(&mut self.cx, &self.hosting, |cx| {
-            assessment_builder(cx, &self.copies, &self.disks, &self.hosting, clock())
+            let sources = Sources {
+                cx,
+                copies: &self.copies,
+                disks: &self.disks,
+                hosting: &self.hosting,
+                history: &self.history,
+                onsets: &self.onsets,
+            };
+            sources.assessment(clock())
         });
+    }
+
+    const fn sources(&self) -> Sources<'_> {
+        Sources {
+            cx: &self.cx,
+            copies: &self.copies,
+            disks: &self.disks,
+            hosting: &self.hosting,
+            history: &self.history,
+            onsets: &self.onsets,
+        }
     }
 
     /// Returns how long the thread may sleep if no event arrives.

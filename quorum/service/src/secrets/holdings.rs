@@ -3,8 +3,8 @@
 use super::store;
 use crate::base::Context;
 use crate::base::client::Ask;
+use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::secrets::{Holdings, SecretValue};
-use crate::status::health::{Kind, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{SecretInfo, SecretList};
 use quorum_arbiter::host::node_files::Places;
@@ -82,24 +82,17 @@ pub(super) fn unfit_groups(cx: &Context) -> BTreeMap<String, String> {
     unfit
 }
 
-/// Returns a status problem for each secret that an online node lacks.
-pub(crate) fn problems(cx: &Context) -> impl Iterator<Item = Problem> {
+/// Returns a condition for each secret that an online node lacks.
+pub(crate) fn conditions(cx: &Context) -> impl Iterator<Item = Condition> {
     let online = recipients(cx).len() + 1;
     SecretId::all_current(cx.node.copy().database()).filter_map(move |id| {
-        let name = id.name();
-        let lacking = nodes_lacking(cx, name);
-        let text = match lacking.len() {
+        let (secret, nodes) = (id.name().to_owned(), nodes_lacking(cx, id.name()));
+        let details = match nodes.len() {
             0 => return None,
-            count if count == online => format!(
-                "no online node has the secret {name}; start a node that has it, or run: \
-                 qctl secret set {name}"
-            ),
-            _ => format!(
-                "the secret {name} is missing on {}; if this persists, run qctl events there",
-                lacking.join(", ")
-            ),
+            count if count == online => ClusterDetails::SecretLost { secret },
+            _ => ClusterDetails::SecretMissing { secret, nodes },
         };
-        Some(Kind::Other.with(text))
+        Some(details.into_condition())
     })
 }
 

@@ -14,7 +14,7 @@ mod holdings;
 mod proposal;
 mod store;
 
-pub(crate) use holdings::{problems, read, show};
+pub(crate) use holdings::{conditions, read, show};
 pub(crate) use proposal::{remove_change, require_level};
 pub(crate) use store::{StoreEvent, erase};
 

@@ -1,51 +1,59 @@
 //! Takes from each part what a status needs, so that another thread can build it.
 
-use crate::base::Context;
+use super::health::Assessment;
+use super::onsets::Onsets;
+use super::view::{self, Evidence, GroupSink};
+use crate::base::{Context, node_faults};
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
 use crate::groups::copies::Replication;
+use crate::history::Recorder;
 use crate::membership::versions;
-use crate::status::health::{Assessment, Kind};
-use crate::status::view;
-use crate::status::view::GroupSink;
 use quorum_api::documents::Status;
 use quorum_core::node::Now;
 
-/// Returns a closure that builds the status, to be run on another thread.
-pub(crate) fn status_builder(
-    cx: &Context,
-    copies: &Replication,
-    disks: &Disks,
-    hosting: &Hosting,
-    now: Now,
-) -> impl FnOnce() -> Status + Send + use<> {
-    let assess = assessment_builder(cx, copies, disks, hosting, now);
-    move || {
-        let mut groups = Vec::new();
-        let status = assess(&mut |group| groups.push(group)).status;
-        Status { groups, ..status }
-    }
+/// The parts of the service that an assessment reads.
+#[derive(Clone, Copy)]
+pub(crate) struct Sources<'a> {
+    pub(crate) cx: &'a Context,
+    pub(crate) copies: &'a Replication,
+    pub(crate) disks: &'a Disks,
+    pub(crate) hosting: &'a Hosting,
+    pub(crate) history: &'a Recorder,
+    pub(crate) onsets: &'a Onsets,
 }
 
-/// Like [`status_builder`], with the verdict on the cluster's health. See [`view::status`].
-pub(crate) fn assessment_builder(
-    cx: &Context,
-    copies: &Replication,
-    disks: &Disks,
-    hosting: &Hosting,
-    now: Now,
-) -> impl FnOnce(GroupSink<'_>) -> Assessment + Send + use<> {
-    let (node, seat) = (cx.node.take_snapshot(), cx.seat.clone());
-    let (proof, votes) = (disks.custody.proof(), hosting.votes(cx));
-    let mut troubles = disks.problems(cx);
-    troubles.extend(versions::version_problems(cx));
-    let mut problems: Vec<_> = troubles
-        .into_iter()
-        .map(|text| Kind::Other.with(text))
-        .collect();
-    problems.extend(crate::base::node_faults::problems(cx));
-    problems.extend(hosting.hosted_disk_problems(cx));
-    problems.extend(copies.copy_problems(cx));
-    problems.extend(crate::secrets::problems(cx));
-    move |on_group| view::status(&node, &seat, now, proof, &votes, problems, on_group)
+impl Sources<'_> {
+    /// Returns a closure that assesses the cluster. Every reader gets its conditions this way.
+    pub(crate) fn assessment(
+        self,
+        now: Now,
+    ) -> impl FnOnce(GroupSink<'_>) -> Assessment + Send + use<> {
+        let cx = self.cx;
+        let mut conditions = self.disks.conditions(cx);
+        conditions.extend(versions::conditions(cx));
+        conditions.extend(node_faults::conditions(cx));
+        conditions.extend(self.hosting.conditions(cx));
+        conditions.extend(self.copies.conditions(cx));
+        conditions.extend(crate::secrets::conditions(cx));
+        let evidence = Evidence {
+            conditions,
+            proof: self.disks.custody.proof(),
+            votes: self.hosting.votes(cx),
+            outage_starts: self.history.outage_starts(cx),
+            onsets: self.onsets.clone(),
+        };
+        let (node, seat) = (cx.node.take_snapshot(), cx.seat.clone());
+        move |on_group| view::assess(&node, &seat, now, evidence, on_group)
+    }
+
+    /// Returns a closure that builds the status with all its groups.
+    pub(crate) fn status(self, now: Now) -> impl FnOnce() -> Status + Send + use<> {
+        let assess = self.assessment(now);
+        move || {
+            let mut groups = Vec::new();
+            let status = assess(&mut |group| groups.push(group.document)).status;
+            Status { groups, ..status }
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Describes each group's fencing method, for the status, for plans and for the cluster check.
 
+use crate::base::conditions::{Condition, GroupDetails};
 use crate::power::status::test_warnings;
 use quorum_api::documents::GroupFencing;
 use quorum_api::extensible::Fields;
@@ -135,13 +136,13 @@ pub(crate) fn shortfall(views: &Views, group: &Group) -> Option<(String, String)
     }
 }
 
-/// Returns a problem for each group that runs without the watchdog or power device it requires.
-pub(super) fn problems(views: &Views) -> impl Iterator<Item = String> {
+/// Returns a condition for each group that runs without the watchdog or power device it requires.
+pub(super) fn conditions(views: &Views) -> impl Iterator<Item = Condition> {
     views.groups.values().filter_map(|group| {
         group
             .fencing_method
             .filter(|method| method.stops_hung_host())?;
-        let (what, next) = shortfall(views, group)?;
-        Some(format!("{} {what}: {next}", group.name))
+        let (why, remedy) = shortfall(views, group)?;
+        Some(GroupDetails::FencingMissing { why, remedy }.about(&group.name))
     })
 }

@@ -1,291 +1,286 @@
-//! Condenses a cluster's problems into a state and a short summary.
+//! Condenses a cluster's conditions into a state, a short summary and a headline.
 //!
-//! One failure causes several problems: a dead node is offline, its quorum disk does not respond,
-//! its copies fall behind, and groups lose their failover target. Each problem therefore has a
-//! [`Kind`] that links it to its machine. No decision here depends on a problem's text.
+//! One failure causes several conditions: a dead node is offline, its quorum disk does not respond,
+//! its copies fall behind, and groups lose their failover target. The summary gives them one line.
 
+use super::listing::{self, Problem};
+use super::nodes::{NodeState, NodeStatus};
+use crate::base::conditions::{Condition, Details, DiskDetails, Machine, NodeDetails};
 use quorum_api::documents::{Health, HealthState, Status};
+use quorum_core::internal::{Kind, Severity};
 use quorum_core::placement::Votes;
-use quorum_net::hosted::{DiskName, HostKind};
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
 
 /// Maximum number of groups that one line names.
 const NAMES_MAX: usize = 3;
 
-/// An entry of [`Status::problems`], with its meaning.
-pub(crate) struct Problem {
-    pub(crate) kind: Kind,
-    pub(crate) text: String,
-}
+const HEADLINE_CHARS_MAX: usize = 100;
 
-#[derive(PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// This node has left the cluster, so the rest of its view is stale.
-    HasLeft,
-    /// This node has no network, so it knows nothing about other machines.
-    Isolated,
-    NoQuorum,
-    NoOwner {
-        groups_continue: bool,
-    },
-    /// A problem of the named node that needs no line of its own while that node is offline.
-    OnNode(String),
-    /// The named witness's disk does not respond.
-    Witness(String),
-    /// The operator has stopped the whole cluster, and with it a group.
-    ClusterStopped,
-    GroupDown(String),
-    /// A running group has no failover target. `lacks_node` is set if a node that is allowed to
-    /// run it is paused or offline.
-    NoTarget {
-        group: String,
-        lacks_node: bool,
-    },
-    Other,
-}
-
-impl Kind {
-    pub(crate) fn with(self, text: impl Into<String>) -> Problem {
-        Problem {
-            kind: self,
-            text: text.into(),
-        }
-    }
-
-    /// Returns the kind for a hosted disk that does not respond.
-    pub(crate) fn of_disk(disk: &DiskName) -> Self {
-        if disk.kind == HostKind::Witness {
-            Self::Witness(disk.host.clone())
-        } else {
-            Self::OnNode(disk.host.clone())
-        }
-    }
-}
-
-/// A status with the conclusions drawn from it.
+/// The set of conditions, and the conclusions drawn from it.
 pub(crate) struct Assessment {
+    /// All conditions, the worst first.
+    pub(crate) conditions: Vec<Condition>,
     /// The status without its list of groups.
     pub(crate) status: Status,
     pub(crate) health: Health,
+    /// The summary's line for the worst condition, shortened if necessary.
+    pub(crate) headline: Option<String>,
     /// Whether the cluster has lost a reserve that it needs to survive the next failure. `None`
     /// without an owner, and for a single node, which never had one.
     pub(crate) is_at_risk: Option<bool>,
-    /// The groups that have the problem [`Kind::GroupDown`].
-    pub(crate) down_groups: BTreeSet<String>,
 }
 
 impl Assessment {
-    pub(crate) fn new(status: Status, problems: &[Problem], votes: &Votes) -> Self {
+    /// Completes `status` with its nodes and problems.
+    pub(super) fn new(
+        mut status: Status,
+        nodes: Vec<NodeStatus>,
+        mut conditions: Vec<Condition>,
+        votes: &Votes,
+    ) -> Self {
+        // A group that was down when this node left may run by now, unless no other node remains.
+        let remains = |one: &NodeStatus| !one.document.leaving && one.state != NodeState::Offline;
+        if conditions.iter().any(|one| one.kind == Kind::HasLeft) && nodes.iter().any(remains) {
+            let doubt = |one: Condition| match one.severity {
+                Severity::Down => one.unknown(),
+                Severity::Degraded | Severity::Warning => one,
+            };
+            conditions = conditions.into_iter().map(doubt).collect();
+        }
+        let problems = listing::problems(&conditions);
+        let worst = conditions
+            .iter()
+            .filter(|one| one.is_problem())
+            .map(|one| one.severity)
+            .max();
         let facts = Facts {
             status: &status,
-            problems,
+            nodes: &nodes,
+            problems: &problems,
         };
-        let mut down_groups = BTreeSet::new();
-        for problem in problems {
-            if let Kind::GroupDown(group) = &problem.kind {
-                down_groups.insert(group.clone());
-            }
-        }
+        let lines = worst.map(|worst| facts.summary(worst)).unwrap_or_default();
+        let is_at_risk = facts.is_at_risk(votes);
+        let state = match worst {
+            None | Some(Severity::Warning) => HealthState::Healthy,
+            Some(Severity::Degraded) => HealthState::Degraded,
+            Some(Severity::Down) => HealthState::Down,
+        };
+        status.healthy = state == HealthState::Healthy;
+        status.problems = problems.into_iter().map(|one| one.text).collect();
+        status.nodes = nodes.into_iter().map(|one| one.document).collect();
+        conditions.sort_by_cached_key(|one| Reverse(one.severity));
+        let first = lines.iter().min_by_key(|(severity, _)| Reverse(*severity));
         Self {
-            down_groups,
-            health: facts.health(),
-            is_at_risk: facts.is_at_risk(votes),
+            headline: first.map(|(_, text)| fit_one_line(text)),
+            health: Health::new(state, lines.into_iter().map(|(_, text)| text).collect()),
+            conditions,
             status,
+            is_at_risk,
         }
     }
 }
+
+/// A line of the summary, with the severity of the worst condition that it stands for.
+type Line = (Severity, String);
 
 struct Facts<'a> {
     status: &'a Status,
-    problems: &'a [Problem],
+    nodes: &'a [NodeStatus],
+    problems: &'a [Problem<'a>],
 }
 
 impl Facts<'_> {
-    fn health(&self) -> Health {
-        if self.problems.is_empty() {
-            return Health::new(HealthState::Healthy, Vec::new());
-        }
-        let is_down = self.problems.iter().any(|problem| {
-            matches!(
-                problem.kind,
-                Kind::NoOwner {
-                    groups_continue: false
-                } | Kind::ClusterStopped
-                    | Kind::GroupDown(_)
-            )
-        });
-        if self.has(&Kind::HasLeft) {
-            return self.health_after_leaving(is_down);
-        }
-        let state = if is_down {
-            HealthState::Down
-        } else {
-            HealthState::Degraded
-        };
-        Health::new(state, self.summary())
-    }
-
-    /// A group that was down when this node left may run by now, unless no other node remains.
-    fn health_after_leaving(&self, was_down: bool) -> Health {
-        let mut lines = self.texts(&Kind::HasLeft);
-        let mut nodes = self.status.nodes.iter();
-        if was_down && nodes.all(|node| node.leaving || node.state == "offline") {
-            lines.push("no other node is known to run the groups".to_owned());
-            return Health::new(HealthState::Down, lines);
-        }
-        Health::new(HealthState::Degraded, lines)
-    }
-
     fn is_at_risk(&self, votes: &Votes) -> Option<bool> {
-        let Status { owner, nodes, .. } = self.status;
-        let owner = owner.as_ref().filter(|_| nodes.len() > 1)?;
-        let is_last_node = nodes.iter().filter(|node| node.state != "offline").count() < 2;
-        let lacks_target = self
-            .problems
+        let owner = self
+            .status
+            .owner
+            .as_ref()
+            .filter(|_| self.nodes.len() > 1)?;
+        let up = self
+            .nodes
             .iter()
-            .any(|one| matches!(one.kind, Kind::NoTarget { .. }));
+            .filter(|node| node.state != NodeState::Offline)
+            .count();
         let lacks_successor = votes
             .quorum_loss_without(owner)
             .is_some_and(|loss| loss.unreached_by.is_some());
-        let is_at_risk = is_last_node
-            || lacks_target
+        let is_at_risk = up < 2
+            || self.first(Kind::NoFailoverTarget).is_some()
             || lacks_successor
             || self.missing_last_votes().next().is_some();
         // A group that is down lacks no failover target, but its risk has not ended.
-        let is_down = |one: &Problem| matches!(one.kind, Kind::GroupDown(_));
-        let is_outage =
-            self.problems.iter().any(is_down) && nodes.iter().any(|node| node.state == "offline");
+        let is_outage = self.first(Kind::GroupDown).is_some() && up < self.nodes.len();
         (is_at_risk || !is_outage).then_some(is_at_risk)
     }
 
-    fn summary(&self) -> Vec<String> {
-        let mut lines = self.texts(&Kind::Isolated);
-        if lines.is_empty() {
-            lines = self.machine_lines();
-        }
-        let (mut down, mut stranded) = (Vec::new(), Vec::new());
-        for Problem { kind, text } in self.problems {
-            match kind {
-                Kind::NoOwner { groups_continue } if self.has(&Kind::NoQuorum) => {
-                    lines.extend(groups_continue.then(|| "running groups continue".to_owned()));
-                }
-                Kind::OnNode(node) if self.is_offline(node) => {}
-                Kind::NoQuorum | Kind::NoOwner { .. } | Kind::OnNode(_) | Kind::Other => {
-                    lines.push(text.clone());
-                }
-                Kind::GroupDown(group) => down.push((group.as_str(), text)),
-                Kind::NoTarget {
-                    group,
-                    lacks_node: false,
-                } => stranded.push(group.as_str()),
-                Kind::NoTarget { .. }
-                | Kind::HasLeft
-                | Kind::Isolated
-                | Kind::Witness(_)
-                | Kind::ClusterStopped => {}
+    fn summary(&self, worst: Severity) -> Vec<Line> {
+        if let Some(left) = self.first(Kind::HasLeft) {
+            let mut lines = vec![(worst, left.text.clone())];
+            if worst == Severity::Down {
+                lines.push((worst, "no other node is known to run the groups".to_owned()));
             }
+            return lines;
         }
-        if self.has(&Kind::ClusterStopped) {
-            lines.insert(0, "the cluster was stopped".to_owned());
+        let stopped = self.first(Kind::ClusterStopped);
+        let mut lines =
+            Vec::from_iter(stopped.map(|_| (worst, "the cluster was stopped".to_owned())));
+        match self
+            .problems
+            .iter()
+            .find(|one| has_lost_all_links(one.condition))
+        {
+            Some(isolated) => lines.push((worst, isolated.text.clone())),
+            None => lines.extend(self.machine_lines()),
         }
-        match down[..] {
-            [] => {}
-            [(_, text)] => lines.push(text.clone()),
-            _ => {
-                let names: Vec<&str> = down.iter().take(NAMES_MAX).map(|one| one.0).collect();
-                let more = if down.len() > NAMES_MAX { ", ..." } else { "" };
-                lines.push(format!(
-                    "{} groups are down ({}{more})",
-                    down.len(),
-                    names.join(", ")
-                ));
-            }
-        }
+        lines.extend(
+            self.problems
+                .iter()
+                .filter_map(|one| self.own_line(one, worst)),
+        );
+        lines.extend(self.down_line().map(|text| (Severity::Down, text)));
         let cause = self
             .status
             .hold
             .as_ref()
             .map_or("", |_| "the cluster is on hold, so ");
-        lines.extend(no_target_line(&stranded).map(|line| format!("{cause}{line}")));
+        let stranded = self.no_target_line(Option::is_none);
+        lines.extend(stranded.map(|text| (Severity::Degraded, format!("{cause}{text}"))));
         lines
+    }
+
+    /// Returns the line of a problem that no other line stands for.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "a new kind gets a line of its own"
+    )]
+    fn own_line(&self, problem: &Problem<'_>, worst: Severity) -> Option<Line> {
+        let Problem { condition, text } = problem;
+        match condition.kind {
+            Kind::ClusterStopped | Kind::GroupDown | Kind::NoFailoverTarget => None,
+            Kind::NoOwner if self.first(Kind::NoQuorum).is_some() => (condition.severity
+                < Severity::Down)
+                .then(|| (condition.severity, "running groups continue".to_owned())),
+            _ if has_lost_all_links(condition) || self.is_explained(condition) => None,
+            // These are the cause of any outage that accompanies them.
+            Kind::NoQuorum | Kind::Isolated => Some((worst, text.clone())),
+            _ => Some((condition.severity, text.clone())),
+        }
     }
 
     /// Returns a line for each missing machine. The consequences join the line of a single machine,
     /// and follow those of several.
-    fn machine_lines(&self) -> Vec<String> {
-        let (mut witnesses, mut stranded) = (Vec::new(), Vec::new());
-        for Problem { kind, .. } in self.problems {
-            if let Kind::Witness(name) = kind
-                && !witnesses.contains(&name)
-            {
-                witnesses.push(name);
-            } else if let Kind::NoTarget {
-                group,
-                lacks_node: true,
-            } = kind
-            {
-                stranded.push(group.as_str());
+    fn machine_lines(&self) -> Vec<Line> {
+        let offline = self.of_kind(Kind::NodeOffline);
+        let mut lines = Vec::from_iter(offline.map(|one| (Severity::Degraded, one.text.clone())));
+        for problem in self.problems {
+            if let Some(Machine::Witness(name)) = &problem.condition.machine {
+                let line = (
+                    Severity::Degraded,
+                    format!("the witness {name} does not respond"),
+                );
+                if !lines.contains(&line) {
+                    lines.push(line);
+                }
             }
         }
-        let (mut lines, mut planned) = (Vec::new(), Vec::new());
-        for node in &self.status.nodes {
-            let name = &node.name;
-            match (node.state.as_str(), node.leaving) {
-                ("offline", false) => lines.push(format!("{name} is offline")),
-                ("offline", true) => planned.push(format!("{name} has left the cluster")),
-                (_, true) => planned.push(format!("{name} is leaving")),
-                ("paused", _) => planned.push(format!("{name} is paused")),
-                _ => {}
-            }
+        for NodeStatus { document, state } in self.nodes {
+            let planned = match (state, document.leaving) {
+                (NodeState::Offline, true) => "has left the cluster",
+                (_, true) => "is leaving",
+                (NodeState::Paused, false) => "is paused",
+                (_, false) => continue,
+            };
+            lines.push((Severity::Warning, format!("{} {planned}", document.name)));
         }
-        lines.extend(
-            witnesses
-                .iter()
-                .map(|name| format!("the witness {name} does not respond")),
-        );
-        lines.extend(planned);
 
         let mut effects = Vec::new();
-        let mut hosts = self.missing_last_votes().filter_map(DiskName::parse);
-        if hosts.any(|disk| disk.kind == HostKind::Witness || self.is_offline(&disk.host)) {
+        if self.missing_last_votes().any(|one| self.is_explained(one)) {
             effects.push("one more failure stops the cluster".to_owned());
         }
-        effects.extend(no_target_line(&stranded));
+        effects.extend(self.no_target_line(Option::is_some));
         match &mut lines[..] {
-            [line] if !effects.is_empty() => *line += &format!(", so {}", effects.join(" and ")),
-            _ => lines.extend(effects),
+            [line] if !effects.is_empty() => {
+                *line = (
+                    Severity::Degraded,
+                    format!("{}, so {}", line.1, effects.join(" and ")),
+                );
+            }
+            _ => lines.extend(effects.into_iter().map(|text| (Severity::Degraded, text))),
         }
         lines
     }
 
+    fn down_line(&self) -> Option<String> {
+        let count = self.of_kind(Kind::GroupDown).count();
+        if count < 2 {
+            return self.first(Kind::GroupDown).map(|one| one.text.clone());
+        }
+        let named = self.of_kind(Kind::GroupDown).take(NAMES_MAX);
+        let names = Vec::from_iter(named.map(|one| one.condition.subject.name())).join(", ");
+        let more = if count > NAMES_MAX { ", ..." } else { "" };
+        Some(format!("{count} groups are down ({names}{more})"))
+    }
+
+    /// Describes the groups without a failover target, selected by the machine that they miss.
+    fn no_target_line(&self, is_selected: fn(&Option<Machine>) -> bool) -> Option<String> {
+        let mut groups = self
+            .of_kind(Kind::NoFailoverTarget)
+            .filter(|one| is_selected(&one.condition.machine));
+        let first = groups.next()?.condition.subject.name();
+        Some(match groups.count() {
+            0 => format!("{first} has no failover target"),
+            others => format!("{} groups have no failover target", others + 1),
+        })
+    }
+
     /// Returns the voting disks that do not respond, if the quorum cannot lose another one.
-    fn missing_last_votes(&self) -> impl Iterator<Item = &str> {
-        let sets = self.status.disks.iter();
-        sets.filter(|set| set.may_fail == 0 && self.status.owner.is_some())
-            .flat_map(|set| &set.list)
-            .filter(|disk| disk.counts && disk.state == "not-responding")
-            .map(|disk| disk.disk.as_str())
+    fn missing_last_votes(&self) -> impl Iterator<Item = &Condition> {
+        let all = self.problems.iter().map(|one| one.condition);
+        all.filter(|one| {
+            matches!(
+                one.details,
+                Details::Disk(DiskDetails::NotResponding { may_fail: 0, .. })
+            )
+        })
     }
 
-    fn is_offline(&self, name: &str) -> bool {
-        let mut nodes = self.status.nodes.iter();
-        nodes.any(|node| node.name == name && node.state == "offline")
+    /// Returns whether the machine behind the condition is missing.
+    fn is_explained(&self, condition: &Condition) -> bool {
+        match &condition.machine {
+            None => false,
+            Some(Machine::Witness(_)) => true,
+            Some(Machine::Node(name)) => {
+                let mut nodes = self.nodes.iter();
+                nodes.any(|node| node.state == NodeState::Offline && node.document.name == *name)
+            }
+        }
     }
 
-    fn has(&self, kind: &Kind) -> bool {
-        self.problems.iter().any(|problem| problem.kind == *kind)
+    fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Problem<'_>> {
+        self.problems
+            .iter()
+            .filter(move |one| one.condition.kind == kind)
     }
 
-    fn texts(&self, kind: &Kind) -> Vec<String> {
-        let found = self.problems.iter().filter(|problem| problem.kind == *kind);
-        found.map(|problem| problem.text.clone()).collect()
+    fn first(&self, kind: Kind) -> Option<&Problem<'_>> {
+        self.of_kind(kind).next()
     }
 }
 
-fn no_target_line(groups: &[&str]) -> Option<String> {
-    match groups {
-        [] => None,
-        [group] => Some(format!("{group} has no failover target")),
-        _ => Some(format!("{} groups have no failover target", groups.len())),
+const fn has_lost_all_links(condition: &Condition) -> bool {
+    matches!(condition.details, Details::Node(NodeDetails::Isolated))
+}
+
+/// Cuts a text at its first line break, or after the last word that fits.
+fn fit_one_line(text: &str) -> String {
+    const ELLIPSIS: &str = " ...";
+    let line = text.lines().next().unwrap_or_default();
+    if line.chars().count() <= HEADLINE_CHARS_MAX {
+        return line.to_owned();
     }
+    let start = String::from_iter(line.chars().take(HEADLINE_CHARS_MAX - ELLIPSIS.len()));
+    let words = start
+        .rsplit_once(' ')
+        .map_or(start.as_str(), |(words, _)| words);
+    format!("{words}{ELLIPSIS}")
 }

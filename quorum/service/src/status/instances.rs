@@ -1,9 +1,10 @@
 //! Sums up the instances of each parent. A group is down only if none of its instances serves.
 
-use super::health::{Kind, Problem};
-use super::view::{has_lost_all_services, online_group_fault};
-use quorum_api::documents::{Group as GroupDocument, ParentGroup};
+use super::resources::Resources;
+use crate::base::conditions::{Condition, GroupDetails};
+use quorum_api::documents::ParentGroup;
 use quorum_api::extensible::Fields;
+use quorum_core::internal::Kind;
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::{State, state_of};
 use quorum_core::views::{Group, Instances, Views, configured_name};
@@ -38,7 +39,7 @@ pub(crate) fn summary(node: &Node, parent: &Group, states: &[(&Group, State)]) -
         .filter(|(one, state)| one.wanted && !one.deleting && *state != State::Stopped);
     for (one, state) in wanted.clone() {
         let is_online = matches!(state, State::Online(_));
-        let has_fault = is_online && online_group_fault(node, one).is_some();
+        let has_fault = is_online && Resources::of(node, one).failures().next().is_some();
         let has_failed = has_fault || one.failed.is_some();
         let is_away = one.held || matches!(state, State::Absent(..) | State::Nowhere);
         let update = one.update;
@@ -92,69 +93,46 @@ pub(crate) fn summary(node: &Node, parent: &Group, states: &[(&Group, State)]) -
     })
 }
 
-/// Replaces the verdicts on single instances by verdicts on their parents.
-pub(super) fn reassess(
+/// Adds the conditions of the parents, given how many instances of each serve clients. An instance
+/// needs no failover target while another one serves.
+pub(super) fn assess_parents(
     node: &Node,
     now: Now,
-    serving: &ServingCounts<'_>,
-    problems: &mut Vec<Problem>,
+    serving: &BTreeMap<&str, usize>,
+    conditions: &mut Vec<Condition>,
 ) {
     let views = node.views();
-    let count = |name: &str| serving.0.get(configured_name(name)).copied().unwrap_or(0);
-    problems.retain(|one| !matches!(&one.kind, Kind::NoTarget { group, .. } if count(group) > 1));
-    for problem in &mut *problems {
-        if let Kind::GroupDown(name) = &problem.kind
-            && let Some(instance) = views.groups.get(name).filter(|one| one.instances.is_some())
-        {
-            let host = instance.bound_node().or(instance.node());
-            problem.kind = host.map_or(Kind::Other, |host| Kind::OnNode(host.to_owned()));
-        }
-    }
+    let count = |name: &str| serving.get(configured_name(name)).copied().unwrap_or(0);
+    conditions.retain(|one| one.kind != Kind::NoFailoverTarget || count(one.subject.name()) < 2);
     let running = views
         .parents
         .values()
         .filter(|one| one.wanted && count(&one.name) > 0);
-    problems.extend(running.filter_map(|parent| stopped_requirement(views, parent)));
-    for (name, parent) in documents(node, now) {
-        let has_reserve = count(&name) > 1 || views.instances_of(&name).count() == 1;
-        let kind = if !parent.wanted {
+    conditions.extend(running.filter_map(|parent| stopped_requirement(views, parent)));
+    for (name, parent) in &views.parents {
+        let found = summary(node, parent, &states(node, now, parent));
+        let has_reserve = count(name) > 1 || views.instances_of(name).count() == 1;
+        let state = found.why;
+        let details = if !found.wanted {
             continue;
-        } else if count(&name) == 0 {
-            Kind::GroupDown(name.clone())
-        } else if parent.halted_by.is_some()
-            || !has_reserve && parent.instances == Instances::All.to_string()
-        {
-            Kind::Other
+        } else if count(name) == 0 {
+            GroupDetails::Down { state }
+        } else if let Some(instance) = found.halted_by {
+            GroupDetails::UpdateHalted { state, instance }
+        } else if !has_reserve && parent.instances == Some(Instances::All) {
+            GroupDetails::LastInstance { state }
         } else {
             continue;
         };
-        problems.push(kind.with(format!("{name} {}", parent.why)));
+        conditions.push(details.about(name));
     }
 }
 
-/// Returns a problem if no instance of `parent` could start again, because a group that it needs is
-/// stopped. A needed group that has failed is a problem of its own.
-fn stopped_requirement(views: &Views, parent: &Group) -> Option<Problem> {
+/// Returns a condition if no instance of `parent` could start again, because a group that it needs is
+/// stopped. A needed group that has failed has a condition of its own.
+fn stopped_requirement(views: &Views, parent: &Group) -> Option<Condition> {
     let mut needed = parent.needs.iter().chain(&parent.restart_with);
     let stopped = needed.find(|name| !views.members_of(name).any(|one| one.wanted))?;
-    let name = &parent.name;
-    Some(Kind::Other.with(format!(
-        "{name} could not start again, because {stopped} is stopped"
-    )))
-}
-
-/// How many instances of each parent serve clients.
-#[derive(Default)]
-pub(super) struct ServingCounts<'a>(BTreeMap<&'a str, usize>);
-
-impl<'a> ServingCounts<'a> {
-    pub(super) fn add(&mut self, views: &'a Views, group: &GroupDocument) {
-        if group.state == "online"
-            && let Some(settings) = views.groups.get(&group.name)
-            && let Some(parent) = settings.parent()
-            && !has_lost_all_services(settings, group)
-        {
-            *self.0.entry(parent).or_default() += 1;
-        }
-    }
+    let requirement = stopped.clone();
+    Some(GroupDetails::RequirementStopped { requirement }.about(&parent.name))
 }

@@ -3,17 +3,15 @@
 
 pub(crate) use quorum_api::documents::Metrics;
 
-use crate::base::Context;
 use crate::base::client::Ask;
-use crate::disks::Disks;
-use crate::disks::hosting::Hosting;
-use crate::groups::copies::Replication;
 use crate::probes::validity::Validity;
-use crate::status::builder;
+use crate::status::builder::Sources;
+use crate::status::groups::GroupStatus;
 use crate::status::health::Assessment;
-use quorum_api::documents::{DiskMetrics, Group, GroupMetrics, Node, NodeMetrics, Status};
+use quorum_api::documents::{DiskMetrics, GroupMetrics, Node, NodeMetrics, Status};
 use quorum_api::extensible::Fields;
 use quorum_api::prometheus;
+use quorum_core::membership::Role;
 use quorum_core::node::Now;
 use quorum_core::views::DiskSet;
 use quorum_net::hosted::DiskName;
@@ -40,17 +38,12 @@ pub(crate) fn show_metrics(
 }
 
 /// Returns a closure that computes the metrics on any thread.
-pub(crate) fn metrics(
-    cx: &Context,
-    copies: &Replication,
-    disks: &Disks,
-    hosting: &Hosting,
-    now: Now,
-) -> impl FnOnce() -> Metrics + Send + use<> {
-    let (assess, lease) = (
-        builder::assessment_builder(cx, copies, disks, hosting, now),
-        cx.node.lease(),
-    );
+pub(crate) fn metrics(sources: Sources<'_>, now: Now) -> impl FnOnce() -> Metrics + Send + use<> {
+    let Sources {
+        cx, copies, disks, ..
+    } = sources;
+    let is_owner = matches!(cx.node.role(now.at), Role::Owner { .. });
+    let (assess, lease) = (sources.assessment(now), cx.node.lease());
     let (proof, disk_round) = (disks.custody.proof(), disks.slowest_round());
     let copies = copies.data_copies(cx);
     let set = cx.node.views().cluster.disks.clone();
@@ -59,12 +52,11 @@ pub(crate) fn metrics(
         let Assessment {
             status,
             health,
-            down_groups,
+            conditions,
             ..
         } = assess(&mut |group| by_group.push(group_metrics(&group)));
         let mut groups = BTreeMap::new();
-        for group in &mut by_group {
-            group.down |= down_groups.contains(&group.name);
+        for group in &by_group {
             *groups.entry(group.state.clone()).or_default() += 1;
         }
         let left = lease.runs_until.saturating_since(now.at);
@@ -76,8 +68,9 @@ pub(crate) fn metrics(
             by_disk: disk_metrics(&status, set.as_ref()),
             disks_may_fail: status.disks.map_or(0, |set| set.may_fail as u64),
             certificate_expiry: None,
+            conditions: BTreeMap::new(),
             quorate: status.owner.is_some(),
-            owner: status.role == "owner",
+            owner: is_owner,
             cluster: status.cluster,
             node: status.seen_by,
             proof_age: proof.map(|at| now.at.saturating_since(at).as_secs_f64()),
@@ -87,6 +80,12 @@ pub(crate) fn metrics(
             groups,
             copies,
         });
+        for one in conditions.iter().filter(|one| one.is_problem()) {
+            *metrics
+                .conditions
+                .entry(one.kind.name().to_owned())
+                .or_default() += 1;
+        }
         for node in status.nodes {
             *metrics.nodes.entry(node.state).or_default() += 1;
         }
@@ -102,20 +101,17 @@ fn node_metrics(node: &Node) -> NodeMetrics {
     })
 }
 
-fn group_metrics(group: &Group) -> GroupMetrics {
-    let failed = group
-        .resources
-        .values()
-        .filter(|one| super::view::has_failed(one));
+fn group_metrics(status: &GroupStatus) -> GroupMetrics {
+    let group = &status.document;
     GroupMetrics::from(Fields::<GroupMetrics> {
         name: group.name.clone(),
         state: group.state.clone(),
         node: group.node.clone(),
         wanted: group.wanted,
-        down: group.wanted && group.state != "online",
+        down: group.wanted && !status.is_serving,
         held: group.held,
         can_fail_over: group.next.is_some(),
-        failed_resources: failed.count() as u64,
+        failed_resources: status.failed_resources as u64,
     })
 }
 

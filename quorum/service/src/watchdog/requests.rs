@@ -2,6 +2,7 @@
 
 use crate::base::Context;
 use crate::base::changes::{Goal, ParsedChange};
+use crate::base::conditions::{Condition, NodeDetails};
 use crate::disks::hosting::Hosting;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
@@ -99,14 +100,17 @@ fn describe(node: &str, watchdog: &Watchdog) -> String {
              takes {:.1} s longer",
             wait.as_secs_f64()
         ),
-        Err(why) if watchdog.check.is_none() => {
-            format!("the watchdog of {node} is not used: {why}")
-        }
-        Err(why) => format!(
-            "the watchdog of {node} is not used: {why}; {}",
-            watchdog.remedy(node)
-        ),
+        Err(why) => unusable(node, watchdog, why).text(node),
     }
+}
+
+fn unusable(node: &str, watchdog: &Watchdog, why: &str) -> NodeDetails {
+    let why = why.to_owned();
+    if watchdog.check.is_none() {
+        return NodeDetails::WatchdogUnchecked { why };
+    }
+    let remedy = watchdog.remedy(node);
+    NodeDetails::WatchdogUnusable { why, remedy }
 }
 
 fn all(views: &Views) -> impl Iterator<Item = (&String, &Watchdog)> {
@@ -114,11 +118,14 @@ fn all(views: &Views) -> impl Iterator<Item = (&String, &Watchdog)> {
     nodes.filter_map(|node| Some((&node.name, node.watchdog.as_ref()?)))
 }
 
-/// Returns a problem for each watchdog that is set but protects nothing, or is being tested.
-pub(crate) fn problems(views: &Views) -> impl Iterator<Item = String> {
-    all(views).filter_map(|(node, watchdog)| match watchdog.pending_test {
-        Some(_) => Some(format!("{node} is being reset to test its watchdog")),
-        None => watchdog.wait().is_err().then(|| describe(node, watchdog)),
+/// Returns a condition for each watchdog that is set but protects nothing, or is being tested.
+pub(crate) fn conditions(views: &Views) -> impl Iterator<Item = Condition> {
+    all(views).filter_map(|(node, watchdog)| {
+        let details = match watchdog.pending_test {
+            Some(_) => NodeDetails::WatchdogInTest,
+            None => unusable(node, watchdog, watchdog.wait().err()?),
+        };
+        Some(details.about(node))
     })
 }
 

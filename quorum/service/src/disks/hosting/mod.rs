@@ -18,9 +18,9 @@ pub(crate) mod stopping;
 pub(crate) mod votes;
 pub(crate) mod witnesses;
 
+use crate::base::conditions::{Condition, DiskDetails, Machine};
 use crate::base::journal::Journal;
 use crate::base::{Context, ServeError};
-use crate::status::health::{Kind, Problem};
 use hosts::Hosts;
 use own_disk::OwnDisk;
 use quorum_api::documents::MachineVersion;
@@ -228,8 +228,8 @@ impl Hosting {
         );
     }
 
-    /// Returns a problem for each disk that does not respond although its machine should be up.
-    pub(crate) fn hosted_disk_problems(&self, cx: &Context) -> Vec<Problem> {
+    /// Returns a condition for each disk that does not respond although its machine should be up.
+    pub(crate) fn conditions(&self, cx: &Context) -> Vec<Condition> {
         if !self.is_in_use || !cx.node.uses_disk() {
             return Vec::new();
         }
@@ -240,9 +240,10 @@ impl Hosting {
         let expected = expected.filter(|one| one.node.is_none_or(|node| up.contains(&node)));
         let troubles = expected.filter_map(|one| {
             let why = (self.probes).failure(one.disk.fingerprint, UNRESPONSIVE_AFTER)?;
-            let machine = one.disk.machine();
-            let text = format!("the quorum disk of {machine} does not respond: {why}");
-            Some(Kind::of_disk(&one.disk).with(text))
+            let (disk, host) = (one.disk.to_string(), one.disk.machine());
+            let name = disk.split('@').next()?.to_owned();
+            let condition = DiskDetails::HostNotResponding { disk, host, why }.about(&name);
+            Some(condition.explained_by(Some(Machine::hosting(&one.disk))))
         });
         troubles.collect()
     }

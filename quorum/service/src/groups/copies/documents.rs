@@ -1,18 +1,33 @@
 //! The copies of replicated groups, for `qctl status`.
 
+use crate::base::conditions::{Condition, GroupDetails, Machine};
 use crate::base::journal::time_text;
 use crate::base::{Context, clock};
 use crate::groups::copies::Replication;
-use crate::status::health::{Kind, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::DataCopy;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Node};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CopyState {
+    Current,
+    CatchingUp,
+    Stale,
+    Unknown,
+}
+
 impl Replication {
     /// Each copy of each replicated group.
     pub(crate) fn data_copies(&self, cx: &Context) -> Vec<DataCopy> {
+        self.copies_with_states(cx)
+            .into_iter()
+            .map(|(copy, _)| copy)
+            .collect()
+    }
+
+    fn copies_with_states(&self, cx: &Context) -> Vec<(DataCopy, CopyState)> {
         let views = cx.node.views();
         let groups = self
             .replicated
@@ -27,7 +42,7 @@ impl Replication {
         groups.flat_map(of_group).collect()
     }
 
-    fn data_copy(&self, cx: &Context, group: &Group, node: &Node) -> DataCopy {
+    fn data_copy(&self, cx: &Context, group: &Group, node: &Node) -> (DataCopy, CopyState) {
         let is_reachable =
             |other: quorum_core::membership::PeerView| other.node == node.number && other.heard;
         let is_reachable = node.number == cx.me || cx.node.others().any(is_reachable);
@@ -40,15 +55,14 @@ impl Replication {
         let is_flawed = report.flaw.is_some() && report.doing.is_none();
         let is_named = record.is_some_and(|record| record.is_current_on(&node.name));
         let state = match record.filter(|_| !is_doubted) {
-            None => "unknown",
-            Some(_) if is_flawed => "stale",
-            Some(_) if is_named && !report.is_partial => "current",
-            Some(_) if is_busy && report.trouble.is_none() => "catching-up",
-            Some(_) => "stale",
+            None => CopyState::Unknown,
+            Some(_) if is_flawed => CopyState::Stale,
+            Some(_) if is_named && !report.is_partial => CopyState::Current,
+            Some(_) if is_busy && report.trouble.is_none() => CopyState::CatchingUp,
+            Some(_) => CopyState::Stale,
         };
-        let mut stale = record.iter().flat_map(|record| &record.stale);
-        let since = stale.find(|one| one.node == node.name).map(|one| one.at_ms);
-        let lacks = report.is_partial && state == "stale";
+        let since = stale_since(group, &node.name);
+        let lacks = report.is_partial && state == CopyState::Stale;
         let lacks = lacks.then(|| "the copy is empty or incomplete".to_owned());
         let doubt = is_doubted.then(|| "the cluster's log was recovered".to_owned());
         let offline = (!is_reachable).then(|| format!("{} is offline", node.name));
@@ -63,10 +77,16 @@ impl Replication {
         let trouble = report.trouble.as_ref().filter(|_| is_named);
         let mut faults: Vec<String> = trouble.into_iter().cloned().chain(report.faults).collect();
         let is_standby = report.leads.is_none() && leader.is_some_and(|one| one.leads.is_some());
-        if report.is_unchecked && is_standby && state == "current" {
+        if report.is_unchecked && is_standby && state == CopyState::Current {
             faults.push("is still checking whether it can serve".to_owned());
         }
-        DataCopy::from(Fields::<DataCopy> {
+        let word = match state {
+            CopyState::Current => "current",
+            CopyState::CatchingUp => "catching-up",
+            CopyState::Stale => "stale",
+            CopyState::Unknown => "unknown",
+        };
+        let copy = DataCopy::from(Fields::<DataCopy> {
             lag_bytes: leader.and_then(|leader| leader.lags.get(&node.name).copied()),
             timeline: report.timeline,
             asynchronous: group.replication.is_asynchronous(&node.name) && !is_named,
@@ -74,7 +94,7 @@ impl Replication {
             warnings,
             group: group.name.clone(),
             node: node.name.clone(),
-            state: state.to_owned(),
+            state: word.to_owned(),
             primary: report.leads.is_some() && group.node() == Some(&node.name),
             stale_since: since.map(time_text),
             stale_ms: since.map(|since| clock().clock.wall_ms.saturating_sub(since)),
@@ -86,36 +106,40 @@ impl Replication {
                 .or(report.flaw)
                 .or(doubt)
                 .or(lacks),
-        })
+        });
+        (copy, state)
     }
 
-    /// Returns a problem for each copy that a failover could not use, and for each fault.
-    pub(crate) fn copy_problems(&self, cx: &Context) -> Vec<Problem> {
-        let views = cx.node.views();
-        let is_needed = |copy: &DataCopy| {
-            let runs = views
-                .groups
-                .get(&copy.group)
-                .is_some_and(|group| group.wanted);
+    /// Returns a condition for each copy that a failover could not use, and for each fault.
+    pub(crate) fn conditions(&self, cx: &Context) -> Vec<Condition> {
+        let (views, mut found) = (cx.node.views(), Vec::new());
+        for (copy, state) in self.copies_with_states(cx) {
             let has_left = views.nodes.get(&copy.node).is_some_and(|node| node.leaving);
-            runs && !has_left
-        };
-        let mut problems = Vec::new();
-        for copy in self.data_copies(cx).into_iter().filter(is_needed) {
-            let DataCopy { group, node, .. } = &copy;
-            let on_node = |text: String| Kind::OnNode(node.clone()).with(text);
-            let follows = copy.state == "catching-up" && copy.lag_bytes.is_some();
-            if copy.asynchronous && !follows {
-                problems.push(on_node(format!(
-                    "the asynchronous copy of {group} on {node} is not replicating"
-                )));
-            } else if !copy.asynchronous && copy.state != "current" {
-                problems.push(on_node(format!("{group} has no current copy on {node}")));
+            let group = views.groups.get(&copy.group);
+            let Some(group) = group.filter(|group| group.wanted && !has_left) else {
+                continue;
+            };
+            let node = || copy.node.clone();
+            let of_copy = |details: GroupDetails| {
+                details
+                    .about(&group.name)
+                    .explained_by(Some(Machine::Node(node())))
+            };
+            if copy.asynchronous {
+                let follows = state == CopyState::CatchingUp && copy.lag_bytes.is_some();
+                found.extend(
+                    (!follows).then(|| of_copy(GroupDetails::CopyNotReplicating { node: node() })),
+                );
+            } else if state == CopyState::Unknown {
+                found.push(of_copy(GroupDetails::CopyStale { node: node() }).unknown());
+            } else if state != CopyState::Current {
+                let since = stale_since(group, &copy.node);
+                found.push(of_copy(GroupDetails::CopyStale { node: node() }).since(since));
             }
-            let fault = |fault| format!("{group} on {node}: {fault}");
-            problems.extend(copy.faults.iter().map(fault).map(on_node));
+            let faults = copy.faults.into_iter();
+            found.extend(faults.map(|why| of_copy(GroupDetails::CopyFault { node: node(), why })));
         }
-        problems
+        found
     }
 }
 
@@ -134,4 +158,9 @@ fn missing_protection(cx: &Context, group: &Group) -> Option<String> {
             started server, until you run: qctl cluster upgrade"
             .to_owned(),
     })
+}
+
+fn stale_since(group: &Group, node: &str) -> Option<u64> {
+    let mut stale = group.copies.as_ref()?.stale.iter();
+    stale.find(|one| one.node == node).map(|one| one.at_ms)
 }

@@ -17,11 +17,12 @@ pub(crate) use following::Guests;
 pub(crate) use watch::Report;
 
 use crate::base::Context;
+use crate::base::conditions::{Condition, GroupDetails};
 use crate::base::event_text::new_event;
 use quorum_api::documents::{Resource, Room};
 use quorum_api::extensible::Fields;
 use quorum_core::guest::Notice;
-use quorum_core::guest::internal::unreported_guests;
+use quorum_core::guest::internal::{missing_from, sighted_guests};
 use quorum_core::level::Level;
 use quorum_core::migration::{Stage, Step, group_of_side, source_side};
 use quorum_core::node::Node;
@@ -96,23 +97,38 @@ pub(crate) fn migration_status(node: &Node, group: &Group) -> Option<String> {
     Some(format!(", and is moving live to {}: {how}", open.to))
 }
 
-/// Returns the nodes' guest notices that are serious enough to make the cluster unhealthy.
-pub(crate) fn problems(node: &Node, seen: &Seen) -> Vec<String> {
-    let groups = node.views().groups_in(Subset::WithGuest);
-    let can_adopt = node.views().cluster.has_level(Level::FOUR);
-    let problems = groups.flat_map(|group| {
-        let name = &group.name;
-        let mut texts = Vec::new();
-        for (_, text) in seen.notices(Notice::Foreign, name) {
-            let offer = can_adopt.then(|| format!(". To keep it: qctl group adopt {name}"));
-            texts.push(format!("{name}: {text}{}", offer.unwrap_or_default()));
+/// Returns the guest notices that make the cluster unhealthy, and the guests that no node reports.
+pub(crate) fn conditions(node: &Node, seen: &Seen) -> Vec<Condition> {
+    let (views, mut found) = (node.views(), Vec::new());
+    for group in views.groups_in(Subset::WithGuest) {
+        for (notice, can_adopt) in [
+            (Notice::Foreign, views.cluster.has_level(Level::FOUR)),
+            (Notice::Fault, false),
+        ] {
+            for (node, why) in seen.notices(notice, &group.name) {
+                let (node, why) = (node.to_owned(), why.to_owned());
+                let details = if can_adopt {
+                    GroupDetails::AdoptableGuest { node, why }
+                } else {
+                    GroupDetails::GuestFault { node, why }
+                };
+                found.push(details.about(&group.name));
+            }
         }
-        let faults = seen.notices(Notice::Fault, name).into_iter();
-        texts.extend(faults.map(|(_, text)| format!("{name}: {text}")));
-        texts
-    });
-    let unreported = unreported_guests(node.views(), |node| seen.is_member(node));
-    problems.chain(unreported).collect()
+    }
+    for (group, nodes) in sighted_guests(views) {
+        let missing =
+            missing_from(group).map(|node| GroupDetails::GuestMissing { node: node.into() });
+        let lost = nodes.into_iter().filter(|node| !seen.is_member(node));
+        let lost = lost.map(|node| GroupDetails::GuestUnreported { node: node.into() });
+        found.extend(
+            missing
+                .into_iter()
+                .chain(lost)
+                .map(|one| one.about(&group.name).unknown()),
+        );
+    }
+    found
 }
 
 /// Appends the nodes' warnings to the status message of the group's first guest.

@@ -4,7 +4,7 @@ use crate::base::{Context, Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
-use quorum_core::placement::Seen;
+use quorum_core::internal::DISCARD_FAILED;
 use quorum_net::hosted::lock;
 use quorum_resources::unfenced::{DrainControl, Locations, Record, drain_storage};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,17 +14,6 @@ use std::time::Duration;
 /// The time after which an unfinished drain is reported. It continues all the same.
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The beginning of a node's report about a gate that it cannot open.
-const DISCARD_FAILED: &str = "old writes to its unfenced storage cannot be discarded";
-
-/// Returns the status lines for the gates that any node cannot open.
-pub(crate) fn problems(seen: &Seen) -> impl Iterator<Item = String> {
-    seen.groups.iter().flat_map(|(name, group)| {
-        let reasons = group.unable.values();
-        let reasons = reasons.filter(|why| why.starts_with(DISCARD_FAILED));
-        reasons.map(move |why| format!("{name}: {why}"))
-    })
-}
 
 /// The state that the node's thread and the drain's thread share.
 #[derive(Default)]

@@ -7,8 +7,6 @@ mod drain;
 mod entry;
 mod locations;
 
-pub(crate) use drain::problems;
-
 use crate::base::{Context, clock, event_text};
 use entry::Entry;
 use quorum_arbiter::host::now;

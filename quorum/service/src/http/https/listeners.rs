@@ -10,6 +10,7 @@ use crate::http::blocking;
 use crate::probes::certificate::CertificateDates;
 use crate::probes::validity::Validity;
 use quorum_api::requests::Listening;
+use quorum_core::internal::NOT_SERVED;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -132,8 +133,9 @@ impl Listeners {
         if listen.addresses.is_empty() {
             let why = "this node has no address in the specified network";
             listening.troubles.push(why.to_owned());
-            self.failure =
-                Some("cannot be served: the node has no address in the access network".to_owned());
+            self.failure = Some(format!(
+                "{NOT_SERVED}: the node has no address in the access network"
+            ));
             return listening;
         }
         let (loaded, wall_ms) = (self.load_certificate(listen).await, clock().clock.wall_ms);
@@ -160,7 +162,7 @@ impl Listeners {
             match self.bind(address, listen.floating == Some(address)).await {
                 Ok(()) => listening.urls.push(format!("https://{address}/")),
                 Err(why) => {
-                    self.failure = Some(format!("cannot be served on {address}: {why}"));
+                    self.failure = Some(format!("{NOT_SERVED} on {address}: {why}"));
                     listening
                         .troubles
                         .push(format!("cannot listen on {address}: {why}"));

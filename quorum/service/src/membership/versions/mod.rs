@@ -9,6 +9,7 @@ mod summary;
 use crate::base::Context;
 use crate::base::changes::ParsedChange;
 use crate::base::client::Ask;
+use crate::base::conditions::{Condition, NodeDetails};
 use crate::disks::hosting::Hosting;
 use quorum_api::admin::Problem;
 use quorum_api::documents::{MachineVersion, Versions};
@@ -161,21 +162,14 @@ impl Reports {
     }
 }
 
-/// Returns a problem for each node whose qctl version does not support the cluster's protocol
-/// level.
-pub(crate) fn version_problems(cx: &Context) -> Vec<String> {
-    let views = cx.node.views();
-    let level = Level::new(views.cluster.level);
-    let nodes = views.nodes.values().filter(|node| !node.evicted);
-    let troubles = nodes.filter_map(|node| {
-        cx.node.level_of(node.number).filter(|own| *own < level)?;
-        Some(format!(
-            "{} runs a qctl too old for the cluster's protocol level {level}, and is excluded \
-             until it is upgraded",
-            node.name
-        ))
-    });
-    troubles.collect()
+/// Returns a condition for each node whose version does not support the cluster's protocol level.
+pub(crate) fn conditions(cx: &Context) -> impl Iterator<Item = Condition> {
+    let level = cx.node.views().cluster.level;
+    let nodes = cx.node.views().nodes.values().filter(|node| !node.evicted);
+    nodes.filter_map(move |node| {
+        let is_too_old = cx.node.level_of(node.number)? < Level::new(level);
+        is_too_old.then(|| NodeDetails::TooOld { level }.about(&node.name))
+    })
 }
 
 /// Rejects a joiner whose program does not support the cluster's protocol level. Any other joiner

@@ -2,6 +2,7 @@
 
 use super::Finding;
 use super::self_check::Look;
+use crate::base::conditions::NodeDetails;
 use crate::disks;
 use crate::history::latency::fast_profile_finding;
 use quorum_api::documents::Versions;
@@ -136,7 +137,8 @@ impl Comparison<'_> {
 
     fn state_issues(&self) -> impl Iterator<Item = Issue> {
         self.self_checks().filter_map(|(node, check)| {
-            let text = crate::probes::state_directory::describe(node, check.state_fault.as_ref()?);
+            let why = check.state_fault.clone()?;
+            let text = NodeDetails::StateDirectory { why }.text(node);
             Some(Issue(
                 text,
                 format!("free up space on {node}, or repair that file system"),

@@ -5,6 +5,7 @@
 //! unanswered queries, because a node that has just joined or just lost a network becomes reachable
 //! within the timeout.
 
+mod conditions;
 mod findings;
 mod self_check;
 mod takeover;
@@ -18,13 +19,13 @@ use crate::base::client::Ask;
 use crate::base::peer_query::{Outcome, PeerQueries, Purpose, Query};
 use crate::base::{Context, EventSender, clock};
 use crate::disks::Disks;
-use crate::disks::hosting::Hosting;
 use crate::history::latency::WorstLatencies;
 use crate::http::HttpsServer;
 use crate::membership::links::Links;
 use crate::membership::versions::Reports;
 use crate::probes::state_directory;
 use crate::status::alerts::Alerts;
+use crate::status::builder::Sources;
 use findings::{CheckReply, Comparison};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -172,9 +173,8 @@ pub(crate) fn start_cluster_check(cx: &mut Context, queries: &mut PeerQueries, a
 
 /// Replies with the comparison of the nodes' results. Fields from later versions are ignored.
 pub(crate) fn finish_cluster_check(
-    cx: &Context,
+    sources: Sources<'_>,
     versions: &Reports,
-    hosting: &Hosting,
     ask: Ask,
     outcome: Outcome,
 ) {
@@ -185,16 +185,16 @@ pub(crate) fn finish_cluster_check(
         Some((serde_json::from_slice(&look).ok()?, reply.received_ms))
     });
     ask.reply
-        .answer_in_background(compare_self_checks(cx, versions, hosting, outcome.answers));
+        .answer_in_background(compare_self_checks(sources, versions, outcome.answers));
 }
 
 /// Returns the comparison as a job for another thread, because comparing has to read every group.
 fn compare_self_checks(
-    cx: &Context,
+    sources: Sources<'_>,
     versions: &Reports,
-    hosting: &Hosting,
     results: BTreeMap<NodeNumber, (Look, u64)>,
 ) -> impl FnOnce() -> Check + Send + 'static {
+    let Sources { cx, hosting, .. } = sources;
     let (Some(mode), Some(profile)) = (cx.seat.mode(), cx.seat.profile()) else {
         unreachable!("a seat is checked when it is read")
     };
@@ -210,7 +210,7 @@ fn compare_self_checks(
     let online = members.map(|one| cx.name_of(one)).collect();
     let (views, versions) = (cx.node.views().clone(), versions.document(cx, hosting));
     let (cluster, seen_by) = (cx.seat.name.clone(), cx.name_of(cx.me));
-    let node_faults = crate::base::node_faults::findings(cx);
+    let assess = sources.assessment(clock());
     move || {
         let compared = Comparison {
             views: &views,
@@ -221,7 +221,7 @@ fn compare_self_checks(
             programs: self_check::groups_by_program(&views),
         };
         let mut findings = compared.findings();
-        findings.extend(node_faults);
+        compared.add_conditions(&mut findings, &assess(&mut drop).conditions);
         Check {
             cluster,
             seen_by,

@@ -5,7 +5,7 @@ use crate::base::changes::Goal;
 use crate::base::{Context, clock};
 use crate::disks::hosting::Hosting;
 use crate::power;
-use crate::status::view;
+use crate::status::resources::Resources;
 use crate::watchdog::requests as watchdog;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
@@ -69,7 +69,8 @@ pub(super) fn unmet_condition(cx: &Context, goal: &Goal) -> Option<String> {
             // permanently failed. The cluster also retries a failed group after an operator has
             // fixed it.
             let undecided = view.failed.is_none() && !view.held;
-            let undecided = undecided || view::is_starting(&cx.node, view);
+            let undecided = undecided
+                || Resources::of(&cx.node, view).any(&quorum_core::resource::State::Starting);
             let fails = matches!(state, State::Failed(_) | State::Lacks(..));
             let moves = moves || undecided && fails || view.migration.is_some();
             (moves || view.deleting).then(|| format!("{group}, which {state}"))
@@ -230,7 +231,8 @@ pub(super) fn missed_goal_error(
         return Some(Problem::new(EXIT_GROUP_NOT_RUNNING, what, next));
     }
     if let State::Online(_) = state {
-        let (resource, fault) = view::online_group_fault(&cx.node, view)?;
+        let fault = Resources::of(&cx.node, view).failures().next()?;
+        let resource = &fault.resource;
         let next = format!("fix that, then: qctl resource clear {group}.{resource}");
         return Some(Problem::new(
             EXIT_GROUP_NOT_RUNNING,

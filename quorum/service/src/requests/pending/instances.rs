@@ -4,7 +4,7 @@ use super::goals;
 use crate::base::changes::Goal;
 use crate::base::{Context, clock};
 use crate::status::instances::{states, summary};
-use crate::status::view::online_group_fault;
+use crate::status::resources::Resources;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_core::placement::State;
@@ -49,7 +49,7 @@ pub(super) fn missed_goal_error(cx: &Context, parent: &Group) -> Option<Problem>
         Some(format!(
             "; {}: {}",
             one.name,
-            online_group_fault(&cx.node, one)?.1
+            Resources::of(&cx.node, one).failures().next()?
         ))
     });
     let is_missed = failure.is_some() || summary.halted_by.is_some() || summary.online.is_empty();

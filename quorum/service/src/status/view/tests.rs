@@ -1,6 +1,6 @@
-use super::{predict_failover, status};
+use super::{Evidence, assess, predict_failover};
 use crate::status::encoder::StatusEncoder;
-use crate::status::{fencing, instances};
+use crate::status::{fencing, instances, listing};
 use quorum_api::documents::StatusWithHealth;
 use quorum_api::extensible::Fields;
 use quorum_core::Instant;
@@ -105,14 +105,18 @@ fn seat() -> Seat {
 /// The service parses each database object once, when it changes. A status of 1024 groups parses
 /// none of them again.
 fn document(node: &Node) -> StatusWithHealth {
-    let (mut groups, votes) = (Vec::new(), Votes::default());
-    let on_group = &mut |group| groups.push(group);
-    let mut found = status(node, &seat(), now(), None, &votes, Vec::new(), on_group);
+    let mut groups = Vec::new();
+    let mut found = assess(node, &seat(), now(), Evidence::default(), &mut |group| {
+        groups.push(group.document)
+    });
     found.status.groups = groups;
     StatusWithHealth::from(Fields::<StatusWithHealth> {
         status: found.status,
         health: Some(found.health),
         fencing: fencing::documents(node, &times(), now(), node.views().groups.values()).collect(),
+        conditions: Some(listing::documents(&found.conditions)),
+        headline: found.headline,
+        group_facts: BTreeMap::new(),
         roll: None,
         parents: instances::documents(node, now()),
     })
@@ -207,4 +211,11 @@ fn running_resource_that_delegates_its_work_gets_a_warning() {
         "{warning}"
     );
     assert!(warning.contains("--service nfs-ganesha"), "{warning}");
+}
+
+#[test]
+fn list_of_conditions_does_not_grow_with_the_groups() {
+    let listed = document(&node()).conditions.unwrap();
+    let down = Vec::from_iter(listed.iter().filter(|one| one.kind == "group-down"));
+    assert_eq!((down.len(), down[49].more), (50, Some(GROUPS as u64 - 50)));
 }

@@ -9,6 +9,7 @@ pub(crate) mod teardown;
 
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
+use quorum_core::internal::Kind;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// A part of the service that reports faults.
@@ -37,6 +38,18 @@ pub(crate) enum NodeFault {
 }
 
 impl NodeFault {
+    pub(crate) const fn kind(&self) -> Kind {
+        match self {
+            Self::QuorumDisk(_) => Kind::QuorumDiskPath,
+            Self::FollowedFiles(_) => Kind::FollowedFiles,
+            Self::Stray(_) => Kind::Stray,
+            Self::HostRule(_) => Kind::HostRule,
+            Self::Teardown(_) => Kind::TeardownFailed,
+            Self::Overdue(fault) => fault.probe.declaration().kind,
+            Self::Unknown => Kind::Unrecognized,
+        }
+    }
+
     pub(crate) fn wording(&self) -> &dyn Describe {
         match self {
             Self::QuorumDisk(fault) => fault,

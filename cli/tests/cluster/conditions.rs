@@ -1,0 +1,102 @@
+//! All readers of the conditions give the same answer.
+
+use crate::curl::{curl, send};
+use crate::health::wait_for_summary;
+use crate::world::{World, until};
+use serde_json::{Value, json};
+
+fn get(world: &World, path: &str) -> Value {
+    let (mut request, socket) = (curl(), world.file("a").join("run/qctl.sock"));
+    request.arg("--unix-socket").arg(socket);
+    let reply = send(request.arg(format!("http://localhost/v1/{path}")));
+    reply.expect_status(200)
+}
+
+fn column(list: &Value, field: &str) -> Vec<Value> {
+    let rows = list.as_array().into_iter().flatten();
+    rows.map(|row| row[field].clone()).collect()
+}
+
+/// Waits for exactly these kinds of conditions, compares the readers, and returns the status.
+fn expect_everywhere(world: &World, nagios_code: i32, kinds: &[&str]) -> Value {
+    let status = until(&format!("the conditions {kinds:?}"), || {
+        Some(get(world, "status")).filter(|one| column(&one["conditions"], "kind") == kinds)
+    });
+    let conditions = &status["conditions"];
+    let worst = conditions[0]["severity"].as_str().unwrap_or("healthy");
+    assert_eq!(status["state"], worst);
+
+    let metrics = get(world, "metrics");
+    assert_eq!(metrics["state"], worst);
+    assert_eq!(
+        metrics["conditions"],
+        Value::from_iter(kinds.iter().map(|kind| (*kind, 1)))
+    );
+
+    let plan = get(world, "plan/disk-fails");
+    for field in ["text", "since"] {
+        assert_eq!(
+            column(&plan["conditions"], field),
+            column(conditions, field)
+        );
+    }
+
+    // The check has its own sentence for a node that does not reply.
+    let check = get(world, "check?of=members");
+    let findings = check["findings"].as_array().unwrap().iter();
+    let failed = findings.filter(|one| one["about"] == "status" && one["good"] == false);
+    let listed = conditions
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|one| one["kind"] != "node-offline");
+    assert!(
+        failed
+            .map(|one| &one["text"])
+            .eq(listed.map(|one| &one["text"])),
+        "{check:#}"
+    );
+
+    let nagios = world.text_command("a", "status --nagios").output().unwrap();
+    assert_eq!(nagios.status.code(), Some(nagios_code));
+    status
+}
+
+#[test]
+fn readers_agree_and_the_worst_condition_is_the_headline() {
+    let world = World::cluster(&["a", "b"]);
+    let run = |line: &str| world.run_line("a", line).done();
+    run("group create web -- sleep 1000");
+    run("group move web a");
+    run("group create job --only b -- sleep 1000");
+    assert_eq!(expect_everywhere(&world, 0, &[])["headline"], json!(null));
+
+    run("resource stop web.service");
+    let status = expect_everywhere(&world, 1, &["resource-stopped"]);
+    assert_eq!(status["conditions"][0]["details"]["resource"], "service");
+    assert_eq!(status["group_facts"]["web"]["stopped"], json!(["service"]));
+    run("resource start web.service");
+
+    world.kill_host("b");
+    let summary = [
+        "b is offline, so web has no failover target",
+        "job has nowhere to go",
+    ];
+    wait_for_summary(&world, "a", "down", &summary);
+    let kinds = ["group-down", "node-offline", "no-failover-target"];
+    let status = expect_everywhere(&world, 2, &kinds);
+    assert_eq!(status["headline"], summary[1]);
+    assert_eq!(column(&status["conditions"], "machine"), ["b"; 3]);
+    // The outage began with the last heartbeat, before any assessment could find it.
+    let since = |index: usize| status["conditions"][index]["since"].as_str().unwrap();
+    assert!(since(0) < since(2), "{status:#}");
+
+    let refusal = world
+        .run_line("a", "roll start -- true")
+        .document
+        .to_string();
+    assert!(
+        refusal.contains("b is offline") && refusal.contains("job is not online"),
+        "{refusal}"
+    );
+}

@@ -1,0 +1,37 @@
+//! Decodes the facts that the released reports of a node carry only as the start of a sentence.
+
+use crate::health_check::WAITING_PREFIX;
+use crate::placement::Seen;
+use crate::resource::Report;
+
+/// The beginning of a node's report about a storage gate that it cannot open.
+pub const DISCARD_FAILED: &str = "old writes to its unfenced storage cannot be discarded";
+
+/// The beginning of a node's report about its certificate, if it cannot listen for HTTPS.
+pub const NOT_SERVED: &str = "cannot be served";
+
+/// Returns the first resource that waits for its health check to pass, and its message.
+#[must_use]
+pub fn awaited_check(report: &Report) -> Option<(&String, &String)> {
+    report
+        .said
+        .iter()
+        .find(|(_, text)| text.starts_with(WAITING_PREFIX))
+}
+
+/// Returns the group, the node and the message for each storage gate that stays closed.
+pub fn closed_gates(seen: &Seen) -> impl Iterator<Item = (&String, &String, &String)> {
+    seen.groups.iter().flat_map(|(name, group)| {
+        let closed = group
+            .unable
+            .iter()
+            .filter(|(_, why)| why.starts_with(DISCARD_FAILED));
+        closed.map(move |(node, why)| (name, node, why))
+    })
+}
+
+/// Returns whether a certificate's fault is that the node cannot listen.
+#[must_use]
+pub fn is_not_served(fault: &str) -> bool {
+    fault.starts_with(NOT_SERVED)
+}

@@ -1,0 +1,160 @@
+//! The conditions of the cluster as a whole, and of its networks and secrets.
+
+use super::{Condition, Details};
+use quorum_core::internal::{Kind, Subject};
+use serde::Serialize;
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(tag = "reason", rename_all = "kebab-case")]
+pub(crate) enum ClusterDetails {
+    QuorumLost {
+        lost: Vec<String>,
+        why: String,
+    },
+    NoMajority,
+    NoOwner {
+        groups_continue: bool,
+    },
+    NoSuccessor {
+        owner: String,
+    },
+    DatabaseFull {
+        why: String,
+    },
+    PrematureSetting {
+        why: String,
+    },
+    InvalidValue {
+        key: String,
+        why: String,
+    },
+    RollHalted {
+        why: String,
+    },
+    ReferenceUnprobed {
+        network: String,
+        node: String,
+        why: String,
+    },
+    ReferenceLost {
+        network: String,
+        nodes: Vec<String>,
+        references: Vec<String>,
+    },
+    ReferenceDown {
+        network: String,
+        nodes: Vec<String>,
+        references: Vec<String>,
+    },
+    SecretLost {
+        secret: String,
+    },
+    SecretMissing {
+        secret: String,
+        nodes: Vec<String>,
+    },
+}
+
+impl ClusterDetails {
+    pub(crate) fn into_condition(self) -> Condition {
+        let subject = match &self {
+            Self::ReferenceUnprobed { network, .. }
+            | Self::ReferenceLost { network, .. }
+            | Self::ReferenceDown { network, .. } => Subject::Network(network.clone()),
+            Self::SecretLost { secret } | Self::SecretMissing { secret, .. } => {
+                Subject::Secret(secret.clone())
+            }
+            Self::QuorumLost { .. }
+            | Self::NoMajority
+            | Self::NoOwner { .. }
+            | Self::NoSuccessor { .. }
+            | Self::DatabaseFull { .. }
+            | Self::PrematureSetting { .. }
+            | Self::InvalidValue { .. }
+            | Self::RollHalted { .. } => Subject::Cluster,
+        };
+        Condition::new(subject, Details::Cluster(self))
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "a subject has each of the others only once"
+    )]
+    pub(super) fn object(&self) -> &str {
+        match self {
+            Self::PrematureSetting { why } => why,
+            Self::InvalidValue { key, .. } => key,
+            Self::ReferenceUnprobed { node, .. } => node,
+            _ => "",
+        }
+    }
+
+    pub(super) const fn kind(&self) -> Kind {
+        match self {
+            Self::QuorumLost { .. } | Self::NoMajority => Kind::NoQuorum,
+            Self::NoOwner { .. } => Kind::NoOwner,
+            Self::NoSuccessor { .. } => Kind::NoSuccessor,
+            Self::DatabaseFull { .. } => Kind::DatabaseFull,
+            Self::PrematureSetting { .. } | Self::InvalidValue { .. } => Kind::InvalidSetting,
+            Self::RollHalted { .. } => Kind::RollHalted,
+            Self::ReferenceUnprobed { .. }
+            | Self::ReferenceLost { .. }
+            | Self::ReferenceDown { .. } => Kind::ReferenceLost,
+            Self::SecretLost { .. } | Self::SecretMissing { .. } => Kind::SecretMissing,
+        }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::QuorumLost { why, .. } => why.clone(),
+            Self::NoMajority => {
+                String::from("no quorum: no node holds a majority of the quorum disks")
+            }
+            Self::NoOwner { groups_continue } => format!(
+                "nobody owns the quorum disk{}",
+                if *groups_continue {
+                    "; running groups continue"
+                } else {
+                    ""
+                }
+            ),
+            Self::NoSuccessor { owner } => format!(
+                "no node could replace the owner {owner}, because all other members have \
+                 disk=no"
+            ),
+            Self::DatabaseFull { why } | Self::PrematureSetting { why } => why.clone(),
+            Self::InvalidValue { key, why } => format!("{key} {why}"),
+            Self::RollHalted { why } => format!("the roll has halted: {why}"),
+            Self::ReferenceUnprobed { network, node, why } => {
+                format!("{node} cannot probe the references of network {network}: {why}")
+            }
+            Self::ReferenceLost {
+                network,
+                nodes,
+                references,
+            } => format!(
+                "{} cannot reach {} on network {network}: check the switch port, the VLAN and \
+                 the routes",
+                nodes.join(", "),
+                references.join(" or ")
+            ),
+            Self::ReferenceDown {
+                network,
+                references,
+                ..
+            } => format!(
+                "no node reaches {} on network {network}: repair the reference, or run qctl \
+                 network set {network} reference=ADDRESS",
+                references.join(" or ")
+            ),
+            Self::SecretLost { secret } => format!(
+                "no online node has the secret {secret}; start a node that has it, or run: qctl \
+                 secret set {secret}"
+            ),
+            Self::SecretMissing { secret, nodes } => format!(
+                "the secret {secret} is missing on {}; if this persists, run qctl events there",
+                nodes.join(", ")
+            ),
+        }
+    }
+}

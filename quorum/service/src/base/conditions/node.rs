@@ -1,0 +1,220 @@
+//! The conditions of a node. "This machine" is the node that responds.
+
+use super::{Condition, Details};
+use quorum_api::documents::Status;
+use quorum_core::internal::{Kind, Subject};
+use serde::Serialize;
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(tag = "reason", rename_all = "kebab-case")]
+pub(crate) enum NodeDetails {
+    HasLeft {
+        cluster: String,
+    },
+    Isolated,
+    NeverConnected,
+    Behind,
+    Offline,
+    Lagging {
+        port: u16,
+    },
+    TooOld {
+        level: u32,
+    },
+    OwnsWhileAbsent {
+        left_s: u64,
+    },
+    MarkedAbsent {
+        delay_s: u64,
+    },
+    PeerUnreachable {
+        peer: String,
+        why: String,
+    },
+    DiskUnreachable {
+        disk: String,
+        why: String,
+    },
+    StateDirectory {
+        why: String,
+    },
+    Certificate {
+        why: String,
+    },
+    HttpsNotServed {
+        why: String,
+    },
+    MountMissing {
+        path: String,
+        why: String,
+    },
+    NoDataPath {
+        group: String,
+        disks: Vec<String>,
+    },
+    Fenced,
+    FencingRequested,
+    FencingBlocked {
+        why: String,
+    },
+    PowerTestFailed {
+        method: usize,
+    },
+    PowerFeedOff {
+        method: usize,
+        why: String,
+    },
+    PowerUntrusted {
+        method: usize,
+        device: String,
+    },
+    PowerUnreachable {
+        method: usize,
+        nodes: Vec<String>,
+        why: String,
+    },
+    WatchdogInTest,
+    WatchdogUnchecked {
+        why: String,
+    },
+    WatchdogUnusable {
+        why: String,
+        remedy: String,
+    },
+}
+
+impl NodeDetails {
+    pub(crate) fn about(self, node: &str) -> Condition {
+        Condition::new(Subject::Node(node.to_owned()), Details::Node(self))
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "a subject has each of the others only once"
+    )]
+    pub(super) fn object(&self) -> String {
+        match self {
+            Self::PeerUnreachable { peer: object, .. }
+            | Self::DiskUnreachable { disk: object, .. }
+            | Self::MountMissing { path: object, .. }
+            | Self::NoDataPath { group: object, .. } => object.clone(),
+            Self::PowerTestFailed { method }
+            | Self::PowerFeedOff { method, .. }
+            | Self::PowerUntrusted { method, .. }
+            | Self::PowerUnreachable { method, .. } => method.to_string(),
+            _ => String::new(),
+        }
+    }
+
+    pub(super) const fn kind(&self) -> Kind {
+        match self {
+            Self::HasLeft { .. } => Kind::HasLeft,
+            Self::Isolated | Self::NeverConnected => Kind::Isolated,
+            Self::Behind => Kind::Behind,
+            Self::Offline => Kind::NodeOffline,
+            Self::Lagging { .. } => Kind::NodeLagging,
+            Self::TooOld { .. } => Kind::NodeTooOld,
+            Self::OwnsWhileAbsent { .. } | Self::MarkedAbsent { .. } => Kind::MarkedAbsent,
+            Self::PeerUnreachable { .. } | Self::DiskUnreachable { .. } => Kind::ConnectionMissing,
+            Self::StateDirectory { .. } => Kind::StateDirectory,
+            Self::Certificate { .. } | Self::HttpsNotServed { .. } => Kind::Certificate,
+            Self::MountMissing { .. } => Kind::MountMissing,
+            Self::NoDataPath { .. } => Kind::DataDiskUnreachable,
+            Self::Fenced | Self::FencingRequested => Kind::NodeFenced,
+            Self::FencingBlocked { .. } => Kind::FencingBlocked,
+            Self::PowerTestFailed { .. }
+            | Self::PowerFeedOff { .. }
+            | Self::PowerUntrusted { .. }
+            | Self::PowerUnreachable { .. } => Kind::PowerMethod,
+            Self::WatchdogInTest
+            | Self::WatchdogUnchecked { .. }
+            | Self::WatchdogUnusable { .. } => Kind::WatchdogUnusable,
+        }
+    }
+
+    pub(crate) fn text(&self, name: &str) -> String {
+        match self {
+            Self::HasLeft { cluster } => {
+                format!("this machine has left {cluster}, and shows the last known state")
+            }
+            Self::Isolated => String::from(
+                "no network leads to this machine, so it cannot reach the other nodes: check \
+                 its cables and its switch",
+            ),
+            Self::NeverConnected => String::from(
+                "no network leads to this machine: it has been disconnected since boot, and \
+                 will not start groups because another machine may be running them. If all \
+                 other machines are off and will stay off: qctl cluster start --alone",
+            ),
+            Self::Behind => Status::BEHIND.to_owned(),
+            Self::Offline => format!("{name} is offline"),
+            Self::Lagging { port } => format!(
+                "{name} is not receiving changes, so it cannot be assigned new groups: check \
+                 the MTU, and that UDP port {port} is open between that node and the owner"
+            ),
+            Self::TooOld { level } => format!(
+                "{name} runs a qctl too old for the cluster's protocol level {level}, and is \
+                 excluded until it is upgraded"
+            ),
+            Self::OwnsWhileAbsent { left_s } => format!(
+                "{name} took the quorum disk while marked absent, so the previous owner may \
+                 still be running groups. Failovers wait for up to {left_s} s more, or until \
+                 all nodes are online"
+            ),
+            Self::MarkedAbsent { delay_s } => format!(
+                "{name} is still marked absent, so it would need {delay_s} s longer to replace \
+                 the owner. The mark is removed automatically"
+            ),
+            Self::PeerUnreachable { peer, why } => {
+                format!("{name} cannot reach {peer}, which a failover may need: {why}")
+            }
+            Self::DiskUnreachable { disk, why } => format!(
+                "{name} cannot reach the quorum disk {disk}, which a failover may need: {why}"
+            ),
+            Self::StateDirectory { why } => format!("{name} cannot store its state: {why}"),
+            Self::Certificate { why } | Self::HttpsNotServed { why } => {
+                format!("the HTTPS certificate of {name} {why}")
+            }
+            Self::MountMissing { path, why } => format!(
+                "the unfenced storage {path} {why} on {name}; mount it, or correct the group's \
+                 setting unfenced_storage"
+            ),
+            Self::NoDataPath { group, disks } => format!(
+                "{name} has no path to {}, which {group} needs: check its cables and the LUN \
+                 mapping",
+                disks.join(", ")
+            ),
+            Self::Fenced => {
+                format!("{name} is fenced, and rejoins within a minute of being reachable again")
+            }
+            Self::FencingRequested => {
+                format!("{name} gets no lease while a request to switch it off is open")
+            }
+            Self::FencingBlocked { why } => format!(
+                "{name} is not fenced yet: {why}. If you have made sure that it is off: qctl \
+                 node fence {name} --confirm"
+            ),
+            Self::PowerTestFailed { method } => format!(
+                "power method {method} of {name} has failed its test: correct it, then run qctl \
+                 node fence {name} --test --method {method}"
+            ),
+            Self::PowerFeedOff { why, .. } => {
+                format!("{why} while {name} is running: switch it on, or check its wiring")
+            }
+            Self::PowerUntrusted { method, device } => format!(
+                "power method {method} of {name} is not trusted, because {device} reported \
+                 \"off\" while {name} was running, may switch another machine, or the machine \
+                 was replaced: correct it, or run qctl node fence {name} --test"
+            ),
+            Self::PowerUnreachable { method, nodes, why } => format!(
+                "power method {method} of {name} does not work from {}: {why}",
+                nodes.join(", ")
+            ),
+            Self::WatchdogInTest => format!("{name} is being reset to test its watchdog"),
+            Self::WatchdogUnchecked { why } => format!("the watchdog of {name} is not used: {why}"),
+            Self::WatchdogUnusable { why, remedy } => {
+                format!("the watchdog of {name} is not used: {why}; {remedy}")
+            }
+        }
+    }
+}

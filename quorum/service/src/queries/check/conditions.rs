@@ -1,0 +1,61 @@
+//! Adds the cluster's conditions to the findings, so that the check passes only if it is healthy.
+
+use super::Finding;
+use super::findings::Comparison;
+use crate::base::conditions::{Condition, Details};
+use quorum_core::internal::{Kind, Subject};
+
+/// Maximum number of findings that repeat the status. The nodes' own faults are all listed.
+const REPEATED_MAX: usize = 20;
+
+impl Comparison<'_> {
+    pub(super) fn add_conditions(&self, findings: &mut Vec<Finding>, conditions: &[Condition]) {
+        let mut others = Vec::new();
+        for condition in conditions {
+            let name = condition.subject.name();
+            if let Details::Reported(fault) = &condition.details {
+                let wording = fault.wording();
+                findings.push(failure(
+                    wording.topic(),
+                    wording.describe(name),
+                    wording.next_step(name),
+                ));
+            } else if condition.is_problem() && !self.has_found(condition) {
+                others.push(condition);
+            }
+        }
+        for condition in others.iter().take(REPEATED_MAX) {
+            let next = if let Subject::Group(name) = &condition.subject {
+                format!("qctl why {name}")
+            } else {
+                "qctl status".to_owned()
+            };
+            findings.push(failure("status", condition.text(), next));
+        }
+        if others.len() > REPEATED_MAX {
+            let text = format!("the status has {} conditions in all", others.len());
+            findings.push(failure("status", text, "qctl why".to_owned()));
+        }
+    }
+
+    /// Returns whether the nodes' self-checks have a failed finding for the same fault.
+    fn has_found(&self, condition: &Condition) -> bool {
+        let Some(reply) = self.replies.get(condition.subject.name()) else {
+            return condition.kind == Kind::NodeOffline;
+        };
+        let check = &reply.self_check;
+        let expiry = check.certificate.and_then(|one| one.fault(check.clock_ms));
+        condition.kind == Kind::StateDirectory && check.state_fault.is_some()
+            || condition.kind == Kind::Certificate
+                && (expiry.is_some() || check.https_failure.is_some())
+    }
+}
+
+fn failure(topic: &str, text: String, next: String) -> Finding {
+    Finding {
+        about: topic.to_owned(),
+        good: false,
+        text,
+        next: Some(next),
+    }
+}

@@ -1,0 +1,293 @@
+//! The status and the conditions of each group.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "every other group state counts as waiting"
+)]
+
+use super::nodes::{NodeState, NodeStatus};
+use super::resources::Resources;
+use crate::base::conditions::{Condition, FaultKind, GroupDetails, Machine, ResourceFault};
+use crate::groups::guests;
+use quorum_api::documents::{self, Group, GroupFacts, Resource};
+use quorum_api::extensible::Fields;
+use quorum_core::internal::awaited_check;
+use quorum_core::node::{Node, Now};
+use quorum_core::placement::{self, Failover, Seen, State, Wait};
+use quorum_core::resource::{self, GroupStage};
+use quorum_core::views::{self, Views};
+use std::collections::BTreeMap;
+
+/// A group's document, with the facts that it was made from.
+pub(crate) struct GroupStatus {
+    pub(crate) document: Group,
+    pub(crate) facts: GroupFacts,
+    /// Whether the group is online, and no failure has taken all its main resources.
+    pub(crate) is_serving: bool,
+    pub(crate) failed_resources: usize,
+    state: GroupState,
+    fault: Option<ResourceFault>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum GroupState {
+    Online,
+    Starting,
+    Stopping,
+    Stopped,
+    Failed,
+    Waiting,
+}
+
+impl GroupState {
+    const fn of(planned: &State) -> Self {
+        match planned {
+            State::Online(_) => Self::Online,
+            State::Starting(_) => Self::Starting,
+            State::Stopping(_) => Self::Stopping,
+            State::Stopped => Self::Stopped,
+            State::Failed(_) => Self::Failed,
+            _ => Self::Waiting,
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Online => "online",
+            Self::Starting => "starting",
+            Self::Stopping => "stopping",
+            Self::Stopped => "stopped",
+            Self::Failed => "failed",
+            Self::Waiting => "waiting",
+        }
+    }
+}
+
+/// Returns the settings and the status of all groups.
+pub(super) fn all<'a>(
+    node: &'a Node,
+    seen: &'a Seen,
+    now: Now,
+) -> impl Iterator<Item = (&'a views::Group, GroupStatus)> {
+    let database = node.copy().database();
+    let mut failovers = placement::failovers(database, seen, now.clock);
+    let absence_wait = super::absence::owner_wait(node, now).map(|wait| wait.text());
+    let groups = placement::states_and_obstacles(database, seen, now.clock);
+    groups.map(move |(group, planned, obstacles)| {
+        let failover = failovers.remove(&group.name).unwrap_or_default();
+        let mut status = GroupStatus::new(node, seen, group, &planned, failover);
+        let obstacles = obstacles.into_iter();
+        status.document.obstacles = obstacles
+            .map(|(node, why)| (node, why.to_string()))
+            .collect();
+        if let Some(wait) = &absence_wait
+            && matches!(
+                planned,
+                State::LeaseRuns(_) | State::Due(_) | State::Starting(_)
+            )
+        {
+            status.document.why += &format!("; {wait}");
+        }
+        (group, status)
+    })
+}
+
+impl GroupStatus {
+    fn new(
+        node: &Node,
+        seen: &Seen,
+        group: &views::Group,
+        planned: &State,
+        failover: Failover,
+    ) -> Self {
+        let reported = Resources::of(node, group);
+        let mut resources = reported.documents();
+        guests::add_warnings(seen, group, &mut resources);
+        let fault = reported
+            .failures()
+            .next()
+            .or_else(|| failing_check_or_job(&resources));
+        let (mut state, mut why) = describe_state(planned, reported, fault.as_ref());
+        let mut facts = facts(planned, reported, fault.as_ref());
+        let is_frozen = reported
+            .report
+            .is_some_and(|one| one.stage == GroupStage::Frozen);
+        if let Some(on) = group.node().filter(|_| is_frozen) {
+            why = format!("is frozen on {on} until that node regains quorum");
+            (state, facts.wait) = (GroupState::Waiting, Some("frozen".to_owned()));
+            for (name, one) in &mut resources {
+                if *reported.state(name) == resource::State::Online {
+                    state.name().clone_into(&mut one.state);
+                }
+            }
+        }
+        if state == GroupState::Online {
+            why.extend(guests::migration_status(node, group));
+            let stopped = group.resources.values().find(|one| !one.wanted);
+            if let Some(one) = stopped.filter(|_| group.are_main_resources_stopped()) {
+                why = format!("{why}, but {} is {}", one.name, Resource::STOPPED);
+                facts.stopped_main = Some(one.name.clone());
+            }
+            if !failover.displaces.is_empty() {
+                why = format!("{why}{}{}", Group::DISPLACES, failover.displaces.join(", "));
+                facts.displaces = failover.displaces;
+            }
+        }
+        let held_up = reported.report.and_then(|report| report.why.as_ref());
+        if let Some(by) = held_up.filter(|_| state == GroupState::Stopping) {
+            why = format!("{why}: {by}");
+        }
+        let is_drained = node.views().is_drained(group) && state != GroupState::Online;
+        if is_drained && state == GroupState::Waiting {
+            state = GroupState::Stopped;
+        }
+        Self {
+            document: Group {
+                name: group.name.clone(),
+                state: state.name().to_owned(),
+                node: group.node().map(str::to_owned),
+                wanted: group.wanted && !is_drained,
+                held: group.held,
+                why,
+                next: failover.to,
+                obstacles: BTreeMap::new(),
+                resources,
+            },
+            facts,
+            is_serving: state == GroupState::Online && !reported.has_lost_all_services(),
+            failed_resources: reported.failures().count(),
+            state,
+            fault,
+        }
+    }
+
+    /// Returns what keeps a group that should run from running properly.
+    pub(super) fn running_condition(
+        &self,
+        views: &Views,
+        group: &views::Group,
+    ) -> Option<Condition> {
+        let state = || self.document.why.clone();
+        let (details, host) = if self.state != GroupState::Online && views.cluster.stopped {
+            (GroupDetails::ClusterStopped { state: state() }, None)
+        } else if !self.is_serving && group.instances.is_some() {
+            (
+                GroupDetails::InstanceDown { state: state() },
+                group.bound_node().or(group.node()),
+            )
+        } else if !self.is_serving {
+            (
+                GroupDetails::Down { state: state() },
+                group.node().or(group.last.as_deref()),
+            )
+        } else if let Some(fault) = self.fault.clone() {
+            (
+                GroupDetails::ResourceFault {
+                    state: state(),
+                    fault,
+                },
+                None,
+            )
+        } else if group.are_main_resources_stopped() {
+            let resource = self.facts.stopped_main.clone();
+            (
+                GroupDetails::ResourceStopped {
+                    state: state(),
+                    resource,
+                },
+                None,
+            )
+        } else {
+            return None;
+        };
+        Some(
+            details
+                .about(&group.name)
+                .explained_by(host.map(Machine::node)),
+        )
+    }
+
+    /// Returns a condition if no node could take a serving group over.
+    pub(super) fn takeover_condition(
+        &self,
+        nodes: &[NodeStatus],
+        group: &views::Group,
+    ) -> Option<Condition> {
+        // A group that is restricted to one node is meant to have no failover target.
+        let lacks_target = self.document.next.is_none() && nodes.len() > 1 && group.only.len() != 1;
+        if !lacks_target || !self.is_serving || group.are_main_resources_stopped() {
+            return None;
+        }
+        let away = nodes
+            .iter()
+            .filter(|one| one.state != NodeState::Online || one.document.leaving);
+        let missed = away.map(|one| &one.document.name).find(|name| {
+            group.node() != Some(name.as_str())
+                && (group.only.is_empty() || group.only.contains(name))
+        });
+        let condition = GroupDetails::NoTarget.about(&group.name);
+        Some(condition.explained_by(missed.cloned().map(Machine::Node)))
+    }
+}
+
+/// Returns a group's state and its phrase. A group with a tolerated failure stays online as long as
+/// other resources run.
+fn describe_state(
+    planned: &State,
+    reported: Resources<'_>,
+    fault: Option<&ResourceFault>,
+) -> (GroupState, String) {
+    let why = match (planned, fault) {
+        (State::Online(on), Some(fault)) if reported.any(&resource::State::Online) => {
+            format!("is online on {on}, but {fault}")
+        }
+        (State::Online(on), Some(fault)) => {
+            return (GroupState::Failed, format!("has failed on {on}: {fault}"));
+        }
+        (State::Starting(_), _) => match reported.report.and_then(awaited_check) {
+            Some((name, why)) => format!("{planned}; {name} is {why}"),
+            None => planned.to_string(),
+        },
+        _ => planned.to_string(),
+    };
+    (GroupState::of(planned), why)
+}
+
+fn failing_check_or_job(resources: &BTreeMap<String, Resource>) -> Option<ResourceFault> {
+    let first = |kind, failure: fn(&Resource) -> Option<&str>| {
+        resources.iter().find_map(|(name, one)| {
+            let reason = failure(one)?.to_owned();
+            Some(ResourceFault {
+                kind,
+                resource: name.clone(),
+                reason,
+            })
+        })
+    };
+    first(FaultKind::Check, Resource::check_failure)
+        .or_else(|| first(FaultKind::Timer, Resource::job_failure))
+}
+
+fn facts(planned: &State, reported: Resources<'_>, fault: Option<&ResourceFault>) -> GroupFacts {
+    let mut facts = GroupFacts::default();
+    match planned {
+        State::Due(_) => facts.wait = Some("due".to_owned()),
+        State::LeaseRuns(_) => facts.wait = Some("lease".to_owned()),
+        State::Waiting(Wait::Copy(_)) => facts.wait = Some("copy".to_owned()),
+        State::Held(_) | State::LeftAlone(_) => facts.wait = Some("held".to_owned()),
+        State::Failed(why) => facts.failure = Some(why.clone()),
+        State::Online(_) => facts.fault = fault.map(fault_document),
+        _ => {}
+    }
+    facts.stopped = reported.stopped();
+    facts
+}
+
+fn fault_document(fault: &ResourceFault) -> documents::ResourceFault {
+    Fields::<documents::ResourceFault> {
+        kind: <&str>::from(fault.kind).to_owned(),
+        resource: fault.resource.clone(),
+        reason: fault.reason.clone(),
+    }
+    .into()
+}

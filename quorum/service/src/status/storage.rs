@@ -1,0 +1,25 @@
+//! The conditions of the groups' storage.
+
+use crate::base::conditions::{Condition, DiskDetails, GroupDetails, NodeDetails};
+use quorum_core::internal::closed_gates;
+use quorum_core::placement::Seen;
+use quorum_core::resource::internal::{DiskProblem, problems};
+use quorum_core::views::Views;
+
+pub(super) fn conditions(views: &Views, seen: &Seen) -> impl Iterator<Item = Condition> {
+    let gates = closed_gates(seen).map(|(group, node, why)| {
+        let (node, why) = (node.clone(), why.clone());
+        GroupDetails::GateClosed { node, why }.about(group)
+    });
+    let disks = problems(views, |name| seen.is_member(name)).into_iter();
+    gates.chain(disks.map(|problem| match problem {
+        DiskProblem::NoPath { node, group, disks } => {
+            NodeDetails::NoDataPath { group, disks }.about(&node)
+        }
+        DiskProblem::Gone { group, disk } => DiskDetails::DataDiskGone { group }.about(&disk),
+        DiskProblem::Unprotected { group, why } => {
+            GroupDetails::DisksUnprotected { why }.about(&group)
+        }
+        DiskProblem::Kept { group, node } => GroupDetails::ReservationKept { node }.about(&group),
+    }))
+}
