@@ -3,6 +3,7 @@
 mod hangs;
 mod scenes;
 
+use crate::folder::Folder;
 use crate::namespace::shell;
 use crate::world::World;
 use hangs::{FrozenThread, HungMount};
@@ -128,13 +129,13 @@ fn a_hung_mount_hides_no_other_prerequisite() {
         return test_support::skip("it needs root");
     }
     let world = World::cluster(&["a", "b"]);
-    let (share, settings) = (world.file("srv/share"), world.file("srv/web.env"));
+    let local = Folder::new();
+    let (share, settings) = (world.file("share"), local.file("web.env"));
     fs::create_dir_all(share.join("mail")).unwrap();
     fs::write(&settings, "").unwrap();
-    for options in [
-        format!("mail --directory {}/mail", share.display()),
-        format!("web --env-file {}", settings.display()),
-    ] {
+    let on_share =
+        (0..10).map(|number| format!("mail{number} --directory {}/mail", share.display()));
+    for options in on_share.chain([format!("web --env-file {}", settings.display())]) {
         let line = format!("group create {options} --prefer a -- sleep 1000");
         world.run_line("a", &line).done();
     }
@@ -143,9 +144,12 @@ fn a_hung_mount_hides_no_other_prerequisite() {
         return test_support::skip("it needs FUSE");
     };
     fs::remove_file(&settings).unwrap();
-    let status = until_status(&world, "report of both groups", |status| {
+    let status = until_status(&world, "report of all groups", |status| {
         let problems = status["problems"].to_string();
-        problems.contains("b cannot check the prerequisites of mail")
+        problems
+            .matches("b cannot check the prerequisites of mail")
+            .count()
+            == 10
             && problems.contains("web has nowhere to go")
     });
     let mail = &status["groups"][0];
@@ -154,6 +158,10 @@ fn a_hung_mount_hides_no_other_prerequisite() {
         "{mail}"
     );
     assert!(!status.to_string().contains("prerequisites of web"));
+    let tasks = fs::read_dir(format!("/proc/{}/task", world.service("b").unwrap())).unwrap();
+    let names = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok());
+    let threads = names.filter(|name| name == "prerequisites\n").count();
+    assert!((8..=9).contains(&threads), "{threads}");
 
     drop(mount);
     fs::write(&settings, "").unwrap();

@@ -7,13 +7,13 @@
 
 pub(crate) use super::conditions::reported::{NodeFault, Reporter};
 
-use crate::base::Context;
 use crate::base::conditions::{Condition, Details};
 use crate::base::question::Question;
+use crate::base::{Context, clock};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::{Severity, Subject};
+use quorum_core::internal::{Probe, Severity, Subject};
 use quorum_core::level::Level;
 use quorum_core::node::Message;
 use serde::{Deserialize, Serialize};
@@ -37,8 +37,17 @@ pub(crate) struct Report {
     number: u64,
     #[serde(deserialize_with = "super::conditions::reported::deserialize_all")]
     faults: Vec<NodeFault>,
+    /// The wall-clock time at which each of the faults began.
+    since_ms: Vec<u64>,
     /// The host ID of a node that may import a ZFS pool.
     host_id: Option<u32>,
+}
+
+impl Report {
+    fn dated_faults(&self) -> impl Iterator<Item = (&NodeFault, Option<u64>)> {
+        let faults = self.faults.iter().enumerate();
+        faults.map(|(index, fault)| (fault, self.since_ms.get(index).copied()))
+    }
 }
 
 /// This node's faults, and the reports of all nodes.
@@ -73,10 +82,17 @@ pub(crate) fn poll(cx: &mut Context) {
         && let Some(state) = cx.node.states().get(&cx.me)
     {
         let last = cx.node_faults.reports.get(&cx.me);
+        let faults = Vec::from_iter(cx.node_faults.own.values().flatten().cloned());
+        let since_ms = faults.iter().map(|fault| {
+            let mut known = last.into_iter().flat_map(Report::dated_faults);
+            let since = known.find_map(|(one, since)| since.filter(|_| one.is_same(fault)));
+            since.unwrap_or_else(|| clock().clock.wall_ms)
+        });
         let report = Report {
             incarnation: state.life.0,
             number: last.map_or(0, |last| last.number + 1),
-            faults: cx.node_faults.own.values().flatten().cloned().collect(),
+            since_ms: since_ms.collect(),
+            faults,
             host_id: cx.node_faults.host_id,
         };
         on_report(cx, cx.me, report);
@@ -163,23 +179,24 @@ fn current_reports(cx: &Context) -> impl Iterator<Item = (&NodeNumber, &Report)>
     })
 }
 
-/// Returns the faults of the nodes that are running, each with its node's name.
-pub(crate) fn current(cx: &Context) -> impl Iterator<Item = (String, &NodeFault)> {
-    current_reports(cx).flat_map(move |(node, report)| {
-        report
-            .faults
-            .iter()
-            .map(move |one| (cx.name_of(*node), one))
-    })
-}
-
-/// Returns what the running nodes report, with the minor faults last.
+/// Returns the conditions that the running nodes report, with the minor ones last.
 pub(crate) fn conditions(cx: &Context) -> Vec<Condition> {
-    let mut faults = Vec::from_iter(current(cx));
-    faults.sort_by_key(|(_, fault)| fault.wording().is_minor());
-    let conditions = faults.into_iter().map(|(node, fault)| {
-        let condition = Condition::new(Subject::Node(node), Details::Reported(fault.clone()));
-        if fault.wording().is_warning() {
+    let mut faults = Vec::from_iter(current_reports(cx).flat_map(|(node, report)| {
+        report
+            .dated_faults()
+            .map(move |(fault, since_ms)| (*node, fault, since_ms))
+    }));
+    faults.sort_by_key(|(_, fault, _)| fault.wording().is_minor());
+    let conditions = faults.into_iter().map(|(node, fault, since_ms)| {
+        let (subject, details) = (
+            Subject::Node(cx.name_of(node)),
+            Details::Reported(fault.clone()),
+        );
+        let mut condition = Condition::new(subject, details).since(since_ms);
+        condition.valid_for = fault.probe().map(Probe::limit);
+        if fault.lacks_evidence() {
+            condition.unknown()
+        } else if fault.wording().is_warning() {
             condition.at_most(Severity::Warning)
         } else {
             condition

@@ -9,7 +9,7 @@ pub(crate) mod teardown;
 
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use quorum_core::internal::Kind;
+use quorum_core::internal::{Kind, Probe};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// A part of the service that reports faults.
@@ -62,12 +62,37 @@ impl NodeFault {
         }
     }
 
-    /// Returns whether `faults` has this fault, possibly for another reason.
-    pub(crate) fn is_among(&self, faults: &[Self]) -> bool {
-        faults.iter().any(|other| match (self, other) {
+    /// Returns the probe that finds this kind of fault.
+    pub(crate) const fn probe(&self) -> Option<Probe> {
+        Some(match self {
+            Self::QuorumDisk(_) => Probe::QuorumPaths,
+            Self::FollowedFiles(_) => Probe::FollowedFiles,
+            Self::Stray(_) => Probe::Stray,
+            Self::HostRule(_) => Probe::HostRules,
+            Self::Teardown(_) => Probe::DataDisks,
+            Self::Overdue(fault) => fault.probe,
+            Self::Unknown => return None,
+        })
+    }
+
+    /// Returns whether the node has neither found the fault nor ruled it out.
+    pub(crate) const fn lacks_evidence(&self) -> bool {
+        if let Self::Stray(fault) = self {
+            return matches!(fault.symptom, stray::Symptom::Unknown { .. });
+        }
+        matches!(self, Self::Overdue(_))
+    }
+
+    /// Returns whether both are the same fault, possibly for different reasons.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
             (Self::QuorumDisk(one), Self::QuorumDisk(other)) => one.is_same(other),
             _ => self == other,
-        })
+        }
+    }
+
+    pub(crate) fn is_among(&self, faults: &[Self]) -> bool {
+        faults.iter().any(|other| self.is_same(other))
     }
 }
 
@@ -138,7 +163,6 @@ pub(crate) fn deserialize_all<'de, D: Deserializer<'de>>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorum_core::internal::Probe;
 
     #[test]
     fn unknown_fault_counts_and_hides_no_other() {
