@@ -100,3 +100,36 @@ fn readers_agree_and_the_worst_condition_is_the_headline() {
         "{refusal}"
     );
 }
+
+#[test]
+fn a_failing_check_holds_up_the_next_turn_of_a_roll_but_not_the_current_one() {
+    let world = World::cluster(&["a", "b"]);
+    let run = |line: &str| world.run_line("a", line);
+    let wait_for_roll = |words: &str| {
+        until(words, || {
+            run("roll status")
+                .document
+                .to_string()
+                .contains(words)
+                .then_some(())
+        });
+    };
+    let well = world.file("well");
+    std::fs::write(&well, "").unwrap();
+    let well = well.display();
+    run("group create web -- sleep 1000").done();
+    run("group move web a").done();
+    let check = format!("'check=test -e {well}' check_interval_s=1 check_failures=100");
+    run(&format!("resource set web.service {check}")).done();
+
+    run(&format!("roll start --detach --settle 3s -- rm -f {well}")).done();
+    let fault = "web has a failed resource or health check";
+    wait_for_roll(&format!("1 of 2 done; a (pending) waiting: {fault}"));
+    expect_everywhere(&world, 1, &["check-failing"]);
+
+    run("roll cancel").done();
+    let refusal = run("roll start --detach -- true").document.to_string();
+    assert!(refusal.contains(fault), "{refusal}");
+    run("roll start --detach --yes --settle 1s -- true").done();
+    wait_for_roll("1 of 2 done");
+}

@@ -1,8 +1,8 @@
 //! Decodes the facts that the released reports of a node carry only as the start of a sentence.
 
-use crate::health_check::WAITING_PREFIX;
+use crate::health_check::{FAILING_PREFIX, WAITING_PREFIX};
 use crate::placement::Seen;
-use crate::resource::Report;
+use crate::resource::{GroupStage, Report, State};
 
 /// The beginning of a node's report about a storage gate that it cannot open.
 pub const DISCARD_FAILED: &str = "old writes to its unfenced storage cannot be discarded";
@@ -17,6 +17,16 @@ pub fn awaited_check(report: &Report) -> Option<(&String, &String)> {
         .said
         .iter()
         .find(|(_, text)| text.starts_with(WAITING_PREFIX))
+}
+
+/// Returns whether a group is online with the condition `resource-failed` or `check-failing`.
+pub(crate) fn is_failing(report: &Report) -> bool {
+    let has_failed = |state: &State| matches!(state, State::Failed(_) | State::Leftover(_));
+    let fails_check = |(name, text): (&String, &String)| {
+        text.starts_with(FAILING_PREFIX) && report.resources.get(name) == Some(&State::Online)
+    };
+    report.stage == GroupStage::Online
+        && (report.resources.values().any(has_failed) || report.said.iter().any(fails_check))
 }
 
 /// Returns the group, the node and the message for each storage gate that stays closed.

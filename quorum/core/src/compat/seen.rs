@@ -14,6 +14,8 @@ const LAGGING_KEY: &str = "(changes)";
 /// The entry's text is a number of milliseconds.
 const EXPIRED_FOR_KEY: &str = "(expired)";
 const ASSUMED_OFF_KEY: &str = "(off)";
+/// The entry's text is a list of groups.
+const FAILING_KEY: &str = "(failing)";
 
 impl<'a> From<&'a Seen> for Facts<'a> {
     fn from(seen: &'a Seen) -> Self {
@@ -43,6 +45,8 @@ impl From<Facts<'_>> for Seen {
 
 impl From<&ObservedNode> for NodeFacts {
     fn from(node: &ObservedNode) -> Self {
+        let mut faults = Faults::decode(&node.faults);
+        let failing = faults.networks.remove(FAILING_KEY).unwrap_or_default();
         Self {
             life: node.life,
             member: node.member,
@@ -50,13 +54,19 @@ impl From<&ObservedNode> for NodeFacts {
             end_is_over: node.end_is_over,
             size: node.size,
             predates_guests: node.predates_guests,
-            faults: Faults::decode(&node.faults),
+            faults,
+            failing_groups: failing.split_whitespace().map(str::to_owned).collect(),
         }
     }
 }
 
 impl From<NodeFacts> for ObservedNode {
     fn from(node: NodeFacts) -> Self {
+        let mut faults = node.faults.encode();
+        if !node.failing_groups.is_empty() {
+            let groups = Vec::from_iter(node.failing_groups);
+            faults.insert(FAILING_KEY.to_owned(), groups.join(" "));
+        }
         Self {
             life: node.life,
             member: node.member,
@@ -64,7 +74,7 @@ impl From<NodeFacts> for ObservedNode {
             end_is_over: node.end_is_over,
             size: node.size,
             predates_guests: node.predates_guests,
-            faults: node.faults.encode(),
+            faults,
         }
     }
 }

@@ -258,6 +258,11 @@ pub(super) fn build_planner_input<'a>(
                 ));
                 continue;
             }
+            if crate::compat::remarks::is_failing(report)
+                && let Some(node) = seen.nodes.get_mut(*name)
+            {
+                node.failing_groups.insert(group.clone());
+            }
             let online_for = states.online_for(now, *number, group);
             let is_superseded = is_superseded(views, group, name, report);
             let group = seen.report_mut(group.clone());

@@ -124,7 +124,9 @@ pub(crate) fn agenda<'a>(
 pub(crate) fn is_stable(seen: &Facts<'_>, group: &Group) -> bool {
     let both = group.assignment.as_ref().zip(seen.groups.get(&group.name));
     both.is_some_and(|(present, report)| {
-        report.online == Some(present.at) && report.online_for >= STABLE_AFTER
+        report.online == Some(present.at)
+            && report.online_for >= STABLE_AFTER
+            && !seen.is_failing(&group.name, &present.node)
     })
 }
 

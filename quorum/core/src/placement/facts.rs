@@ -7,7 +7,7 @@ use super::{Gap, ObservedGroup};
 use crate::ids::Incarnation;
 use crate::views::Size;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The cluster state as observed by the owner.
@@ -38,6 +38,8 @@ pub(crate) struct NodeFacts {
     /// Whether the node's version is too old to support guests and sizes.
     pub(crate) predates_guests: bool,
     pub(crate) faults: Faults,
+    /// The groups that are online on the node with a failed resource or a failing health check.
+    pub(crate) failing_groups: BTreeSet<String>,
 }
 
 /// What is wrong with a node. The planner takes shortcuts for nodes that have the default value.
@@ -87,6 +89,12 @@ impl Facts<'_> {
     pub(crate) fn is_stuck(&self, group: &str, node: &str) -> bool {
         let report = self.groups.get(group);
         self.is_member(node) && report.is_some_and(|report| report.unable.contains_key(node))
+    }
+
+    /// Returns whether `group` is one of the [`NodeFacts::failing_groups`] of `node`.
+    pub(crate) fn is_failing(&self, group: &str, node: &str) -> bool {
+        let node = self.nodes.get(node);
+        node.is_some_and(|node| node.failing_groups.contains(group))
     }
 
     /// Returns whether `node` is guaranteed not to be running anything any more.

@@ -46,6 +46,8 @@ pub enum Fault {
     OwnsDisk,
     /// The operator's check has not passed. Contains the last failure, if it has run.
     Check(Option<String>),
+    /// The named group is online, but a resource has failed or a health check is failing.
+    GroupFailing(String),
 }
 
 impl Fault {
@@ -61,6 +63,8 @@ impl Fault {
             Self::DiskDown(disk) => format!("disk {disk}"),
             Self::Stranded(group) => format!("{PREDICTED_PREFIX}stop {group}"),
             Self::WritesBlock(group) => format!("{PREDICTED_PREFIX}block {group}"),
+            // A move restarts the group and hides the fault for a while, so the acceptance must last.
+            Self::GroupFailing(group) => format!("{PREDICTED_PREFIX}fail {group}"),
             Self::GroupUnsettled(_)
             | Self::MarkedAbsent(_)
             | Self::GroupHeld(_)
@@ -106,6 +110,7 @@ impl fmt::Display for Fault {
             Self::Offline(node) => write!(f, "{node} is offline"),
             Self::MarkedAbsent(node) => write!(f, "{node} is still marked absent"),
             Self::GroupDown(group) => write!(f, "{group} is not online"),
+            Self::GroupFailing(group) => write!(f, "{group} has a failed resource or health check"),
             Self::GroupUnsettled(group) => write!(f, "{group} is not stable yet"),
             Self::StaleCopy { group, node } => {
                 write!(f, "the copy of {group} on {node} is not current")

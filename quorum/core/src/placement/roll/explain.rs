@@ -122,6 +122,9 @@ fn forecast_turns(
     let mut moves = Vec::new();
     // While a node is out, later turns would be predicted without it, and so look too harmful.
     let is_idle = board.views.turns().all(|(_, turn)| !turn.stage.is_active());
+    if is_idle {
+        faults.extend(board.failing_groups());
+    }
     let mut turns = board.turns_in_order();
     turns.retain(|(node, turn)| node.is_rolling() || is_idle && turn.stage == Stage::Pending);
     for (node, _) in turns.into_iter().take(turns_max) {

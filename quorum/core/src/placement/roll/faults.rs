@@ -80,6 +80,18 @@ impl<'a> Board<'a> {
         faults
     }
 
+    /// Returns a fault for each failing group. Such a fault only keeps a turn from beginning: the
+    /// roll may have caused it by stopping another group, and then the turn has to end first.
+    pub(super) fn failing_groups(&self) -> impl Iterator<Item = Fault> {
+        let failing = self.groups().filter(|group| {
+            self.should_run(group)
+                && group
+                    .node()
+                    .is_some_and(|on| self.seen.is_failing(&group.name, on))
+        });
+        failing.map(|group| Fault::GroupFailing(group.name.clone()))
+    }
+
     fn is_working(&self, node: &Node) -> bool {
         let seen = self.seen.nodes.get(&node.name);
         !node.leaving && seen.is_some_and(|seen| seen.member && !seen.faults.is_lagging)
@@ -376,7 +388,11 @@ impl<'a> Coordinator<'a> {
     }
 
     fn drain_blockers(&self, node: &'a Node) -> Vec<Fault> {
-        let faults = Vec::from_iter(self.unexpected_faults());
+        let failing = self
+            .board
+            .failing_groups()
+            .filter(|one| !self.roll.accepts(one));
+        let faults = Vec::from_iter(self.unexpected_faults().chain(failing));
         if !faults.is_empty() {
             return faults;
         }
