@@ -168,7 +168,12 @@ fn reply_with_plan(
     predict: impl FnOnce(&Node, Now) -> Plan + Send + 'static,
 ) {
     let (node, times, now) = (sources.cx.node.take_snapshot(), sources.cx.times, clock());
-    let assess = sources.assessment(now);
+    // The console asks for one plan per node, and has the conditions from the status.
+    let wants_conditions = ask
+        .query
+        .get("conditions")
+        .is_none_or(|value| value != "no");
+    let assess = wants_conditions.then(|| sources.assessment(now));
     ask.reply.answer_in_background(move || {
         let plan = predict(&node, now);
         let affected = plan
@@ -176,7 +181,7 @@ fn reply_with_plan(
             .iter()
             .filter_map(|fate| node.views().groups.get(&fate.group));
         let fencing = crate::status::fencing::documents(&node, &times, now, affected).collect();
-        let mut conditions = assess(&mut drop).conditions;
+        let mut conditions = assess.map_or_else(Vec::new, |assess| assess(&mut drop).conditions);
         conditions.retain(Condition::is_problem);
         let conditions = listing::documents(&conditions);
         PlanWithFencing::from(Fields::<PlanWithFencing> {
