@@ -12,11 +12,17 @@
 //! * a missing disk is announced only if it adds to a risk that was announced without it. The end
 //!   of that risk stands for its return.
 
+mod episodes;
 mod ledger;
 mod outbox;
 
 pub use ledger::{Condition, Ledger};
 pub use outbox::{Failure, Loss, Outbox};
+
+/// Items for this project's own crates, which can change in any release.
+pub mod internal {
+    pub use super::episodes::{Cause, Episodes, Notice, Record, Step, Symptom};
+}
 
 use crate::Instant;
 use crate::ids::NodeNumber;

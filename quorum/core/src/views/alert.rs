@@ -3,6 +3,8 @@
 //! Alerts go to agents written for Pacemaker, which knows nodes, fencing and resource operations.
 //! All other events have the kind `cluster`.
 
+use crate::alarms::internal::Step;
+
 /// The event details passed to an alert agent, in addition to the event's subject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -17,7 +19,7 @@ pub enum Alert {
     Cluster,
 }
 
-/// Every event, and its alert.
+/// Every event that `all` selects, and its alert.
 pub const EVENTS: &[(&str, Alert)] = &[
     ("node-joined", Alert::Node("member")),
     ("node-lost", Alert::Node("lost")),
@@ -97,6 +99,9 @@ const URGENT_EVENTS: &[&str] = &[
     "roll-halted",
 ];
 
+/// The filter entry that selects the events about conditions.
+const CONDITIONS: &str = "conditions";
+
 impl Alert {
     /// Returns the alert for an event.
     #[must_use]
@@ -124,9 +129,14 @@ impl Alert {
 }
 
 /// Returns whether the filter `chosen` selects `event`. Each entry is an event name, an alert kind,
-/// `urgent` or `all`.
+/// `urgent`, `all` or `conditions`. The events about conditions repeat what other events report, so
+/// only their names and `conditions` select them.
 #[must_use]
 pub fn is_chosen(chosen: Option<&[String]>, event: &str) -> bool {
+    if Step::of_event(event).is_some() {
+        let mut chosen = chosen.into_iter().flatten();
+        return chosen.any(|one| one == CONDITIONS || one == event);
+    }
     let kind = Alert::of(event).kind();
     let means = |one: &str| {
         one == "all" || one == kind || one == event || one == "urgent" && Alert::is_urgent(event)
@@ -140,15 +150,17 @@ pub fn is_chosen(chosen: Option<&[String]>, event: &str) -> bool {
 /// Validates one entry of an event filter.
 pub(super) fn check_event_filter_entry(one: &str) -> Result<(), String> {
     let mut names = EVENTS.iter();
-    if matches!(one, "all" | "urgent")
+    if matches!(one, "all" | "urgent" | CONDITIONS)
+ || Step::of_event(one).is_some()
         || names.any(|(name, alert)| *name == one || alert.kind() == one)
     {
         return Ok(());
     }
     let names: Vec<&str> = EVENTS.iter().map(|(name, _)| *name).collect();
     Err(format!(
-        "contains the unknown event {one:?}; valid values: all, urgent, node, fencing, resource, cluster, {}",
-        names.join(", ")
+        "contains the unknown event {one:?}; valid values: all, urgent, node, fencing, resource, cluster, {}, {CONDITIONS}, {}",
+        names.join(", "),
+        Step::ALL.map(Step::event).join(", ")
     ))
 }
 
