@@ -54,7 +54,7 @@ window.fetch = async (path, options) => {
   const answer = await real(path, options);
   if (path === '/v1/copies' && answer.ok) return Response.json([{ group: 'web', node: 'c', state: 'catching-up' }]);
   if (path !== '/v1/status') return answer;
-  const { state, summary, ...status } = await answer.json();
+  const { state, summary, headline, conditions, group_facts, ...status } = await answer.json();
   Object.assign(status.groups.find((group) => group.name === 'web').resources, {
     address: { kind: 'address', state: 'online', parameters: { address: '192.0.2.50/24' } },
     data: { kind: 'postgresql', state: 'online', parameters: { data: '/srv/db', password: 'hunter' } },

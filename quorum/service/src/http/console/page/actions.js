@@ -1,6 +1,7 @@
 // The dialog of every change: its plan and its command first, then its progress, then its result.
 
 import { get, post } from './api.js';
+import { lacksDryRuns } from './compat.js';
 import { button, byId, commandLine, fill, h } from './dom.js';
 import { isStale, picture, refresh } from './feed.js';
 import { forecast } from './forecast.js';
@@ -112,7 +113,7 @@ async function plan(change) {
     change.plan = { tone: 'unknown', lines: [forecast(answer, effect, change.name), ...(answer.remarks ?? [])] };
     if (change.isEdit) change.plan.differences = answer.changes;
   } catch (error) {
-    const isOlder = error.message.startsWith('there is nothing to change at');
+    const isOlder = lacksDryRuns(error);
     const isRefused = !isOlder && (REFUSED.includes(error.code) || [403, 413].includes(error.status));
     const why = isOlder ? 'this machine runs an earlier version' : error.message;
     change.plan = isRefused

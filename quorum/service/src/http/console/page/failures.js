@@ -1,5 +1,6 @@
 // What the next failure would do, by the planner that would handle it.
 
+import { quorumLossOf } from './compat.js';
 import { button, byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
 import { isCovered } from './standing.js';
@@ -80,7 +81,7 @@ function outcomes(fates) {
       'p',
       { class: 'toned' },
       `${namesOf(some)} ${goDown(some)}`,
-      why && `: ${/because there is (no quorum[^(]*)/.exec(why)?.[1] ?? `${verb(some, 'it', 'each')} ${clip(why, 160)}`}`,
+      why && `: ${quorumLossOf(why) ?? `${verb(some, 'it', 'each')} ${clip(why, 160)}`}`,
     ),
   );
   const moves = [...moved].map(([to, some]) => {

@@ -1,5 +1,6 @@
 // The dry run of a change, as one sentence: "web pauses for about 40 ms; db is not affected."
 
+import { stopText } from './compat.js';
 import { picture } from './feed.js';
 import { capital, fullStop, names, span, verb } from './words.js';
 
@@ -20,8 +21,7 @@ export function forecast({ changed, actions }, effect, subject) {
 
 /** The length of a pause is estimated only from what this group has taken before. */
 function inWords({ action, group, text }) {
-  if (action === 'stop')
-    return text.replace(/, and then is stopped(, as somebody wants| on request)$/, ', and stays stopped until it is started');
+  if (action === 'stop') return stopText(text);
   if (action !== 'move') return text;
   const { startMs, stopMs } = picture.history.of(group);
   if (startMs >= 0 && stopMs >= 0) return `${text} and pauses for about ${span(startMs + stopMs)}`;

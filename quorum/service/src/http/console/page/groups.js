@@ -4,9 +4,9 @@ import { actionButton } from './actions.js';
 import { outline } from './definition.js';
 import { button, byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
-import { faultOf, parentOf, sinceOf, toneOf, whatAbout } from './standing.js';
+import { factsOf, faultOf, parentOf, sinceOf, toneOf, whatAbout } from './standing.js';
 import { openWhy } from './why.js';
-import { clip, clock, count, sinceText } from './words.js';
+import { clip, clock, count, sinceText, withoutIs } from './words.js';
 
 const PAGE = 25;
 const RANK = { bad: 0, warn: 1, good: 2, idle: 2 };
@@ -89,9 +89,12 @@ function rest(found, all) {
 function row(group) {
   const { name } = group;
   const tone = toneOf(group);
+  const { fault, stopped_main: stopped } = factsOf(group);
+  const isImpaired = group.state === 'online' && (fault || stopped);
+  const state = group.state === 'failed' ? `failed: ${whatAbout(group)}` : withoutIs(group.why);
   const how =
     group.wanted || group.state !== 'stopped' || Object.hasOwn(group.obstacles, name.split('@')[1])
-      ? group.why.replace(/^is /, '').replace(/^has failed\b.*/s, () => `failed: ${whatAbout(group)}`)
+      ? state
       : 'stopped on purpose';
   return h(
     'li',
@@ -110,7 +113,7 @@ function row(group) {
         {},
         h('span', { class: RANK[tone] < RANK.good && 'toned' }, clip(how, 200)),
         ' ',
-        h('time', { class: 'faint' }, !group.why.includes(', but ') && sinceText(sinceOf(group)).trim()),
+        h('time', { class: 'faint' }, !isImpaired && sinceText(sinceOf(group)).trim()),
       ),
       picture.copies.filter((copy) => copy.group === name).map(copyLine),
       lastMove(name),
@@ -154,7 +157,7 @@ function lastMove(name) {
 /** What can be done with a group as it stands. */
 export function verbsOf(group) {
   // Starting a group does not retry a resource that the cluster has left failed.
-  const retry = group.why.startsWith('has failed on') && faultOf(group) ? 'clear' : 'start';
+  const retry = !factsOf(group).failure && faultOf(group) ? 'clear' : 'start';
   const move = parentOf(group.name)?.instances !== 'all' && 'move';
   const first = !group.wanted ? 'start' : group.state === 'failed' ? retry : move;
   return [first, group.wanted && 'stop', group.held && !picture.status.hold ? 'unhold' : 'hold'].filter(Boolean);

@@ -1,14 +1,13 @@
 // What the events of one node say about each group: its last move, the cause of that, and since when it is as it is.
 
+import { currentDetails, placementOf } from './compat.js';
 import { HOUR_MS, now, smooth } from './words.js';
 
 /** Events that are kept for lists and for "why". */
 export const EVENTS_MAX = 20_000;
 
-/** How earlier versions word a change; their events have no details. */
-const OLD_CHANGE = /^\S+ \S+: (.*) \(by ([^()]*)\)$/s;
-const LATE = /, which was at (\S+)$/;
-const ASSIGNED = /(?:goes (?:back )?(?:from (\S+) )?to|starts (?:again )?on) (\S+)$/;
+/** A change that is logged this much later happened while the node was away. */
+const LATE_MS = 10_000;
 
 export class History {
   events = [];
@@ -39,7 +38,7 @@ export class History {
       if (raw.number <= this.last) continue;
       const event = read(raw);
       this.events.push(event);
-      if (event.kind === 'node-lost' || (!event.isPerson && event.reason === `${event.of[0]} was lost`))
+      if (event.kind === 'node-lost' || (!event.isPerson && event.reason && placementOf(event.reason, event.of[0]).isLost))
         this.#nodes.set(event.of[0], event.at);
       else if (event.isPerson) for (const name of event.of) this.#entry(name).cause = event;
       else if (event.reason) this.#placed(event);
@@ -58,16 +57,15 @@ export class History {
   #placed(event) {
     const group = event.of[0];
     const entry = this.#entry(group);
-    const [, named, to] = ASSIGNED.exec(event.reason) ?? [];
+    const { stoppedOn, to, lostNode, isReleased } = placementOf(event.reason, group);
     entry.changedAt = event.at;
     if (!to) {
-      if (event.by === 'failover' || event.reason.endsWith(' is released')) entry.cause = event;
+      if (event.by === 'failover' || isReleased) entry.cause = event;
       return;
     }
-    const lost = /^(\S+) was lost:/.exec(event.reason)?.[1];
     const cause = event.by === 'failover' ? event : entry.cause;
-    const from = named ?? lost ?? entry.move?.to;
-    if (named && cause && event.at - cause.at < HOUR_MS) entry.stopMs = event.at - cause.at;
+    const from = stoppedOn ?? lostNode ?? entry.move?.to;
+    if (stoppedOn && cause && event.at - cause.at < HOUR_MS) entry.stopMs = event.at - cause.at;
     entry.move = { group, at: event.at, from, to, cause, why: whyOf(cause, group) };
     if (from && from !== to) entry.lastMove = entry.move;
     entry.cause = undefined;
@@ -85,26 +83,17 @@ export class History {
 }
 
 function read(raw) {
-  const event = { of: [], details: {}, ...raw };
-  // A node that was away learns late what the others have done.
-  event.at = Date.parse(LATE.exec(raw.text)?.[1]) || Date.parse(raw.time);
-  if (raw.kind === 'change') Object.assign(event, whoAndWhy(raw.text.replace(LATE, ''), event.details.by));
+  const event = { of: [], ...raw, at: Date.parse(raw.time) };
+  const { made_at: madeAt, by, reason } = currentDetails(raw);
+  if (Math.abs(event.at - Date.parse(madeAt)) >= LATE_MS) event.at = Date.parse(madeAt);
+  if (raw.kind === 'change') Object.assign(event, { by, reason });
   event.isPerson = raw.kind === 'hold' || Boolean(event.by?.includes('@'));
   return event;
-}
-
-/** The cluster's own changes are worded as their reasons. A person's reason follows what that person did. */
-function whoAndWhy(text, by) {
-  if (by) return { by, reason: by.includes('@') ? (/: (.*)/s.exec(text)?.[1] ?? '') : text };
-  const [, reason, oldBy] = OLD_CHANGE.exec(text) ?? [];
-  // Without a reason, earlier versions list the keys that have changed.
-  return { by: oldBy, reason: oldBy?.includes('@') && / = |^no \w+/.test(reason) ? '' : reason };
 }
 
 /** The cause of a move in a few words: "a was lost", or "anna@b: kernel update". */
 export function whyOf(cause, group) {
   if (!cause) return undefined;
   if (cause.isPerson) return cause.reason ? `${cause.by}: ${cause.reason}` : `by ${cause.by}`;
-  const end = cause.reason.lastIndexOf(`: ${group} `);
-  return smooth(end > 0 ? cause.reason.slice(0, end) : cause.reason);
+  return smooth(placementOf(cause.reason, group).cause);
 }

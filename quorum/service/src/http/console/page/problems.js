@@ -3,13 +3,15 @@
 import { openAction } from './actions.js';
 import { button, byId, copyButton, fill, h } from './dom.js';
 import { picture } from './feed.js';
-import { cornered, faultOf, generalProblems, isDown, isMissed, isUnderWay, mayOperate } from './standing.js';
+import { conditionOf, cornered, faultOf, generalProblems, isDown, isMissed, isUnderWay, mayOperate } from './standing.js';
 import { failingCheckOf, lastEventAt, silentSince, sinceOf, stoppedResourceOf, whatAbout } from './standing.js';
 import { openWhy } from './why.js';
-import { hostOfLostDisk, lostWitnesses, withShortNames } from './witnesses.js';
+import { lostWitnesses, withShortNames } from './witnesses.js';
 import { capital, clip, clock, count, fullStop, names, now, quoted, span, statementAndDetails } from './words.js';
 
 const SHOWN_MAX = 3;
+
+const QUORUM_DISK_KINDS = ['disk-not-responding', 'disk-unusable', 'quorum-disk-path'];
 
 /** A group that is on its way needs nobody, until it has been for this long. */
 const UNDER_WAY_MAX_MS = 60_000;
@@ -54,11 +56,10 @@ function problemsOf(status) {
   const paused = status.nodes.filter((node) => node.state === 'paused');
   if (status.healthy) return paused.map(ofPaused);
   const general = generalProblems(status);
-  const overriding = overridingProblem(status, general);
+  const overriding = overridingProblem(status);
   if (overriding) return [overriding];
   // A node that is being fenced has a problem of its own, and starting it would not help.
-  const isFenced = ({ name }) =>
-    general.some((one) => one.startsWith(`${name} is fenced,`) || one.startsWith(`${name} gets no lease while`));
+  const isFenced = ({ name }) => general.some((one) => one.kind === 'node-fenced' && one.subject === name);
   const missed = status.nodes.filter((node) => isMissed(node) && !isFenced(node));
   const stopped = status.groups.filter((group) => group.wanted && group.state === 'stopped');
   // Without an owner, that is the one problem of all groups that wait.
@@ -67,7 +68,7 @@ function problemsOf(status) {
     .map(ofGroup)
     .filter(Boolean);
   const problems = [
-    ...general.filter((problem) => !problem.startsWith('no quorum')).map((problem) => ofCluster(status, problem)),
+    ...general.filter((problem) => problem.kind !== 'no-quorum').map((problem) => ofCluster(status, problem)),
     stopped.length && {
       title: 'The whole cluster was stopped',
       since: sinceOf(stopped[0]),
@@ -107,13 +108,13 @@ const ofPaused = ({ name }) => ({
 });
 
 /** The problems beside which every other advice would mislead. */
-function overridingProblem(status, general) {
+function overridingProblem(status) {
   const own = status.seen_by;
   if (!status.owner && status.nodes.some((node) => node.name === own && node.leaving)) {
     const reason = `This is its last known state. To rejoin, run this command on ${own}`;
     return { title: `${own} has left the cluster`, reason, command: 'qctl cluster start' };
   }
-  if (general.some((problem) => problem.includes('this machine runs without it'))) {
+  if (conditionOf(status, 'runs-without-disk')) {
     return {
       title: `${own} runs without the quorum disk`,
       since: lastEventAt('quorum-disk'),
@@ -121,9 +122,8 @@ function overridingProblem(status, general) {
       command: `qctl disk show ${quoted(status.disk.name)}`,
     };
   }
-  const cutOff = general.find((problem) => problem.startsWith('no network leads to this machine'));
-  const noQuorum = general.find((problem) => problem.startsWith('no quorum without'));
-  if (noQuorum && !cutOff) {
+  const cutOff = conditionOf(status, 'isolated')?.text;
+  if (conditionOf(status, 'no-quorum')?.details.reason === 'quorum-lost' && !cutOff) {
     const missing = [...status.nodes.filter(isMissed), ...lostWitnesses()].map((one) => one.name);
     return {
       title: 'No quorum',
@@ -138,7 +138,7 @@ function overridingProblem(status, general) {
 }
 
 function ofCluster(status, problem) {
-  if (problem.startsWith('nobody owns the quorum')) {
+  if (problem.kind === 'no-owner') {
     return {
       title: 'Nobody owns the quorum disk',
       since: lastEventAt('suspected', 'disk-ended', 'term-ended'),
@@ -146,11 +146,10 @@ function ofCluster(status, problem) {
       command: `qctl disk show ${quoted(status.disk.name)}`,
     };
   }
-  const silent = status.disks?.list.find(({ disk }) =>
-    problem.replace(',', ' ').startsWith(`the quorum disk ${withShortNames(disk)} `),
-  );
-  const [statement, details] = statementAndDetails(withShortNames(problem));
-  const host = hostOfLostDisk(problem);
+  const isSilent = problem.kind === 'disk-not-responding';
+  const silent = isSilent && status.disks?.list.find(({ disk }) => disk === problem.details.disk);
+  const [statement, details] = statementAndDetails(withShortNames(problem.text));
+  const host = isSilent && problem.machine;
   if (host) {
     const title = `The quorum disk on ${host} does not respond`;
     return { tone: 'warn', title, reason: details, command: 'qctl witness list' };
@@ -167,7 +166,7 @@ function ofCluster(status, problem) {
     };
   }
   const general = { tone: 'warn', title: capital(clip(statement, 200)), reason: details };
-  if (!problem.includes('quorum disk')) return { ...general, command: 'qctl status' };
+  if (!QUORUM_DISK_KINDS.includes(problem.kind)) return { ...general, command: 'qctl status' };
   const since = lastEventAt('quorum-disk', 'contradiction', 'trouble');
   return { ...general, since, command: 'qctl why disk', why: { disk: true } };
 }

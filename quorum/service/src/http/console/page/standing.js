@@ -2,7 +2,7 @@
 
 import { picture } from './feed.js';
 import { whyOf } from './history.js';
-import { hostOfLostDisk, lostWitnesses } from './witnesses.js';
+import { lostWitnesses } from './witnesses.js';
 import { now, smooth } from './words.js';
 
 export const isDown = (group) => group.wanted && group.state !== 'online';
@@ -25,19 +25,25 @@ export const isCovered = (name, lost) => Boolean(parentOf(name)?.online.some((no
 export const faultOf = (group) =>
   Object.keys(group.resources).find((name) => ['failed', 'left over'].includes(group.resources[name].state));
 
+/** The facts behind a group's `why`. */
+export function factsOf({ name }) {
+  const all = picture.status.group_facts ?? {};
+  return Object.hasOwn(all, name) ? all[name] : {};
+}
+
 /** The resource whose health check or timer is failing while its group still runs, and the reason. */
 export function failingCheckOf(group) {
-  const pattern = /^is online on \S+ but the (health check|timer)(?: of)? (\S+) is failing: (.*)/s;
-  const [, what, resource, reason] = pattern.exec(group.why) ?? [];
-  return resource && { what, resource, reason };
+  const { fault } = factsOf(group);
+  const what = group.state === 'online' && { check: 'health check', timer: 'timer' }[fault?.kind];
+  return what ? { ...fault, what } : undefined;
 }
 
 /** The resource that an operator has stopped, if that leaves its group without a service. */
-export const stoppedResourceOf = (group) => /, but (\S+) is stopped on request(;|$)/.exec(group.why)?.[1];
+export const stoppedResourceOf = (group) => factsOf(group).stopped_main;
 
 /** Is it on its way up, or to another machine? */
 export const isUnderWay = (group) =>
-  ['starting', 'stopping'].includes(group.state) || /^is about to start|until its lease (is over|expires)$/.test(group.why);
+  ['starting', 'stopping'].includes(group.state) || ['due', 'lease'].includes(factsOf(group).wait);
 
 /** The change that has set a group on its way. */
 function causeOf(group) {
@@ -55,10 +61,11 @@ export const isPlanned = (group) =>
 export const whyUnderWay = (group) => whyOf(causeOf(group), group.name);
 
 /** How a group stands, as a clause: "service ended with status 3, on c", or "it has nowhere to go". */
-export function whatAbout({ why }) {
-  const [, node, resource, how] = /^has failed on (\S+): (\S+) has failed: (.*)/s.exec(why) ?? [];
-  if (node) return `on ${node}, ${smooth(`${resource}: ${how}`)}`;
-  return smooth(/^has failed: (.*)/s.exec(why)?.[1] ?? `it ${why}`);
+export function whatAbout(group) {
+  const { failure, fault } = factsOf(group);
+  if (failure) return smooth(failure);
+  if (group.state !== 'failed' || fault?.kind !== 'failed') return `it ${group.why}`;
+  return `on ${group.node}, ${smooth(`${fault.resource}: ${fault.reason}`)}`;
 }
 
 export function toneOf(group) {
@@ -85,29 +92,40 @@ export function sinceOf(group) {
   if (isDown(group) && picture.machines[group.node]?.heard === false) return silentSince(group.node);
   const { since, notBefore = 0 } = picture.watched.get(group.name) ?? {};
   // No event is about a group that freezes, so its last one would be misleading.
-  const logged = /^(stands still|is frozen)/.test(group.why) ? undefined : picture.history.of(group.name).changedAt;
+  const logged = factsOf(group).wait === 'frozen' ? undefined : picture.history.of(group.name).changedAt;
   return since ?? (logged >= notBefore ? logged : undefined);
 }
 
-/** The problems of the status that are about neither one group nor one machine: the disk, the network, the database. */
+/** The kinds of conditions that the page shows with their group. */
+const GROUP_KINDS = [
+  'cluster-stopped',
+  'group-down',
+  'instance-down',
+  'resource-failed',
+  'resource-stopped',
+  'check-failing',
+  'job-failing',
+  'no-failover-target',
+];
+
+export const conditionOf = (status, kind) => status.conditions.find((one) => one.kind === kind);
+
+/** The conditions that are about neither one group nor one lost machine: the disk, the network, the database. */
 export function generalProblems(status) {
-  const specific = new Set([
-    ...status.nodes.map((node) => `${node.name} is offline`),
-    ...status.groups.flatMap((group) => [`${group.name} ${group.why}`, `${group.name} has nowhere to go`]),
-  ]);
-  // A lost machine's disk is part of that machine's problem.
+  const groups = new Set(status.groups.map((group) => group.name));
+  const isSpecific = ({ kind, subject }) => kind === 'node-offline' || (GROUP_KINDS.includes(kind) && groups.has(subject));
+  // A lost machine's disk and copies are part of that machine's problem.
   const lost = new Set([...status.nodes.filter(isMissed), ...lostWitnesses()].map((one) => one.name));
-  // The summary also omits the other consequences of a loss, such as stale copies.
-  const isCause = (problem) => !lost.size || !status.owner || (status.summary?.includes(problem) ?? true);
-  return status.problems.filter(
-    (problem) => !specific.has(problem) && !lost.has(hostOfLostDisk(problem)) && isCause(problem),
-  );
+  const isConsequence = ({ kind, machine }) => kind !== 'node-fenced' && lost.has(machine);
+  return status.conditions.filter((one) => one.severity !== 'warning' && !isSpecific(one) && !isConsequence(one));
 }
 
 /** The groups that run, and that the status faults for having no other machine. */
 export function cornered(status) {
-  const problems = new Set(status.problems);
-  return status.groups.filter((group) => group.state === 'online' && problems.has(`${group.name} has nowhere to go`));
+  const listed = status.conditions.filter((one) => one.kind === 'no-failover-target');
+  const subjects = new Set(listed.map((one) => one.subject));
+  const isOmitted = (group) => listed.at(-1)?.more && !group.next && !parentOf(group.name);
+  return status.groups.filter((group) => group.state === 'online' && (subjects.has(group.name) || isOmitted(group)));
 }
 
 /** May the viewer change this group or, without one, machines and the whole cluster? */

@@ -4,8 +4,12 @@ import { byId, fill } from './dom.js';
 import { isStale, picture } from './feed.js';
 import { cornered, faultOf, generalProblems, isCovered, isDown, isMissed, isPlanned, isUnderWay } from './standing.js';
 import { failingCheckOf, silentSince, sinceOf, stoppedResourceOf, whatAbout, whyUnderWay } from './standing.js';
+import { conditionOf, factsOf } from './standing.js';
 import { lostWitnesses, withShortNames, witnesses } from './witnesses.js';
 import { capital, clip, clock, count, fullStop, names, now, sinceText, statementAndDetails, verb } from './words.js';
+
+/** The conditions that explain why no owner is known, the most specific first. */
+const OWNERLESS_CAUSES = ['no-quorum', 'has-left', 'isolated', 'disk-unusable', 'disk-not-responding'];
 
 const namesOf = (all) => names(all.map((one) => one.name));
 const earliest = (times) => times.filter(Boolean).sort((a, b) => a - b)[0];
@@ -40,11 +44,12 @@ function whyUnanswered() {
 function judge(status) {
   const uncovered = status.groups.filter((group) => !isCovered(group.name, [group.node]));
   const down = uncovered.filter(isDown);
-  const [general] = generalProblems(status);
+  const general = generalProblems(status)[0]?.text;
   const missed = status.nodes.filter(isMissed);
   // Without an owner this machine cannot know what the others run.
   if (!status.owner) {
-    const cause = sentence(statement(general ?? 'nobody owns the quorum disk').replace(/ \(.*\)$/, ''));
+    const first = OWNERLESS_CAUSES.map((kind) => conditionOf(status, kind)).find(Boolean);
+    const cause = sentence(statement(first?.text ?? 'nobody owns the quorum disk').replace(/ \(.*\)$/, ''));
     if (!down.length) return [status.state === 'degraded' ? 'warn' : 'bad', cause];
     return ['bad', `${namesOf(down)} ${verb(down, 'is', 'are')} down, as far as ${status.seen_by} knows. ${cause}`];
   }
@@ -76,7 +81,7 @@ function causeOf(status, missed, general) {
     const since = sinceText(earliest(missed.map((node) => silentSince(node.name))));
     return `${namesOf(missed)} ${verb(missed, 'is', 'are')} offline${since}`;
   }
-  if (status.summary?.length) return statement(status.summary[0]);
+  if (status.summary?.length) return statement(status.headline ?? status.summary[0]);
   const [witness] = lostWitnesses();
   if (witness) return `the witness ${witness.name} is unreachable`;
   const paused = status.nodes.filter((node) => node.state === 'paused');
@@ -87,7 +92,7 @@ function causeOf(status, missed, general) {
 function oneDown(group) {
   if (isPlanned(group)) return sentence(`${group.name} ${group.why} (${whyUnderWay(group)})`);
   const down = `${group.name} is down${sinceText(sinceOf(group))}`;
-  if (/until its lease (is over|expires)$/.test(group.why))
+  if (factsOf(group).wait === 'lease')
     return `${down}: ${group.node} is unreachable. The group can start elsewhere when the lease expires.`;
   const cause = isUnderWay(group) && group.state !== 'waiting' && whyUnderWay(group);
   if (cause) return `${down}: ${fullStop(statement(cause))} ${sentence(`it ${group.why}`)}`;

@@ -27,10 +27,3 @@ export function witnesses() {
 }
 
 export const lostWitnesses = () => witnesses().filter((one) => one.state === 'unreachable');
-
-/**
- * Returns the machine whose disk a problem reports as unresponsive, if there is one.
- * @param {string} problem
- */
-export const hostOfLostDisk = (problem) =>
-  /^the quorum disk (?:of )?(?:the )?(?:node|witness)[: ]([^\s,@]+).* not respond/.exec(problem)?.[1];
