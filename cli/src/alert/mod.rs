@@ -23,12 +23,15 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(75);
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 An alert runs a program, or posts JSON to a URL. The URL is stored in a file on
-each node, because chat webhook URLs contain a secret. By default a URL gets the
-urgent events: failures, a cluster at risk, a lost quorum, and their ends.
-A program also gets every start and stop, unless it has events=urgent.
+each node, because chat webhook URLs contain a secret.
+
+events=conditions is recommended: it reports when a problem in qctl status
+begins and ends, with one message for each cause. Without events=, a URL gets
+the urgent events: each failure, a cluster at risk, a lost quorum, and their
+ends. A program then also gets every start and stop.
 
 Examples:
-  qctl alert set chat url_file=/etc/qctl/chat.url
+  qctl alert set chat url_file=/etc/qctl/chat.url events=conditions
   qctl alert set mail program=/usr/local/bin/alert-mail to=ops@example.com
   qctl alert test chat --all-nodes")]
 pub(crate) struct Args {

@@ -24,6 +24,7 @@ mod curl;
 mod data_disks;
 mod destroying;
 mod disk_sets;
+mod episodes;
 mod external_work;
 mod failing;
 mod fencing_methods;

@@ -118,6 +118,7 @@ fn a_group_leaves_a_node_that_has_a_link_but_no_gateway() {
             }
             run("network set lan --for clients reference=10.9.0.254").done();
             run("group create web --reaches lan --prefer a -- sleep 1000").done();
+            run("alert set log program=/bin/true events=conditions").done();
 
             // Outside the bridge, the port itself would answer for the gateway.
             shell("ip link set a-lan nomaster arp off");
@@ -141,6 +142,7 @@ fn a_group_leaves_a_node_that_has_a_link_but_no_gateway() {
                     .contains("a cannot reach 10.9.0.254")
                     .then_some(())
             });
+            world.wait_for_event("a", ": a cannot reach 10.9.0.254 on network lan");
 
             shell("ip link set a-lan master lan");
             world.wait_for_event("a", "a reaches a reference of network lan again");

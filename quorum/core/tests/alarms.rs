@@ -16,11 +16,11 @@
 use goldenscript::{Command, Context, Runner};
 use quorum_core::Instant;
 use quorum_core::alarms::internal::{Episodes, Notice, Symptom};
-use quorum_core::internal::Kind;
-use quorum_core::views::is_chosen;
 use quorum_core::alarms::{Alarms, Failure, Ledger, Loss, Observation, Outbox, Part, Presence};
 use quorum_core::ids::{Mode, NodeNumber};
+use quorum_core::internal::Kind;
 use quorum_core::times::{ClusterTimes, Profile};
+use quorum_core::views::is_chosen;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::path::Path;
@@ -53,14 +53,23 @@ fn symptom(kind: Kind, subject: &str, machine: Option<&str>) -> Symptom {
 
 /// Returns the conditions that follow from a node's view of the membership.
 fn membership_symptoms(seen: &Observation) -> Vec<Symptom> {
-    let missing = NODES.into_iter().filter(|name| seen.parts[&part(name)] == Presence::Missing);
+    let missing = NODES
+        .into_iter()
+        .filter(|name| seen.parts[&part(name)] == Presence::Missing);
     let offline = missing.map(|name| symptom(Kind::NodeOffline, name, Some(name)));
-    let no_owner = seen.owner.is_none().then(|| symptom(Kind::NoOwner, "", None));
+    let no_owner = seen
+        .owner
+        .is_none()
+        .then(|| symptom(Kind::NoOwner, "", None));
     offline.chain(no_owner).collect()
 }
 
 fn describe(notice: &Notice) -> String {
-    let lists = [("+", &notice.began), ("-", &notice.ended), ("=", &notice.remaining)];
+    let lists = [
+        ("+", &notice.began),
+        ("-", &notice.ended),
+        ("=", &notice.remaining),
+    ];
     let mut words = vec![format!("{:?} {}", notice.step(), notice.cause.name())];
     for (sign, list) in lists {
         words.extend(list.iter().map(|one| format!("{sign}{}", one.text)));
@@ -94,7 +103,8 @@ impl World {
             let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
             self.nodes.insert(node, Alarms::new(node, &times, stored));
             let stored = self.episodes.get(&node).map(|old| old.record().clone());
-            self.episodes.insert(node, Episodes::new(node, stored.unwrap_or_default()));
+            self.episodes
+                .insert(node, Episodes::new(node, stored.unwrap_or_default()));
         }
     }
 
@@ -126,7 +136,10 @@ impl World {
             let due = alarms.observe(self.now, &seen);
             if self.prints_episodes {
                 let mut symptoms = membership_symptoms(&seen);
-                let visible = self.symptoms.iter().filter(|(_, only)| only.is_none_or(|node| node == *me));
+                let visible = self
+                    .symptoms
+                    .iter()
+                    .filter(|(_, only)| only.is_none_or(|node| node == *me));
                 symptoms.extend(visible.map(|(one, _)| one.clone()));
                 let due = episodes.observe(self.now, alarms, &seen, &symptoms);
                 lines.extend(due.iter().map(|one| format!("{name}: {}", describe(one))));
@@ -174,13 +187,20 @@ impl Runner for World {
             }
             ("end", kind) => {
                 while let Some(subject) = args.next_pos() {
-                    self.symptoms.retain(|(one, _)| one.kind != kind || one.subject != subject);
+                    self.symptoms
+                        .retain(|(one, _)| one.kind != kind || one.subject != subject);
                 }
             }
             ("blackout", seconds) => {
                 let length = Duration::from_secs(seconds.parse()?);
-                let owner = self.seen.owner.and_then(|node| self.episodes.get_mut(&node));
-                let notice = owner.ok_or("no owner")?.on_blackout(self.now, length, format!("{length:?}"));
+                let owner = self
+                    .seen
+                    .owner
+                    .and_then(|node| self.episodes.get_mut(&node));
+                let notice =
+                    owner
+                        .ok_or("no owner")?
+                        .on_blackout(self.now, length, format!("{length:?}"));
                 text.extend(notice.map(|one| describe(&one) + "\n"));
             }
             ("receiver", "up") => self.receiver_failure = None,
@@ -207,7 +227,12 @@ impl Runner for World {
 }
 
 fn run(path: &Path) {
-    let mut world = World { prints_episodes: path.parent().is_some_and(|above| above.ends_with("episodes")), ..World::default() };
+    let mut world = World {
+        prints_episodes: path
+            .parent()
+            .is_some_and(|above| above.ends_with("episodes")),
+        ..World::default()
+    };
     for name in ["a", "b", "c", "w"] {
         world.start(name);
     }

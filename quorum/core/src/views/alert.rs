@@ -151,7 +151,7 @@ pub fn is_chosen(chosen: Option<&[String]>, event: &str) -> bool {
 pub(super) fn check_event_filter_entry(one: &str) -> Result<(), String> {
     let mut names = EVENTS.iter();
     if matches!(one, "all" | "urgent" | CONDITIONS)
- || Step::of_event(one).is_some()
+        || Step::of_event(one).is_some()
         || names.any(|(name, alert)| *name == one || alert.kind() == one)
     {
         return Ok(());

@@ -27,6 +27,8 @@ pub(crate) enum Question {
     TestAlerts { alert: Option<String>, by: String },
     /// A notification with the sender's ledger of announcements, as CBOR. Sent from level 3 on.
     Alarms { ledger: Vec<u8> },
+    /// A notification with the announced conditions, as CBOR in Base64. Sent from level 4 on.
+    Episodes { record: String },
     /// Asks whether anything on the node prevents destroying the cluster. If `stopped` is set, the
     /// node's groups must already have stopped.
     MayEnd { stopped: bool },

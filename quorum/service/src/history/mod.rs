@@ -24,6 +24,7 @@ use quorum_core::node::{Answer, Message, Node};
 use quorum_core::resource::News;
 use quorum_core::resource::internal::{Step, StepOutput};
 use quorum_core::times::ClusterTimes;
+use quorum_core::views::configured_name;
 use quorum_core::{Instant, wire};
 use quorum_net::seat::Seat;
 use quorum_resources::kinds::internal::is_process_exit;
@@ -163,6 +164,17 @@ impl Recorder {
             let scene = scene(cx.me, &cx.node);
             self.tracker.on_check_failure(&scene, unit, why, *since);
         }
+    }
+
+    /// Returns the groups that have an unplanned outage, and their parents.
+    pub(crate) fn interrupted_groups(&self, cx: &Context) -> BTreeSet<String> {
+        let ongoing = self.tracker.all_ongoing(&scene(cx.me, &cx.node));
+        let unplanned = ongoing
+            .into_iter()
+            .filter(|(_, one)| !one.kind.is_planned());
+        unplanned
+            .flat_map(|(name, _)| [configured_name(&name).to_owned(), name])
+            .collect()
     }
 
     pub(crate) fn on_reconnected(&mut self, node: NodeNumber) {

@@ -276,6 +276,7 @@ impl Service {
                 );
             }
             Question::Alarms { ledger } => self.alarms.on_ledger(&ledger),
+            Question::Episodes { record } => self.alarms.on_episodes(&record),
             Question::MayEnd { stopped } => {
                 let obstacle = self.destroy.objection(&self.cx, stopped);
                 self.queries.reply_now(&mut self.cx, reply_to, &obstacle);

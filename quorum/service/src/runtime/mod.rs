@@ -273,17 +273,23 @@ impl Service {
             .strays
             .poll(&mut self.cx, self.resources.adoption.as_ref());
         crate::base::node_faults::poll(&mut self.cx);
-        self.alarms.poll(&mut self.cx, &self.hosting, |cx| {
-            let sources = Sources {
-                cx,
-                copies: &self.copies,
-                disks: &self.disks,
-                hosting: &self.hosting,
-                history: &self.history,
-                onsets: &self.onsets,
-            };
-            sources.assessment(clock())
-        });
+        self.alarms.poll(
+            &mut self.cx,
+            &self.hosting,
+            &self.alerts,
+            &self.history,
+            |cx| {
+                let sources = Sources {
+                    cx,
+                    copies: &self.copies,
+                    disks: &self.disks,
+                    hosting: &self.hosting,
+                    history: &self.history,
+                    onsets: &self.onsets,
+                };
+                sources.assessment(clock())
+            },
+        );
     }
 
     const fn sources(&self) -> Sources<'_> {
@@ -452,6 +458,8 @@ impl Service {
                     self.stored.writer.follow(record, replica.database());
                     concerns_cluster |= record.transaction().concerns_cluster();
                     history::events::log_outages(&self.cx, record.transaction());
+                    self.alarms
+                        .on_transaction(&self.cx, &self.alerts, record.transaction());
                     power::events::report_power_off(&self.cx, record.transaction());
                     output::prune_deleted_output(&self.cx.places, record.transaction());
                 }

@@ -1,8 +1,11 @@
 //! Drives [`Alarms`]: observes the cluster, exchanges ledgers, and logs each announcement as an
 //! event, from where alerts deliver it.
 
-mod ledger_file;
+mod episodes;
+mod notice_text;
+mod shared_record;
 
+use super::alerts::Alerts;
 use super::health::Assessment;
 use super::view::GroupSink;
 use crate::base::Context;
@@ -10,16 +13,19 @@ use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use crate::base::question::Question;
 use crate::disks::hosting::Hosting;
-use ledger_file::LedgerFile;
+use crate::history::Recorder;
+use episodes::EpisodeDriver;
 use quorum_arbiter::host::now;
+use quorum_core::alarms::internal::Symptom;
 use quorum_core::alarms::{Alarms, Announcement, Condition, Ledger, Observation, PLANNED_DELAY};
+use quorum_core::database::Transaction;
 use quorum_core::ids::{ClusterId, NodeNumber};
 use quorum_core::level::Level;
 use quorum_core::membership::Role;
-use quorum_core::node::Message;
 use quorum_core::times::ClusterTimes;
+use quorum_core::views::Views;
 use quorum_core::{Instant, wire};
-use std::collections::BTreeSet;
+use shared_record::{Format, SharedRecord};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -36,16 +42,38 @@ const ASSESS_INTERVAL_MAX: Duration = Duration::from_secs(20);
 const ASSESS_INTERVAL_PER_RANK: Duration = Duration::from_secs(2);
 const EAGER_RANK_MAX: u32 = 4;
 
+/// While an alert selects conditions, the longest interval for the first node in rank: a fixed part
+/// and a part for each group. Each further rank adds as much again.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+const WATCH_INTERVAL_PER_GROUP: Duration = Duration::from_millis(2);
+
+impl Format for Ledger {
+    const FILE_NAME: &'static str = "alarms";
+    const LEVEL: Level = Level::THREE;
+
+    fn question(&self) -> Question {
+        let ledger = wire::to_bytes(self);
+        Question::Alarms { ledger }
+    }
+}
+
+/// What the machines need from an assessment.
+struct Digest {
+    is_at_risk: Option<bool>,
+    summary: String,
+    /// `None` unless an alert selects conditions.
+    symptoms: Option<Vec<Symptom>>,
+}
+
 pub(crate) struct AlarmDriver {
     machine: Alarms,
-    file: LedgerFile,
-    /// The peers that have been sent the current ledger.
-    informed: BTreeSet<NodeNumber>,
+    ledger: SharedRecord<Ledger>,
+    episodes: EpisodeDriver,
     next_poll: Instant,
     seen: Observation,
     changed_at: Instant,
     assessed_at: Instant,
-    assessing: Option<Receiver<(Option<bool>, String)>>,
+    assessing: Option<Receiver<Digest>>,
     /// The summary of the last assessment.
     summary: String,
 }
@@ -57,11 +85,11 @@ impl AlarmDriver {
         me: NodeNumber,
         times: &ClusterTimes,
     ) -> std::io::Result<Self> {
-        let file = LedgerFile::open(state, cluster)?;
+        let ledger = SharedRecord::<Ledger>::open(state, cluster)?;
         Ok(Self {
-            machine: Alarms::new(me, times, file.ledger().clone()),
-            file,
-            informed: BTreeSet::new(),
+            machine: Alarms::new(me, times, ledger.stored().clone()),
+            ledger,
+            episodes: EpisodeDriver::start(state, cluster, me)?,
             next_poll: Instant::ZERO,
             seen: Observation::default(),
             changed_at: Instant::ZERO,
@@ -78,7 +106,26 @@ impl AlarmDriver {
     }
 
     pub(crate) fn on_reconnected(&mut self, peer: NodeNumber) {
-        self.informed.remove(&peer);
+        self.ledger.on_reconnected(peer);
+        self.episodes.on_reconnected(peer);
+    }
+
+    pub(crate) fn on_episodes(&mut self, record: &str) {
+        self.episodes.on_record(record);
+    }
+
+    /// Passes on the outages that this node has recorded. Other nodes may read the entry much later.
+    pub(crate) fn on_transaction(
+        &mut self,
+        cx: &Context,
+        alerts: &Alerts,
+        transaction: &Transaction,
+    ) {
+        for (group, entry) in crate::history::events::recorded_outages(cx, transaction) {
+            if transaction.owner == cx.me && alerts.selects_conditions() {
+                self.episodes.on_outage(cx, group, &entry);
+            }
+        }
     }
 
     /// Runs the machine. `prepare` returns a closure that assesses the cluster on another thread.
@@ -86,6 +133,8 @@ impl AlarmDriver {
         &mut self,
         cx: &mut Context,
         hosting: &Hosting,
+        alerts: &Alerts,
+        history: &Recorder,
         prepare: impl FnOnce(&Context) -> F,
     ) {
         let at = now();
@@ -93,25 +142,28 @@ impl AlarmDriver {
             return;
         }
         self.next_poll = at + POLL_INTERVAL;
+        let mut symptoms = None;
         if let Some(Ok(result)) = self.assessing.as_ref().map(Receiver::try_recv) {
-            (self.seen.is_at_risk, self.summary) = result;
+            (self.seen.is_at_risk, self.summary) = (result.is_at_risk, result.summary);
+            symptoms = result.symptoms;
             self.assessing = None;
         }
         let seen = observe(cx, hosting, self.seen.is_at_risk);
         if seen != self.seen {
             (self.seen, self.changed_at) = (seen, at);
         }
-        let interval = (at.saturating_since(self.changed_at) / 4)
-            .clamp(ASSESS_INTERVAL_MIN, ASSESS_INTERVAL_MAX)
-            .max(
-                ASSESS_INTERVAL_PER_RANK
-                    * self.machine.rank(&self.seen).saturating_sub(EAGER_RANK_MAX),
-            );
+        let is_watched = alerts.selects_conditions();
+        let interval = self.assess_interval(at, cx.node.views(), is_watched);
         if self.assessing.is_none() && at >= self.assessed_at + interval {
             let assess = prepare(cx);
+            let interrupted = is_watched.then(|| history.interrupted_groups(cx));
             let summarize = move || {
                 let found = assess(&mut drop);
-                (found.is_at_risk, found.health.summary.join("; "))
+                Digest {
+                    is_at_risk: found.is_at_risk,
+                    summary: found.health.summary.join("; "),
+                    symptoms: interrupted.map(|groups| episodes::symptoms(&found, &groups)),
+                }
             };
             let (sender, result) = channel();
             let begun =
@@ -125,37 +177,23 @@ impl AlarmDriver {
                 cx.journal.log_event(event);
             }
         }
-        self.publish_ledger(cx, !announcements.is_empty());
+        let is_source = !announcements.is_empty() || self.machine.rank(&self.seen) == 0;
+        self.ledger
+            .publish(cx, self.machine.ledger(), &self.seen, is_source);
+        self.episodes
+            .poll(cx, &self.machine, &self.seen, symptoms.as_deref());
     }
 
-    /// Stores and sends a changed ledger. In a star, only the first node in rank passes on what it
-    /// has learned from others.
-    fn publish_ledger(&mut self, cx: &mut Context, has_announced: bool) {
-        let ledger = self.machine.ledger();
-        if ledger != self.file.ledger() {
-            self.file.store(ledger);
-            self.informed.clear();
+    fn assess_interval(&self, at: Instant, views: &Views, is_watched: bool) -> Duration {
+        let rank = self.machine.rank(&self.seen);
+        let mut interval = (at.saturating_since(self.changed_at) / 4)
+            .clamp(ASSESS_INTERVAL_MIN, ASSESS_INTERVAL_MAX);
+        if is_watched {
+            let groups = u32::try_from(views.groups.len()).unwrap_or(u32::MAX);
+            interval =
+                interval.min((WATCH_INTERVAL + WATCH_INTERVAL_PER_GROUP * groups) * (rank + 1));
         }
-        if *ledger == Ledger::default() {
-            return;
-        }
-        let tells_all =
-            has_announced || !cx.node.relies_on_rosters() || self.machine.rank(&self.seen) == 0;
-        let first = self.seen.owner.as_ref().or(self.seen.peers.first());
-        let peers = self.seen.peers.iter();
-        for peer in peers.filter(|peer| tells_all || Some(*peer) == first) {
-            if cx.node.level_of(*peer) >= Some(Level::THREE) && self.informed.insert(*peer) {
-                let ledger = wire::to_bytes(ledger);
-                let question = serde_json::to_vec(&Question::Alarms { ledger }).unwrap_or_default();
-                cx.send(
-                    &[*peer],
-                    &Message::Question {
-                        ticket: 0,
-                        question,
-                    },
-                );
-            }
-        }
+        interval.max(ASSESS_INTERVAL_PER_RANK * rank.saturating_sub(EAGER_RANK_MAX))
     }
 
     fn event(&self, cx: &Context, announcement: Announcement) -> Option<NewJournalEvent> {

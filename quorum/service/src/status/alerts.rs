@@ -23,6 +23,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::oom::spawn_unprotected;
+use quorum_core::alarms::internal::Step;
 use quorum_core::database::Database;
 use quorum_core::ids::NodeNumber;
 use quorum_core::views::{Alert, is_chosen};
@@ -107,6 +108,13 @@ impl Alerts {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
+    }
+
+    /// Returns whether any alert wants the events about conditions.
+    pub(crate) fn selects_conditions(&self) -> bool {
+        let config = self.config.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut agents = config.agents.iter();
+        agents.any(|agent| Step::ALL.iter().any(|step| agent.wants(step.event())))
     }
 
     /// Reloads the alerts and the node numbers from the database.
@@ -213,6 +221,9 @@ fn environment(event: &Event, origin: &AlertOrigin, nodes: &BTreeMap<String, i64
         ("QCTL_OF", event.of.join(" ")),
         ("QCTL_TEXT", event.text.clone()),
     ];
+    for (variable, name) in [("QCTL_CAUSE", "cause"), ("QCTL_SEVERITY", "severity")] {
+        all.extend(episode_detail(event, name).map(|value| (variable, value.to_owned())));
+    }
     match alert {
         Alert::Fencing => all.extend([
             ("CRM_alert_task", "off".to_owned()),
@@ -235,6 +246,11 @@ fn environment(event: &Event, origin: &AlertOrigin, nodes: &BTreeMap<String, i64
         Alert::Node(_) | Alert::Cluster | _ => {}
     }
     all
+}
+
+/// Returns a detail of an event about conditions, and nothing for any other event.
+fn episode_detail<'a>(event: &'a Event, name: &str) -> Option<&'a str> {
+    Step::of_event(&event.kind).and_then(|_| event.details.get(name)?.as_str())
 }
 
 impl Agent {

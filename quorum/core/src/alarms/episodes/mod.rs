@@ -121,8 +121,13 @@ impl Episodes {
         self.record.merge(record);
         for cause in std::mem::take(&mut self.own) {
             if let (Some(ours), None) = (before.open(&cause), self.record.open(&cause)) {
-                self.record.write(cause.clone(), self.me, ours.symptoms.clone());
-            } else if self.record.open(&cause).is_some_and(|one| one.by == self.me) {
+                self.record
+                    .write(cause.clone(), self.me, ours.symptoms.clone());
+            } else if self
+                .record
+                .open(&cause)
+                .is_some_and(|one| one.by == self.me)
+            {
                 self.own.insert(cause);
             }
         }
@@ -131,7 +136,10 @@ impl Episodes {
     /// Handles the end of a group's outage that no node could report, as after a power cut. The
     /// first group to return stands for all that were down with it.
     pub fn on_blackout(&mut self, now: Instant, length: Duration, text: String) -> Option<Notice> {
-        if self.blackout_announced_at.is_some_and(|at| now <= at + length) {
+        if self
+            .blackout_announced_at
+            .is_some_and(|at| now.saturating_since(at) <= length)
+        {
             return None;
         }
         self.blackout_announced_at = Some(now);

@@ -89,8 +89,6 @@ impl Track {
     }
 
     pub(super) fn is_forgotten(&self) -> bool {
-        self.state == State::Absent
-            && !self.is_announced
-            && self.updated_at >= self.since + MEMORY
+        self.state == State::Absent && !self.is_announced && self.updated_at >= self.since + MEMORY
     }
 }

@@ -23,7 +23,9 @@ impl<'a> View<'a> {
         let known = symptoms
             .iter()
             .filter(|one| !is_stale || !seen.is_stopped && one.own_cause() == Cause::Quorum);
-        let missing = known.clone().filter(|one| one.own_cause() == Cause::Machines);
+        let missing = known
+            .clone()
+            .filter(|one| one.own_cause() == Cause::Machines);
         Self {
             alarms,
             seen,

@@ -2,10 +2,13 @@
 //!
 //! Each program and URL has its own thread, so one that hangs delays no other.
 
-use super::{Agent, AlertConfig, AlertOrigin, SHUTDOWN_POLL_INTERVAL, environment, webhook};
+use super::{
+    Agent, AlertConfig, AlertOrigin, SHUTDOWN_POLL_INTERVAL, environment, episode_detail, webhook,
+};
 use crate::base::clock;
 use crate::base::journal::{Event, unix_micros};
 use quorum_arbiter::host::now;
+use quorum_core::alarms::internal::Step;
 use quorum_core::alarms::{Failure, Loss, Outbox};
 use quorum_core::ids::NodeNumber;
 use quorum_core::views::Alert;
@@ -34,7 +37,7 @@ impl Channel {
     /// each of its alerts, and a program that fails may have delivered the event nevertheless.
     fn retry_period(self, kind: &str) -> Option<Duration> {
         match self {
-            _ if !Alert::is_urgent(kind) => None,
+            _ if !Alert::is_urgent(kind) && Step::of_event(kind).is_none() => None,
             Self::Url => Some(Duration::from_hours(24)),
             Self::Program => (Alert::of(kind) == Alert::Cluster).then_some(Duration::from_hours(1)),
         }
@@ -47,7 +50,10 @@ impl Channel {
             (Self::Url, _) => String::new(),
             (Self::Program, "quorum-lost" | "quorum-restored") => "quorum".to_owned(),
             (Self::Program, "cluster-at-risk" | "cluster-safe") => "risk".to_owned(),
-            (Self::Program, kind) => format!("{kind} {}", event.of.join(" ")),
+            (Self::Program, kind) => match episode_detail(event, "cause") {
+                Some(cause) => format!("episode {cause}"),
+                None => format!("{kind} {}", event.of.join(" ")),
+            },
         }
     }
 }

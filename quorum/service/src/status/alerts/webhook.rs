@@ -36,7 +36,7 @@ pub(super) fn post(
     // The file may be missing only for now, as on a new node or while the secret is replaced.
     let url = read_url(file).map_err(|why| (Failure::Temporary, why))?;
     let text: String = event.text.chars().take(TEXT_CHARS_MAX).collect();
-    let body = json!({
+    let mut body = json!({
         // Slack and Mattermost show this field.
         "text": format!("{cluster}: {text}"),
         "cluster": cluster,
@@ -46,6 +46,11 @@ pub(super) fn post(
         "time": event.time,
         "number": event.number,
     });
+    for name in ["cause", "severity"] {
+        if let Some(value) = super::episode_detail(event, name) {
+            body[name] = value.into();
+        }
+    }
     let request = format!(
         "url = {}\nheader = \"Content-Type: application/json\"\ndata-raw = {}\n",
         quote_for_curl(&url),

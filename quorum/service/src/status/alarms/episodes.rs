@@ -1,0 +1,131 @@
+//! Drives [`Episodes`], and logs its notices as the events about conditions.
+
+use super::notice_text;
+use super::shared_record::{Format, SharedRecord};
+use crate::base::Context;
+use crate::base::question::Question;
+use crate::status::health::Assessment;
+use data_encoding::BASE64;
+use quorum_arbiter::host::now;
+use quorum_core::alarms::internal::{Episodes, Record, Symptom};
+use quorum_core::alarms::{Alarms, Observation};
+use quorum_core::history::{self, Entry};
+use quorum_core::ids::{ClusterId, NodeNumber};
+use quorum_core::internal::{Kind, Severity, Subject};
+use quorum_core::level::Level;
+use quorum_core::{Instant, wire};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+/// Maximum number of subjects that are followed for one kind of condition. With the length of a
+/// text, it bounds the record and the work of the node's thread.
+const SUBJECTS_MAX: usize = 64;
+const TEXT_CHARS_MAX: usize = 300;
+
+impl Format for Record {
+    const FILE_NAME: &'static str = "episodes";
+    const LEVEL: Level = Level::FOUR;
+
+    fn question(&self) -> Question {
+        let record = BASE64.encode(&wire::to_bytes(self));
+        Question::Episodes { record }
+    }
+}
+
+pub(super) struct EpisodeDriver {
+    machine: Episodes,
+    record: SharedRecord<Record>,
+    started_at: Instant,
+}
+
+impl EpisodeDriver {
+    pub(super) fn start(state: &Path, cluster: ClusterId, me: NodeNumber) -> std::io::Result<Self> {
+        let record = SharedRecord::<Record>::open(state, cluster)?;
+        Ok(Self {
+            machine: Episodes::new(me, record.stored().clone()),
+            record,
+            started_at: now(),
+        })
+    }
+
+    pub(super) fn on_record(&mut self, encoded: &str) {
+        let bytes = BASE64.decode(encoded.as_bytes()).unwrap_or_default();
+        if let Ok(record) = minicbor::decode(&bytes) {
+            self.machine.on_record(&record);
+        }
+    }
+
+    pub(super) fn on_reconnected(&mut self, peer: NodeNumber) {
+        self.record.on_reconnected(peer);
+    }
+
+    /// Handles an outage that this node has recorded as the owner.
+    pub(super) fn on_outage(&mut self, cx: &Context, group: &str, entry: &Entry) {
+        let (at, length) = (now(), Duration::from_millis(entry.length_ms()));
+        // If the machines lose power one after another, the outage has the kind of the first loss.
+        let is_blackout = entry.kind == history::Kind::ClusterDown
+            || entry.kind != history::Kind::Failure
+                && length > at.saturating_since(self.started_at);
+        let text = crate::history::events::outage_text(group, entry);
+        if is_blackout && let Some(notice) = self.machine.on_blackout(at, length, text) {
+            cx.journal
+                .log_event(notice_text::event(&notice, &cx.name_of(cx.me)));
+        }
+    }
+
+    /// Runs the machine if there is a new assessment, and publishes its record.
+    pub(super) fn poll(
+        &mut self,
+        cx: &mut Context,
+        alarms: &Alarms,
+        seen: &Observation,
+        symptoms: Option<&[Symptom]>,
+    ) {
+        let mut seen = seen.clone();
+        seen.peers
+            .retain(|peer| cx.node.level_of(*peer) >= Some(Record::LEVEL));
+        let notices = symptoms
+            .map(|all| self.machine.observe(now(), alarms, &seen, all))
+            .unwrap_or_default();
+        for notice in &notices {
+            cx.journal
+                .log_event(notice_text::event(notice, &cx.name_of(cx.me)));
+        }
+        let is_source = !notices.is_empty() || alarms.rank(&seen) == 0;
+        self.record
+            .publish(cx, self.machine.record(), &seen, is_source);
+    }
+}
+
+/// Returns the worst problem of each kind and subject. `interrupted` has the groups with an
+/// unplanned outage.
+pub(super) fn symptoms(found: &Assessment, interrupted: &BTreeSet<String>) -> Vec<Symptom> {
+    let mut subjects = BTreeMap::<Kind, BTreeSet<&str>>::new();
+    let mut symptoms = Vec::new();
+    for one in found.conditions.iter().filter(|one| one.is_problem()) {
+        let (subject, listed) = (one.subject.name(), subjects.entry(one.kind).or_default());
+        if listed.len() >= SUBJECTS_MAX || !listed.insert(subject) {
+            continue;
+        }
+        // Without an owner nothing else is announced, so this text has to name the causes.
+        let text = if one.kind == Kind::NoOwner {
+            found.health.summary.join("; ")
+        } else {
+            one.text()
+        };
+        let is_planned = matches!(one.kind, Kind::GroupDown | Kind::InstanceDown)
+            && !interrupted.contains(subject);
+        let node = matches!(one.subject, Subject::Node(_)).then_some(subject);
+        let machine = one.machine.as_ref().map(Machine::name).or(node);
+        symptoms.push(Symptom {
+            kind: one.kind.name().to_owned(),
+            subject: subject.to_owned(),
+            machine: machine.map(str::to_owned),
+            is_down: one.severity == Severity::Down,
+            is_planned,
+            text: text.chars().take(TEXT_CHARS_MAX).collect(),
+        });
+    }
+    symptoms
+}

@@ -1,0 +1,77 @@
+//! The event for each step of an episode.
+
+use crate::base::event_text::new_event;
+use crate::base::journal::NewJournalEvent;
+use quorum_core::alarms::internal::{Cause, Notice, Step, Symptom};
+use quorum_core::internal::Severity;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// Maximum number of conditions that one part of a text spells out.
+const SPELLED_MAX: usize = 3;
+
+/// Maximum number of subjects in `of`, and of conditions in each list of the details.
+const LISTED_MAX: usize = 16;
+
+pub(super) fn event(notice: &Notice, me: &str) -> NewJournalEvent {
+    let Notice {
+        cause,
+        began,
+        ended,
+        remaining,
+    } = notice;
+    let mut of = BTreeSet::from_iter(began.iter().chain(ended).map(|one| one.subject.as_str()));
+    of.remove("");
+    let of: Vec<&str> = ["cluster"].into_iter().chain(of).take(LISTED_MAX).collect();
+    let mut event = new_event(notice.step().event(), &of, text(notice, me));
+    event.details.insert("cause".into(), cause.name().into());
+    if let Some(worst) = began.iter().chain(remaining).map(severity).max() {
+        event.details.insert("severity".into(), worst.name().into());
+    }
+    for (name, list) in [("began", began), ("ended", ended), ("remaining", remaining)] {
+        let list = list.iter().take(LISTED_MAX);
+        let list = list.map(|one| json!({ "kind": one.kind, "subject": one.subject }));
+        event.details.insert(name.into(), list.collect::<Value>());
+    }
+    event
+}
+
+const fn severity(symptom: &Symptom) -> Severity {
+    if symptom.is_down {
+        Severity::Down
+    } else {
+        Severity::Degraded
+    }
+}
+
+fn text(notice: &Notice, me: &str) -> String {
+    if notice.cause == Cause::Blackout && notice.step() == Step::Began {
+        let first = spell(&notice.began);
+        return format!("the cluster is back after an outage: {first}. Run qctl history");
+    }
+    let is_down = notice.began.iter().any(|one| one.is_down);
+    let lists = [
+        (if is_down { "DOWN" } else { "Degraded" }, &notice.began),
+        ("Resolved", &notice.ended),
+        ("Still", &notice.remaining),
+    ];
+    let mut parts: Vec<String> = lists
+        .into_iter()
+        .filter(|(_, list)| !list.is_empty())
+        .map(|(word, list)| format!("{word}: {}", spell(list)))
+        .collect();
+    if notice.step() != Step::Ended {
+        parts.push(format!("Run qctl status on {me}"));
+    }
+    parts.join(". ")
+}
+
+fn spell(symptoms: &[Symptom]) -> String {
+    let spelled = symptoms.iter().take(SPELLED_MAX);
+    let text = Vec::from_iter(spelled.map(|one| one.text.as_str())).join("; ");
+    if symptoms.len() > SPELLED_MAX {
+        text + "; and more"
+    } else {
+        text
+    }
+}
