@@ -3,6 +3,8 @@
 //! No other module of `qctl` matches on our own sentences. Services of earlier versions send these
 //! words, so a reworded message adds a pattern here and never replaces one.
 
+pub(crate) mod status;
+
 use quorum::service::admin::Problem;
 use quorum::service::node::OTHER_CLUSTER;
 

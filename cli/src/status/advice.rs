@@ -1,39 +1,27 @@
 //! The last lines of `qctl status`: the next steps.
 
 use super::failed_resource_name;
+use super::findings::Findings;
 use super::quorum_advice::{self, is_unexpectedly_offline};
-use quorum::service::node::{Group, Resource, Status};
+use quorum::service::node::{Group, Status};
 use quorum::service::requests::{RollState, RollStatus};
+use quorum_core::internal::Kind;
 use quorum_core::views::configured_name;
 use std::collections::BTreeSet;
 
 /// Maximum number of groups named for each kind of problem. `qctl why` lists all affected groups.
 const GROUPS_MAX: usize = 3;
 
-/// The service's problem text for a machine that runs without the quorum disk.
-const NO_DISK_PROBLEM_TEXT: &str = "this machine runs without it";
-
-/// The service's problem text for a machine that cannot reach any other node.
-const ISOLATED_PROBLEM_TEXT: &str = "no network leads to this machine";
-
-/// The service's problem text for a group that no other node can run.
-const NO_FAILOVER_PROBLEM_TEXT: &str = " has nowhere to go";
-
-/// The start of the service's problem text for a certificate that is invalid or about to expire.
-const CERTIFICATE_PROBLEM_TEXT: &str = "the HTTPS certificate of ";
-
-/// A part of the service's problem text for a node that cannot listen for HTTPS.
-const NOT_SERVED_PROBLEM_TEXT: &str = " cannot be served";
-
-/// What follows a node's name in the service's problem texts about an open fencing request.
-const FENCED_PROBLEM_TEXTS: [&str; 2] = [" is fenced,", " gets no lease while"];
-
 /// Returns the next steps, one per line, most useful first.
-pub(super) fn next_steps(status: &Status, roll: Option<&RollStatus>) -> Vec<String> {
+pub(super) fn next_steps(
+    status: &Status,
+    findings: &Findings,
+    roll: Option<&RollStatus>,
+) -> Vec<String> {
     let mut steps = Vec::new();
     let paused = status.nodes.iter().filter(|node| node.state == "paused");
     let resume = paused.map(|node| format!("qctl node resume {}   (ends the pause)", node.name));
-    let resume = resume.chain(maintenance_steps(status));
+    let resume = resume.chain(maintenance_steps(status, findings));
     if status.healthy {
         return resume.collect();
     }
@@ -42,17 +30,12 @@ pub(super) fn next_steps(status: &Status, roll: Option<&RollStatus>) -> Vec<Stri
         return vec!["qctl cluster start   (rejoins the cluster)".to_owned()];
     }
     let disk = crate::common::words::quoted(&status.disk.name);
-    let is_alone = |problem: &String| problem.contains(NO_DISK_PROBLEM_TEXT);
-    if status.problems.iter().any(is_alone) {
+    if findings.first(Kind::RunsWithoutDisk).is_some() {
         return vec![format!(
             "bring {disk} back. Until then LEAVE ALL OTHER MACHINES OFF"
         )];
     }
-    if status
-        .problems
-        .iter()
-        .any(|one| one.starts_with(ISOLATED_PROBLEM_TEXT))
-    {
+    if findings.first(Kind::Isolated).is_some() {
         let own = &status.seen_by;
         return vec![format!(
             "repair a network link of {own}: qctl network list   (for the other nodes, run qctl status on one of them)"
@@ -64,7 +47,7 @@ pub(super) fn next_steps(status: &Status, roll: Option<&RollStatus>) -> Vec<Stri
             return steps;
         }
     }
-    if status.is_behind() {
+    if findings.first(Kind::Behind).is_some() {
         steps.push("try again in a moment, or on another node".to_owned());
     }
     steps.extend(quorum_advice::steps_with_owner(status));
@@ -74,7 +57,7 @@ pub(super) fn next_steps(status: &Status, roll: Option<&RollStatus>) -> Vec<Stri
     }
     let missing = status.nodes.iter();
     for node in missing.filter(|node| is_unexpectedly_offline(node)) {
-        steps.push(offline_node_step(status, roll, &node.name));
+        steps.push(offline_node_step(findings, roll, &node.name));
     }
     for name in names_to_unhold(&status.groups) {
         steps.push(format!(
@@ -104,10 +87,7 @@ pub(super) fn next_steps(status: &Status, roll: Option<&RollStatus>) -> Vec<Stri
     steps.extend(left.map(|node| format!("start {}, or run qctl cluster start on it", node.name)));
     // If nodes are offline or paused, the steps above already name them.
     let all_are_on = steps.is_empty();
-    let is_bound = |group: &&Group| {
-        let problem = format!("{}{NO_FAILOVER_PROBLEM_TEXT}", group.name);
-        all_are_on && status.problems.contains(&problem)
-    };
+    let is_bound = |group: &&Group| all_are_on && findings.has(Kind::NoFailoverTarget, &group.name);
     for name in running
         .filter(is_bound)
         .map(|group| &group.name)
@@ -117,7 +97,7 @@ pub(super) fn next_steps(status: &Status, roll: Option<&RollStatus>) -> Vec<Stri
             "qctl why {name}   (shows why no other node can run it)"
         ));
     }
-    steps.extend(certificate_step(status));
+    steps.extend(certificate_step(findings));
     if steps.is_empty() {
         steps.push("qctl why   (shows the cause)".to_owned());
     }
@@ -146,21 +126,13 @@ fn names_to_unhold(groups: &[Group]) -> BTreeSet<&str> {
         .collect()
 }
 
-fn offline_node_step(status: &Status, roll: Option<&RollStatus>, name: &str) -> String {
+fn offline_node_step(findings: &Findings, roll: Option<&RollStatus>, name: &str) -> String {
     let running = roll.filter(|roll| roll.state != RollState::Halted);
     let mut turns = running.into_iter().flat_map(|roll| &roll.nodes);
     if turns.any(|turn| turn.name == name && turn.stage == "reboot") {
         return format!("wait for {name}, which is rebooting: qctl roll status");
     }
-    let problems = status.problems.iter();
-    let is_fenced = problems
-        .filter_map(|problem| problem.strip_prefix(name))
-        .any(|rest| {
-            FENCED_PROBLEM_TEXTS
-                .iter()
-                .any(|text| rest.starts_with(text))
-        });
-    if is_fenced {
+    if findings.has(Kind::NodeFenced, name) {
         return format!(
             "wait for {name} to rejoin   (if it stays off after its fencing, switch it on)"
         );
@@ -172,33 +144,32 @@ fn offline_node_step(status: &Status, roll: Option<&RollStatus>, name: &str) -> 
 }
 
 /// Returns the commands that end a hold of the cluster, and start stopped resources again.
-fn maintenance_steps(status: &Status) -> impl Iterator<Item = String> {
+fn maintenance_steps(status: &Status, findings: &Findings) -> impl Iterator<Item = String> {
     let unhold = status
         .hold
         .iter()
         .map(|_| "qctl cluster unhold   (ends the hold)".to_owned());
     let running = status.groups.iter().filter(|group| group.state == "online");
     let start = running.flat_map(|group| {
-        group
-            .resources
-            .iter()
-            .filter(|(_, one)| one.why.as_deref() == Some(Resource::STOPPED))
-            .map(|(name, _)| {
-                format!(
-                    "qctl resource start {}.{name}   (it was stopped)",
-                    configured_name(&group.name)
-                )
-            })
+        let stopped = findings
+            .facts(group)
+            .into_iter()
+            .flat_map(|one| &one.stopped);
+        stopped.map(|name| {
+            format!(
+                "qctl resource start {}.{name}   (it was stopped)",
+                configured_name(&group.name)
+            )
+        })
     });
     // The instances of a group share one command.
     let start: BTreeSet<String> = start.collect();
     unhold.chain(start.into_iter().take(GROUPS_MAX))
 }
 
-fn certificate_step(status: &Status) -> Option<String> {
-    let mut problems = status.problems.iter();
-    let problem = problems.find(|problem| problem.starts_with(CERTIFICATE_PROBLEM_TEXT))?;
-    let step = if problem.contains(NOT_SERVED_PROBLEM_TEXT) {
+fn certificate_step(findings: &Findings) -> Option<String> {
+    let reason = findings.first(Kind::Certificate)?.details.get("reason");
+    let step = if reason.is_some_and(|reason| reason == "https-not-served") {
         "correct that node's address, or choose another network or port: qctl access open --help"
     } else {
         "renew the certificate's files   (each node reloads them by itself)"
@@ -208,7 +179,7 @@ fn certificate_step(status: &Status) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::next_steps;
+    use super::Findings;
     use crate::status::health::split;
     use quorum::service::node::{HealthState, Status};
     use serde_json::{Value, json};
@@ -227,6 +198,27 @@ mod tests {
             "owner": owner, "role": "member", "disk": { "name": "/dev/sdb", "wwid": "", "proof_age_ms": null },
             "nodes": nodes, "groups": groups });
         serde_json::from_value(status).unwrap()
+    }
+
+    fn steps_for(reply: Value) -> Vec<String> {
+        let mut reply = serde_json::from_value(reply).unwrap();
+        let findings = Findings::take_from(&mut reply);
+        super::next_steps(&reply.status, &findings, None)
+    }
+
+    /// Returns the advice for a service that sends no conditions.
+    fn next_steps(status: &Status) -> Vec<String> {
+        steps_for(json!(status))
+    }
+
+    #[test]
+    fn advice_follows_the_kind_of_a_condition_and_not_its_words() {
+        let text = "this machine runs without it";
+        let mut reply = json!(status(None, &[text], &[], &[]));
+        reply["conditions"] = json!([{ "kind": "isolated", "subject_type": "node", "subject": "a",
+            "status": "true", "severity": "degraded", "since": "", "text": text }]);
+        let steps = steps_for(reply);
+        assert!(steps[0].starts_with("repair a network link"), "{steps:?}");
     }
 
     #[test]
@@ -252,7 +244,7 @@ mod tests {
         ];
         let nodes = [node("a", "online", false), node("b", "offline", false)];
         let alone = status(Some("a"), &problems, &nodes, &[]);
-        let steps = next_steps(&alone, None);
+        let steps = next_steps(&alone);
         assert_eq!(
             steps,
             ["bring /dev/sdb back. Until then LEAVE ALL OTHER MACHINES OFF"]
@@ -264,7 +256,7 @@ mod tests {
         let problem = "no network leads to this machine, so it cannot reach the other nodes: check its \
             cables and its switch";
         let nodes = [node("a", "online", false), node("b", "unknown", false)];
-        let steps = next_steps(&status(None, &[problem], &nodes, &[]), None);
+        let steps = next_steps(&status(None, &[problem], &nodes, &[]));
         assert_eq!(steps.len(), 1);
         assert!(
             steps[0].starts_with("repair a network link of a"),
@@ -275,13 +267,13 @@ mod tests {
     #[test]
     fn each_problem_has_a_next_step() {
         let well = status(Some("a"), &[], &[node("b", "offline", true)], &[]);
-        assert!(next_steps(&well, None).is_empty());
+        assert!(next_steps(&well).is_empty());
         let nodes = [node("a", "online", false), node("b", "offline", false)];
         let groups = [
             group("db", "failed", "has failed"),
             group("web", "stopped", "is stopped"),
         ];
-        let steps = next_steps(&status(Some("a"), &["?"], &nodes, &groups), None);
+        let steps = next_steps(&status(Some("a"), &["?"], &nodes, &groups));
         for (step, begin) in steps
             .iter()
             .zip(["qctl cluster start", "start b", "qctl why db"])
@@ -291,19 +283,16 @@ mod tests {
         assert_eq!(steps.len(), 3);
         let mut web = group("web", "online", "is online on a, but cache has failed: x");
         web["resources"] = json!({ "cache": { "kind": "command", "state": "failed", "why": "x", "parameters": {} } });
-        let steps = next_steps(&status(Some("a"), &["?"], &[], &[web]), None);
+        let steps = next_steps(&status(Some("a"), &["?"], &[], &[web]));
         assert!(
             steps[0].ends_with("qctl resource clear web.cache"),
             "{steps:?}"
         );
         let bound = [group("db", "online", "is online on a")];
-        let steps = next_steps(
-            &status(Some("a"), &["db has nowhere to go"], &[], &bound),
-            None,
-        );
+        let steps = next_steps(&status(Some("a"), &["db has nowhere to go"], &[], &bound));
         assert!(steps[0].starts_with("qctl why db "), "{steps:?}");
         let left = status(None, &["?"], &[node("a", "online", true)], &groups);
-        let steps = next_steps(&left, None);
+        let steps = next_steps(&left);
         assert_eq!(steps, ["qctl cluster start   (rejoins the cluster)"]);
     }
 }

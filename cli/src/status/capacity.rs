@@ -1,5 +1,6 @@
 //! Shows the nodes' memory and processors, and whether they suffice for a failover.
 
+use super::findings::Findings;
 use quorum::service::node::{NodeStatus, Status};
 use quorum_core::views::memory_text;
 use std::io::{self, Write};
@@ -26,7 +27,11 @@ pub(crate) fn write_capacity(node: &NodeStatus, page: &mut dyn Write) -> io::Res
 
 /// Writes whether the remaining nodes could take over the groups of any one failed node. Writes
 /// nothing unless the cluster tracks capacity.
-pub(crate) fn write_failover_capacity(status: &Status, page: &mut dyn Write) -> io::Result<()> {
+pub(super) fn write_failover_capacity(
+    status: &Status,
+    findings: &Findings,
+    page: &mut dyn Write,
+) -> io::Result<()> {
     if !status.nodes.iter().any(|node| node.room.is_some()) {
         return Ok(());
     }
@@ -34,7 +39,10 @@ pub(crate) fn write_failover_capacity(status: &Status, page: &mut dyn Write) -> 
         .groups
         .iter()
         .filter(|group| {
-            group.state == "online" && (group.next.is_none() || group.failover_displaces())
+            let displaces = findings
+                .facts(group)
+                .is_some_and(|one| !one.displaces.is_empty());
+            group.state == "online" && (group.next.is_none() || displaces)
         })
         .filter(|group| !crate::status::instances::is_instance(group));
     let mut nodes: Vec<&str> = stranded.filter_map(|group| group.node.as_deref()).collect();

@@ -1,10 +1,12 @@
 //! Shows the data copies of replicated groups in `qctl status`, `qctl group show` and
 //! `qctl group create`.
 
+use super::findings::Findings;
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::common::Context;
 use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::common::report::Merged;
+use crate::compat::status::is_empty_copy;
 use crate::status::format_duration_ms;
 use quorum::service::node::Group;
 use quorum::service::requests::{DataCopy, GetCopies};
@@ -88,13 +90,14 @@ impl GroupCopies {
     }
 
     /// Returns the next step for each group that needs an operator before it can run or write.
-    pub(crate) fn next_steps(&self, groups: &[Group]) -> Vec<String> {
+    pub(super) fn next_steps(&self, groups: &[Group], findings: &Findings) -> Vec<String> {
         let step = |group: &Group| {
             let copies = self.copies.iter().filter(|copy| copy.group == group.name);
             let is_doubted = copies
                 .clone()
                 .any(|copy| copy.state == "unknown" && copy.why.is_some());
-            let is_waiting = group.state == "waiting" && group.why.contains(" of its data");
+            let is_waiting = group.state == "waiting"
+                && findings.facts(group).and_then(|one| one.wait.as_deref()) == Some("copy");
             let name = &group.name;
             (group.wanted && (is_waiting || is_doubted && group.state != "starting")).then(|| {
                 format!("qctl group start {name} --from NODE   (shows what data would be lost by starting from NODE's copy)")
@@ -153,8 +156,7 @@ pub(crate) fn watch_initial_sync(
         });
         let line = |copy: &DataCopy| match (copy.state.as_str(), copy.stale_ms) {
             ("stale", None)
-                if copy.percent.is_none()
-                    && copy.why.as_deref().is_none_or(|why| why.contains("empty")) =>
+                if copy.percent.is_none() && copy.why.as_deref().is_none_or(is_empty_copy) =>
             {
                 format!("the copy on {} is waiting for its initial sync", copy.node)
             }

@@ -61,7 +61,7 @@ impl CapturedOutput {
                 let is_failed = resource.is_some_and(|one| {
                     one.state == "failed" || output.from_check && one.check_failure().is_some()
                 });
-                is_failed || group.why.contains(&format!(" {}: ", output.resource))
+                is_failed || crate::compat::status::blames(group, &output.resource)
             })
         });
         printed.outputs.truncate(SHOWN_RESOURCES_MAX);

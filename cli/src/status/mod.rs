@@ -5,6 +5,7 @@ pub(crate) mod capacity;
 pub(crate) mod copies;
 mod failure_output;
 pub(crate) mod fencing;
+mod findings;
 pub(crate) mod halted_roll;
 pub(crate) mod health;
 pub(crate) mod history;
@@ -25,6 +26,7 @@ use crate::common::output::{
 use advice::next_steps;
 use copies::GroupCopies;
 use failure_output::{CapturedOutput, failures};
+use findings::Findings;
 use instances::{Parents, Row};
 use quorum::kinds::handed_on::detect_from_settings;
 use quorum::service::node::{
@@ -51,7 +53,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 The cluster is healthy, degraded (the groups run, but something needs attention)
 or down (a group that should run does not). Exits with 0 if it is healthy and
 with 36 otherwise. Every node answers, even without the owner, the disk or a
-network. Causes come first in the output, and the next steps last.")]
+network. The worst problem comes first, and the next steps last.")]
 pub(crate) struct Args {
     /// Refresh every second, until ^C
     #[arg(long, short)]
@@ -117,13 +119,23 @@ impl Args {
 
     fn build_report(&self, mut reply: StatusWithHealth, printed: CapturedOutput) -> impl Report {
         let fencing = std::mem::take(&mut reply.fencing);
+        let findings = Findings::take_from(&mut reply);
         let roll = reply.roll.take();
         let parents = std::mem::take(&mut reply.parents);
         let (status, health) = health::split(reply);
         let disk = status.disk.name.clone();
         let copies = GroupCopies::fetch(&self.host, &status.groups);
         let page = WithVoterWarning::new(
-            StatusReport(status, printed, copies, health, fencing, roll, parents),
+            StatusReport {
+                status,
+                printed,
+                copies,
+                health,
+                findings,
+                fencing,
+                roll,
+                parents,
+            },
             &self.host,
             &disk,
         );
@@ -131,15 +143,16 @@ impl Args {
     }
 }
 
-struct StatusReport(
-    Status,
-    CapturedOutput,
-    GroupCopies,
-    Health,
-    fencing::Fencing,
-    Option<RollStatus>,
-    Parents,
-);
+struct StatusReport {
+    status: Status,
+    printed: CapturedOutput,
+    copies: GroupCopies,
+    health: Health,
+    findings: Findings,
+    fencing: fencing::Fencing,
+    roll: Option<RollStatus>,
+    parents: Parents,
+}
 
 /// The cluster, as one node sees it.
 #[derive(Serialize, JsonSchema)]
@@ -148,6 +161,8 @@ pub(crate) struct StatusDocument<'a> {
     status: &'a Status,
     #[serde(flatten)]
     health: &'a Health,
+    #[serde(flatten)]
+    findings: &'a Findings,
     #[serde(flatten)]
     output: &'a CapturedOutput,
     #[serde(flatten)]
@@ -168,20 +183,21 @@ impl Report for StatusReport {
 
     fn json(&self) -> Value {
         json!(StatusDocument {
-            status: &self.0,
-            health: &self.3,
-            output: &self.1,
-            copies: &self.2,
-            parents: &self.6,
-            fencing: &self.4,
-            roll: self.5.as_ref()
+            status: &self.status,
+            health: &self.health,
+            findings: &self.findings,
+            output: &self.printed,
+            copies: &self.copies,
+            parents: &self.parents,
+            fencing: &self.fencing,
+            roll: self.roll.as_ref()
         })
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let status = &self.0;
+        let status = &self.status;
         let name = &status.cluster;
-        let (style, state) = match self.3.state {
+        let (style, state) = match self.health.state {
             HealthState::Healthy => (HEALTHY_STYLE, "healthy"),
             HealthState::Degraded => (WARNING_STYLE, "degraded"),
             HealthState::Down | _ => (ERROR_STYLE, "DOWN"),
@@ -190,8 +206,17 @@ impl Report for StatusReport {
             page,
             "{HEADING_STYLE}{name}{HEADING_STYLE:#}  {style}{state}{style:#}"
         )?;
-        let mut summary = self.3.summary.iter();
-        if let Some(cause) = summary.next() {
+        let headline = self
+            .findings
+            .headline
+            .as_ref()
+            .or(self.health.summary.first());
+        let summary = self
+            .health
+            .summary
+            .iter()
+            .filter(|line| Some(*line) != headline);
+        if let Some(cause) = headline {
             write!(page, ": {cause}")?;
         }
         writeln!(
@@ -211,15 +236,21 @@ impl Report for StatusReport {
                 "HELD      for {left}, until {until}: no group is checked, restarted or moved\n"
             )?;
         }
-        if let Some(roll) = &self.5 {
+        if let Some(roll) = &self.roll {
             writeln!(page, "ROLL      {}\n", roll.summary)?;
         }
         Nodes(status.nodes.clone()).text(page)?;
         writeln!(page)?;
-        write_groups(page, &status.groups, &self.6, false, &CheckSettings::new())?;
-        capacity::write_failover_capacity(status, page)?;
-        self.2.text(page)?;
-        fencing::write_section(page, &self.4)?;
+        write_groups(
+            page,
+            &status.groups,
+            &self.parents,
+            false,
+            &CheckSettings::new(),
+        )?;
+        capacity::write_failover_capacity(status, &self.findings, page)?;
+        self.copies.text(page)?;
+        fencing::write_section(page, &self.fencing)?;
         let disk = &status.disk;
         match &status.disks {
             Some(set) => write!(page, "\nDISKS     {}   ", quorum_disks::summary(set)),
@@ -237,15 +268,15 @@ impl Report for StatusReport {
         if let Some(set) = &status.disks {
             quorum_disks::write_disk_lines(set, page)?;
         }
-        self.1.text(page)?;
+        self.printed.text(page)?;
         let steps = [
-            fencing::next_steps(&self.4, &status.groups),
-            self.5
+            fencing::next_steps(&self.fencing, &status.groups),
+            self.roll
                 .as_ref()
                 .map(halted_roll::next_steps)
                 .unwrap_or_default(),
-            next_steps(status, self.5.as_ref()),
-            self.2.next_steps(&status.groups),
+            next_steps(status, &self.findings, self.roll.as_ref()),
+            self.copies.next_steps(&status.groups, &self.findings),
         ]
         .concat();
         for (line, step) in steps.iter().enumerate() {
@@ -474,7 +505,7 @@ fn write_groups(
             "{heading:<8}{mark} {:<width$}  {style}{}{style:#}",
             group.name, group.why
         )?;
-        if group.held && !group.why.ends_with("is held") {
+        if group.held && !crate::compat::status::names_hold(group) {
             write!(page, "  held")?;
         }
         match (&group.node, &group.next) {

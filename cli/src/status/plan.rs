@@ -5,7 +5,7 @@ use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, Report};
-use quorum::service::node::{Plan, PlanWithFencing};
+use quorum::service::node::{Condition, Plan, PlanWithFencing};
 use quorum::service::requests::{Method, PlanDiskFails, PlanNetworkFails, PlanNodeFails, Request};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -60,7 +60,12 @@ enum What {
 impl Args {
     /// Prints the prediction.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let PlanWithFencing { plan, fencing, .. } = match self.what {
+        let PlanWithFencing {
+            plan,
+            fencing,
+            conditions,
+            ..
+        } = match self.what {
             What::Node { node, host } => {
                 host.ask(&WithFencing(PlanNodeFails { node }), QUERY_TIMEOUT)
             }
@@ -70,7 +75,15 @@ impl Args {
             ),
             What::Disk { host } => host.ask(&WithFencing(PlanDiskFails {}), QUERY_TIMEOUT),
         }?;
-        context.output.report(&Forecast { plan, fencing })?;
+        if let Some(worst) = conditions.first().filter(|_| !context.output.is_json()) {
+            let note = format!("the cluster is not healthy (qctl status): {}", worst.text);
+            context.output.message(&note);
+        }
+        context.output.report(&Forecast {
+            plan,
+            fencing,
+            conditions,
+        })?;
         Ok(Exit::Done)
     }
 }
@@ -94,6 +107,9 @@ pub(crate) struct Forecast {
     /// What the failover of each affected group waits for, by group name.
     #[serde(skip_serializing_if = "Fencing::is_empty")]
     fencing: Fencing,
+    /// The conditions that make the cluster unhealthy already.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    conditions: Vec<Condition>,
 }
 
 impl Forecast {

@@ -4,6 +4,7 @@
 //! output also includes that node's recent events.
 
 use super::failure_output::CapturedOutput;
+use super::findings::Findings;
 use super::instances::{belongs_to, stands_out};
 use crate::client::host::Host;
 use crate::common::Context;
@@ -11,7 +12,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, Report};
 use crate::events::timestamps;
 use quorum::service::events::Event;
-use quorum::service::node::{ParentGroup, Status, StatusWithHealth};
+use quorum::service::node::{Condition, ParentGroup, Status, StatusWithHealth};
 use quorum::service::requests::GetEvents;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -69,13 +70,15 @@ pub(crate) struct Args {
 impl Args {
     /// Prints the explanation.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        let mut reply = super::health::fetch(&self.host)?;
+        let findings = Findings::take_from(&mut reply);
         let StatusWithHealth {
             status,
             mut fencing,
             roll,
             parents,
             ..
-        } = super::health::fetch(&self.host)?;
+        } = reply;
         let events = self.host.stream_replies(&GetEvents::default())?;
         let mut events: Vec<Event> = events.collect::<Result<_, _>>()?;
         events.dedup_by(|event, before| crate::events::is_repeated_failure(event, before));
@@ -85,7 +88,7 @@ impl Args {
                 None => vec![reason(&status, &events, name)?],
             },
             None => {
-                let broken = names_with_problems(&status);
+                let broken = names_with_problems(&status, &findings);
                 let reasons = broken.iter().map(|name| reason(&status, &events, name));
                 reasons.collect::<Result<_, _>>()?
             }
@@ -103,6 +106,7 @@ impl Args {
             fencing,
             printed,
             problems: status.problems,
+            conditions: findings.conditions,
             reasons,
         })?;
         Ok(Exit::Done)
@@ -111,14 +115,10 @@ impl Args {
 
 /// Returns the nodes and groups that have problems. Nodes come first, because their problems affect
 /// groups.
-fn names_with_problems(status: &Status) -> Vec<String> {
+fn names_with_problems(status: &Status, findings: &Findings) -> Vec<String> {
     let nodes = status.nodes.iter().filter(|node| node.state == "offline");
     let nodes = nodes.map(|node| node.name.clone());
-    let wrong = |name: &str| {
-        let about = |problem: &String| problem.split(' ').next() == Some(name);
-        status.problems.iter().any(about)
-    };
-    let groups = status.groups.iter().filter(|group| wrong(&group.name));
+    let groups = findings.affected(&status.groups).into_iter();
     nodes
         .chain(groups.map(|group| group.name.clone()))
         .collect()
@@ -278,6 +278,9 @@ fn related_events(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<B
 pub(crate) struct Reasons {
     /// The problems of the whole cluster, each described in a few words.
     problems: Vec<String>,
+    /// The conditions, the worst first. Absent for a service up to version 0.1.3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    conditions: Option<Vec<Condition>>,
     reasons: Vec<Reason>,
     /// What the failover of each explained group waits for, by group name.
     fencing: super::fencing::Fencing,
@@ -315,6 +318,14 @@ impl Report for Reasons {
             )?;
             for (node, why) in &reason.obstacles {
                 writeln!(page, "  {node} {why}")?;
+            }
+            for one in self.conditions.iter().flatten() {
+                // The first line has the condition that is the subject's state.
+                if one.subject == reason.name
+                    && one.text != format!("{} {}", reason.name, reason.is)
+                {
+                    writeln!(page, "  {}", one.text)?;
+                }
             }
             if let Some(fencing) = self.fencing.get(&reason.name) {
                 write!(page, "  fencing: ")?;

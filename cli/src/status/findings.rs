@@ -1,0 +1,86 @@
+//! The conditions and the groups' facts in a status, from a service of any version.
+
+use crate::compat;
+use quorum::service::node::{Condition, Group, GroupFacts, StatusWithHealth};
+use quorum_core::internal::{Kind, Severity};
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Findings {
+    /// The conditions, the worst first. Absent for a service up to version 0.1.3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) conditions: Option<Vec<Condition>>,
+    /// The worst condition in one line, unless the cluster is healthy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) headline: Option<String>,
+    /// The facts behind `why`, for each group that has any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    group_facts: BTreeMap<String, GroupFacts>,
+    /// The estimates for an earlier version, which are not printed.
+    #[serde(skip)]
+    estimated_conditions: Vec<Condition>,
+    #[serde(skip)]
+    estimated_facts: BTreeMap<String, GroupFacts>,
+}
+
+impl Findings {
+    pub(super) fn take_from(reply: &mut StatusWithHealth) -> Self {
+        let old = reply.conditions.is_none().then_some(&reply.status);
+        Self {
+            estimated_conditions: old.map(compat::status::conditions).unwrap_or_default(),
+            estimated_facts: old.map(compat::status::group_facts).unwrap_or_default(),
+            conditions: reply.conditions.take(),
+            headline: reply.headline.take(),
+            group_facts: std::mem::take(&mut reply.group_facts),
+        }
+    }
+
+    /// Returns the conditions that keep the cluster from being healthy.
+    fn problems(&self) -> impl Iterator<Item = &Condition> {
+        let all = self
+            .conditions
+            .iter()
+            .flatten()
+            .chain(&self.estimated_conditions);
+        all.filter(|one| one.severity != Severity::Warning.name())
+    }
+
+    pub(super) fn first(&self, kind: Kind) -> Option<&Condition> {
+        self.problems().find(|one| one.kind == kind.name())
+    }
+
+    pub(super) fn has(&self, kind: Kind, subject: &str) -> bool {
+        self.problems()
+            .any(|one| one.kind == kind.name() && one.subject == subject)
+    }
+
+    pub(super) fn facts(&self, group: &Group) -> Option<&GroupFacts> {
+        let name = &group.name;
+        self.group_facts
+            .get(name)
+            .or(self.estimated_facts.get(name))
+    }
+
+    /// Returns the groups that have a problem. Where the service has shortened its list, a group's
+    /// own state decides.
+    pub(super) fn affected<'a>(&self, groups: &'a [Group]) -> Vec<&'a Group> {
+        let of_groups = || self.problems().filter(|one| one.subject_type == "group");
+        let listed: BTreeSet<&String> = of_groups().map(|one| &one.subject).collect();
+        let is_shortened = of_groups().any(|one| one.more.is_some());
+        let looks_wrong = |group: &Group| {
+            group.state != "online"
+                || group.next.is_none() && !super::instances::is_instance(group)
+                || self
+                    .facts(group)
+                    .is_some_and(|one| one.fault.is_some() || one.stopped_main.is_some())
+        };
+        groups
+            .iter()
+            .filter(|one| {
+                listed.contains(&one.name) || is_shortened && one.wanted && looks_wrong(one)
+            })
+            .collect()
+    }
+}
