@@ -44,6 +44,7 @@ fn symptom(kind: Kind, subject: &str, machine: Option<&str>) -> Symptom {
     Symptom {
         kind: kind.name().to_owned(),
         subject: subject.to_owned(),
+        object: String::new(),
         machine: machine.map(str::to_owned),
         is_down: kind == Kind::GroupDown,
         is_planned: false,

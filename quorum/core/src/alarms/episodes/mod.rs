@@ -146,6 +146,7 @@ impl Episodes {
         let symptom = Symptom {
             kind: Cause::Blackout.name().to_owned(),
             subject: String::new(),
+            object: String::new(),
             machine: None,
             is_down: true,
             is_planned: false,

@@ -57,8 +57,8 @@ const LOST_RESERVES: &[Kind] = &[
 
 const REQUESTED: &[Kind] = &[Kind::ResourceStopped, Kind::RequirementStopped];
 
-/// The kind and the subject, which identify a condition.
-pub(super) type Key = (String, String);
+/// The kind, the subject and the object, which identify a condition.
+pub(super) type Key = (String, String, String);
 
 /// A condition that keeps the cluster from being healthy.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
@@ -69,6 +69,9 @@ pub struct Symptom {
     /// The name of the subject, which is empty for the cluster.
     #[n(1)]
     pub subject: String,
+    /// What distinguishes conditions of one kind and subject, such as a resource.
+    #[n(6)]
+    pub object: String,
     /// The machine whose absence would explain the condition, or hide it.
     #[n(2)]
     pub machine: Option<String>,
@@ -85,7 +88,7 @@ pub struct Symptom {
 
 impl Symptom {
     pub(super) fn key(&self) -> Key {
-        (self.kind.clone(), self.subject.clone())
+        (self.kind.clone(), self.subject.clone(), self.object.clone())
     }
 
     /// Returns the cause if no other condition explains this one.

@@ -3,6 +3,7 @@
 use super::notice_text;
 use super::shared_record::{Format, SharedRecord};
 use crate::base::Context;
+use crate::base::conditions::{Details, Machine};
 use crate::base::question::Question;
 use crate::status::health::Assessment;
 use data_encoding::BASE64;
@@ -98,14 +99,20 @@ impl EpisodeDriver {
     }
 }
 
-/// Returns the worst problem of each kind and subject. `interrupted` has the groups with an
+/// Returns the problems, each of them once. `interrupted` has the groups with an
 /// unplanned outage.
 pub(super) fn symptoms(found: &Assessment, interrupted: &BTreeSet<String>) -> Vec<Symptom> {
-    let mut subjects = BTreeMap::<Kind, BTreeSet<&str>>::new();
+    let mut subjects = BTreeMap::<Kind, BTreeSet<_>>::new();
     let mut symptoms = Vec::new();
     for one in found.conditions.iter().filter(|one| one.is_problem()) {
         let (subject, listed) = (one.subject.name(), subjects.entry(one.kind).or_default());
-        if listed.len() >= SUBJECTS_MAX || !listed.insert(subject) {
+        // A reported fault is told apart only by its sentence, which can change while it lasts.
+        let object = if matches!(one.details, Details::Reported(_)) {
+            String::new()
+        } else {
+            one.object()
+        };
+        if listed.len() >= SUBJECTS_MAX || !listed.insert((subject, object.clone())) {
             continue;
         }
         // Without an owner nothing else is announced, so this text has to name the causes.
@@ -121,6 +128,7 @@ pub(super) fn symptoms(found: &Assessment, interrupted: &BTreeSet<String>) -> Ve
         symptoms.push(Symptom {
             kind: one.kind.name().to_owned(),
             subject: subject.to_owned(),
+            object,
             machine: machine.map(str::to_owned),
             is_down: one.severity == Severity::Down,
             is_planned,
