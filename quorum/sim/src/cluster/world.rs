@@ -121,6 +121,8 @@ pub struct World {
     pub(super) loses_next_reply: Option<u8>,
     /// Whether the disk never loses an acknowledged write.
     pub(super) keeps_writes: bool,
+    /// Whether the first owner is told that no claim on the log came before its own.
+    pub(super) is_new: bool,
     pub(super) rng: Rng,
     pub(super) chances: FaultRates,
     pub(super) operators: super::operators::Operators,
@@ -213,6 +215,7 @@ impl World {
             read_delay: Duration::ZERO,
             loses_next_reply: None,
             keeps_writes: false,
+            is_new: false,
             rng,
             chances: FaultRates::default(),
             operators: super::operators::Operators::default(),

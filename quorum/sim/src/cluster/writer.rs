@@ -216,7 +216,7 @@ impl World {
         let claimed = self.disks[disk]
             .log
             .claim((number, key), incarnation, claim);
-        let (mut open, opened, transactions) = match claimed {
+        let (mut open, mut opened, transactions) = match claimed {
             Ok(claimed) => claimed,
             Err(why) => {
                 if !self.is_unresponsive(disk, number) {
@@ -226,7 +226,9 @@ impl World {
                 return LogUpdate::Ended(why);
             }
         };
-        if let LogUpdate::Opened { state, .. } = &opened {
+        if let LogUpdate::Opened { state, claims, .. } = &mut opened {
+            // The simulator has claimed the log once, to write the initial database.
+            *claims -= u64::from(self.is_new);
             self.checkers.history.note_read(number, &state.database);
             let last = state.database.position();
             if !open.is_of_a_set {

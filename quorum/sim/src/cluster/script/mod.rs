@@ -8,7 +8,7 @@
 //!     [log=large+fragile]             a log for the largest database; one that may lose any write
 //!     [level=N]                       the protocol level, if not the newest
 //!     [signals=b/c]                   exactly these hosts have no cgroup freezer
-//!     [--new]                         continues as soon as every node is a member
+//!     [--new]                         the cluster has never had an owner, and does not settle
 //!     [--scsi2]                       SCSI-2 reservations
 //! group G [SETTING=V]…   qctl NOUN VERB …
 //!                      sends a request on the first running node, and waits for the reply
@@ -538,6 +538,7 @@ fn build_world(
             host.by_signals = names.split('/').any(|name| name == node_name(*number));
         }
     }
+    world.is_new = words.has("--new");
     world.guards = guards;
     world.absence_guards = absence_guards;
     world.power.guards = power_guards;
