@@ -77,9 +77,12 @@ fn an_embedded_node_tests_permissions_with_qctl() {
     });
     let private = world.file("private");
     DirBuilder::new().mode(0o700).create(&private).unwrap();
-    let create = format!("group create job --user nobody --directory {private:?} -- sleep 1000");
     world
-        .run_line("a", &create)
+        .run_line("a", "group create job --user nobody -- sleep 1000")
+        .done();
+    let change = format!("resource set job.service directory={private:?}");
+    world
+        .run_line("a", &change)
         .refused(107, "the user nobody cannot enter");
 }
 
