@@ -19,9 +19,7 @@ use crate::base::journal::{Event, Reader};
 use crate::groups::failures;
 use crate::roll;
 use delivery::{Deliveries, Shared};
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
-use quorum_arbiter::host::now;
+use quorum_arbiter::internal::children::wait_within;
 use quorum_arbiter::internal::oom::spawn_unprotected;
 use quorum_core::alarms::internal::Step;
 use quorum_core::database::Database;
@@ -37,9 +35,6 @@ use std::time::Duration;
 
 /// Timeout of an alert program, the same as in Pacemaker.
 const RUN_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Interval between checks of whether the program has exited.
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Interval between checks of whether a retry is due, and the alert thread is still needed.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -285,7 +280,7 @@ impl Agent {
             .envs(environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(Stdio::null());
-        let status = wait(&mut spawn(&mut command).map_err(|why| why.to_string())?)?;
+        let status = wait(spawn(&mut command).map_err(|why| why.to_string())?)?;
         status
             .success()
             .then_some(())
@@ -299,21 +294,9 @@ fn spawn(command: &mut Command) -> io::Result<Child> {
 }
 
 /// Waits for the child to exit, and kills it on timeout.
-fn wait(child: &mut Child) -> Result<ExitStatus, String> {
-    let until = now() + RUN_TIMEOUT;
-    loop {
-        match child.try_wait().map_err(|why| why.to_string())? {
-            Some(status) => return Ok(status),
-            None if now() >= until => break,
-            None => thread::sleep(EXIT_POLL_INTERVAL),
-        }
-    }
-    // Kill the whole process group, including anything that the child has started.
-    let _gone = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
-    let _status = child.wait();
-    Err(format!(
-        "the program timed out after {RUN_TIMEOUT:?} and was killed"
-    ))
+fn wait(child: Child) -> Result<ExitStatus, String> {
+    let status = wait_within(child, RUN_TIMEOUT).map_err(|why| why.to_string())?;
+    status.ok_or_else(|| format!("the program timed out after {RUN_TIMEOUT:?} and was killed"))
 }
 
 #[cfg(test)]

@@ -65,9 +65,10 @@ pub(super) fn post(
         // If `curl` does not read its input, its exit status gives the reason.
         drop(input.write_all(request.as_bytes()));
     }
-    let status = super::wait(&mut curl).map_err(|why| (Failure::Temporary, why))?;
+    let output = curl.stdout.take();
+    let status = super::wait(curl).map_err(|why| (Failure::Temporary, why))?;
     let mut answer = String::new();
-    if let Some(output) = curl.stdout.take() {
+    if let Some(output) = output {
         drop(output.take(16).read_to_string(&mut answer));
     }
     let why = match status.code() {
