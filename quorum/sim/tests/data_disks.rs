@@ -12,10 +12,9 @@ fn no_disk_is_open_to_queued_writes_and_all_become_free() {
 }
 
 fn assert_found(mistake: Mistake) {
-    let mut violations =
-        (0..40).flat_map(|seed| run_with_data_disks(seed, Some(mistake)).violations);
-    let first = violations.next().expect("a seed finds a violation");
-    assert!(first.contains("is open to the queued writes"), "{first}");
+    seeds::assert_found("is open to the queued writes", 0..40, |seed| {
+        run_with_data_disks(seed, Some(mistake))
+    });
 }
 
 #[test]

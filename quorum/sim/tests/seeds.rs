@@ -35,3 +35,14 @@ pub(crate) fn check(
     assert!(failures.is_empty(), "{timeline}\n{failures}");
     reached
 }
+
+/// Asserts that some seed has a violation that contains `damage`, and prints the first such seed.
+#[expect(clippy::print_stdout, reason = "a test can begin at that seed")]
+pub(crate) fn assert_found(
+    damage: &str,
+    mut seeds: Range<u64>,
+    mut run: impl FnMut(u64) -> Report,
+) {
+    let seed = seeds.find(|seed| run(*seed).violations.iter().any(|one| one.contains(damage)));
+    println!("seed {}: {damage}", seed.expect("a seed has the damage"));
+}
