@@ -136,3 +136,19 @@ fn an_agent_that_does_not_stop_is_reported_with_a_reason() {
     fs::remove_file(world.file("hang")).unwrap();
     until("a free disk", || (!is_reserved(&world)).then_some(()));
 }
+
+#[test]
+fn a_disk_is_released_while_its_connection_still_exists() {
+    let Some(world) = create() else { return };
+    let agent = AGENT.replace("hang", "connected");
+    let script = format!("#!/bin/sh\ncd {}\n{agent}\n", world.file("").display());
+    write(&world, "ocf/resource.d/heartbeat/iscsi", &script);
+    run(&world, "resource add db.san ocf:heartbeat:iscsi stop_s=600");
+    run(&world, "resource set db.vg needs=san");
+    assert!(is_reserved(&world));
+    write(&world, "connected", "");
+    run(&world, "group stop db --wait=0");
+    until("a free disk", || (!is_reserved(&world)).then_some(()));
+    fs::remove_file(world.file("connected")).unwrap();
+    world.wait_for_event("a", "db.san on a has stopped");
+}
