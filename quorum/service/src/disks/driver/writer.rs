@@ -91,7 +91,12 @@ impl Writer {
                 LogUpdate::WantsCheckpoint => DiskUpdate::WantsCheckpoint,
                 LogUpdate::MarkSent => DiskUpdate::MarkSent,
                 LogUpdate::Ended(why) => DiskUpdate::LogEnded(why),
-                LogUpdate::EpochClaimed(_) => return,
+                // The released `DiskUpdate` has no form for these.
+                LogUpdate::EpochClaimed(_)
+                | LogUpdate::CorruptReplica
+                | LogUpdate::Recent(_)
+                | LogUpdate::TestPassed
+                | LogUpdate::ClaimFailed { .. } => return,
                 _ => return,
             });
         };
@@ -199,7 +204,9 @@ impl Worker {
                     while records.len() < BATCH_MAX && held_back.is_none() {
                         match inbox.try_recv() {
                             Ok(WriterOrder::Job(LogJob::Append(more))) => records.extend(more),
-                            Ok(other) => held_back = Some(other),
+                            Ok(other @ (WriterOrder::Claim(_) | WriterOrder::Job(_))) => {
+                                held_back = Some(other);
+                            }
                             Err(_) => break,
                         }
                     }
