@@ -71,6 +71,7 @@ pub mod wire;
 /// Items for this project's own crates, which may change in any release.
 pub mod internal {
     pub use crate::compat::outputs;
+    pub use crate::compat::reasons::{ADMISSION_REASON, is_admission};
     pub use crate::compat::remarks::*;
     pub use crate::conditions::*;
 }

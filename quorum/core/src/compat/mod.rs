@@ -9,6 +9,7 @@ mod forward;
 mod methods;
 mod network_map;
 pub mod outputs;
+pub(crate) mod reasons;
 pub(crate) mod remarks;
 pub(crate) mod reports;
 mod seen;

@@ -8,6 +8,7 @@ use crate::requests::pending::{PendingChange, PendingRequests};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
+use quorum_core::internal::ADMISSION_REASON;
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::invite::Invitations;
 use std::time::Duration;
@@ -97,7 +98,7 @@ fn submit_admission(
         replaces: replaced.as_ref() == Some(&request.name),
     };
     let who = format!("{}@{}", request.name, joiner.address().ip());
-    let reason = "invited".to_owned();
+    let reason = ADMISSION_REASON.to_owned();
     let waiting = PendingChange::for_joiner(joiner, request.name);
     let ticket = pending.insert(cx, waiting);
     let request = cx.new_request(verb, who, reason, true, None);

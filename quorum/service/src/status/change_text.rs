@@ -4,6 +4,7 @@
 //! verb from the changed keys. It never prints parameter values, because they may be secret.
 
 use quorum_core::database::{Effect, Value};
+use quorum_core::internal::is_admission;
 use quorum_core::secret;
 use quorum_core::views::split_instance_name;
 use quorum_core::views::{FieldWriter, form_of};
@@ -26,7 +27,7 @@ pub(crate) fn describe_change(who: &str, reason: &str, effects: &[Effect]) -> St
     let objects = group_by_object(effects);
     let is_admitted = |changes: &Changes<'_>| changes.new_value_of("fingerprint").is_some();
     let admitted = objects.get(&("nodes", user)).is_some_and(is_admitted);
-    if admitted && reason == "invited" {
+    if admitted && is_admission(reason) {
         return format!("{user} joined the cluster from {from}");
     }
     let actions =
