@@ -10,7 +10,6 @@ mod history;
 mod limits;
 mod locations;
 mod membership;
-mod node;
 mod placement;
 mod requirements;
 mod reservation_model;

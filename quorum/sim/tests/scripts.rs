@@ -1,4 +1,4 @@
-//! Runs the scripted worlds. Each script is named after the behaviour it tests.
+//! Runs the scripted worlds. Each script is named after the behaviour that it tests.
 
 use crate::{whole, worlds};
 use quorum_core::arbitration::Guards;
