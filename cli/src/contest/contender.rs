@@ -134,8 +134,8 @@ fn forward_events(stdout: impl Read, inbox: &SyncSender<ContestMessage>) {
 /// Forwards a message for each command in the `--trace` output.
 fn forward_commands(node: u8, stderr: impl Read, inbox: &SyncSender<ContestMessage>) {
     each_line(stderr, |line| {
-        // A command is traced as "NAME: cdb 00 ...", followed by its payload on indented lines.
-        let sent = match line.contains(": cdb 00 ") {
+        // A command's payload follows it on indented lines.
+        let sent = match crate::compat::traces_test_unit_ready(line) {
             true => SentCommandKind::TestUnitReady,
             false => SentCommandKind::Other,
         };

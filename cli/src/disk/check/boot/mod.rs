@@ -37,7 +37,8 @@ impl Host {
         head: &[u8],
     ) -> Vec<String> {
         let mut dangers = self.describe_mounts(nodes);
-        if quorum::block::content::recognise(head).contains(&"an LVM physical volume") {
+        let mut contents = quorum::block::content::recognise(head).into_iter();
+        if contents.any(crate::compat::is_physical_volume) {
             dangers.push(
                 "the disk contains an LVM physical volume, which LVM may activate at boot; exclude \
                  it with lvmdevices, a filter, or auto_activation_volume_list"

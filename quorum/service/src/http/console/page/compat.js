@@ -105,5 +105,14 @@ export const quorumLossOf = (why) => /because there is (no quorum[^(]*)/.exec(wh
 export const stopText = (text) =>
   text.replace(/, and then is stopped(, as somebody wants| on request)$/, ', and stays stopped until it is started');
 
+/** Joins a resource and what it did: "service: it ended" becomes "service ended". */
+export const smooth = (text) => text.replace(/^(\S+): it /, '$1 ');
+
+/** Shortens a predicate for a table: "is online on a" becomes "online on a". */
+export const withoutIs = (text) => text.replace(/^is /, '');
+
+/** Replaces an event's references to its own node by that node's name. */
+export const withOwnName = (text, name) => text.replace(/\bthis (node|machine)\b/g, () => name);
+
 /** Returns whether a refusal comes from a version without dry runs. */
 export const lacksDryRuns = (error) => error.message.startsWith('there is nothing to change at');

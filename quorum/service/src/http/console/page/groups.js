@@ -1,12 +1,13 @@
 // The list of groups, with its search and filters. Groups in trouble come first, and only one page of rows is built.
 
 import { actionButton } from './actions.js';
+import { withoutIs } from './compat.js';
 import { outline } from './definition.js';
 import { button, byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
 import { factsOf, faultOf, parentOf, sinceOf, toneOf, whatAbout } from './standing.js';
 import { openWhy } from './why.js';
-import { clip, clock, count, sinceText, withoutIs } from './words.js';
+import { clip, clock, count, sinceText } from './words.js';
 
 const PAGE = 25;
 const RANK = { bad: 0, warn: 1, good: 2, idle: 2 };

@@ -1,7 +1,7 @@
 // What the events of one node say about each group: its last move, the cause of that, and since when it is as it is.
 
-import { currentDetails, placementOf } from './compat.js';
-import { HOUR_MS, now, smooth } from './words.js';
+import { currentDetails, placementOf, smooth } from './compat.js';
+import { HOUR_MS, now } from './words.js';
 
 /** Events that are kept for lists and for "why". */
 export const EVENTS_MAX = 20_000;

@@ -1,9 +1,10 @@
 // How groups and machines stand, as several parts of the page need it.
 
+import { smooth } from './compat.js';
 import { picture } from './feed.js';
 import { whyOf } from './history.js';
 import { lostWitnesses } from './witnesses.js';
-import { now, smooth } from './words.js';
+import { now } from './words.js';
 
 export const isDown = (group) => group.wanted && group.state !== 'online';
 export const isMissed = (node) => node.state === 'offline' && !node.leaving;

@@ -36,12 +36,6 @@ export const verb = (list, one, many) => (list.length === 1 ? one : many);
 export const clip = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
 export const fullStop = (text) => (/[.…?!]$/.test(text) ? text : `${text}.`);
 
-/** Joins a resource and what it did: "service: it ended" becomes "service ended". */
-export const smooth = (text) => text.replace(/^(\S+): it /, '$1 ');
-
-/** Shortens a predicate for a table: "is online on a" becomes "online on a". */
-export const withoutIs = (text) => text.replace(/^is /, '');
-
 /** Begins a sentence of the service with a capital, unless it begins with a name. */
 export const capital = (text) =>
   text.replace(/^(the|this|no|nobody|there|it|on|one) /, (word) => word[0].toUpperCase() + word.slice(1));
