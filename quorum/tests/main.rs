@@ -2,6 +2,7 @@
 
 mod arbiter;
 mod compat;
+mod handlers;
 mod kinds;
 mod kinds_disk;
 mod kinds_unit;

@@ -253,7 +253,7 @@ impl SupervisedGroup {
             }
             // The kernel killed the command together with its keeper.
             CommandUpdate::KeeperDied => self.handle_exit(at, KILLED_EXIT_STATUS),
-            CommandUpdate::Told(_) => {}
+            CommandUpdate::Told(Report::Terminating { .. } | _) => {}
         }
         self.state != before
     }

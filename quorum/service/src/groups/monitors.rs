@@ -1,10 +1,5 @@
 //! Translates the node's commands for the monitors, and the monitors' reports for the node.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "a newer monitor can report additional states"
-)]
-
 mod backstop;
 mod links;
 pub(crate) mod units;
@@ -412,7 +407,14 @@ impl Supervisor {
                     (tracked.last_order, tracked.has_leftovers) = (LastOrder::Fail, true);
                     State::Leftover(status.why.unwrap_or_else(|| STOP_TIMED_OUT.into()))
                 }
-                _ => State::Online,
+                // A newer monitor's state counts as running, so that the node can stop it.
+                MonitorState::Running
+                | MonitorState::Freezing
+                | MonitorState::Frozen
+                | MonitorState::Ended { .. }
+                | MonitorState::NotStarted { .. }
+                | MonitorState::Other
+                | _ => State::Online,
             };
             tracked.frozen = matches!(status.state, MonitorState::Frozen | MonitorState::Freezing);
             if state == State::Starting {

@@ -176,10 +176,6 @@ impl Service {
         }
     }
 
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "all other messages are for the core"
-    )]
     fn on_message(&mut self, from: NodeNumber, message: Message) {
         match message {
             Message::Look {
@@ -225,7 +221,19 @@ impl Service {
             | Message::Has { .. }
             | Message::GivenUp { .. }
             | Message::Seen { .. } => self.queries.on_reply(from, message),
-            _ => self.cx.node.message(clock(), from, message),
+            Message::Parcel(_)
+            | Message::State(_)
+            | Message::States(_)
+            | Message::StateDelta(_)
+            | Message::StateDeltas(_)
+            | Message::WantState
+            | Message::WantStates(_)
+            | Message::Ask { .. }
+            | Message::Answer { .. }
+            | Message::Everywhere { .. }
+            | Message::HandedOver
+            | Message::Greeting
+            | _ => self.cx.node.message(clock(), from, message),
         }
     }
 

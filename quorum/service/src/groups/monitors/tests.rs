@@ -1,5 +1,10 @@
 //! Tests of the supervisor against fake monitors.
 
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a test waits for one kind of event"
+)]
+
 use super::units::{name_of, tag_of, unknown_spec};
 use super::{MonitorEvent, Monitors, ResourceContext};
 use crate::base::evidence::Probes;

@@ -118,7 +118,13 @@ impl Supervisor {
                     self.disconnect_idle();
                 }
             }
-            _ => {}
+            MonitorState::Starting
+            | MonitorState::Running
+            | MonitorState::Freezing
+            | MonitorState::Stopping
+            | MonitorState::Killing
+            | MonitorState::Other
+            | _ => {}
         }
     }
 
