@@ -143,7 +143,7 @@ fn a_disk_is_released_while_its_connection_still_exists() {
     let agent = AGENT.replace("hang", "connected");
     let script = format!("#!/bin/sh\ncd {}\n{agent}\n", world.file("").display());
     write(&world, "ocf/resource.d/heartbeat/iscsi", &script);
-    run(&world, "resource add db.san ocf:heartbeat:iscsi stop_s=600");
+    run(&world, "resource add db.san ocf:heartbeat:iscsi");
     run(&world, "resource set db.vg needs=san");
     assert!(is_reserved(&world));
     write(&world, "connected", "");

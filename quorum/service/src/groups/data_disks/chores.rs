@@ -1,7 +1,7 @@
 //! Keeps the records in step with this node, and releases the disks that are its to release.
 
 use super::shared::Shared;
-use super::{DiskEvent, paths, warn};
+use super::{DiskEvent, awaits_only_release, paths, warn};
 use crate::base::Context;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -105,7 +105,12 @@ impl Chores {
                 cx.node
                     .storage_access(now(), &record.group, holder.assignment)
             };
-            tokens.contains(&holder.token) || !is_tracked && access() != StorageAccess::Ended
+            let is_torn_down = || {
+                !state.runs.contains_key(&record.group)
+                    && awaits_only_release(cx, &record.group, holder.assignment)
+            };
+            tokens.contains(&holder.token)
+                || !is_tracked && access() != StorageAccess::Ended && !is_torn_down()
         };
         let mut due = Vec::new();
         for chore in chores(cx.node.views(), me, is_member, may_write) {

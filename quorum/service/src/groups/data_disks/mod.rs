@@ -295,11 +295,22 @@ fn detaches_idle_disks(cx: &Context, unit: &Unit) -> bool {
                     .get(name)
                     .is_some_and(|one| attaches_disks(&one.kind))
             };
-            let is_down = |state: &State| matches!(state, State::Offline | State::Failed(_));
             group.assignment.as_ref().is_some_and(|one| one.released)
                 && is_connection(&unit.resource)
                 && disk_users(cx, group).all(|(_, state)| is_down(state))
         })
+}
+
+/// Returns whether all that is left of an assignment are connections that wait for its release.
+fn awaits_only_release(cx: &Context, group: &str, assignment: Position) -> bool {
+    let steps = cx.node.running_steps(group, Step::Release);
+    let waits = |name: &String| steps.iter().any(|id| id.unit.resource == *name);
+    steps.iter().any(|id| id.unit.assignment == assignment)
+        && resource_states(&cx.node, group).all(|(name, state)| is_down(state) || waits(name))
+}
+
+const fn is_down(state: &State) -> bool {
+    matches!(state, State::Offline | State::Failed(_))
 }
 
 fn disk_users<'a>(
