@@ -6,7 +6,7 @@ use quorum_sim::cluster::internal::{Mistake, run_with_faulty_steps};
 /// `STEP_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn no_start_skips_a_step_and_all_groups_recover() {
-    let range = seeds::selected("STEP_SEEDS", 0..8);
+    let range = seeds::selected("STEP_SEEDS", 0..5);
     let seen = seeds::check(range, |seed| run_with_faulty_steps(seed, None));
     for case in [
         "step cancelled",
@@ -21,7 +21,7 @@ fn no_start_skips_a_step_and_all_groups_recover() {
 #[test]
 fn a_late_answer_that_counts_for_the_next_start_is_noticed() {
     let mistake = Some(Mistake::ConfusesAttempts);
-    seeds::assert_found("skips a step", 0..60, |seed| {
+    seeds::assert_found("skips a step", 3..40, |seed| {
         run_with_faulty_steps(seed, mistake)
     });
 }

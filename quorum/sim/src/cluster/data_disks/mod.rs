@@ -207,7 +207,9 @@ impl World {
                 format!("takes the disk of {group} for {assignment}")
             });
         }
-        if !is_logged {
+        // A host that does not wait for the entry does not notice when its request is lost.
+        let is_lost = takes && !is_logged && self.rng.chance(500);
+        if !is_logged && !is_lost {
             let holdings = Holdings {
                 group: group.to_owned(),
                 assignment,
