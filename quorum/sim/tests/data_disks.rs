@@ -11,23 +11,23 @@ fn no_disk_is_open_to_queued_writes_and_all_become_free() {
     assert!(reached.contains("data disk released"));
 }
 
-fn assert_found(mistake: Mistake) {
-    seeds::assert_found("is open to the queued writes", 0..40, |seed| {
+fn assert_found(mistake: Mistake, first_seed: u64) {
+    seeds::assert_found("is open to the queued writes", first_seed..40, |seed| {
         run_with_data_disks(seed, Some(mistake))
     });
 }
 
 #[test]
 fn a_release_at_every_stop_opens_a_disk() {
-    assert_found(Mistake::ReleasesAtEveryStop);
+    assert_found(Mistake::ReleasesAtEveryStop, 1);
 }
 
 #[test]
 fn a_take_before_the_log_entry_opens_a_disk() {
-    assert_found(Mistake::TakesBeforeLogging);
+    assert_found(Mistake::TakesBeforeLogging, 6);
 }
 
 #[test]
 fn leaving_before_the_teardown_opens_a_disk() {
-    assert_found(Mistake::LeavesBeforeTeardown);
+    assert_found(Mistake::LeavesBeforeTeardown, 1);
 }
