@@ -290,7 +290,7 @@ fn node_settings(node: String, typed: &[(String, String)]) -> Result<SetNode, Fa
         match name.as_str() {
             "name" => {
                 settings.name =
-                    Some(crate::client::settings::validate_key_segment(value)?.to_owned())
+                    Some(crate::client::settings::validate_key_segment(value)?.to_owned());
             }
             "address" | "addresses" => {
                 let addresses = value.split(',').map(|text| parse_address(text.trim()));

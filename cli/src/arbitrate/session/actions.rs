@@ -23,7 +23,7 @@ impl Session<'_> {
         match output.into() {
             TenancyOutput::Enter(phase) => self.notify_manager(phase),
             TenancyOutput::Mount => {
-                self.spawn_mount_action(|mount| Message::Mounted(mount.mount()))
+                self.spawn_mount_action(|mount| Message::Mounted(mount.mount()));
             }
             TenancyOutput::Unmount => {
                 let log = self.claimed.take();
@@ -35,7 +35,7 @@ impl Session<'_> {
                 });
             }
             TenancyOutput::Detach => {
-                self.spawn_mount_action(|mount| Message::Detached(mount.detach()))
+                self.spawn_mount_action(|mount| Message::Detached(mount.detach()));
             }
             TenancyOutput::ClaimLog => return self.claim_log(),
             TenancyOutput::KeepLog => {
@@ -53,7 +53,7 @@ impl Session<'_> {
             TenancyOutput::Kill => self.command.iter().for_each(SupervisedCommand::kill),
             TenancyOutput::Fence => self.command.iter().for_each(SupervisedCommand::fence),
             TenancyOutput::KillKeeper => {
-                self.command.iter().for_each(SupervisedCommand::kill_keeper)
+                self.command.iter().for_each(SupervisedCommand::kill_keeper);
             }
             TenancyOutput::Release => self.arbiter.release(),
             TenancyOutput::Park => self.arbiter.park(),

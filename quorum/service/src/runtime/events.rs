@@ -311,7 +311,7 @@ impl Service {
         for (ask, purpose, outcome) in self.queries.advance(&mut self.cx) {
             match purpose {
                 Purpose::ClusterCheck => {
-                    check::finish_cluster_check(self.sources(), &self.versions, ask, outcome)
+                    check::finish_cluster_check(self.sources(), &self.versions, ask, outcome);
                 }
                 Purpose::Preflight(verb, goal) => preflight::finish_preflight(
                     &mut self.cx,

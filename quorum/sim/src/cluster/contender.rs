@@ -69,7 +69,7 @@ impl World {
                 ContentionStep::Release => self.send_to_arbiter(number, slot, Input::Release),
                 ContentionStep::Park => self.send_to_arbiter(number, slot, Input::Park),
                 ContentionStep::LookForMark => {
-                    self.send_to_arbiter(number, slot, Input::HandedOver)
+                    self.send_to_arbiter(number, slot, Input::HandedOver);
                 }
                 ContentionStep::Report(turn) => self.report_turn(number, slot, turn),
             }

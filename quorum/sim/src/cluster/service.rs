@@ -57,7 +57,7 @@ impl World {
                 }
             }
             other @ (NodeOutput::Log(_) | NodeOutput::HealthCheck(_)) => {
-                self.trace(number, || format!("{other:?}"))
+                self.trace(number, || format!("{other:?}"));
             }
         }
     }

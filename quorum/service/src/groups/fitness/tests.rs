@@ -131,7 +131,7 @@ fn a_node_is_fit_again_when_its_link_is_back() {
         let (to, reports) = channel();
         let mut fitness =
             Fitness::with_interval(&Probes::default(), ENDLESS_INTERVAL, move |unfit| {
-                drop(to.send(unfit))
+                drop(to.send(unfit));
             })
             .unwrap();
         let address = "groups/web/resources/ip/parameters/address";
@@ -168,7 +168,7 @@ fn node_is_fit_as_soon_as_a_missing_program_appears() {
     let command = program.display().to_string();
     let (to, reports) = channel();
     let mut fitness = Fitness::with_interval(&Probes::default(), ENDLESS_INTERVAL, move |unfit| {
-        drop(to.send(unfit))
+        drop(to.send(unfit));
     })
     .unwrap();
     let groups = views(&[

@@ -107,7 +107,7 @@ fn seat() -> Seat {
 fn document(node: &Node) -> StatusWithHealth {
     let mut groups = Vec::new();
     let mut found = assess(node, &seat(), now(), Evidence::default(), &mut |group| {
-        groups.push(group.document)
+        groups.push(group.document);
     });
     found.status.groups = groups;
     StatusWithHealth::from(Fields::<StatusWithHealth> {

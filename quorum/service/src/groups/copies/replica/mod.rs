@@ -228,18 +228,15 @@ impl Replica {
         if is_backing_off && matches!(action, Some(Action::Follow(_) | Action::Continue(_))) {
             return Ok(PAUSE_MIN);
         }
-        match action {
-            Some(action) => {
-                // An action that changes nothing must not be repeated without a pause.
-                let is_repeat = before.as_ref() == Some(&action);
-                self.link.send_report();
-                return Ok(match self.perform(&input, action)? {
-                    false => STANDBY_INSPECT_INTERVAL,
-                    true if is_repeat => ACTION_REPEAT_DELAY,
-                    true => Duration::ZERO,
-                });
-            }
-            None => {}
+        if let Some(action) = action {
+            // An action that changes nothing must not be repeated without a pause.
+            let is_repeat = before.as_ref() == Some(&action);
+            self.link.send_report();
+            return Ok(match self.perform(&input, action)? {
+                false => STANDBY_INSPECT_INTERVAL,
+                true if is_repeat => ACTION_REPEAT_DELAY,
+                true => Duration::ZERO,
+            });
         }
         let (is_mine, mut pause) = (input.own_assignment().is_some(), STANDBY_INSPECT_INTERVAL);
         let speed = if self.needs_fast_polling() { 10 } else { 1 };
