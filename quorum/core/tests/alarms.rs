@@ -5,7 +5,7 @@
 //! fail X, leave X, start X   a machine dies, shuts down cleanly, or starts with its stored ledger
 //! cut N, heal                a node loses its network; all have one again
 //! owner N|none, risk BOOL, stopped BOOL    what the connected nodes observe
-//! begin KIND SUBJECT... [on=MACHINE] [planned=true] [only=NODE], end KIND SUBJECT...
+//! begin KIND SUBJECT... [on=MACHINE] [planned=true] [down=true] [only=NODE], end KIND SUBJECT...
 //!                            conditions that all nodes see, or only one
 //! blackout SECONDS           the owner records an outage of this length that no node saw
 //! send TEXT SECONDS          queues an alert that may be retried for that long
@@ -94,6 +94,19 @@ struct World {
 }
 
 impl World {
+    fn started(prints_episodes: bool) -> Self {
+        let mut world = Self {
+            prints_episodes,
+            ..Self::default()
+        };
+        for name in ["a", "b", "c", "w"] {
+            world.start(name);
+        }
+        (world.seen.owner, world.seen.is_at_risk) = (number("a"), Some(false));
+        world.step();
+        world
+    }
+
     fn start(&mut self, name: &str) {
         self.seen.parts.insert(part(name), Presence::Up);
         if let Some(node) = number(name) {
@@ -106,6 +119,9 @@ impl World {
             let stored = self.episodes.get(&node).map(|old| old.record().clone());
             self.episodes
                 .insert(node, Episodes::new(node, stored.unwrap_or_default()));
+            for episodes in self.episodes.values_mut() {
+                episodes.on_started(self.now, name.to_owned());
+            }
         }
     }
 
@@ -142,6 +158,7 @@ impl World {
                     .iter()
                     .filter(|(_, only)| only.is_none_or(|node| node == *me));
                 symptoms.extend(visible.map(|(one, _)| one.clone()));
+                let symptoms = episodes.record().select(symptoms);
                 let due = episodes.observe(self.now, alarms, &seen, &symptoms);
                 lines.extend(due.iter().map(|one| format!("{name}: {}", describe(one))));
             } else {
@@ -181,8 +198,10 @@ impl Runner for World {
                 let kind = Kind::from_name(kind).ok_or("unknown kind")?;
                 let (machine, only) = (args.take_key("on"), args.take_key("only").and_then(number));
                 let is_planned = args.take_key("planned").is_some();
+                let is_down = args.take_key("down").is_some();
                 while let Some(subject) = args.next_pos() {
-                    let one = symptom(kind, subject, machine);
+                    let mut one = symptom(kind, subject, machine);
+                    one.is_down |= is_down;
                     self.symptoms.push((Symptom { is_planned, ..one }, only));
                 }
             }
@@ -228,17 +247,10 @@ impl Runner for World {
 }
 
 fn run(path: &Path) {
-    let mut world = World {
-        prints_episodes: path
-            .parent()
+    let mut world = World::started(
+        path.parent()
             .is_some_and(|above| above.ends_with("episodes")),
-        ..World::default()
-    };
-    for name in ["a", "b", "c", "w"] {
-        world.start(name);
-    }
-    (world.seen.owner, world.seen.is_at_risk) = (number("a"), Some(false));
-    world.step();
+    );
     goldenscript::run(&mut world, path).expect("the script runs as written");
 }
 
@@ -256,6 +268,20 @@ fn no_earlier_filter_selects_the_events_about_conditions() {
         }
     }
     assert!(!selects("conditions", "node-lost"));
+}
+
+#[test]
+fn further_conditions_do_not_displace_the_announced_ones() {
+    let mut world = World::started(true);
+    let mut fail = |prefix: &str| {
+        for index in 0..70 {
+            let one = symptom(Kind::GroupDown, &format!("{prefix}{index}"), None);
+            world.symptoms.insert(0, (one, None));
+        }
+        Vec::from_iter((0..30).flat_map(|_| world.step())).concat()
+    };
+    assert_eq!(fail("web").matches('+').count(), 64);
+    assert_eq!(fail("db"), "");
 }
 
 #[test]

@@ -156,13 +156,20 @@ impl AlarmDriver {
         let interval = self.assess_interval(at, cx.node.views(), is_watched);
         if self.assessing.is_none() && at >= self.assessed_at + interval {
             let assess = prepare(cx);
-            let interrupted = is_watched.then(|| history.interrupted_groups(cx));
+            let watched = is_watched.then(|| {
+                (
+                    history.interrupted_groups(cx),
+                    self.episodes.record().clone(),
+                )
+            });
             let summarize = move || {
                 let found = assess(&mut drop);
                 Digest {
                     is_at_risk: found.is_at_risk,
                     summary: found.health.summary.join("; "),
-                    symptoms: interrupted.map(|groups| episodes::symptoms(&found, &groups)),
+                    symptoms: watched.map(|(interrupted, record)| {
+                        record.select(episodes::symptoms(&found, &interrupted))
+                    }),
                 }
             };
             let (sender, result) = channel();

@@ -8,7 +8,8 @@
 //! * only the node that made the last announcement continues an episode, unless it is unreachable,
 //!   so nodes with different views cannot begin and end it in turns;
 //! * a condition stays in the episode in which it was announced;
-//! * a condition does not end while the node lacks a quorum, or the machine that reported it.
+//! * a condition does not end while the node lacks a quorum, or the machine that reported it,
+//!   nor while that machine's probes start over or an outage of its group covers it.
 
 mod record;
 mod symptom;
@@ -24,7 +25,7 @@ use crate::ids::NodeNumber;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use symptom::Key;
-use track::{State, Track};
+use track::{EVIDENCE_DELAY, State, Track};
 use view::View;
 
 /// A step of an episode.
@@ -32,7 +33,7 @@ use view::View;
 pub enum Step {
     /// The first conditions with this cause have lasted.
     Began,
-    /// Conditions have joined the episode, or some of them are over.
+    /// Conditions have joined the episode or become worse, or some of them are over.
     Changed,
     /// All its conditions are over.
     Ended,
@@ -93,6 +94,8 @@ pub struct Episodes {
     /// The episodes that this incarnation has announced and not ended.
     own: BTreeSet<Cause>,
     blackout_announced_at: Option<Instant>,
+    /// The nodes whose probes may have no result yet, with the start of their service.
+    starting: BTreeMap<String, Instant>,
 }
 
 impl Episodes {
@@ -105,6 +108,7 @@ impl Episodes {
             tracks: BTreeMap::new(),
             own: BTreeSet::new(),
             blackout_announced_at: None,
+            starting: BTreeMap::new(),
         }
     }
 
@@ -131,6 +135,11 @@ impl Episodes {
                 self.own.insert(cause);
             }
         }
+    }
+
+    /// Handles the start of a node's service, which has forgotten what its probes had found.
+    pub fn on_started(&mut self, now: Instant, node: String) {
+        self.starting.insert(node, now);
     }
 
     /// Handles the end of a group's outage that no node could report, as after a power cut. The
@@ -170,7 +179,9 @@ impl Episodes {
         seen: &Observation,
         symptoms: &[Symptom],
     ) -> Vec<Notice> {
-        let view = View::new(alarms, seen, symptoms);
+        self.starting.retain(|_, at| now < *at + EVIDENCE_DELAY);
+        let starting = self.starting.keys().cloned().collect();
+        let view = View::new(alarms, seen, symptoms, starting);
         self.update_tracks(now, &view);
         let open = self.record.announced().map(|(cause, _)| cause.clone());
         let present = view.present.values().map(|one| view.cause_of(one));
@@ -206,6 +217,7 @@ impl Episodes {
         };
         let began = self.due_symptoms(&cause, view, turn);
         let announced = episode.iter().flat_map(|one| &one.symptoms);
+        let is_worse = announced.clone().any(|one| view.has_worsened(one));
         let (ended, remaining): (Vec<Symptom>, Vec<Symptom>) = announced
             .map(|one| view.present.get(&one.key()).copied().unwrap_or(one).clone())
             .partition(|one| self.is(one, |track| track.is_over(view.alarms.delay, turn)));
@@ -213,7 +225,7 @@ impl Episodes {
         let more_will_end = remaining
             .iter()
             .any(|one| self.is(one, |track| track.state() == State::Absent));
-        (!began.is_empty() || !ended.is_empty() && !more_will_end).then_some(Notice {
+        (is_worse || !began.is_empty() || !ended.is_empty() && !more_will_end).then_some(Notice {
             cause,
             began,
             ended,

@@ -4,7 +4,11 @@
 use super::symptom::{Cause, Symptom};
 use crate::ids::NodeNumber;
 use minicbor::{Decode, Encode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum number of conditions of one kind that are followed. It bounds the record and the work of
+/// each observation.
+const FOLLOWED_MAX: usize = 64;
 
 /// The last announcement about a cause. Of two, the greater one counts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
@@ -23,6 +27,20 @@ pub(super) struct Episode {
 pub struct Record(#[n(0)] BTreeMap<Cause, Episode>);
 
 impl Record {
+    /// Returns the conditions to follow, each of them once. The announced ones come first, because
+    /// they would seem to be over if others took their place.
+    #[must_use]
+    pub fn select(&self, mut symptoms: Vec<Symptom>) -> Vec<Symptom> {
+        let announced = BTreeSet::from_iter(self.announced().map(|(_, one)| one.key()));
+        symptoms.sort_by_cached_key(|one| !announced.contains(&one.key()));
+        let mut by_kind = BTreeMap::<String, BTreeSet<_>>::new();
+        symptoms.retain(|one| {
+            let followed = by_kind.entry(one.kind.clone()).or_default();
+            followed.len() < FOLLOWED_MAX && followed.insert(one.key())
+        });
+        symptoms
+    }
+
     pub(super) fn open(&self, cause: &Cause) -> Option<&Episode> {
         self.0.get(cause).filter(|one| !one.symptoms.is_empty())
     }

@@ -1,6 +1,6 @@
 //! A condition as alerts see it, and the rules that name its cause.
 
-use crate::conditions::Kind;
+use crate::conditions::{Kind, Probe};
 use minicbor::{Decode, Encode};
 
 /// What the conditions of one episode have in common.
@@ -53,6 +53,15 @@ const LOST_RESERVES: &[Kind] = &[
     Kind::LastInstance,
     Kind::NoSuccessor,
     Kind::CopyStale,
+];
+
+/// The conditions that are assessed only while their group serves.
+const WHILE_SERVING: &[Kind] = &[
+    Kind::ResourceFailed,
+    Kind::CheckFailing,
+    Kind::JobFailing,
+    Kind::NoFailoverTarget,
+    Kind::LastInstance,
 ];
 
 const REQUESTED: &[Kind] = &[Kind::ResourceStopped, Kind::RequirementStopped];
@@ -112,6 +121,19 @@ impl Symptom {
     /// Returns whether ordinary maintenance produces the condition.
     pub(super) fn may_be_intended(&self) -> bool {
         self.is_planned || self.is_among(LOST_RESERVES) || self.is_among(REQUESTED)
+    }
+
+    pub(super) fn is_about_its_machine(&self) -> bool {
+        self.machine.as_ref() == Some(&self.subject)
+    }
+
+    pub(super) fn is_probed(&self) -> bool {
+        let mut probes = Probe::ALL.iter();
+        probes.any(|probe| self.is_among(&[probe.declaration().kind]))
+    }
+
+    pub(super) fn needs_serving_group(&self) -> bool {
+        self.is_among(WHILE_SERVING) && !self.is_about_its_machine()
     }
 
     pub(super) fn is_among(&self, kinds: &[Kind]) -> bool {

@@ -9,7 +9,7 @@ const MEMORY: Duration = Duration::from_mins(10);
 
 /// How long a node waits for evidence of a condition that it knows only from the record. After a
 /// restart, probes need time to find a fault again.
-const EVIDENCE_DELAY: Duration = Duration::from_mins(1);
+pub(super) const EVIDENCE_DELAY: Duration = Duration::from_mins(1);
 
 /// The factor by which each relapse lengthens the wait for the next end.
 const RELAPSE_FACTOR: u32 = 4;

@@ -12,12 +12,18 @@ pub(super) struct View<'a> {
     pub(super) seen: &'a Observation,
     pub(super) present: BTreeMap<Key, &'a Symptom>,
     missing_machines: BTreeSet<&'a String>,
+    starting_nodes: BTreeSet<String>,
     /// Whether the node's view is out of date, so that it proves no condition absent.
     is_stale: bool,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(alarms: &'a Alarms, seen: &'a Observation, symptoms: &'a [Symptom]) -> Self {
+    pub(super) fn new(
+        alarms: &'a Alarms,
+        seen: &'a Observation,
+        symptoms: &'a [Symptom],
+        starting_nodes: BTreeSet<String>,
+    ) -> Self {
         let stale_kinds = [Kind::NoOwner, Kind::Behind, Kind::HasLeft];
         let is_stale = seen.is_stopped || symptoms.iter().any(|one| one.is_among(&stale_kinds));
         let known = symptoms
@@ -31,6 +37,7 @@ impl<'a> View<'a> {
             seen,
             missing_machines: missing.flat_map(|one| &one.machine).collect(),
             present: known.map(|one| (one.key(), one)).collect(),
+            starting_nodes,
             is_stale,
         }
     }
@@ -46,14 +53,37 @@ impl<'a> View<'a> {
                 State::Faulty
             };
         }
-        let lacks_reporter = announced.is_some_and(|one| {
-            one.machine.as_ref() == Some(&one.subject) && self.is_on_missing_machine(one)
-        });
-        if self.is_stale || lacks_reporter {
+        if self.is_stale
+            || announced.is_some_and(|one| self.lacks_reporter(one) || self.is_covered(one))
+        {
             State::Hidden
         } else {
             State::Absent
         }
+    }
+
+    fn lacks_reporter(&self, symptom: &Symptom) -> bool {
+        let awaits_probe = symptom.is_probed() && self.starting_nodes.contains(&symptom.subject);
+        symptom.is_about_its_machine() && (awaits_probe || self.is_on_missing_machine(symptom))
+    }
+
+    /// Returns whether the condition is unlisted only because its group is down.
+    fn is_covered(&self, symptom: &Symptom) -> bool {
+        let is_present = |kind: Kind| {
+            let key = (
+                kind.name().to_owned(),
+                symptom.subject.clone(),
+                String::new(),
+            );
+            self.present.contains_key(&key)
+        };
+        symptom.needs_serving_group()
+            && (is_present(Kind::GroupDown) || is_present(Kind::InstanceDown))
+    }
+
+    pub(super) fn has_worsened(&self, announced: &Symptom) -> bool {
+        let present = self.present.get(&announced.key());
+        !announced.is_down && present.is_some_and(|one| one.is_down)
     }
 
     pub(super) fn cause_of(&self, symptom: &Symptom) -> Cause {

@@ -11,7 +11,7 @@ use quorum_arbiter::host::now;
 use quorum_core::alarms::internal::{Episodes, Record, Symptom};
 use quorum_core::alarms::{Alarms, Observation};
 use quorum_core::history::{self, Entry};
-use quorum_core::ids::{ClusterId, NodeNumber};
+use quorum_core::ids::{ClusterId, Incarnation, NodeNumber};
 use quorum_core::internal::{Kind, Severity, Subject};
 use quorum_core::level::Level;
 use quorum_core::{Instant, wire};
@@ -19,9 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-/// Maximum number of subjects that are followed for one kind of condition. With the length of a
-/// text, it bounds the record and the work of the node's thread.
-const SUBJECTS_MAX: usize = 64;
+/// Maximum length of a text in the record.
 const TEXT_CHARS_MAX: usize = 300;
 
 impl Format for Record {
@@ -38,6 +36,7 @@ pub(super) struct EpisodeDriver {
     machine: Episodes,
     record: SharedRecord<Record>,
     started_at: Instant,
+    incarnations: BTreeMap<NodeNumber, Incarnation>,
 }
 
 impl EpisodeDriver {
@@ -47,7 +46,12 @@ impl EpisodeDriver {
             machine: Episodes::new(me, record.stored().clone()),
             record,
             started_at: now(),
+            incarnations: BTreeMap::new(),
         })
+    }
+
+    pub(super) const fn record(&self) -> &Record {
+        self.machine.record()
     }
 
     pub(super) fn on_record(&mut self, encoded: &str) {
@@ -83,6 +87,7 @@ impl EpisodeDriver {
         seen: &Observation,
         symptoms: Option<&[Symptom]>,
     ) {
+        self.note_starts(cx);
         let mut seen = seen.clone();
         seen.peers
             .retain(|peer| cx.node.level_of(*peer) >= Some(Record::LEVEL));
@@ -97,24 +102,36 @@ impl EpisodeDriver {
         self.record
             .publish(cx, self.machine.record(), &seen, is_source);
     }
+
+    fn note_starts(&mut self, cx: &Context) {
+        let own = cx
+            .node
+            .states()
+            .get(&cx.me)
+            .map(|state| (cx.me, state.life));
+        let peers = cx
+            .node
+            .others()
+            .filter_map(|peer| Some((peer.node, peer.life?)));
+        for (node, incarnation) in peers.chain(own) {
+            if self.incarnations.insert(node, incarnation) != Some(incarnation) {
+                self.machine.on_started(now(), cx.name_of(node));
+            }
+        }
+    }
 }
 
-/// Returns the problems, each of them once. `interrupted` has the groups with an
-/// unplanned outage.
+/// Returns the problems. `interrupted` has the groups with an unplanned outage.
 pub(super) fn symptoms(found: &Assessment, interrupted: &BTreeSet<String>) -> Vec<Symptom> {
-    let mut subjects = BTreeMap::<Kind, BTreeSet<_>>::new();
     let mut symptoms = Vec::new();
     for one in found.conditions.iter().filter(|one| one.is_problem()) {
-        let (subject, listed) = (one.subject.name(), subjects.entry(one.kind).or_default());
+        let subject = one.subject.name();
         // A reported fault is told apart only by its sentence, which can change while it lasts.
         let object = if matches!(one.details, Details::Reported(_)) {
             String::new()
         } else {
             one.object()
         };
-        if listed.len() >= SUBJECTS_MAX || !listed.insert((subject, object.clone())) {
-            continue;
-        }
         // Without an owner nothing else is announced, so this text has to name the causes.
         let text = if one.kind == Kind::NoOwner {
             found.health.summary.join("; ")

@@ -50,10 +50,14 @@ fn text(notice: &Notice, me: &str) -> String {
         return format!("the cluster is back after an outage: {first}. Run qctl history");
     }
     let is_down = notice.began.iter().any(|one| one.is_down);
+    let has_worsened = notice.began.is_empty() && notice.ended.is_empty();
     let lists = [
         (if is_down { "DOWN" } else { "Degraded" }, &notice.began),
         ("Resolved", &notice.ended),
-        ("Still", &notice.remaining),
+        (
+            if has_worsened { "DOWN" } else { "Still" },
+            &notice.remaining,
+        ),
     ];
     let mut parts: Vec<String> = lists
         .into_iter()
