@@ -15,11 +15,13 @@ mod check_program;
 mod checker;
 mod disk;
 mod files;
+mod plain_programs;
 mod pool;
 
 use crate::base::evidence::Probes;
 use checker::Checker;
 use files::FileWatcher;
+use plain_programs::PlainPrograms;
 use quorum_core::SharedMap;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::views::{Group, Resource, Views};
@@ -27,6 +29,7 @@ use quorum_resources::kinds::{HostFacts, Place};
 use quorum_resources::launch::{self, Launch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -133,6 +136,8 @@ struct Candidate {
     check_program: Option<String>,
     /// For a command: the user and the paths that this node must have.
     launch: Launch,
+    /// A program that may be missing, but whose file system must respond.
+    plain_program: Option<PathBuf>,
 }
 
 /// Returns whether two versions of a group agree in everything that [`candidates`] reads.
@@ -149,13 +154,16 @@ fn candidates(cluster: &str, node: &str, views: &Views) -> Vec<Candidate> {
         (group.only.is_empty() || group.only.iter().any(|one| one == node)) && !group.deleting
     };
     let groups = views.groups.values().filter(may_run);
-    let candidates = groups.flat_map(|group| {
-        let resources = group.resources.values().filter(|one| {
-            !TypeFacts::of(&one.kind).is_command()
-                || launch::is_needed(&one.parameters)
-                || check_program::required_by(group, one).is_some()
-        });
-        resources.map(|one| Candidate {
+    let resources = groups.flat_map(|group| group.resources.values().map(move |one| (group, one)));
+    let mut plain_programs = PlainPrograms::default();
+    let candidates = resources.filter_map(|(group, one)| {
+        let plain_program = plain_programs.select(views, group, one);
+        let needs_check = !TypeFacts::of(&one.kind).is_command()
+            || launch::is_needed(&one.parameters)
+            || check_program::required_by(group, one).is_some()
+            || plain_program.is_some();
+        needs_check.then(|| Candidate {
+            plain_program,
             is_provided_by_group: is_provided_by_group(group, one),
             check_program: check_program::required_by(group, one),
             launch: Launch::of(&one.parameters)

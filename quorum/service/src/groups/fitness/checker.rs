@@ -62,6 +62,9 @@ impl Candidate {
 
     /// Checks that this node has all of the resource's prerequisites.
     pub(super) fn check_prerequisites(&self) -> Outcome {
+        if let Some(program) = &self.plain_program {
+            let _may_be_missing = program.metadata();
+        }
         if let Some(program) = &self.check_program {
             check_program::verify(program)?;
         }

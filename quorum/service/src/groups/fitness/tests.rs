@@ -1,4 +1,5 @@
 use super::files::FileWatcher;
+use super::plain_programs::LOOKUPS_MAX;
 use super::{Fitness, candidates};
 use crate::base::evidence::Probes;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
@@ -87,6 +88,23 @@ fn command_needs_its_user_and_all_paths_outside_the_groups_disk() {
         assert!(fits(name, "/no/disk/job") && !fits(name, "/no/disk2/job"));
     }
     assert!(fits("user", "root") && !fits("user", "no-such-user"));
+}
+
+#[test]
+fn plain_programs_are_looked_up_within_a_limit_and_may_be_missing() {
+    let mut entries = Vec::new();
+    for index in 0..=LOOKUPS_MAX {
+        let key = format!("groups/g{index}/resources/main");
+        entries.push((format!("{key}/kind"), "command"));
+        entries.push((format!("{key}/parameters/command"), "/no/such/app -v"));
+    }
+    let entries = entries
+        .iter()
+        .map(|(key, value)| (key.as_str(), Value::from(*value)));
+    let found = candidates("alpha", "b", &views(&Vec::from_iter(entries)));
+    assert_eq!(found.len(), LOOKUPS_MAX);
+    assert_eq!(found[0].plain_program, Some(PathBuf::from("/no/such/app")));
+    assert_eq!(found[0].check_prerequisites(), Ok(()));
 }
 
 fn test_dir(name: &str) -> PathBuf {
