@@ -96,6 +96,7 @@ pub struct Episodes {
     blackout_announced_at: Option<Instant>,
     /// The nodes whose probes may have no result yet, with the start of their service.
     starting: BTreeMap<String, Instant>,
+    is_booting: bool,
 }
 
 impl Episodes {
@@ -109,6 +110,7 @@ impl Episodes {
             own: BTreeSet::new(),
             blackout_announced_at: None,
             starting: BTreeMap::new(),
+            is_booting: true,
         }
     }
 
@@ -182,6 +184,10 @@ impl Episodes {
         self.starting.retain(|_, at| now < *at + EVIDENCE_DELAY);
         let starting = self.starting.keys().cloned().collect();
         let view = View::new(alarms, seen, symptoms, starting);
+        if alarms.has_had_quorum && std::mem::take(&mut self.is_booting) {
+            // The wait for the first owner must not shorten the delay of the next failover.
+            self.tracks.values_mut().for_each(Track::forget_spells);
+        }
         self.update_tracks(now, &view);
         let open = self.record.announced().map(|(cause, _)| cause.clone());
         let present = view.present.values().map(|one| view.cause_of(one));
@@ -251,7 +257,13 @@ impl Episodes {
         }
         due.retain(|one| !one.is_planned || has_lasted(one));
         due.extend(others.into_iter().filter(|one| one.is_consequence()));
-        due.sort_by_key(|one| (one.own_cause() != *cause, !one.is_down));
+        due.sort_by_key(|one| {
+            (
+                one.own_cause() != *cause,
+                !one.is_down,
+                !one.is_about_its_machine(),
+            )
+        });
         due.into_iter().cloned().collect()
     }
 

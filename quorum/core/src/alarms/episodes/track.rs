@@ -65,6 +65,10 @@ impl Track {
         (self.updated_at, self.is_announced) = (now, is_announced);
     }
 
+    pub(super) const fn forget_spells(&mut self) {
+        self.faulty_for = Duration::ZERO;
+    }
+
     pub(super) const fn state(&self) -> State {
         self.state
     }

@@ -49,6 +49,10 @@ fn text(notice: &Notice, me: &str) -> String {
         let first = spell(&notice.began);
         return format!("the cluster is back after an outage: {first}. Run qctl history");
     }
+    // The text of the beginning names machines and groups, which may still be missing.
+    if notice.cause == Cause::Quorum && notice.step() == Step::Ended {
+        return format!("Resolved: {me} has a quorum");
+    }
     let is_down = notice.began.iter().any(|one| one.is_down);
     let has_worsened = notice.began.is_empty() && notice.ended.is_empty();
     let lists = [
@@ -77,5 +81,30 @@ fn spell(symptoms: &[Symptom]) -> String {
         text + "; and more"
     } else {
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_regained_quorum_does_not_claim_that_all_nodes_are_back() {
+        let symptom = Symptom {
+            kind: "no-owner".to_owned(),
+            subject: String::new(),
+            object: String::new(),
+            machine: None,
+            is_down: true,
+            is_planned: false,
+            text: "b is offline; c is offline".to_owned(),
+        };
+        let notice = Notice {
+            cause: Cause::Quorum,
+            began: Vec::new(),
+            ended: vec![symptom],
+            remaining: Vec::new(),
+        };
+        assert_eq!(text(&notice, "a"), "Resolved: a has a quorum");
     }
 }
