@@ -34,12 +34,12 @@ fn expect_everywhere(world: &World, nagios_code: i32, kinds: &[&str]) -> Value {
     );
 
     let plan = get(world, "plan/disk-fails");
-    for field in ["text", "since"] {
-        assert_eq!(
-            column(&plan["conditions"], field),
-            column(conditions, field)
-        );
-    }
+    let all = conditions.as_array().unwrap().iter();
+    let of_nodes = all.filter(|one| one["subject_type"] == "node");
+    assert!(
+        of_nodes.eq(plan["conditions"].as_array().into_iter().flatten()),
+        "{plan:#}"
+    );
 
     // The check has its own sentence for a node that does not reply.
     let check = get(world, "check?of=members");

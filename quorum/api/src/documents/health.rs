@@ -129,7 +129,7 @@ extensible!(
         /// What the failover of each affected group waits for, by group name.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         pub fencing: BTreeMap<String, GroupFencing>,
-        /// The conditions that make the cluster unhealthy already.
+        /// The conditions that make the cluster unhealthy already, except the states of groups.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub conditions: Vec<Condition>,
     }

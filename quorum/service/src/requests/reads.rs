@@ -2,7 +2,6 @@
 
 use super::secrets;
 use crate::base::client::{Ask, not_found_error};
-use crate::base::conditions::Condition;
 use crate::base::{Context, clock};
 use crate::membership::networks;
 use crate::requests::pending::PendingRequests;
@@ -168,12 +167,7 @@ fn reply_with_plan(
     predict: impl FnOnce(&Node, Now) -> Plan + Send + 'static,
 ) {
     let (node, times, now) = (sources.cx.node.take_snapshot(), sources.cx.times, clock());
-    // The console asks for one plan per node, and has the conditions from the status.
-    let wants_conditions = ask
-        .query
-        .get("conditions")
-        .is_none_or(|value| value != "no");
-    let assess = wants_conditions.then(|| sources.assessment(now));
+    let problems = sources.common_problems();
     ask.reply.answer_in_background(move || {
         let plan = predict(&node, now);
         let affected = plan
@@ -181,9 +175,7 @@ fn reply_with_plan(
             .iter()
             .filter_map(|fate| node.views().groups.get(&fate.group));
         let fencing = crate::status::fencing::documents(&node, &times, now, affected).collect();
-        let mut conditions = assess.map_or_else(Vec::new, |assess| assess(&mut drop).conditions);
-        conditions.retain(Condition::is_problem);
-        let conditions = listing::documents(&conditions);
+        let conditions = listing::documents(&problems(&node, now));
         PlanWithFencing::from(Fields::<PlanWithFencing> {
             plan,
             fencing,

@@ -3,6 +3,7 @@
 use super::health::Assessment;
 use super::onsets::Onsets;
 use super::view::{self, Evidence, GroupSink};
+use crate::base::conditions::Condition;
 use crate::base::{Context, node_faults};
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
@@ -10,7 +11,7 @@ use crate::groups::copies::Replication;
 use crate::history::Recorder;
 use crate::membership::versions;
 use quorum_api::documents::Status;
-use quorum_core::node::Now;
+use quorum_core::node::{Node, Now};
 
 /// The parts of the service that an assessment reads.
 #[derive(Clone, Copy)]
@@ -24,27 +25,14 @@ pub(crate) struct Sources<'a> {
 }
 
 impl Sources<'_> {
-    /// Returns a closure that assesses the cluster. Every reader gets its conditions this way.
+    /// Returns a closure that assesses the cluster.
     pub(crate) fn assessment(
         self,
         now: Now,
     ) -> impl FnOnce(GroupSink<'_>) -> Assessment + Send + use<> {
-        let cx = self.cx;
-        let mut conditions = self.disks.conditions(cx);
-        conditions.extend(versions::conditions(cx));
-        conditions.extend(node_faults::conditions(cx));
-        conditions.extend(self.hosting.conditions(cx));
-        conditions.extend(self.copies.conditions(cx));
-        conditions.extend(crate::secrets::conditions(cx));
-        let evidence = Evidence {
-            conditions,
-            proof: self.disks.custody.proof(),
-            votes: self.hosting.votes(cx),
-            outage_starts: self.history.outage_starts(cx),
-            onsets: self.onsets.clone(),
-        };
+        let (cx, evidence) = (self.cx, self.evidence());
         let (node, seat) = (cx.node.take_snapshot(), cx.seat.clone());
-        move |on_group| view::assess(&node, &seat, now, evidence, on_group)
+        move |on_group| view::assess(&node, &seat, now, &evidence, on_group)
     }
 
     /// Returns a closure that builds the status with all its groups.
@@ -54,6 +42,31 @@ impl Sources<'_> {
             let mut groups = Vec::new();
             let status = assess(&mut |group| groups.push(group.document)).status;
             Status { groups, ..status }
+        }
+    }
+
+    /// Returns a closure for [`view::common_problems`].
+    pub(crate) fn common_problems(
+        self,
+    ) -> impl FnOnce(&Node, Now) -> Vec<Condition> + Send + use<> {
+        let (seat, evidence) = (self.cx.seat.clone(), self.evidence());
+        move |node, now| view::common_problems(node, &seat, now, &evidence)
+    }
+
+    fn evidence(self) -> Evidence {
+        let cx = self.cx;
+        let mut conditions = self.disks.conditions(cx);
+        conditions.extend(versions::conditions(cx));
+        conditions.extend(node_faults::conditions(cx));
+        conditions.extend(self.hosting.conditions(cx));
+        conditions.extend(self.copies.conditions(cx));
+        conditions.extend(crate::secrets::conditions(cx));
+        Evidence {
+            conditions,
+            proof: self.disks.custody.proof(),
+            votes: self.hosting.votes(cx),
+            outage_starts: self.history.outage_starts(cx),
+            onsets: self.onsets.clone(),
         }
     }
 }

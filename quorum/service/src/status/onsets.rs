@@ -18,13 +18,13 @@ pub(crate) struct Onsets(Arc<Mutex<Record>>);
 #[derive(Default)]
 struct Record {
     assessed_at: Instant,
-    since_ms: HashMap<(Kind, Subject, Truth, String), u64>,
+    since_ms: HashMap<Key, u64>,
 }
 
-impl Onsets {
-    /// Dates every condition of a complete set, and forgets those that have ended.
-    pub(super) fn date(&self, conditions: &mut [Condition], now: Now) {
-        let mut record = lock(&self.0);
+type Key = (Kind, Subject, Truth, String);
+
+impl Record {
+    fn date(&self, conditions: &mut [Condition], now: Now) -> HashMap<Key, u64> {
         let mut since_ms = HashMap::with_capacity(conditions.len());
         for one in conditions {
             let key = (one.kind, one.subject.clone(), one.status, one.object());
@@ -32,7 +32,7 @@ impl Onsets {
                 one.since_ms
                     .is_none_or(|own| own.abs_diff(*known) < JITTER_MS)
             };
-            let known = record.since_ms.get(&key).copied().filter(agrees);
+            let known = self.since_ms.get(&key).copied().filter(agrees);
             let since = known
                 .or(one.since_ms)
                 .unwrap_or(u64::MAX)
@@ -40,6 +40,20 @@ impl Onsets {
             one.since_ms = Some(since);
             since_ms.insert(key, since);
         }
+        since_ms
+    }
+}
+
+impl Onsets {
+    /// Dates a part of the set, which cannot show what has ended.
+    pub(super) fn date_part(&self, conditions: &mut [Condition], now: Now) {
+        lock(&self.0).date(conditions, now);
+    }
+
+    /// Dates every condition of a complete set, and forgets those that have ended.
+    pub(super) fn date(&self, conditions: &mut [Condition], now: Now) {
+        let mut record = lock(&self.0);
+        let since_ms = record.date(conditions, now);
         // A slow assessment must not bring back what a later one has seen end.
         if now.at >= record.assessed_at {
             *record = Record {

@@ -45,19 +45,15 @@ pub(super) fn assess(
     node: &Node,
     seat: &Seat,
     now: Now,
-    evidence: Evidence,
+    evidence: &Evidence,
     on_group: GroupSink<'_>,
 ) -> Assessment {
-    let status = outline(node, seat, now, &evidence);
+    let status = outline(node, seat, now, evidence);
     let (views, seen, votes) = (node.views(), node.seen(now.at), &evidence.votes);
     let nodes = nodes::all(node, &seen, now, status.owner.as_deref());
     let has_owner = status.owner.is_some();
 
-    let mut found = Vec::from_iter(lost_quorum(node, votes).filter(|_| !has_owner));
-    found.extend(evidence.conditions);
-    found.extend(own_membership(node, &status, now));
-    found.extend(machine_conditions(node, &status, &nodes, now));
-    found.extend(part_conditions(node, &seen, now, votes, has_owner));
+    let mut found = common_conditions(node, &seen, &status, &nodes, now, evidence);
 
     // Show no failover target if the node's failure would cause a loss of quorum. Either the cause
     // is a condition already, or this is a two-node cluster without a witness.
@@ -90,6 +86,39 @@ pub(super) fn assess(
     }));
     evidence.onsets.date(&mut found, now);
     Assessment::new(status, nodes, found, votes)
+}
+
+/// Returns the problems of [`assess`], except those that need the status of every group.
+pub(super) fn common_problems(
+    node: &Node,
+    seat: &Seat,
+    now: Now,
+    evidence: &Evidence,
+) -> Vec<Condition> {
+    let (status, seen) = (outline(node, seat, now, evidence), node.seen(now.at));
+    let nodes = nodes::all(node, &seen, now, status.owner.as_deref());
+    let mut found = common_conditions(node, &seen, &status, &nodes, now, evidence);
+    found.retain(Condition::is_problem);
+    found.sort_by_key(|one| std::cmp::Reverse(one.severity));
+    evidence.onsets.date_part(&mut found, now);
+    found
+}
+
+fn common_conditions(
+    node: &Node,
+    seen: &Seen,
+    status: &Status,
+    nodes: &[NodeStatus],
+    now: Now,
+    evidence: &Evidence,
+) -> Vec<Condition> {
+    let (votes, has_owner) = (&evidence.votes, status.owner.is_some());
+    let mut found = Vec::from_iter(lost_quorum(node, votes).filter(|_| !has_owner));
+    found.extend_from_slice(&evidence.conditions);
+    found.extend(own_membership(node, status, now));
+    found.extend(machine_conditions(node, status, nodes, now));
+    found.extend(part_conditions(node, seen, now, votes, has_owner));
+    found
 }
 
 /// Returns the status without nodes, groups and problems.

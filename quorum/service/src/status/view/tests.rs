@@ -106,7 +106,7 @@ fn seat() -> Seat {
 /// none of them again.
 fn document(node: &Node) -> StatusWithHealth {
     let mut groups = Vec::new();
-    let mut found = assess(node, &seat(), now(), Evidence::default(), &mut |group| {
+    let mut found = assess(node, &seat(), now(), &Evidence::default(), &mut |group| {
         groups.push(group.document);
     });
     found.status.groups = groups;

@@ -129,7 +129,7 @@ const readPlans = job(3, async () => {
     { kind: 'disk', path: 'disk-fails' },
     ...networks.map(({ name }) => ({ kind: 'network', name, path: `network-fails/${name}` })),
   ];
-  for (const failure of failures) failure.fates = (await get(`/plan/${failure.path}?conditions=no`)).groups;
+  for (const failure of failures) failure.fates = (await get(`/plan/${failure.path}`)).groups;
   [picture.plans, picture.isPlanning, plannedStatus] = [failures, false, status];
   picture.plannedPosition = status.position;
 });
