@@ -55,14 +55,9 @@ const LOST_RESERVES: &[Kind] = &[
     Kind::CopyStale,
 ];
 
-/// The conditions that are assessed only while their group serves.
-const WHILE_SERVING: &[Kind] = &[
-    Kind::ResourceFailed,
-    Kind::CheckFailing,
-    Kind::JobFailing,
-    Kind::NoFailoverTarget,
-    Kind::LastInstance,
-];
+/// The conditions that are assessed only while their group serves, and that an outage does not
+/// replace.
+const WHILE_SERVING: &[Kind] = &[Kind::JobFailing, Kind::NoFailoverTarget, Kind::LastInstance];
 
 const REQUESTED: &[Kind] = &[Kind::ResourceStopped, Kind::RequirementStopped];
 
@@ -133,7 +128,7 @@ impl Symptom {
     }
 
     pub(super) fn needs_serving_group(&self) -> bool {
-        self.is_among(WHILE_SERVING) && !self.is_about_its_machine()
+        self.is_among(WHILE_SERVING)
     }
 
     pub(super) fn is_among(&self, kinds: &[Kind]) -> bool {
