@@ -23,7 +23,7 @@ const FULL_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 const FILE_CHANGE_RECHECK_DELAY: Duration = Duration::from_secs(2);
 
 /// The checks use at most 1/N of one processor, where N is this value. The limit holds however
-/// often the host changes.
+/// often the host changes, except while slow checks overlap in the background.
 const CPU_SHARE_DIVISOR: u32 = 5;
 
 /// The longest pause after a check. One that takes many seconds was waiting, for example for an NFS
