@@ -19,6 +19,9 @@ use std::{fs, thread};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_mins(3);
 
+/// The longest limit that the ordinary suite waits for.
+const SHORT_LIMIT: Duration = Duration::from_secs(20);
+
 /// Gives this thread its own network and mounts. Returns whether that is permitted.
 fn isolate() -> bool {
     let is_isolated = unshare(CloneFlags::CLONE_NEWNET).is_ok();
@@ -97,14 +100,13 @@ fn hang_and_release(probe: Probe, world: &World, hang: Hang) {
 }
 
 /// Each probe gets its own cluster. They are created one at a time, and then wait together.
-#[test]
-fn health_ends_while_any_probe_hangs() {
+fn hang_each(is_selected: impl Fn(&Probe) -> bool) {
     if hangs::own_freezer().is_none() || !isolate() {
         return test_support::skip("it needs root and the freezer of cgroup 1");
     }
-    let mut probes = Probe::ALL.to_vec();
+    let mut probes = Vec::from_iter(Probe::ALL.iter().copied().filter(is_selected));
     probes.sort_by_key(|probe| std::cmp::Reverse(probe.limit()));
-    let turns = Mutex::new(probes.into_iter());
+    let turns = Mutex::new(probes.iter().copied());
     let test_next = || {
         assert!(isolate());
         let mut turn = turns.lock().unwrap_or_else(PoisonError::into_inner);
@@ -113,14 +115,24 @@ fn health_ends_while_any_probe_hangs() {
         drop(turn);
         if let Some((world, hang)) = scene {
             hang_and_release(probe, &world, hang);
-            println!("{} has hung and returned", probe.name());
         }
     };
     thread::scope(|scope| {
-        for _ in Probe::ALL {
+        for _ in &probes {
             scope.spawn(test_next);
         }
     });
+}
+
+#[test]
+fn health_ends_while_a_probe_with_a_short_limit_hangs() {
+    hang_each(|probe| probe.limit() <= SHORT_LIMIT);
+}
+
+#[test]
+#[ignore = "it runs many clusters for over a minute; .ci/long includes it"]
+fn health_ends_while_any_other_probe_hangs() {
+    hang_each(|probe| probe.limit() > SHORT_LIMIT);
 }
 
 #[test]

@@ -107,9 +107,15 @@ fn install(world: &World, host: &str, name: &str, script: &str) {
     test_support::write_script(&bin.join(name), &script);
 }
 
+/// Only a new value brings the next check forward. A hanging agent never reads it.
 fn set_password(world: &World) {
+    let value = if world.file("hang").exists() {
+        "unread"
+    } else {
+        "right-horse"
+    };
     world
-        .run_with_token("a", &["secret", "set", "bmc"], "right-horse")
+        .run_with_token("a", &["secret", "set", "bmc"], value)
         .done();
 }
 
