@@ -146,18 +146,19 @@ pub(super) fn volumes_of(locations: &Locations) -> io::Result<Vec<Volume>> {
 }
 
 /// Returns the paths that lead to no storage that another host could share. A path that an
-/// automounter manages counts as shared. Returns nothing if the mount table cannot be read.
-pub fn local_paths(paths: impl IntoIterator<Item = String>) -> Vec<String> {
-    let Ok(table) = Table::own() else {
-        return Vec::new();
-    };
+/// automounter manages counts as shared.
+///
+/// # Errors
+/// When the mount table cannot be read.
+pub fn local_paths(paths: impl IntoIterator<Item = String>) -> io::Result<Vec<String>> {
+    let table = Table::own()?;
     let is_shared = |path: &String| {
         let path = follow_links(&table, Path::new(path), SYMLINKS_MAX);
         containing(&table, &path).is_some_and(|mount| is_remote(mount) || mount.driver == "autofs")
             || (path.starts_with("/dev") && block_device_number(&path).is_some())
             || !volumes_at(&table, "", &path, false).is_empty()
     };
-    paths.into_iter().filter(|path| !is_shared(path)).collect()
+    Ok(paths.into_iter().filter(|path| !is_shared(path)).collect())
 }
 
 /// Returns the volumes of one path. `is_mount_point` says that the group mounts something there.

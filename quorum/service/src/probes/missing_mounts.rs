@@ -5,7 +5,7 @@
 
 use crate::base::Context;
 use crate::base::conditions::{Condition, NodeDetails};
-use crate::base::evidence::ProbeThread;
+use crate::base::evidence::{Evidence, ProbeThread};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::fencing::UnfencedStorage;
@@ -26,15 +26,22 @@ const REPORTED_MAX: usize = 8;
 #[derive(Default)]
 pub(crate) struct MountCheck {
     next: Instant,
-    thread: ProbeThread<Vec<String>>,
+    thread: ProbeThread<std::io::Result<Vec<String>>>,
+    /// Expires if the mount table stays unreadable.
+    failing: Option<Evidence>,
     missing: Vec<String>,
 }
 
 impl MountCheck {
     /// Starts a check if one is due, and returns the result of the last one.
     pub(crate) fn poll(&mut self, cx: &Context) -> impl Iterator<Item = (Gap, String)> {
-        if let Some(missing) = self.thread.take_result() {
-            self.missing = missing;
+        match self.thread.take_result() {
+            Some(Ok(missing)) => (self.missing, self.failing) = (missing, None),
+            Some(Err(_)) => {
+                self.failing
+                    .get_or_insert_with(|| cx.probes.expect(Probe::Mounts, None));
+            }
+            None => {}
         }
         if !self.thread.is_running() && now() >= self.next {
             self.next = now() + CHECK_INTERVAL;
@@ -49,6 +56,7 @@ impl MountCheck {
                 self.thread.begin(&cx.probes, Probe::Mounts, None, check);
             } else {
                 self.missing.clear();
+                self.failing = None;
                 self.thread = ProbeThread::default();
             }
         }

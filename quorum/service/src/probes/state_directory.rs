@@ -1,4 +1,4 @@
-//! Detects a state directory that is full or read-only.
+//! Detects a state directory that is full, read-only or missing.
 //!
 //! Such a node keeps working, but stores neither its replica nor its journal. It reports the fault
 //! as a gap in its state, so that every node shows it.
@@ -20,7 +20,16 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns why nothing can be stored in the directory. May block on its file system.
 pub(crate) fn fault(directory: &Path) -> Option<String> {
-    let found = statvfs(directory).ok()?;
+    let found = match statvfs(directory) {
+        Ok(found) => found,
+        Err(why) => {
+            return Some(format!(
+                "{} is unusable: {}",
+                directory.display(),
+                why.desc()
+            ));
+        }
+    };
     let free_bytes = u128::from(found.blocks_available()) * u128::from(found.fragment_size());
     // A file system without a limit reports a total of zero.
     let why = if found.flags().contains(FsFlags::ST_RDONLY) {
@@ -73,5 +82,14 @@ impl Watcher {
             .unwrap_or_else(PoisonError::into_inner)
             .clone()?;
         Some((Gap::StateDirectory, fault))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn directory_that_cannot_be_inspected_is_a_fault() {
+        let fault = super::fault("/dev/null/state".as_ref()).unwrap();
+        assert_eq!(fault, "/dev/null/state is unusable: Not a directory");
     }
 }
