@@ -48,6 +48,8 @@ pub enum Fault {
     Check(Option<String>),
     /// The named group is online, but a resource has failed or a health check is failing.
     GroupFailing(String),
+    /// The named group would move to a node that cannot check its prerequisites.
+    TargetUnchecked(String),
 }
 
 impl Fault {
@@ -63,6 +65,7 @@ impl Fault {
             Self::DiskDown(disk) => format!("disk {disk}"),
             Self::Stranded(group) => format!("{PREDICTED_PREFIX}stop {group}"),
             Self::WritesBlock(group) => format!("{PREDICTED_PREFIX}block {group}"),
+            Self::TargetUnchecked(group) => format!("{PREDICTED_PREFIX}try {group}"),
             // A move restarts the group and hides the fault for a while, so the acceptance must last.
             Self::GroupFailing(group) => format!("{PREDICTED_PREFIX}fail {group}"),
             Self::GroupUnsettled(_)
@@ -111,6 +114,10 @@ impl fmt::Display for Fault {
             Self::MarkedAbsent(node) => write!(f, "{node} is still marked absent"),
             Self::GroupDown(group) => write!(f, "{group} is not online"),
             Self::GroupFailing(group) => write!(f, "{group} has a failed resource or health check"),
+            Self::TargetUnchecked(group) => write!(
+                f,
+                "{group} would move to a node that cannot check its prerequisites"
+            ),
             Self::GroupUnsettled(group) => write!(f, "{group} is not stable yet"),
             Self::StaleCopy { group, node } => {
                 write!(f, "the copy of {group} on {node} is not current")

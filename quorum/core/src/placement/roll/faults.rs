@@ -331,6 +331,10 @@ impl<'a> Board<'a> {
                 faults.extend(is_own_hold.then(|| Fault::GroupHeld(name.to_owned())));
             } else if to.is_none() && !self.has_serving_instance(group) {
                 faults.push(Fault::Stranded(group.name.clone()));
+            } else if let Some(to) = to.as_ref().and_then(|to| self.views.nodes.get(to))
+                && self.is_unchecked(group, to)
+            {
+                faults.push(Fault::TargetUnchecked(group.name.clone()));
             }
         }
         faults
