@@ -9,7 +9,7 @@
 //! * [`event_text`]: converts the arbiter's notices to those events.
 //! * [`record`], [`timeline`], [`printer`]: timestamped events, printed as JSON or text on a
 //!   separate thread.
-//! * [`live_status`], [`presence`]: the current state, for metrics and other local programs.
+//! * [`live_status`]: the current state, for metrics and other local programs.
 //! * [`systemd`]: notifications to the service manager.
 
 mod drain;

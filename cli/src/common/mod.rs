@@ -12,7 +12,6 @@
 //! | [`interrupt`] | SIGINT and SIGTERM |
 //! | [`program`], [`ssh`] | locates a command to run; starts one on another machine |
 //! | [`text_file`] | reads text files as editors save them |
-//! | [`hash`] | a hash that is the same in every version |
 
 pub(crate) mod args;
 pub(crate) mod clock;
