@@ -3,11 +3,11 @@
 use super::forward::forward;
 use crate::arbiter::{Arbiter, Notices, QuorumLog, Settings, StartError};
 use crate::block::mounts::{Mount, Table};
+#[cfg(feature = "cluster")]
 use crate::host::node_files::Places;
 use crate::lun::Lun;
 use scsi::device::Companion;
 use scsi::reservations::Reservations;
-use std::path::PathBuf;
 
 forward! {
     impl Arbiter {
@@ -29,10 +29,14 @@ forward! {
         fn with_all_on(&self, is_meant: impl Fn(&Mount) -> bool) -> Vec<&Mount>
             = select_with_submounts;
     }
-    impl Places {
-        fn held(&self) -> PathBuf = maintenance_holds_dir;
-    }
     impl Lun {
         fn accompany(&self, with: Companion) = attach_companion;
+    }
+}
+
+#[cfg(feature = "cluster")]
+forward! {
+    impl Places {
+        fn held(&self) -> std::path::PathBuf = maintenance_holds_dir;
     }
 }
