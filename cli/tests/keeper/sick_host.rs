@@ -122,6 +122,7 @@ fn lack_of_threads_fails_one_start_and_no_other_group() {
 
 #[test]
 fn worker_whose_own_thread_is_stuck_becomes_a_leftover() {
+    let _namespace = test_support::lock_for_mount_namespace();
     let folder = Folder::new();
     let Some(hung) = shortage::mount_hung_file_system(&folder.file("hung")) else {
         return;
