@@ -53,6 +53,7 @@ pub mod pieces;
 mod recover;
 mod salvage;
 mod segment;
+mod state;
 pub mod storage;
 mod sum;
 mod superblock;
@@ -70,6 +71,7 @@ pub use log::{Log, Position, Ticket, create, create_with};
 pub use recover::open_with;
 pub use recover::{Entry, Note, Recovered, Replay, Root, open, peek, prefetch_checkpoint};
 pub use salvage::{SalvageError, Salvaged, salvage};
+pub use state::{State, StateError};
 pub use storage::Storage;
 pub use superblock::{Cluster, Parked};
 

@@ -15,6 +15,7 @@
 //!
 //! With no Cargo features enabled, this crate performs no I/O.
 
+mod access;
 mod compat;
 pub mod device;
 pub mod disk;
@@ -32,3 +33,5 @@ pub mod size;
 #[cfg(any(feature = "linux", feature = "initiator", feature = "target"))]
 pub mod tcp;
 pub mod wire;
+
+pub use access::Access;
