@@ -1,5 +1,8 @@
-//! The recovery log and checkpoint store of a quorum disk. It is the only source of truth when
-//! every node is down.
+#![doc = include_str!("../README.md")]
+//!
+//! ## The log itself
+//!
+//! Use the layer below [`Store`] for group commit from many threads, or for your own storage.
 //!
 //! ```text
 //!   append ──► open batch ──► one frame, one write, one flush ──► acknowledged
@@ -29,9 +32,6 @@
 //! * Bytes from a region are untrusted. They parse to a value, or to an error that gives the
 //!   problem, its location and a remedy.
 //! * A full log is reported before anything is written.
-//!
-//! This crate does not fence. An [`Epoch`] detects another owner, but only the disk's reservation
-//! stops that owner from writing.
 
 mod buffer;
 mod catalogue;
@@ -71,7 +71,7 @@ pub use log::{Log, Position, Ticket, create, create_with};
 pub use recover::open_with;
 pub use recover::{Entry, Note, Recovered, Replay, Root, open, peek, prefetch_checkpoint};
 pub use salvage::{SalvageError, Salvaged, salvage};
-pub use state::{State, StateError};
+pub use state::{State, StateError, Store, StoreError};
 pub use storage::Storage;
 pub use superblock::{Cluster, Parked};
 

@@ -7,3 +7,4 @@ mod lifecycle;
 mod released;
 mod salvage;
 mod sim;
+mod store;

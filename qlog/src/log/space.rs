@@ -86,6 +86,11 @@ impl<S: Storage> Log<S> {
         self.spare_segments_given(used) > 0
     }
 
+    /// Returns whether a record of this size fits in the open batch.
+    pub(crate) fn has_room_for(&self, record_bytes: usize) -> bool {
+        self.batch_accepts(&self.lock(), record_bytes)
+    }
+
     /// Returns the bytes available for frames before the next checkpoint.
     pub(super) fn free_bytes(&self, state: &State) -> u64 {
         let segment = self.layout().format().segment_bytes;

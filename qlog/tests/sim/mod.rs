@@ -8,6 +8,7 @@
 //! * [`guards`]: for each guard, a [`history`] on a [`tape`] that fails when the guard is disabled;
 //! * [`regressions`]: past bugs;
 //! * [`ring`]: free space for the next owner, and when a checkpoint is requested;
+//! * [`store`]: a `Store` through a series of faults;
 //! * [`threads`]: many threads while the storage fails at its k-th I/O.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
@@ -21,6 +22,7 @@ mod regressions;
 mod ring;
 mod rng;
 mod small;
+mod store;
 mod sweeps;
 mod tape;
 mod threads;

@@ -1,5 +1,15 @@
 //! An application's state, which records change and checkpoints summarise.
 
+pub(crate) mod checkpoint;
+mod error;
+#[cfg(feature = "file")]
+mod file;
+pub(crate) mod replay;
+pub(crate) mod store;
+
+pub use error::StoreError;
+pub use store::Store;
+
 /// Why a [`State`] rejects a record or a snapshot. `?` converts any error or string into it.
 pub type StateError = Box<dyn std::error::Error + Send + Sync + 'static>;
 

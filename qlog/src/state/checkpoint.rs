@@ -1,0 +1,54 @@
+//! Takes the checkpoints of a [`State`], for the only writer of a log.
+//!
+//! Invariants:
+//! * A snapshot replaces records only after it has been restored once.
+//! * A snapshot takes at most a third of the chunks, so the next always fits beside the two kept.
+
+use super::{State, StoreError};
+use crate::{Log, Lsn, Storage};
+
+/// Makes sure that `log` accepts a record of this size, with a checkpoint if one is due. Every
+/// appended record must be durable, and `state` must reflect exactly those.
+///
+/// # Errors
+/// [`StoreError::RecordTooLarge`], [`StoreError::StateTooLarge`] and [`StoreError::BadSnapshot`]
+/// leave the log usable. [`StoreError::Write`] may not.
+pub fn make_room<S: State>(
+    log: &Log<impl Storage>,
+    state: &S,
+    record_bytes: usize,
+) -> Result<(), StoreError> {
+    let max = log.layout().max_record_bytes() as usize;
+    if record_bytes > max {
+        let bytes = record_bytes;
+        return Err(StoreError::RecordTooLarge { bytes, max });
+    }
+    if log.position().wants_checkpoint || !log.has_room_for(record_bytes) {
+        write(log, &checked_snapshot(log, state)?)?;
+    }
+    Ok(())
+}
+
+pub(super) fn checked_snapshot<S: State>(
+    log: &Log<impl Storage>,
+    state: &S,
+) -> Result<Vec<u8>, StoreError> {
+    let format = log.layout().format();
+    let third = format.chunk_bytes.saturating_mul(format.chunks / 3);
+    let max = third.min(log.layout().max_large_checkpoint_bytes()) as usize;
+    let snapshot = state.snapshot();
+    let bytes = snapshot.len();
+    if bytes > max {
+        return Err(StoreError::StateTooLarge { bytes, max });
+    }
+    S::restore(&snapshot).map_err(StoreError::BadSnapshot)?;
+    Ok(snapshot)
+}
+
+pub(super) fn write(log: &Log<impl Storage>, snapshot: &[u8]) -> Result<(), StoreError> {
+    let upto = Lsn(log.position().durable.0 - 1);
+    (log.checkpoint_large(upto, snapshot)).map_err(StoreError::Write)?;
+    #[cfg(feature = "tracing")]
+    tracing::debug!(lsn = upto.0, bytes = snapshot.len(), "wrote a checkpoint");
+    Ok(())
+}

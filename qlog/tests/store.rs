@@ -1,0 +1,181 @@
+//! `Store` in a file. `sim::store` crashes it.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+use qlog::storage::FileStorage;
+use qlog::{Cluster, Format, Lsn, State, StateError, Store, StoreError};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const FILE_BYTES: u64 = 1 << 20;
+
+/// All records, joined. It rejects the byte `BAD`, in `apply` only after it has changed.
+#[derive(Default, Debug)]
+struct Joined<const BAD: u8 = b'!'>(Vec<u8>);
+
+impl<const BAD: u8> State for Joined<BAD> {
+    fn apply(&mut self, record: &[u8]) -> Result<(), StateError> {
+        self.0.extend(record);
+        Self::restore(record).map(drop)
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.0.clone()
+    }
+
+    fn restore(snapshot: &[u8]) -> Result<Self, StateError> {
+        if snapshot.contains(&BAD) {
+            return Err("a bad byte".into());
+        }
+        Ok(Self(snapshot.to_vec()))
+    }
+}
+
+struct TempDir(PathBuf);
+
+impl TempDir {
+    fn new(name: &str) -> Self {
+        let path = std::env::temp_dir().join(format!("qlog-{name}-{}", std::process::id()));
+        fs::create_dir_all(&path).unwrap();
+        Self(path)
+    }
+}
+
+impl Drop for TempDir {
+    fn drop(&mut self) {
+        drop(fs::remove_dir_all(&self.0));
+    }
+}
+
+fn open(path: &Path) -> Result<Store<Joined>, StoreError> {
+    Store::open_or_create_sized(path, FILE_BYTES)
+}
+
+fn stored(path: &Path) -> Vec<u8> {
+    open(path).unwrap().state().unwrap().snapshot()
+}
+
+#[test]
+fn a_refused_change_leaves_no_trace() {
+    let dir = TempDir::new("store-refused");
+    let path = dir.0.join("s");
+    let mut store = open(&path).unwrap();
+    store.commit(b"a").unwrap();
+    assert!(matches!(store.commit(b"!"), Err(StoreError::Rejected(_))));
+    let large = store.commit(&vec![0; 60 << 10]);
+    assert!(matches!(large, Err(StoreError::RecordTooLarge { .. })));
+    let unreadable = store.replace(Joined(b"!".into()));
+    assert!(matches!(unreadable, Err(StoreError::BadSnapshot(_))));
+    store.commit(b"").unwrap();
+    assert_eq!(store.commit(b"b").unwrap().0, b"ab");
+    drop(store);
+    assert_eq!(stored(&path), b"ab");
+}
+
+#[test]
+fn a_failed_replay_changes_nothing() {
+    let dir = TempDir::new("store-replay");
+    let (record, snapshot) = (dir.0.join("r"), dir.0.join("s"));
+    open(&record).unwrap().commit(b"x").unwrap();
+    open(&snapshot)
+        .unwrap()
+        .replace(Joined(b"x".into()))
+        .unwrap();
+    for (path, at) in [(record, Lsn(1)), (snapshot, Lsn(0))] {
+        open(&path).unwrap().commit(b"y").unwrap();
+        let before = fs::read(&path).unwrap();
+        let opened = Store::<Joined<b'x'>>::open(&path);
+        assert!(matches!(opened, Err(StoreError::Replay { lsn, .. }) if lsn == at));
+        assert!(fs::read(&path).unwrap() == before);
+        assert_eq!(stored(&path), b"xy");
+    }
+}
+
+#[test]
+fn other_files_are_left_alone() {
+    let dir = TempDir::new("store-foreign");
+    let [text, zeros, log] = ["text", "zeros", "log"].map(|name| dir.0.join(name));
+    fs::write(&text, "notes").unwrap();
+    fs::write(&zeros, vec![0; 1 << 20]).unwrap();
+    let file = FileStorage::create(&log, FILE_BYTES).unwrap();
+    let format = Format::for_region(FILE_BYTES, 4096).unwrap();
+    qlog::create(&file, format, Cluster::default(), &mut |_| {}).unwrap();
+    drop(file);
+    for path in [text, zeros, log] {
+        let before = fs::read(&path).unwrap();
+        let opened = open(&path);
+        assert!(matches!(opened, Err(StoreError::NotAStore)), "{opened:?}");
+        assert!(fs::read(&path).unwrap() == before);
+    }
+}
+
+#[test]
+fn one_of_many_finishes_an_interrupted_creation() {
+    let dir = TempDir::new("store-race");
+    let (path, draft) = (dir.0.join("s"), dir.0.join("s.qlog-new"));
+    fs::write(&path, "").unwrap();
+    fs::write(&draft, "torn").unwrap();
+    let results = std::thread::scope(|scope| {
+        let threads = [(); 4].map(|()| scope.spawn(|| open(&path)));
+        threads.map(|thread| thread.join().unwrap())
+    });
+    let errors: Vec<_> = results
+        .iter()
+        .filter_map(|one| one.as_ref().err())
+        .collect();
+    assert_eq!(errors.len(), 3);
+    assert!(
+        errors
+            .iter()
+            .all(|error| matches!(error, StoreError::Locked(_)))
+    );
+    assert!(!draft.exists());
+}
+
+#[test]
+fn a_state_that_outgrows_its_store_can_be_moved_or_pruned() {
+    let dir = TempDir::new("store-full");
+    let (path, larger) = (dir.0.join("s"), dir.0.join("larger"));
+    let mut store = open(&path).unwrap();
+    let record = vec![7; 59 << 10];
+    let commits = (0..20)
+        .take_while(|_| store.commit(&record).is_ok())
+        .count();
+    let full = store.commit(&record);
+    assert!(matches!(full, Err(StoreError::StateTooLarge { max, .. }) if max == 96 << 10));
+    drop(store);
+    let all = stored(&path);
+    assert_eq!(all.len(), commits * record.len());
+
+    let mut store = Store::<Joined>::open_or_create_sized(&larger, 4 << 20).unwrap();
+    store.replace(Joined(all.clone())).unwrap();
+    drop(store);
+    assert!(stored(&larger) == all);
+
+    let mut store = open(&path).unwrap();
+    store.replace(Joined::default()).unwrap();
+    store.commit(&record).unwrap();
+    drop(store);
+    assert!(stored(&path) == record);
+}
+
+#[test]
+fn a_replacement_survives_damage_to_either_copy() {
+    let dir = TempDir::new("store-damage");
+    let path = dir.0.join("s");
+    let mut store = open(&path).unwrap();
+    store.replace(Joined(b"old state".into())).unwrap();
+    store.replace(Joined(b"new state".into())).unwrap();
+    drop(store);
+    let image = fs::read(&path).unwrap();
+    let blocks = (0..image.len()).step_by(4096);
+    let copies: Vec<_> = blocks
+        .filter(|at| image[*at..].starts_with(b"new state"))
+        .collect();
+    assert_eq!(copies.len(), 2);
+    for at in copies {
+        let mut damaged = image.clone();
+        damaged[at..][..4096].fill(0);
+        fs::write(&path, damaged).unwrap();
+        assert_eq!(stored(&path), b"new state");
+    }
+}
