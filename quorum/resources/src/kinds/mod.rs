@@ -43,6 +43,7 @@ pub mod handed_on;
 pub mod mirror;
 mod note;
 pub mod ocf;
+mod poll_timeout;
 pub mod postgresql;
 pub mod probe;
 pub mod program;

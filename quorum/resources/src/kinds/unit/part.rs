@@ -10,6 +10,7 @@ use super::super::{Outcome, Trouble};
 use super::drop_in::DropIn;
 use super::freeze::{FreezeGuard, UnitCgroup};
 use super::name;
+use crate::kinds::poll_timeout::PollTimeout;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
@@ -221,7 +222,7 @@ pub(super) fn freeze_parts(parts: &mut [Part]) -> Outcome {
         .iter()
         .filter_map(|part| Some((part.name.as_str(), part.unit_cgroup()?)))
         .collect();
-    let until = now() + FREEZE_TIMEOUT;
+    let mut timeout = PollTimeout::new(FREEZE_TIMEOUT, now());
     let mut frozen_scans = 0;
     while frozen_scans < FROZEN_SCANS {
         let frozen = trees.iter().map(|(_, tree)| tree.freeze());
@@ -233,7 +234,7 @@ pub(super) fn freeze_parts(parts: &mut [Part]) -> Outcome {
             0
         };
         if let Some((name, tree)) = moving.and_then(|place| trees.get(place))
-            && now() >= until
+            && timeout.expires(now())
         {
             return Err(Trouble(format!(
                 "failed to freeze {name}: {}",

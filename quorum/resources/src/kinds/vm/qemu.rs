@@ -2,6 +2,7 @@
 //! freeze the guest in time even if libvirt hangs.
 
 use super::xml::Element;
+use crate::kinds::poll_timeout::PollTimeout;
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -257,11 +258,12 @@ impl Qemu {
 /// Polls `is_done`, and returns whether it became true within `timeout`.
 pub(super) fn wait(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
     let began = now();
+    let mut timeout = PollTimeout::new(timeout, began);
     while !is_done() {
-        let waited = now().saturating_since(began);
-        if waited >= timeout {
+        if timeout.expires(now()) {
             return false;
         }
+        let waited = now().saturating_since(began);
         sleep((waited / 8).clamp(Duration::from_millis(1), Duration::from_millis(50)));
     }
     true
