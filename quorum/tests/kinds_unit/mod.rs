@@ -73,6 +73,11 @@ fn systemd_runs_no_command_for_a_frozen_service_and_waits_for_none() {
 }
 
 #[test]
+fn service_starts_in_a_cgroup_that_was_left_frozen() {
+    assert_passes_on_host("on_host::service_starts_in_a_cgroup_that_was_left_frozen");
+}
+
+#[test]
 fn service_frozen_during_its_start_never_runs() {
     assert_passes_on_host("on_host::service_frozen_during_its_start_never_runs");
 }

@@ -375,6 +375,20 @@ fn frozen_service_runs_no_code_however_it_is_stopped() {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
+fn service_starts_in_a_cgroup_that_was_left_frozen() {
+    install_unit("beats.service", HEARTBEAT_UNIT);
+    adopt_service("beats").unwrap();
+    let leftover = PathBuf::from("/sys/fs/cgroup/system.slice/beats.service/qctl-group");
+    fs::create_dir_all(&leftover).unwrap();
+    fs::write(leftover.join("cgroup.freeze"), "1").unwrap();
+    let mut service = service_resource("beats");
+    start(&mut *service);
+    service.check(false).unwrap();
+    wait_for_heartbeat();
+}
+
+#[test]
+#[ignore = "another test runs it on a host of its own"]
 fn host_shuts_down_while_a_service_is_frozen() {
     install_unit(
         "beats.service",

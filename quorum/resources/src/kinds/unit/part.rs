@@ -126,6 +126,8 @@ impl Part {
         self.kill_if_frozen()?;
         if let Some(tree) = self.unit_cgroup() {
             tree.allow_commands();
+            // An empty cgroup stays frozen, and would freeze the new processes.
+            tree.thaw();
         }
         Ok(())
     }
