@@ -271,6 +271,7 @@ fn an_upgrade_a_freeze_and_a_hanging_check_disturb_nothing() {
         let cgroup = root.directory().join(cgroup_of(&world.instances("web")[0]));
         let service = world.service("a").unwrap();
         kill(service, Signal::SIGSTOP).unwrap();
+        test_support::wait_until_stopped(service.as_raw());
         let cgroup = quorum::keeper::Cgroup::at(cgroup);
         until("the freeze", || cgroup.is_frozen().then_some(()));
         kill(service, Signal::SIGCONT).unwrap();

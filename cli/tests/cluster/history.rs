@@ -114,6 +114,7 @@ fn check_says_that_a_stall_rules_out_the_fast_profile() {
     let service = world.service("a").unwrap();
     until("a stall to be reported", || {
         kill(service, Signal::SIGSTOP).unwrap();
+        test_support::wait_until_stopped(service.as_raw());
         std::thread::sleep(std::time::Duration::from_millis(400));
         kill(service, Signal::SIGCONT).unwrap();
         let check = world.run("a", &["cluster", "check"]).document.to_string();

@@ -264,6 +264,7 @@ fn an_agent_is_killed_with_its_children_when_the_service_hangs() {
     });
     let service = world.service("a").unwrap();
     kill(service, Signal::SIGSTOP).unwrap();
+    test_support::wait_until_stopped(service.as_raw());
     until("the keeper to kill the agent", || {
         fs::metadata(format!("/proc/{child}")).err()
     });

@@ -82,6 +82,7 @@ fn a_probe_is_reset_while_its_group_is_frozen_or_stopped() {
 
         let service = world.service("a").unwrap();
         kill(service, Signal::SIGSTOP).unwrap();
+        test_support::wait_until_stopped(service.as_raw());
         until("the port to be reset", || is_reset().then_some(()));
         kill(service, Signal::SIGCONT).unwrap();
         until("the port to answer again", || connect().ok());
@@ -115,6 +116,7 @@ fn what_stood_still_runs_no_more_when_its_address_cannot_come_back() {
         // removes the address.
         let service = world.service("a").unwrap();
         kill(service, Signal::SIGSTOP).unwrap();
+        test_support::wait_until_stopped(service.as_raw());
         until("the address to go", || (!has_address()).then_some(()));
         let before = written();
         // Assign the address to the host itself.

@@ -78,6 +78,9 @@ impl RunningProcess {
             self.signalled.set(true);
         }
         kill(Pid::from_raw(self.process.id().cast_signed()), signal).unwrap();
+        if signal == Signal::SIGSTOP {
+            test_support::wait_until_stopped(self.process.id().cast_signed());
+        }
     }
 
     /// Waits for the process to exit, and returns its exit code and unread output.

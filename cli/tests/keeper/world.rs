@@ -87,6 +87,9 @@ impl World {
 
     pub(crate) fn signal(&self, signal: Signal) {
         kill(self.monitor_pid(), signal).unwrap();
+        if signal == Signal::SIGSTOP {
+            test_support::wait_until_stopped(self.monitor_pid().as_raw());
+        }
     }
 
     pub(crate) fn monitor_pid(&self) -> Pid {

@@ -79,6 +79,29 @@ pub fn write_script(path: &Path, text: &str) {
     assert!(shell.status().is_ok_and(|status| status.success()));
 }
 
+/// Waits until SIGSTOP has taken effect, or the process is gone. `kill` only wakes one thread, and
+/// the others keep running until that one has been scheduled.
+///
+/// # Panics
+/// If that takes more than a minute.
+pub fn wait_until_stopped(pid: i32) {
+    let is_stopped = |thread: std::fs::DirEntry| {
+        let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        let state = stat.rsplit_once(") ");
+        state.is_some_and(|(_, rest)| rest.starts_with(['T', 'Z']))
+    };
+    for _ in 0..60_000 {
+        let Ok(threads) = std::fs::read_dir(format!("/proc/{pid}/task")) else {
+            return;
+        };
+        if threads.flatten().any(is_stopped) {
+            return;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(1));
+    }
+    panic!("{NO_PROGRESS}: process {pid} has not stopped");
+}
+
 /// The number in `QCTL_TESTS_SEED` if that is set, and otherwise `fixed`.
 ///
 /// # Panics

@@ -94,6 +94,7 @@ impl World {
     pub(crate) fn hang_dedicated_monitors(&self, host: &str) {
         for monitor in self.dedicated_monitors(host) {
             kill(monitor, Signal::SIGSTOP).unwrap();
+            test_support::wait_until_stopped(monitor.as_raw());
         }
     }
 
@@ -112,6 +113,9 @@ impl World {
                 .chain([monitor])
             {
                 kill(process, signal).unwrap();
+                if signal == Signal::SIGSTOP {
+                    test_support::wait_until_stopped(process.as_raw());
+                }
             }
         }
     }
