@@ -1,9 +1,21 @@
 //! The `ssh` command and its destination.
 
 use super::exit::Failure;
+use quorum::keeper::die_with_parent;
 use std::env;
 use std::io;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+/// Timeout for the login, which may ask for a password.
+pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(300);
+
+const AGENT_OPTIONS: [&str; 4] = [
+    "-T",
+    "-oRemoteCommand=none",
+    "-oServerAliveInterval=5",
+    "-oServerAliveCountMax=3",
+];
 
 /// Environment variable that replaces the `ssh` program or adds options to it.
 const COMMAND_VARIABLE: &str = "QCTL_SSH_COMMAND";
@@ -30,4 +42,12 @@ pub(crate) fn ssh_command() -> io::Result<Command> {
     let mut command = Command::new(program);
     command.args(arguments);
     Ok(command)
+}
+
+/// Runs the command line `agent` on another host, with pipes for its input and output.
+pub(crate) fn start_agent(destination: &str, agent: &str) -> io::Result<Child> {
+    let mut command = ssh_command()?;
+    command.args(AGENT_OPTIONS).args(["--", destination, agent]);
+    die_with_parent(&mut command);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()
 }

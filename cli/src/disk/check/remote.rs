@@ -13,11 +13,10 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{DiskArg, Session};
 use crate::disk::{capacity, guard, list, opening};
-use quorum::keeper::die_with_parent;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::process::{Child, Stdio};
+use std::process::Child;
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
@@ -30,18 +29,8 @@ const PREFIX: &str = "qctl-check/1 ";
 /// Maximum number of bytes that either side reads from the other during a check.
 const STREAM_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// Timeout for the login, which may ask for a password.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(300);
-
 /// The request timeout, as a multiple of the command timeout.
 const COMMANDS_PER_REQUEST: u32 = 32;
-
-const SSH_OPTIONS: [&str; 4] = [
-    "-T",
-    "-oRemoteCommand=none",
-    "-oServerAliveInterval=5",
-    "-oServerAliveCountMax=3",
-];
 
 /// The first request.
 #[derive(Serialize, Deserialize)]
@@ -115,8 +104,9 @@ impl Remote {
         let bound = session.timeout() * COMMANDS_PER_REQUEST;
         let mut remote = Self::start(destination, bound)
             .map_err(|error| unreachable(format!("ssh: {error}")))?;
-        let opened: Result<Description, Refusal> =
-            remote.exchange(&open, LOGIN_TIMEOUT).map_err(unreachable)?;
+        let opened: Result<Description, Refusal> = remote
+            .exchange(&open, ssh::LOGIN_TIMEOUT)
+            .map_err(unreachable)?;
         let mut description = opened.map_err(|refusal| {
             let mut exits = Exit::ALL.into_iter().skip(1);
             let exit = exits.find(|exit| exit.code() == refusal.code);
@@ -131,15 +121,7 @@ impl Remote {
     }
 
     fn start(destination: &str, timeout: Duration) -> io::Result<Self> {
-        let mut command = ssh::ssh_command()?;
-        command
-            .args(SSH_OPTIONS)
-            .args(["--", destination, AGENT_COMMAND]);
-        die_with_parent(&mut command);
-        let mut ssh = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
+        let mut ssh = ssh::start_agent(destination, AGENT_COMMAND)?;
         let output = ssh.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let (sender, lines) = mpsc::channel();
         std::thread::Builder::new().spawn(move || {
