@@ -39,7 +39,7 @@ mod scsi2;
 pub(crate) mod session;
 pub(crate) mod show;
 pub(crate) mod superblock;
-mod temporary_key;
+pub(crate) mod temporary_key;
 pub(crate) mod times;
 pub(crate) mod view;
 pub(crate) mod watch;

@@ -199,7 +199,7 @@ impl Session {
     }
 
     /// Opens the disk for `purpose`. A caller that already holds the nexus lock passes `None`.
-    pub(super) fn open_for(
+    pub(crate) fn open_for(
         purpose: Purpose,
         lock: Option<NexusLock>,
         arg: &DiskArg,

@@ -13,7 +13,7 @@ const TEMPORARY_KEY_PREFIX: u32 = 0x5143_4845;
 const POWER_CYCLE_MARK_PREFIX: u32 = 0x5143_4d4b;
 
 /// Returns a temporary key that is not registered yet.
-pub(super) fn unused_key(state: &PersistentState) -> Key {
+pub(crate) fn unused_key(state: &PersistentState) -> Key {
     unused_key_with_prefix(TEMPORARY_KEY_PREFIX, state)
 }
 
@@ -23,7 +23,7 @@ pub(super) fn unused_marker_key(state: &PersistentState) -> Key {
 }
 
 /// Returns whether `key` is a temporary key that a qctl command registered.
-pub(super) fn is_temporary(key: Key) -> bool {
+pub(crate) fn is_temporary(key: Key) -> bool {
     key.get() >> 32 == u64::from(TEMPORARY_KEY_PREFIX)
 }
 
@@ -47,7 +47,7 @@ fn unused_key_with_prefix(kind: u32, state: &PersistentState) -> Key {
 }
 
 /// Builds a REGISTER with no option other than APTPL.
-pub(super) fn register_verb(existing: Option<Key>, new: Option<Key>, aptpl: bool) -> Verb {
+pub(crate) fn register_verb(existing: Option<Key>, new: Option<Key>, aptpl: bool) -> Verb {
     Verb::Register {
         existing,
         new,

@@ -13,9 +13,18 @@ fn is_test_key(key: Key) -> bool {
 /// Removes all test keys: unregisters this host's keys and preempts those of other nexuses. Returns
 /// the keys that remain. `aptpl` is the APTPL setting that the disk should have afterwards.
 pub(super) fn clean_up(session: &mut Session, aptpl: bool) -> Result<Vec<Key>, Failure> {
-    unregister_own(session, aptpl)?;
+    remove_matching(session, aptpl, &is_test_key)
+}
+
+/// Like [`clean_up`], for the keys that `matches` selects.
+pub(crate) fn remove_matching(
+    session: &mut Session,
+    aptpl: bool,
+    matches: &dyn Fn(Key) -> bool,
+) -> Result<Vec<Key>, Failure> {
+    unregister_matching(session, aptpl, matches)?;
     let state = session.read()?.state;
-    let mut others: Vec<Key> = test_keys(&state);
+    let mut others: Vec<Key> = matching_keys(&state, matches);
     if others.is_empty() {
         return Ok(others);
     }
@@ -38,18 +47,23 @@ pub(super) fn clean_up(session: &mut Session, aptpl: bool) -> Result<Vec<Key>, F
         session.perform(0, &preempt);
     }
     send(session, 0, register_verb(Some(key), None, aptpl))?;
-    Ok(test_keys(&session.read()?.state))
+    Ok(matching_keys(&session.read()?.state, matches))
 }
 
 /// Unregisters every path of this host that has a test key.
 pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), Failure> {
+    unregister_matching(session, aptpl, &is_test_key)
+}
+
+fn unregister_matching(
+    session: &mut Session,
+    aptpl: bool,
+    matches: &dyn Fn(Key) -> bool,
+) -> Result<(), Failure> {
     let reading = session.read()?;
     let mut mine = Vec::new();
     let mut unattributed = Vec::new();
-    for (entry, own) in reading
-        .entries()
-        .filter(|(entry, _)| is_test_key(entry.key))
-    {
+    for (entry, own) in reading.entries().filter(|(entry, _)| matches(entry.key)) {
         match own {
             Attribution::Path(path) => mine.push((path, entry.key)),
             Attribution::Unknown => unattributed.push(entry.key),
@@ -73,16 +87,20 @@ pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), F
 
 /// Returns the registered test keys.
 pub(super) fn test_keys(state: &PersistentState) -> Vec<Key> {
+    matching_keys(state, &is_test_key)
+}
+
+fn matching_keys(state: &PersistentState, matches: &dyn Fn(Key) -> bool) -> Vec<Key> {
     state
         .registrations
         .iter()
         .map(|entry| entry.key)
-        .filter(|key| is_test_key(*key))
+        .filter(|key| matches(*key))
         .collect()
 }
 
 /// Sends one command, and fails if the disk refuses it.
-pub(super) fn send(session: &mut Session, path: usize, verb: Verb) -> Result<(), Failure> {
+pub(crate) fn send(session: &mut Session, path: usize, verb: Verb) -> Result<(), Failure> {
     // Releasing the reservation through one path raises a unit attention on the other paths.
     let drained = session.perform(path, &Verb::TestUnitReady);
     let mut attentions = Vec::new();

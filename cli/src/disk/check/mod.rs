@@ -13,7 +13,7 @@ mod cache;
 mod host;
 mod io_outcome;
 mod key_lists;
-mod keys;
+pub(crate) mod keys;
 mod latency;
 mod pair;
 mod point;

@@ -117,7 +117,7 @@ fn disks() -> Vec<Entry> {
 }
 
 /// Returns this host's disks, except those that are paths of a multipath map.
-pub(super) fn whole_disks() -> Vec<DiskInfo> {
+pub(crate) fn whole_disks() -> Vec<DiskInfo> {
     let listed = scsi::linux::list(&Roots::default());
     let paths: BTreeSet<String> = listed.iter().flat_map(|disk| disk.paths.clone()).collect();
     let whole = listed
