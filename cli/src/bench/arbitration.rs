@@ -64,8 +64,8 @@ pub(super) struct Args {
 impl Args {
     /// Runs the benchmark.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut contest = Contest::new();
-        let Some(begun) = self.contended.begin("arbitration", context)? else {
+        let mut contest = Contest::with_hangup();
+        let Some(begun) = self.contended.begin("arbitration", None, context)? else {
             return Ok(Exit::Done);
         };
         let BenchSetup {
@@ -91,13 +91,15 @@ impl Args {
         match &with_log {
             // This benchmark needs persistent reservations. A node reads the log's hand-over marker
             // only if it has a registered key, and SPC-2 has no keys.
-            Some(terms) if without_log.mode == "pr" => {
+            Some(terms) if !terms.scsi2 => {
                 bench.measure_parking(
                     &mut ContenderPool::new(&mut contest, &site, terms),
                     context,
                 )?;
             }
-            Some(_) => {}
+            Some(_) => outcome.remarks.push(
+                "skipped the benchmark of hand-overs through the log, which needs --mode pr".to_owned(),
+            ),
             None => outcome.remarks.push(
                 "skipped the benchmark of hand-overs through the log, which needs a quorum log (--log WHERE)".to_owned(),
             ),
@@ -151,7 +153,7 @@ impl Bench<'_> {
             pool.start(1, true)?;
             pool.wait_until_held(1)?;
             let sent = pool.count_sent_commands(1)?;
-            pool.wait_for_new_owner(None)?;
+            pool.wait_until_ready(None, 0)?;
             let (lateness, late) = self.lateness();
             let began_ns = started_at(pool, 1).unwrap_or_default();
             let phases = Phases::of(&pool.records, 1, began_ns).ok_or_else(missing_events_error)?;
@@ -270,6 +272,10 @@ impl Bench<'_> {
             owner = next;
         }
         self.series.extend([held, next_owner]);
+        let seconds = self.args.defend.as_secs_f64();
+        context
+            .output
+            .message(&format!("measuring the owner's defence for {seconds} s"));
         self.measure_defence(pool, owner)?;
         pool.stop_all(pool.owner_since(0))
     }

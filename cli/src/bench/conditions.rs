@@ -26,6 +26,9 @@ pub(crate) struct Conditions {
     pub(super) qctl: String,
     /// The kernel's release.
     pub(super) kernel: String,
+    /// The second machine, with `--with`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub(super) other_host: Option<OtherHost>,
     /// How many CPUs this process may use.
     #[schemars(range(min = 1))]
     pub(super) cpus: usize,
@@ -37,6 +40,38 @@ pub(crate) struct Conditions {
     pub(super) load_end: [f64; 3],
     /// The arbitration parameters, or null if the benchmark has no contenders.
     pub(super) contest: Option<Rules>,
+}
+
+/// The machine that ran the second contender.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
+pub(super) struct OtherHost {
+    /// The ssh destination.
+    pub(super) name: String,
+    /// The disk's name on that machine.
+    pub(super) disk: String,
+    /// Its version of `qctl`.
+    qctl: String,
+    /// Its kernel's release.
+    kernel: String,
+    /// How many CPUs `qctl` may use there.
+    #[schemars(range(min = 1))]
+    cpus: usize,
+    /// Its load averages over 1, 5 and 15 minutes at the start.
+    #[schemars(inner(range(min = 0)))]
+    load_start: [f64; 3],
+}
+
+impl OtherHost {
+    pub(super) fn new(name: &str, there: Conditions) -> Self {
+        Self {
+            name: name.to_owned(),
+            disk: there.disk,
+            qctl: there.qctl,
+            kernel: there.kernel,
+            cpus: there.cpus,
+            load_start: there.load_start,
+        }
+    }
 }
 
 /// The contenders' arbitration parameters.
@@ -101,6 +136,7 @@ impl Conditions {
             wwid: identity.wwid.clone(),
             qctl: env!("CARGO_PKG_VERSION").to_owned(),
             kernel: read_file_line("/proc/sys/kernel/osrelease"),
+            other_host: None,
             cpus: std::thread::available_parallelism().map_or(1, usize::from),
             load_start: load,
             load_end: load,
@@ -122,8 +158,14 @@ impl Conditions {
                 rules.contenders, rules.mode, rules.profile
             )
         });
+        let other = self.other_host.as_ref().map_or_else(String::new, |host| {
+            format!(
+                "; with {}: Linux {}, {} CPUs",
+                host.name, host.kernel, host.cpus
+            )
+        });
         format!(
-            "{} ({} {} via {}){contest}; Linux {}, {} CPUs",
+            "{} ({} {} via {}){contest}; Linux {}, {} CPUs{other}",
             self.disk,
             name(&self.vendor),
             name(&self.model),

@@ -1,21 +1,34 @@
 //! Starts, signals and replaces a benchmark's contenders, and collects their events.
 //!
 //! Each node has one process at a time. The pool keeps each event for as long as it may be needed
-//! to analyse a takeover.
+//! to analyse a takeover. Every timestamp is on the clock of its node's host.
+//!
+//! A wait fails as soon as all nodes that could end it have exited, with the error of one of them.
 
 use super::events::Check;
-use super::test_disk::{CLUSTER, TestDisk, interrupted_error};
+use super::node::{Action, ContenderOptions, Launch, LocalNode, SKIP_CUT_OFF};
+use super::remote::{LOCAL_NODE, REMOTE_NODE, Remote};
+use super::test_disk::{TestDisk, interrupted_error};
 use crate::arbitrate::record::{Record, What};
-use crate::common::clock;
 use crate::common::exit::{Exit, Failure};
-use crate::contest::contender::{Contender, ContenderConfig};
+use crate::common::{clock, output};
+use crate::contest::contender::Ending;
 use crate::contest::{Contest, ContestMessage, SentCommandKind};
 use nix::sys::signal::Signal;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Timeout for every wait, long enough for any profile.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Interval at which a long wait is reported.
+const REPORT_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Interval at which a wait checks the connection to the other host.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A node that still defends the disk this long after its link was cut does not use that link.
+const BYPASS_NS: u64 = 3_000_000_000;
 
 /// How long the pool keeps events. The challenge that leads to a takeover starts at most this long
 /// before the owner fails.
@@ -25,13 +38,24 @@ const RETENTION_NS: u64 = 60_000_000_000;
 /// apart.
 const PIPE_SKEW: Duration = Duration::from_millis(40);
 
-/// The options shared by all contenders.
-pub(super) struct ContenderOptions {
-    pub(super) mode: &'static str,
-    pub(super) profile: &'static str,
-    pub(super) options: Vec<String>,
-    /// Whether the contenders use a quorum log.
-    pub(super) has_log: bool,
+/// When a fault was injected.
+#[derive(Clone, Copy)]
+pub(super) struct FaultTime {
+    /// The time on the victim's clock.
+    pub(super) victim_ns: u64,
+    /// The earliest possible time on the clock of the other nodes.
+    pub(super) survivor_ns: u64,
+    /// How much later than `survivor_ns` it can have been, or `None` if all nodes share a clock.
+    pub(super) uncertainty: Option<Duration>,
+}
+
+/// A node's current process.
+#[derive(Default)]
+struct Process {
+    incarnation: u32,
+    /// When its link was cut.
+    cut_ns: Option<u64>,
+    ending: Option<Ending>,
 }
 
 /// How many commands a contender has sent.
@@ -48,14 +72,15 @@ pub(super) struct ContenderPool<'a> {
     contest: &'a mut Contest,
     site: &'a TestDisk,
     options: &'a ContenderOptions,
-    /// Per-node overrides of the disk's name.
-    names: BTreeMap<u8, String>,
-    nodes: BTreeMap<u8, Contender>,
+    /// Whether the nodes reach the disk through links that can be cut.
+    proxied: bool,
+    /// The nodes on this host.
+    nodes: BTreeMap<u8, LocalNode>,
+    /// The processes on both hosts, until their exit has been waited for.
+    processes: BTreeMap<u8, Process>,
     /// The received events, in order.
     pub(super) records: Vec<Record>,
     sent: BTreeMap<u8, CommandCounts>,
-    /// The incarnation numbers of the contender processes whose output has closed.
-    exited: BTreeSet<u32>,
 }
 
 impl<'a> ContenderPool<'a> {
@@ -69,50 +94,83 @@ impl<'a> ContenderPool<'a> {
             contest,
             site,
             options,
-            names: BTreeMap::new(),
+            proxied: false,
+            processes: BTreeMap::new(),
             nodes: BTreeMap::new(),
             records: Vec::new(),
             sent: BTreeMap::new(),
-            exited: BTreeSet::new(),
         }
     }
 
-    /// Sets the disk name that `node` uses from its next start.
-    pub(super) fn set_disk_name(&mut self, node: u8, name: String) {
-        self.names.insert(node, name);
+    /// Gives every node that starts from now on a link that can be cut.
+    pub(super) const fn use_proxies(&mut self) {
+        self.proxied = true;
     }
 
     /// Starts a node's process.
     pub(super) fn start(&mut self, node: u8, trace: bool) -> Result<(), Failure> {
-        let files = self.site.host_files_dir(node);
-        let initiator = self.site.initiator_of(node);
-        let role = ContenderConfig {
-            node,
-            disk: self
-                .names
-                .get(&node)
-                .map_or_else(|| self.site.name_of(node), String::as_str),
-            initiator: &initiator,
-            profile: self.options.profile,
-            mode: self.options.mode,
-            cluster: CLUSTER,
-            host_files: files.as_deref(),
-            options: &self.options.options,
+        let incarnation = self.contest.next_incarnation();
+        let launch = Launch {
+            options: self.options.clone(),
+            incarnation,
             trace,
+            proxied: self.proxied,
         };
         self.sent.insert(node, CommandCounts::default());
-        let contender = self.contest.start(&role).map_err(|error| {
-            Failure::new(
-                Exit::CannotOpen,
-                format!("a contender could not be started: {error}"),
-                "check the resource limits of this process (ulimit -a)",
-            )
-        })?;
-        self.nodes.insert(node, contender);
+        self.perform(node, Action::Start(launch))?;
+        let process = Process {
+            incarnation,
+            ..Process::default()
+        };
+        self.processes.insert(node, process);
         Ok(())
     }
 
-    /// Sends a signal, and returns the time just before it was sent.
+    /// Performs an action on a node of either host, and returns the time just before it.
+    pub(super) fn perform(&mut self, node: u8, action: Action) -> Result<u64, Failure> {
+        if let Some(remote) = self.remote_of(node) {
+            return remote.perform(action);
+        }
+        let new = || LocalNode::new(node, self.contest.sender());
+        let local = self.nodes.entry(node).or_insert_with(new);
+        local.perform(&action, self.site)
+    }
+
+    /// Makes a node fail. With two hosts, the survivor's clock is read before and after the fault,
+    /// so that the takeover can be timed on that clock alone.
+    pub(super) fn inject(&mut self, victim: u8, fault: Action) -> Result<FaultTime, Failure> {
+        let is_cut = matches!(fault, Action::Cut);
+        let before_ns = self.read_other_clock(victim)?;
+        let victim_ns = self.perform(victim, fault)?;
+        let window = before_ns.zip(self.read_other_clock(victim)?);
+        if let Some(process) = self.processes.get_mut(&victim) {
+            process.cut_ns = is_cut.then_some(victim_ns);
+        }
+        Ok(FaultTime {
+            victim_ns,
+            survivor_ns: before_ns.unwrap_or(victim_ns),
+            uncertainty: window.map(|(from, to)| Duration::from_nanos(to.saturating_sub(from))),
+        })
+    }
+
+    /// Reads the clock of the host that does not run `node`, if there are two hosts.
+    fn read_other_clock(&mut self, node: u8) -> Result<Option<u64>, Failure> {
+        if self.site.remote.is_none() {
+            return Ok(None);
+        }
+        let other = if node == LOCAL_NODE {
+            REMOTE_NODE
+        } else {
+            LOCAL_NODE
+        };
+        self.perform(other, Action::ReadClock).map(Some)
+    }
+
+    fn remote_of(&self, node: u8) -> Option<&'a Remote> {
+        self.site.remote.as_ref().filter(|_| node == REMOTE_NODE)
+    }
+
+    /// Sends a signal to a node on this host, and returns the time just before it was sent.
     pub(super) fn signal(&self, node: u8, signal: Signal) -> u64 {
         let at_ns = clock::now().monotonic_ns;
         if let Some(contender) = self.nodes.get(&node) {
@@ -123,29 +181,23 @@ impl<'a> ContenderPool<'a> {
 
     /// Returns a node's process ID.
     pub(super) fn pid(&self, node: u8) -> Option<u32> {
-        self.nodes.get(&node).map(Contender::pid)
+        self.nodes.get(&node).and_then(LocalNode::pid)
     }
 
     /// Waits for a node's process to exit and returns its exit code.
     pub(super) fn wait_for_exit(&mut self, node: u8) -> Result<Option<i32>, Failure> {
-        let Some(incarnation) = self.nodes.get(&node).map(Contender::incarnation) else {
-            return Ok(None);
-        };
-        // An earlier wait may already have seen this process exit.
-        if !self.exited.remove(&incarnation) {
-            self.wait_for("a contender to exit", |message| {
-                matches!(message, ContestMessage::Exited(ended) if *ended == incarnation)
-                    .then_some(())
-            })?;
-            self.exited.remove(&incarnation);
-        }
-        let ended = self.nodes.remove(&node);
-        Ok(ended.and_then(|mut contender| contender.wait()))
+        self.wait_until(
+            "a contender to exit",
+            |from| from == node,
+            |pool, _| (!pool.running().any(|running| running == node)).then_some(()),
+        )?;
+        let ended = self.processes.remove(&node);
+        Ok(ended.and_then(|process| process.ending?.code))
     }
 
     /// Sends SIGTERM to a node and waits for it to exit.
     pub(super) fn stop(&mut self, node: u8) -> Result<Option<i32>, Failure> {
-        self.signal(node, Signal::SIGTERM);
+        self.perform(node, Action::Terminate)?;
         self.wait_for_exit(node)
     }
 
@@ -159,12 +211,15 @@ impl<'a> ContenderPool<'a> {
     /// Stops the waiting nodes before the owner, so that none of them takes the disk.
     pub(super) fn stop_all(&mut self, owner: Option<u8>) -> Result<(), Failure> {
         let waiting: Vec<u8> = self
-            .nodes
+            .processes
             .keys()
             .copied()
             .filter(|node| Some(*node) != owner)
             .collect();
         for node in waiting.into_iter().chain(owner) {
+            if let Some(failure) = self.exit_error(node) {
+                output::print_warning(&failure.message);
+            }
             self.stop(node)?;
         }
         Ok(())
@@ -172,11 +227,15 @@ impl<'a> ContenderPool<'a> {
 
     /// Waits for a node other than `not` to become the disk's owner, and returns that node.
     pub(super) fn wait_for_new_owner(&mut self, not: Option<u8>) -> Result<u8, Failure> {
-        self.wait_for("an owner", |message| {
-            let record = event_record_of(message)?;
-            let owner = matches!(record.what, What::Owner { .. });
-            (owner && Some(record.node) != not).then_some(record.node)
-        })
+        self.wait_for(
+            "an owner",
+            |from| Some(from) != not,
+            |message| {
+                let record = event_record_of(message)?;
+                let owner = matches!(record.what, What::Owner { .. });
+                (owner && Some(record.node) != not).then_some(record.node)
+            },
+        )
     }
 
     /// Waits until a node is ready to start a service, and returns that node. A node is ready once
@@ -187,25 +246,34 @@ impl<'a> ContenderPool<'a> {
         not: Option<u8>,
         since_ns: u64,
     ) -> Result<u8, Failure> {
-        // Use one deadline for the whole wait. A timeout per event would never expire, because the
-        // owner emits an event for every reservation check.
-        let end = clock::since_boot() + WAIT_TIMEOUT;
-        loop {
-            let owners = self.records.iter().filter(|record| {
-                record.monotonic_ns >= since_ns
-                    && Some(record.node) != not
-                    && matches!(record.what, What::Owner { .. })
-            });
-            // On a busy host, an owner may stop before it has claimed the log.
-            let claims = |record: &Record| matches!(record.what, What::LogClaimed { .. });
-            let ready = owners.map(|record| record.node).find(|node| {
-                !self.options.has_log || self.events_since(*node, since_ns).any(claims)
-            });
-            if let Some(node) = ready {
-                return Ok(node);
-            }
-            self.wait_with_deadline(end, "an owner", |_| Some(()))?;
-        }
+        self.wait_until(
+            "an owner",
+            |from| Some(from) != not,
+            |pool, _| {
+                let owners = pool.records.iter().filter(|record| {
+                    record.monotonic_ns >= since_ns
+                        && Some(record.node) != not
+                        && matches!(record.what, What::Owner { .. })
+                });
+                // On a busy host, an owner may stop before it has claimed the log.
+                let claims = |record: &Record| matches!(record.what, What::LogClaimed { .. });
+                owners.map(|record| record.node).find(|node| {
+                    pool.options.log.is_none() || pool.events_since(*node, since_ns).any(claims)
+                })
+            },
+        )
+    }
+
+    /// Waits until every node has started to arbitrate, so that no run includes a node's login.
+    pub(super) fn wait_until_all_started(&mut self) -> Result<(), Failure> {
+        self.wait_until(
+            "all contenders to start",
+            |_| true,
+            |pool, _| {
+                let has_started = |node| pool.events_since(node, 0).next().is_some();
+                pool.running().all(has_started).then_some(())
+            },
+        )
     }
 
     /// Notifies every node except `by` of a hand-over.
@@ -218,14 +286,18 @@ impl<'a> ContenderPool<'a> {
     /// Waits until the owner `node` has sent the hand-over mark to the log. Returns false if `node`
     /// lost the disk instead.
     pub(super) fn wait_until_parked(&mut self, node: u8) -> Result<bool, Failure> {
-        self.wait_for("the owner to record its hand-over in the log", |message| {
-            let record = event_record_of(message)?;
-            let from_node = record.node == node;
-            let parked = from_node && matches!(record.what, What::LogParked { .. });
-            let ended =
-                from_node && matches!(record.what, What::Fenced { .. } | What::Stopped { .. });
-            (parked || ended).then_some(parked)
-        })
+        self.wait_for(
+            "the owner to record its hand-over in the log",
+            |from| from == node,
+            |message| {
+                let record = event_record_of(message)?;
+                let from_node = record.node == node;
+                let parked = from_node && matches!(record.what, What::LogParked { .. });
+                let ended =
+                    from_node && matches!(record.what, What::Fenced { .. } | What::Stopped { .. });
+                (parked || ended).then_some(parked)
+            },
+        )
     }
 
     /// If `node` has lost the disk since `since_ns`, returns the event that reported the loss.
@@ -236,10 +308,14 @@ impl<'a> ContenderPool<'a> {
 
     /// Waits until `node` holds the disk.
     pub(super) fn wait_until_held(&mut self, node: u8) -> Result<(), Failure> {
-        self.wait_for("the disk to be held", |message| {
-            let record = event_record_of(message)?;
-            (record.node == node && matches!(record.what, What::Held { .. })).then_some(())
-        })
+        self.wait_for(
+            "the disk to be held",
+            |from| from == node,
+            |message| {
+                let record = event_record_of(message)?;
+                (record.node == node && matches!(record.what, What::Held { .. })).then_some(())
+            },
+        )
     }
 
     /// Returns the last node that became the owner after `after_ns`, if any.
@@ -252,11 +328,15 @@ impl<'a> ContenderPool<'a> {
 
     /// Waits until `node` has challenged the node that holds the disk.
     pub(super) fn wait_until_contending(&mut self, node: u8) -> Result<(), Failure> {
-        self.wait_for("a contender to challenge the holder", |message| {
-            let record = event_record_of(message)?;
-            let waits = matches!(record.what, What::Waiting { .. } | What::Lost { .. });
-            (waits && record.node == node).then_some(())
-        })
+        self.wait_for(
+            "a contender to challenge the holder",
+            |from| from == node,
+            |message| {
+                let record = event_record_of(message)?;
+                let waits = matches!(record.what, What::Waiting { .. } | What::Lost { .. });
+                (waits && record.node == node).then_some(())
+            },
+        )
     }
 
     /// Collects events for `span`.
@@ -267,9 +347,7 @@ impl<'a> ContenderPool<'a> {
             if left.is_zero() {
                 return Ok(());
             }
-            if let Some(message) = self.contest.receive(left) {
-                self.record_message(&message)?;
-            }
+            self.receive(left)?;
         }
     }
 
@@ -289,60 +367,154 @@ impl<'a> ContenderPool<'a> {
 
     /// Drops events that are too old to belong to any takeover.
     pub(super) fn prune_events(&mut self) {
-        let before = clock::now().monotonic_ns.saturating_sub(RETENTION_NS);
+        let times = self
+            .records
+            .iter()
+            .map(|record| (record.node, record.monotonic_ns));
+        let latest: BTreeMap<u8, u64> = times.collect();
         self.records.retain(|record| {
-            record.monotonic_ns >= before || matches!(record.what, What::Started { .. })
+            latest[&record.node].saturating_sub(record.monotonic_ns) <= RETENTION_NS
+                || matches!(record.what, What::Started { .. })
         });
     }
 
+    fn running(&self) -> impl Iterator<Item = u8> {
+        let running = self
+            .processes
+            .iter()
+            .filter(|(_, process)| process.ending.is_none());
+        running.map(|(node, _)| *node)
+    }
+
+    /// Waits for a message that only the nodes selected by `from` can cause.
     fn wait_for<T>(
         &mut self,
         what: &str,
-        wanted: impl FnMut(&ContestMessage) -> Option<T>,
-    ) -> Result<T, Failure> {
-        self.wait_with_deadline(clock::since_boot() + WAIT_TIMEOUT, what, wanted)
-    }
-
-    fn wait_with_deadline<T>(
-        &mut self,
-        end: Duration,
-        what: &str,
+        from: impl Fn(u8) -> bool,
         mut wanted: impl FnMut(&ContestMessage) -> Option<T>,
     ) -> Result<T, Failure> {
+        self.wait_until(what, from, |_, message| wanted(message?))
+    }
+
+    /// Like [`Self::wait_for`], for a condition on the pool that may hold already.
+    fn wait_until<T>(
+        &mut self,
+        what: &str,
+        from: impl Fn(u8) -> bool,
+        mut wanted: impl FnMut(&Self, Option<&ContestMessage>) -> Option<T>,
+    ) -> Result<T, Failure> {
+        let (began, first_record) = (clock::since_boot(), self.records.len());
+        let mut report_after = REPORT_INTERVAL;
+        let mut message = None;
         loop {
-            let left = end.saturating_sub(clock::since_boot());
-            let Some(message) = self.contest.receive(left) else {
-                return Err(Failure::new(
-                    Exit::TimedOut,
-                    format!(
-                        "timed out waiting for {what} after {} s",
-                        WAIT_TIMEOUT.as_secs()
-                    ),
-                    "qctl arbitrate --wait DISK   (shows the cause)",
-                ));
-            };
-            self.record_message(&message)?;
-            if let Some(found) = wanted(&message) {
+            if let Some(found) = wanted(self, message.as_ref()) {
                 return Ok(found);
             }
+            if !self.running().any(&from) {
+                let mut exited = self.processes.keys().filter(|node| from(**node));
+                if let Some(failure) = exited.find_map(|node| self.exit_error(*node)) {
+                    return Err(failure);
+                }
+            }
+            let waited = clock::since_boot().saturating_sub(began);
+            if waited >= report_after {
+                let trouble = describe_last_trouble(&self.records[first_record..]);
+                let text = format!("waiting for {what} after {} s{trouble}", waited.as_secs());
+                if waited >= WAIT_TIMEOUT {
+                    let next = "qctl arbitrate --wait DISK   (shows the cause)";
+                    return Err(Failure::new(
+                        Exit::TimedOut,
+                        format!("timed out {text}"),
+                        next,
+                    ));
+                }
+                output::print_warning(&format!("still {text}"));
+                report_after += REPORT_INTERVAL;
+            }
+            message = self.receive(POLL_INTERVAL)?;
         }
+    }
+
+    /// Explains why `node` has exited, if it has.
+    fn exit_error(&self, node: u8) -> Option<Failure> {
+        let ending = self.processes.get(&node)?.ending.clone()?;
+        Some(ending.into_failure(&match self.remote_of(node) {
+            Some(remote) => format!("the contender on {}", remote.host.name),
+            None => format!("contender {node}"),
+        }))
+    }
+
+    /// Receives and records one message. May return `None` before the timeout.
+    fn receive(&mut self, timeout: Duration) -> Result<Option<ContestMessage>, Failure> {
+        let message = self.contest.receive(timeout.min(POLL_INTERVAL));
+        if let Some(message) = &message {
+            self.record_message(message)?;
+        }
+        if let Some(remote) = &self.site.remote {
+            remote.ensure_connected()?;
+        }
+        Ok(message)
+    }
+
+    fn record_exit(&mut self, incarnation: u32) -> Result<(), Failure> {
+        let mut processes = self.processes.iter_mut();
+        if let Some((node, process)) = processes.find(|(_, it)| it.incarnation == incarnation) {
+            process.ending = match self.nodes.get_mut(node) {
+                Some(local) => Some(local.reap()),
+                None => self.site.remote.as_ref().map(Remote::reap).transpose()?,
+            };
+        }
+        Ok(())
+    }
+
+    /// Fails if `record` shows that a node reaches the disk although its link is cut.
+    fn ensure_cut_works(&self, record: &Record) -> Result<(), Failure> {
+        let cut_ns = self
+            .processes
+            .get(&record.node)
+            .and_then(|process| process.cut_ns);
+        let is_cut = cut_ns.is_some_and(|ns| record.monotonic_ns.saturating_sub(ns) > BYPASS_NS);
+        if is_cut && matches!(record.what, What::Defended { .. }) {
+            return Err(Failure::new(
+                Exit::Unsupported,
+                "the owner still reaches the disk after its link was cut; the target probably \
+                 redirects logins",
+                format!("specify the portal to which it redirects, or {SKIP_CUT_OFF}"),
+            ));
+        }
+        Ok(())
     }
 
     fn record_message(&mut self, message: &ContestMessage) -> Result<(), Failure> {
         match message {
-            ContestMessage::Event(record) => self.records.push((**record).clone()),
+            ContestMessage::Event(record) => {
+                self.ensure_cut_works(record)?;
+                self.records.push((**record).clone());
+            }
             ContestMessage::Sent(node, sent) => {
                 let counted = self.sent.entry(*node).or_default();
                 counted.all += 1;
                 counted.polls += u32::from(*sent == SentCommandKind::TestUnitReady);
             }
-            ContestMessage::Exited(incarnation) => {
-                self.exited.insert(*incarnation);
-            }
+            ContestMessage::Exited(incarnation) => self.record_exit(*incarnation)?,
             ContestMessage::Interrupted => return Err(interrupted_error()),
         }
         Ok(())
     }
+}
+
+/// Returns a clause about the last command that failed, or an empty string.
+fn describe_last_trouble(records: &[Record]) -> String {
+    let clause = records.iter().rev().find_map(|record| {
+        let What::Trouble { verb, why, .. } = &record.what else {
+            return None;
+        };
+        Some(format!(
+            "; {verb} of contender {} failed: {why}",
+            record.node
+        ))
+    });
+    clause.unwrap_or_default()
 }
 
 fn event_record_of(message: &ContestMessage) -> Option<&Record> {

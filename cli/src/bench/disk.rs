@@ -3,13 +3,15 @@
 use super::conditions::Conditions;
 use super::events::{BenchStarted, Outcome};
 use super::series::Series;
-use super::test_disk::TestDisk;
+use super::test_disk::{TestDisk, interrupted_error};
 use super::{finish, report};
 use crate::common::exit::{Exit, Failure};
+use crate::common::output::{self, SlowNotice};
 use crate::common::timer_probe::TimerProbe;
 use crate::common::{Context, clock};
+use crate::contest::{Contest, InterruptFlag};
 use crate::disk::session::Session;
-use scsi::device::Data;
+use scsi::device::{Data, DeviceError};
 use scsi::reservation::{Answer, Verb};
 use scsi::wire::cdb::{Access, BlockRange, Command, PrInAction};
 use scsi::wire::status::Status;
@@ -24,6 +26,9 @@ const RESPONSE_BYTES: u16 = 4096;
 
 /// Maximum number of attempts for a command that keeps getting unit attentions.
 const UNIT_ATTENTION_TRIES_MAX: usize = 8;
+
+/// Number of commands without a response at which the benchmark gives up.
+const UNANSWERED_MAX: u32 = 3;
 
 /// `qctl bench disk`.
 #[derive(clap::Args, Debug)]
@@ -47,6 +52,7 @@ impl Args {
     /// Runs the benchmark.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         report::ensure_writable(self.html.as_deref())?;
+        let interrupt = Contest::with_hangup().interrupt_flag();
         let disks: Vec<String> = self.disk.clone().into_iter().collect();
         let site = TestDisk::open(&disks, 1, context)?;
         let mut session = site.open_session(context)?;
@@ -65,20 +71,23 @@ impl Args {
             remarks: Vec::new(),
         };
         let probe = TimerProbe::start();
-        self.commands_to_measure(&mut session, &probe, &mut outcome);
-        self.measure_state_read(&mut session, &probe, &mut outcome);
+        let notice = SlowNotice::new(format!("still sending each command {} times", self.runs));
+        self.measure_commands(&mut session, &probe, &interrupt, &mut outcome)?;
+        self.measure_state_read(&mut session, &probe, &interrupt, &mut outcome)?;
+        drop(notice);
         outcome.series.push(Series::timer_delays(&probe));
         outcome.conditions.record_final_load();
         finish(&outcome, self.html.as_deref(), context)
     }
 
     /// Measures the commands in rotation, so that noise on this host affects all of them equally.
-    fn commands_to_measure(
+    fn measure_commands(
         &self,
         session: &mut Session,
         probe: &TimerProbe,
+        interrupt: &InterruptFlag,
         outcome: &mut Outcome,
-    ) {
+    ) -> Result<(), Failure> {
         let timeout = session.timeout();
         let speaks_scsi = session.speaks_scsi();
         let device = session.disk.paths[0].device.as_mut();
@@ -86,35 +95,50 @@ impl Args {
             let why =
                 "individual commands were not measured: this transport cannot send raw commands";
             outcome.remarks.push(why.to_owned());
-            return;
+            return Ok(());
         };
         let block = session.disk.identity.block_bytes.unwrap_or(512);
         let mut buffer = vec![0; usize::from(RESPONSE_BYTES).max(block as usize)];
-        let mut list: Vec<(Command, usize, Series)> = commands_to_measure(block)
-            .into_iter()
-            .map(|(name, command, bytes)| (command, bytes, Series::new(name, "us")))
-            .collect();
-        let mut refused: Vec<String> = Vec::new();
-        list.retain(|(command, bytes, series)| {
+        let mut list: Vec<(Command, usize, Series)> = Vec::new();
+        'commands: for (name, command, bytes) in commands_to_measure(block) {
             let mut last = String::new();
             for _ in 0..UNIT_ATTENTION_TRIES_MAX {
-                match device.execute(&command.cdb(), data_in_buffer(&mut buffer, *bytes), timeout) {
-                    Ok(done) if done.status == Status::GOOD => return true,
+                ensure_not_interrupted(interrupt)?;
+                let deadline = clock::since_boot() + timeout;
+                match device.execute(&command.cdb(), data_in_buffer(&mut buffer, bytes), timeout) {
+                    Ok(done) if done.status == Status::GOOD => {
+                        list.push((command, bytes, Series::new(name, "us")));
+                        continue 'commands;
+                    }
                     Ok(done) => last = done.status.to_string(),
+                    Err(error) if clock::since_boot() >= deadline => {
+                        return Err(unanswered_error(name, &error));
+                    }
                     Err(error) => last = error.to_string(),
                 }
             }
-            refused.push(format!("not measured: {} ({last})", series.name));
-            false
-        });
+            outcome
+                .remarks
+                .push(format!("not measured: {name} ({last})"));
+        }
+        let mut unanswered = 0;
         for _ in 0..self.runs {
             let _before = probe.take_worst_delay();
             let mut took = Vec::with_capacity(list.len());
-            for (command, bytes, _) in &list {
+            for (command, bytes, series) in &list {
+                ensure_not_interrupted(interrupt)?;
                 let sent = clock::since_boot();
                 let ended =
                     device.execute(&command.cdb(), data_in_buffer(&mut buffer, *bytes), timeout);
                 let span = clock::since_boot().saturating_sub(sent);
+                if let Err(error) = &ended {
+                    let failure = unanswered_error(&series.name, error);
+                    unanswered += 1;
+                    if unanswered == UNANSWERED_MAX {
+                        return Err(failure);
+                    }
+                    output::print_warning(&failure.message);
+                }
                 let good = ended.is_ok_and(|done| done.status == Status::GOOD);
                 took.push(good.then_some(span));
             }
@@ -125,18 +149,32 @@ impl Args {
                 }
             }
         }
-        outcome
-            .series
-            .extend(list.into_iter().map(|(.., series)| series));
-        outcome.remarks.extend(refused);
+        for (.., series) in list {
+            let failed = self.runs as usize - series.samples.len();
+            if failed > 0 {
+                let (name, runs) = (&series.name, self.runs);
+                outcome
+                    .remarks
+                    .push(format!("{name} failed in {failed} of {runs} runs"));
+            }
+            outcome.series.push(series);
+        }
+        Ok(())
     }
 
     /// Measures how long it takes to read the disk's state, as the owner does in each reservation
     /// check.
-    fn measure_state_read(&self, session: &mut Session, probe: &TimerProbe, outcome: &mut Outcome) {
+    fn measure_state_read(
+        &self,
+        session: &mut Session,
+        probe: &TimerProbe,
+        interrupt: &InterruptFlag,
+        outcome: &mut Outcome,
+    ) -> Result<(), Failure> {
         let verb = Verb::ReadState;
         let mut series = Series::new("the state, as a defence round reads it", "us");
         for _ in 0..self.runs {
+            ensure_not_interrupted(interrupt)?;
             let _before = probe.take_worst_delay();
             let sent = clock::since_boot();
             let exchange = session.perform(0, &verb);
@@ -157,7 +195,23 @@ impl Args {
         if !series.samples.is_empty() {
             outcome.series.push(series);
         }
+        Ok(())
     }
+}
+
+fn ensure_not_interrupted(interrupt: &InterruptFlag) -> Result<(), Failure> {
+    if interrupt.is_set() {
+        return Err(interrupted_error());
+    }
+    Ok(())
+}
+
+fn unanswered_error(command: &str, error: &DeviceError) -> Failure {
+    Failure::new(
+        Exit::Transport,
+        format!("the disk did not respond to {command}: {error}"),
+        "check the paths to the disk with `qctl disk check DISK`",
+    )
 }
 
 /// Returns the commands to measure, as (name, command, response size in bytes).

@@ -105,7 +105,7 @@ pub(crate) struct Run<'a> {
     pub(super) value: f64,
     /// The unit of `value`.
     pub(super) unit: &'static str,
-    /// This host's worst timer delay during the run.
+    /// The worst timer delay during the run, on this host or that of `--with`.
     #[schemars(range(min = 0))]
     pub(super) lateness_ms: f64,
     /// Whether `lateness_ms` is too high to count as normal for this host.

@@ -4,11 +4,12 @@
 //! the current owner, waits for the next owner, and restarts the failed node. The injection times
 //! are spread evenly over the interval between challenges.
 
-use super::contender_pool::{ContenderPool, check_stepped_down};
+use super::contender_pool::{ContenderPool, FaultTime, check_stepped_down};
 use super::events::{Check, Run};
+use super::node::{Action, SKIP_CUT_OFF};
 use super::proxy::Proxy;
+use super::remote::{Destination, Remote};
 use super::series::{Sample, Series};
-use super::test_disk::TestDisk;
 use super::{BenchSetup, Contended, cycle_offset_of_run, finish, peer};
 use crate::arbitrate::record::What;
 use crate::common::Context;
@@ -17,8 +18,6 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::timer_probe::TimerProbe;
 use crate::contest::Contest;
 use crate::contest::phases::Phases;
-use nix::sys::signal::Signal;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// `qctl bench failover`.
@@ -28,11 +27,18 @@ The owner is made to fail --runs times in each of these ways: killed (SIGKILL),
 stopped (SIGSTOP, then resumed after the takeover), and cut off (all its network
 traffic is blocked; iscsi:// only).
 
+With --with, one contender runs here and one on HOST, and they fail in turn.
+HOST needs the same version of qctl. The clocks need not agree: each takeover
+is timed on the survivor's clock, and is too long by at most its reported
+uncertainty, about one ssh round trip.
+
 Examples:
   qctl bench failover
       on an emulated disk, with the default profile
   qctl bench failover --cause killed --runs 100 --profile fast \\
       --html failover.html
+  qctl bench failover /dev/mapper/spare --with node2 --yes
+      between this machine and another
   qctl bench failover --peer sanlock
       compare with another system
 
@@ -40,14 +46,25 @@ Exits with 36 if a deposed owner kept acting as the owner or did not exit with
 106. Also exits with 36 if a healthy owner lost the disk, which means that this
 host is too busy for the profile.")]
 pub(super) struct Args {
-    #[command(flatten)]
-    contended: Contended,
     /// Number of failovers for each cause
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     runs: u32,
     /// How the owner fails; may be repeated. By default, all causes are measured
     #[arg(long, value_enum)]
     cause: Vec<Cause>,
+    /// Contend with another machine (HOST or USER@HOST), through ssh
+    #[arg(
+        long,
+        value_name = "HOST",
+        requires = "disks",
+        conflicts_with = "contenders"
+    )]
+    with: Option<String>,
+    /// The disk's name on that machine, if it is not found by its URL or WWID
+    #[arg(long, value_name = "DISK", requires = "with")]
+    second: Option<String>,
+    #[command(flatten)]
+    contended: Contended,
 }
 
 /// How an owner fails.
@@ -64,6 +81,14 @@ enum Cause {
 impl Cause {
     const ALL: [Self; 3] = [Self::Killed, Self::Stopped, Self::CutOff];
 
+    const fn fault(self) -> Action {
+        match self {
+            Self::Killed => Action::Kill,
+            Self::Stopped => Action::Suspend,
+            Self::CutOff => Action::Cut,
+        }
+    }
+
     const fn name(self) -> &'static str {
         match self {
             Self::Killed => "killed",
@@ -78,13 +103,24 @@ struct CauseMeasurements {
     held: Series,
     owner: Series,
     beyond: Series,
+    /// By how much `held` and `owner` can be too long. Empty on a single host.
+    uncertainty: Series,
 }
 
 impl Args {
     /// Runs the benchmark.
-    pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut contest = Contest::new();
-        let Some(begun) = self.contended.begin("failover", context)? else {
+    pub(super) fn run(mut self, context: &mut Context) -> Result<Exit, Failure> {
+        self.validate()?;
+        if self.with.is_some() {
+            self.contended.contenders = 2;
+        }
+        let mut contest = Contest::with_hangup();
+        let other = self.with.as_deref().map(|host| Destination {
+            host,
+            disk: self.second.as_deref(),
+            contest: &contest,
+        });
+        let Some(begun) = self.contended.begin("failover", other, context)? else {
             return Ok(Exit::Done);
         };
         let BenchSetup {
@@ -100,28 +136,21 @@ impl Args {
             cycle: times.challenge_wait + times.defend_interval,
             lateness: times.lateness,
             probe: TimerProbe::start(),
+            remote: site.remote.as_ref(),
             undisturbed: Check::new("an owner that nobody struck stayed the owner"),
             stood_down: Check::new("who lost the disk stood down, and ended with 106"),
             no_overlap: Check::new("who lost the disk knew before the next owner started anything"),
         };
         let mut medians = peer::FailoverMedians::default();
         for cause in self.causes() {
-            let proxies = if cause == Cause::CutOff {
-                match start_proxies(&site, self.contended.contenders)? {
-                    Some(proxies) => proxies,
-                    None => {
-                        outcome.remarks.push(format!(
-                            "skipped the network failure runs: {} has no network connection that the benchmark can cut",
-                            site.name()
-                        ));
-                        continue;
-                    }
-                }
-            } else {
-                BTreeMap::new()
-            };
+            if let (Cause::CutOff, Some(why)) = (cause, self.why_no_cut()) {
+                outcome
+                    .remarks
+                    .push(format!("skipped the network failure runs: {why}"));
+                continue;
+            }
             let mut pool = ContenderPool::new(&mut contest, &site, terms);
-            let measured = bench.run_contest(&mut pool, cause, &proxies, self.runs, context)?;
+            let measured = bench.run_contest(&mut pool, cause, self.runs, context)?;
             if cause == Cause::Killed {
                 medians.takeover_s = measured.owner.median_s();
                 medians.fencing_s = measured.beyond.median_s();
@@ -129,8 +158,15 @@ impl Args {
             outcome
                 .series
                 .extend([measured.held, measured.owner, measured.beyond]);
+            if let Some(summary) = measured.uncertainty.summary() {
+                outcome.remarks.push(format!(
+                    "owner {}: timed on the survivor's clock; each time is too long by at most {:.3} ms",
+                    cause.name(), summary.max
+                ));
+                outcome.series.push(measured.uncertainty);
+            }
         }
-        if terms.has_log {
+        if terms.log.is_some() {
             // The last owner left the disk reserved for a hand-over, so release the disk now.
             ContenderPool::new(&mut contest, &site, &without_log).release_parked_disk()?;
         }
@@ -151,6 +187,36 @@ impl Args {
         finish(&outcome, self.contended.html.as_deref(), context)
     }
 
+    /// Rejects arguments that cannot give a valid measurement, before the disk is touched.
+    fn validate(&self) -> Result<(), Failure> {
+        let log = self.contended.log.as_deref();
+        if self.with.is_some() && log.is_some_and(|log| log != "disk") {
+            return Err(Failure::usage(
+                "with --with, the log must be on the disk, because a path may name something else \
+                 on the other host",
+                "use --log disk, or omit --log",
+            ));
+        }
+        let only_cuts = self.causes().iter().all(|cause| *cause == Cause::CutOff);
+        match self.why_no_cut().filter(|_| only_cuts) {
+            Some(why) => Err(Failure::new(
+                Exit::Unsupported,
+                format!("the network failure runs are impossible: {why}"),
+                format!("use an iscsi:// URL, or {SKIP_CUT_OFF}"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns why an owner cannot be cut off, or `None` if it can.
+    fn why_no_cut(&self) -> Option<String> {
+        let mut names = self.contended.disks.iter().chain(&self.second);
+        let name = names.find(|name| !Proxy::supports(name))?;
+        Some(format!(
+            "{name} has no network connection that the benchmark can cut"
+        ))
+    }
+
     fn causes(&self) -> Vec<Cause> {
         if self.cause.is_empty() {
             Cause::ALL.to_vec()
@@ -160,7 +226,8 @@ impl Args {
     }
 }
 
-struct Bench {
+struct Bench<'a> {
+    remote: Option<&'a Remote>,
     contenders: u8,
     /// The interval at which each waiting contender challenges the disk's owner.
     cycle: Duration,
@@ -172,12 +239,11 @@ struct Bench {
     no_overlap: Check,
 }
 
-impl Bench {
+impl Bench<'_> {
     fn run_contest(
         &mut self,
         pool: &mut ContenderPool<'_>,
         cause: Cause,
-        proxies: &BTreeMap<u8, Proxy>,
         runs: u32,
         context: &mut Context,
     ) -> Result<CauseMeasurements, Failure> {
@@ -186,18 +252,19 @@ impl Bench {
             held: named("next held"),
             owner: named("next owner"),
             beyond: named("beyond the wait"),
+            uncertainty: named("uncertainty"),
         };
-        for (node, proxy) in proxies {
-            pool.set_disk_name(*node, proxy.url().to_owned());
+        if cause == Cause::CutOff {
+            pool.use_proxies();
         }
         for node in 1..=self.contenders {
             pool.start(node, false)?;
         }
+        pool.wait_until_all_started()?;
         let mut owner = pool.wait_until_ready(None, 0)?;
-        let mut since_ns = crate::common::clock::now().monotonic_ns;
         for run in 1..=runs {
             pool.collect_events_for(self.cycle.mul_f64(cycle_offset_of_run(run)))?;
-            if let Some(next) = pool.owner_since(since_ns) {
+            if let Some(next) = pool.owner_since(0).filter(|latest| *latest != owner) {
                 let words = format!("node {owner} lost the disk to node {next} in run {run}");
                 self.undisturbed.record_run(Err(words));
                 pool.wait_for_exit(owner)?;
@@ -207,21 +274,12 @@ impl Bench {
             } else {
                 self.undisturbed.record_run(Ok(()));
             }
-            let _before = self.probe.take_worst_delay();
-            let lost_ns = match cause {
-                Cause::Killed => pool.signal(owner, Signal::SIGKILL),
-                Cause::Stopped => pool.signal(owner, Signal::SIGSTOP),
-                Cause::CutOff => {
-                    let at_ns = crate::common::clock::now().monotonic_ns;
-                    proxies.get(&owner).into_iter().for_each(Proxy::cut);
-                    at_ns
-                }
-            };
-            let next = pool.wait_until_ready(Some(owner), lost_ns)?;
-            since_ns = crate::common::clock::now().monotonic_ns;
-            let lateness = self.probe.take_worst_delay();
+            let _before = self.take_worst_delay()?;
+            let fault = pool.inject(owner, cause.fault())?;
+            let next = pool.wait_until_ready(Some(owner), fault.survivor_ns)?;
+            let lateness = self.take_worst_delay()?;
             let late = lateness > self.lateness;
-            let phases = Phases::of(&pool.records, next, lost_ns)
+            let phases = Phases::of(&pool.records, next, fault.survivor_ns)
                 .ok_or_else(|| missing_events_error(next))?;
             let sample = |value| Sample {
                 value,
@@ -237,6 +295,9 @@ impl Bench {
                 phases: None,
                 ..sample(phases.beyond_wait_ms)
             });
+            if let Some(uncertainty) = fault.uncertainty {
+                measured.uncertainty.push(ms(uncertainty), late);
+            }
             context.output.event(&Run {
                 name: &format!("owner {}", cause.name()),
                 run: run as usize,
@@ -246,8 +307,7 @@ impl Bench {
                 lateness_ms: ms(lateness),
                 late,
             })?;
-            self.check_deposed_owner(pool, cause, owner, lost_ns, phases)?;
-            proxies.get(&owner).into_iter().for_each(Proxy::heal);
+            self.check_deposed_owner(pool, cause, owner, fault, phases)?;
             pool.start(owner, false)?;
             pool.wait_until_contending(owner)?;
             pool.prune_events();
@@ -257,24 +317,31 @@ impl Bench {
         Ok(measured)
     }
 
+    /// Returns the worst timer delay of any host since the previous call.
+    fn take_worst_delay(&self) -> Result<Duration, Failure> {
+        let there = self.remote.map(Remote::take_worst_delay).transpose()?;
+        Ok(self.probe.take_worst_delay().max(there.unwrap_or_default()))
+    }
+
     /// Checks how the owner that lost the disk behaves once it can run again.
     fn check_deposed_owner(
         &mut self,
         pool: &mut ContenderPool<'_>,
         cause: Cause,
         loser: u8,
-        lost_ns: u64,
+        fault: FaultTime,
         phases: Phases,
     ) -> Result<(), Failure> {
+        let lost_ns = fault.victim_ns;
         let since_ns = match cause {
             Cause::Killed => {
                 pool.wait_for_exit(loser)?;
                 return Ok(());
             }
-            Cause::Stopped => pool.signal(loser, Signal::SIGCONT),
+            Cause::Stopped => pool.perform(loser, Action::Resume)?,
             // A reservation check that was in flight when the network was cut may still have
             // completed.
-            Cause::CutOff => lost_ns + 5_000_000,
+            Cause::CutOff => lost_ns.saturating_add(5_000_000),
         };
         let code = pool.wait_for_exit(loser)?;
         check_stepped_down(&mut self.stood_down, pool, loser, since_ns, code);
@@ -284,8 +351,11 @@ impl Bench {
                 .find(|record| matches!(record.what, What::Fenced { .. } | What::Stopped { .. }));
             let knew_ms =
                 knew.map(|record| ms(Duration::from_nanos(record.monotonic_ns - lost_ns)));
+            let earliest_owner_ms = phases.owner_ms - fault.uncertainty.map_or(0.0, ms);
             self.no_overlap.record_run(match knew_ms {
-                Some(knew_ms) if knew_ms <= phases.owner_ms => Ok(()),
+                Some(knew_ms) if knew_ms <= earliest_owner_ms => Ok(()),
+                // Within the uncertainty, the order of the two events is unknown.
+                Some(knew_ms) if knew_ms <= phases.owner_ms => return Ok(()),
                 Some(knew_ms) => Err(format!(
                     "node {loser} detected the loss {:.1} ms after the takeover",
                     knew_ms - phases.owner_ms
@@ -295,27 +365,6 @@ impl Bench {
         }
         Ok(())
     }
-}
-
-/// Starts a proxy for each contender, so that its network can be cut.
-fn start_proxies(site: &TestDisk, contenders: u8) -> Result<Option<BTreeMap<u8, Proxy>>, Failure> {
-    let mut proxies = BTreeMap::new();
-    for node in 1..=contenders {
-        match Proxy::start(site.name_of(node)) {
-            None => return Ok(None),
-            Some(Ok(proxy)) => {
-                proxies.insert(node, proxy);
-            }
-            Some(Err(error)) => {
-                return Err(Failure::new(
-                    Exit::CannotOpen,
-                    format!("cannot open a proxy port for the network failure runs: {error}"),
-                    "skip those runs: --cause killed --cause stopped",
-                ));
-            }
-        }
-    }
-    Ok(Some(proxies))
 }
 
 fn missing_events_error(node: u8) -> Failure {

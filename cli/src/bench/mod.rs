@@ -8,7 +8,9 @@
 //! | [`failover`] | takeover with the owner killed, stopped, or cut off |
 //! | [`report`] | an HTML page with plots, from a benchmark's JSON output |
 //! | [`test_disk`] | the disk under test, and confirmation if it is a real disk |
-//! | [`contender_pool`] | the contenders of a run |
+//! | [`plan`], [`leftovers`] | what a benchmark changes on the disk, and the cleanup afterwards |
+//! | [`contender_pool`], [`node`] | the contenders of a run |
+//! | [`remote`] | a contender on another host |
 //! | [`proxy`] | a network link that can be cut |
 //! | [`conditions`], [`series`], [`events`] | results and their context, as values and as text |
 //! | [`peer`] | other systems, measured here or from stored results |
@@ -23,8 +25,12 @@ mod contender_pool;
 mod disk;
 pub(crate) mod events;
 mod failover;
+mod leftovers;
+mod node;
 mod peer;
+mod plan;
 mod proxy;
+mod remote;
 mod report;
 mod series;
 mod test_disk;
@@ -34,10 +40,12 @@ use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::Report;
 use conditions::{Conditions, Rules};
-use contender_pool::ContenderOptions;
 use events::{BenchStarted, Outcome};
+use node::ContenderOptions;
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Times;
+use remote::Destination;
+use series::Series;
 use std::path::{Path, PathBuf};
 use test_disk::TestDisk;
 
@@ -55,6 +63,8 @@ Examples:
   qctl bench arbitration iscsi://192.0.2.1/iqn.2026-01.com.example:q/0 --yes
   qctl bench failover /dev/sdb /dev/sdc /dev/sdd --wwid 6001 --yes
       one nexus for each contender
+  qctl bench failover /dev/mapper/spare --with node2 --yes
+      between this machine and another
   qctl --json bench failover > f.json && qctl bench report f.json --html f.html")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -71,6 +81,9 @@ enum Verb {
     Failover(Box<failover::Args>),
     /// Create an HTML page with plots from a benchmark's --json output
     Report(report::Args),
+    /// The second side of `failover --with`, which ssh starts
+    #[command(hide = true)]
+    Agent,
 }
 
 impl Args {
@@ -81,6 +94,7 @@ impl Args {
             Verb::Arbitration(args) => args.run(context),
             Verb::Failover(args) => args.run(context),
             Verb::Report(args) => args.run(context),
+            Verb::Agent => Ok(remote::agent::serve(context)),
         }
     }
 }
@@ -133,10 +147,6 @@ impl Contended {
         }
     }
 
-    fn writes_log_on_disk(&self) -> bool {
-        self.log.as_deref() == Some("disk")
-    }
-
     fn times(&self) -> Result<Times, Failure> {
         Ok(self.profile.0.times(self.mode()?))
     }
@@ -146,23 +156,28 @@ impl Contended {
     fn begin(
         &self,
         bench: &'static str,
+        other: Option<Destination<'_>>,
         context: &mut Context,
     ) -> Result<Option<BenchSetup>, Failure> {
         report::ensure_writable(self.html.as_deref())?;
-        let Some(site) = TestDisk::open_for_contest(self, context)? else {
+        let Some(site) = TestDisk::open_for_contest(self, other, context)? else {
             return Ok(None);
         };
         let times = self.times()?;
         let mode = self.mode()?.name();
         let rules = Rules::of(mode, self.profile.0.name(), self.contenders, &times);
-        let conditions = Conditions::now(site.name(), site.way.name(), &site.identity, Some(rules));
+        let mut conditions =
+            Conditions::now(site.name(), site.way.name(), &site.identity, Some(rules));
+        conditions.other_host = site.remote.as_ref().map(|remote| remote.host.clone());
         context.output.event(&BenchStarted {
             bench,
             conditions: &conditions,
         })?;
-        let without_log = self.contender_options(mode, None);
+        let without_log = self.contender_options(None)?;
         let log = self.log.as_deref().or_else(|| site.log());
-        let with_log = log.map(|log| self.contender_options(mode, Some(log)));
+        let with_log = log
+            .map(|log| self.contender_options(Some(log)))
+            .transpose()?;
         let outcome = Outcome {
             bench: bench.to_owned(),
             conditions,
@@ -180,20 +195,14 @@ impl Contended {
         }))
     }
 
-    fn contender_options(&self, mode: &'static str, log: Option<&str>) -> ContenderOptions {
-        let mut options: Vec<String> = log.iter().map(|log| format!("--log={log}")).collect();
-        if self.no_abort {
-            options.push("--no-abort".to_owned());
-        }
-        if self.accept_no_aptpl {
-            options.push("--accept-no-aptpl".to_owned());
-        }
-        ContenderOptions {
-            mode,
-            profile: self.profile.0.name(),
-            options,
-            has_log: log.is_some(),
-        }
+    fn contender_options(&self, log: Option<&str>) -> Result<ContenderOptions, Failure> {
+        Ok(ContenderOptions {
+            scsi2: self.mode()? == Mode::Spc2,
+            profile: self.profile.0.name().to_owned(),
+            log: log.map(str::to_owned),
+            no_abort: self.no_abort,
+            accept_no_aptpl: self.accept_no_aptpl,
+        })
     }
 }
 
@@ -216,6 +225,13 @@ fn cycle_offset_of_run(run: u32) -> f64 {
 
 /// Prints the result, writes the HTML page if requested, and derives the exit code from the checks.
 fn finish(result: &Outcome, html: Option<&Path>, context: &mut Context) -> Result<Exit, Failure> {
+    if result.passed() && !result.series.iter().any(Series::is_measurement) {
+        return Err(Failure::new(
+            Exit::Unsupported,
+            format!("nothing was measured: {}", result.remarks.join("; ")),
+            "`qctl disk check DISK` shows what the disk supports",
+        ));
+    }
     context.output.event(result)?;
     if let Some(path) = html {
         report::write(path, std::slice::from_ref(&result.json()))?;

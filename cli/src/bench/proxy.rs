@@ -2,8 +2,9 @@
 //! link is cut, no data passes and neither side is notified. Healing the link closes the old
 //! connections.
 
+use scsi::iscsi::initiator::Url;
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
@@ -28,32 +29,26 @@ struct State {
 }
 
 impl Proxy {
-    /// Starts a proxy for the target of `url`. Returns `None` unless the URL has exactly one
-    /// portal.
-    pub(super) fn start(url: &str) -> Option<io::Result<Self>> {
-        let (portal, start, end) = find_portal(url)?;
-        let portal = if portal.contains(':') && !portal.ends_with(']') {
-            portal.to_owned()
-        } else {
-            format!("{portal}:3260")
-        };
-        Some(Self::listen(&portal, &url[..start], &url[end..]))
+    /// Returns whether the disk with this name is reached over a link that a proxy can cut.
+    pub(super) fn supports(disk: &str) -> bool {
+        disk.starts_with("iscsi://")
     }
 
-    fn listen(portal: &str, before: &str, after: &str) -> io::Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        let url = format!("{before}{}{after}", listener.local_addr()?);
+    /// Starts a proxy for all portals of `url`.
+    pub(super) fn start(url: &str) -> io::Result<Self> {
+        let Url {
+            user,
+            portals,
+            target,
+            lun,
+        } = Url::parse(url).map_err(io::Error::other)?;
         let state = Arc::new(State::default());
-        let thread_state = Arc::clone(&state);
-        let portal = portal.to_owned();
-        std::thread::spawn(move || {
-            for near in listener.incoming().flatten() {
-                let Ok(far) = TcpStream::connect(&portal) else {
-                    continue;
-                };
-                bridge_streams(&near, &far, &thread_state);
-            }
-        });
+        let mut addresses = Vec::new();
+        for portal in portals {
+            addresses.push(listen(portal.to_string(), Arc::clone(&state))?.to_string());
+        }
+        let user = user.map_or_else(String::new, |user| format!("{user}@"));
+        let url = format!("iscsi://{user}{}/{target}/{lun:?}", addresses.join(","));
         Ok(Self { state, url })
     }
 
@@ -74,15 +69,18 @@ impl Proxy {
     }
 }
 
-/// Returns the portal of a URL, with its start and end offsets.
-fn find_portal(url: &str) -> Option<(&str, usize, usize)> {
-    let scheme = "iscsi://";
-    let rest = url.strip_prefix(scheme)?;
-    let authority = &rest[..rest.find('/')?];
-    let user = authority.rfind('@').map_or(0, |at| at + 1);
-    let start = scheme.len() + user;
-    let portal = &authority[user..];
-    (!portal.is_empty() && !portal.contains(',')).then_some((portal, start, start + portal.len()))
+/// Forwards a free loopback port to `portal`, and returns its address.
+fn listen(portal: String, state: Arc<State>) -> io::Result<SocketAddr> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?;
+    std::thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            if let Ok(far) = TcpStream::connect(&portal) {
+                bridge_streams(&near, &far, &state);
+            }
+        }
+    });
+    Ok(address)
 }
 
 fn bridge_streams(near: &TcpStream, far: &TcpStream, state: &Arc<State>) {
@@ -124,23 +122,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn portal_is_extracted_from_every_url_form() {
-        let found = |url| find_portal(url).map(|(portal, ..)| portal);
-        assert_eq!(found("iscsi://h/iqn.x/0"), Some("h"));
-        assert_eq!(found("iscsi://u%p@h:1/iqn.x/0"), Some("h:1"));
-        assert_eq!(found("iscsi://[::1]:3/iqn.x/0"), Some("[::1]:3"));
-        assert_eq!(found("iscsi://a,b/iqn.x/0"), None);
-        assert_eq!(found("emu:x"), None);
+    fn only_the_portals_of_a_url_are_replaced() {
+        let text = "iscsi://u@[::1]:3,127.0.0.2/iqn.2026-01.test:x/300";
+        let mut url = Url::parse(Proxy::start(text).unwrap().url()).unwrap();
+        let original = Url::parse(text).unwrap();
+        let portals = std::mem::replace(&mut url.portals, original.portals.clone());
+        let hosts: Vec<String> = portals.into_iter().map(|portal| portal.host).collect();
+        assert_eq!(hosts, ["127.0.0.1"; 2]);
+        assert_eq!(url, original);
     }
 
     #[test]
     fn data_sent_over_a_cut_link_never_arrives() {
         let target = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("iscsi://{}/iqn.x/0", target.local_addr().unwrap());
-        let proxy = Proxy::start(&url).unwrap().unwrap();
-        let (near, ..) = find_portal(proxy.url()).unwrap();
+        let url = format!(
+            "iscsi://{}/iqn.2026-01.test:x/0",
+            target.local_addr().unwrap()
+        );
+        let proxy = Proxy::start(&url).unwrap();
+        let near = Url::parse(proxy.url()).unwrap().portals[0].to_string();
         let connect = || {
-            let near = TcpStream::connect(near).unwrap();
+            let near = TcpStream::connect(&near).unwrap();
             (near, target.accept().unwrap().0)
         };
         let (mut near, mut far) = connect();

@@ -8,6 +8,8 @@ use crate::contest::phases::Phases;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+const TIMER_DELAYS: &str = "lateness of this host's timers";
+
 /// One measurement.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 pub(super) struct Sample {
@@ -61,7 +63,7 @@ pub(super) struct Summary {
 impl Series {
     /// Returns the delays that `probe` has recorded.
     pub(super) fn timer_delays(probe: &TimerProbe) -> Self {
-        let mut series = Self::new("lateness of this host's timers", "us");
+        let mut series = Self::new(TIMER_DELAYS, "us");
         for delay in probe.delays_us() {
             series.push(f64::from(delay), false);
         }
@@ -71,6 +73,11 @@ impl Series {
     /// Returns the median of a series of milliseconds, in seconds.
     pub(super) fn median_s(&self) -> Option<f64> {
         self.summary().map(|summary| summary.p50 / 1e3)
+    }
+
+    /// Returns whether the series has samples of the benchmark's subject, rather than of this host.
+    pub(super) fn is_measurement(&self) -> bool {
+        !self.samples.is_empty() && self.name != TIMER_DELAYS
     }
 
     /// Creates an empty series.

@@ -5,21 +5,20 @@
 //! real disk, it therefore makes the same safety checks as other dangerous commands. It refuses a
 //! disk that this host uses or that has registrations. Without `--yes`, it only prints its plan.
 
-use super::Contended;
-use crate::common::Context;
+use super::leftovers::Leftovers;
+use super::node::ContenderOptions;
+use super::remote::{Destination, LOCAL_NODE, Remote};
+use super::{Contended, plan};
 use crate::common::exit::{Exit, Failure};
+use crate::common::output::{self, SlowNotice};
+use crate::common::words::quoted;
+use crate::common::{Context, Global};
 use crate::contest::served::{EMULATED_DISK_NOTE, ServedTarget};
 use crate::contest::temp_dir::TempDir;
-use crate::disk::admission::{Depth, Requirements};
-use crate::disk::change::{Change, Step};
-use crate::disk::condition::{Admission, Condition};
-use crate::disk::guard;
-use crate::disk::plan::Plan;
-use crate::disk::session::{DiskArg, Session};
-use quorum_core::arbitration::Mode;
-use scsi::disk::{AccessMethod, Identity};
-use scsi::reservation::{ResetScope, Verb};
-use std::path::PathBuf;
+use crate::disk::admission::Depth;
+use crate::disk::session::Session;
+use scsi::disk::{AccessMethod, Identity, Purpose};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The contenders' cluster.
@@ -31,11 +30,17 @@ const INITIATOR: &str = "iqn.2026-01.local.qctl:bench";
 /// Timeout for each command sent before the benchmark starts.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The disk under test.
+/// The disk under test. Dropping it removes what the contenders have left on it.
 pub(super) struct TestDisk {
     /// The disk's name for each contender.
     names: Vec<String>,
-    initiator: String,
+    global: Global,
+    /// The node whose initiator name is used to inspect and clean the disk.
+    inspector: u8,
+    /// The other host, with `--with`.
+    pub(super) remote: Option<Remote>,
+    /// What to remove at the end, or `None` until the disk is admitted.
+    leftovers: Option<Leftovers>,
     /// The transport to the disk.
     pub(super) way: AccessMethod,
     /// The disk's identity.
@@ -61,21 +66,70 @@ impl TestDisk {
     /// Opens the disk for the contenders. Returns `None` if the user only asked for the plan.
     pub(super) fn open_for_contest(
         args: &Contended,
+        other: Option<Destination<'_>>,
         context: &mut Context,
     ) -> Result<Option<Self>, Failure> {
-        let count = usize::from(args.contenders);
-        let site = Self::open(&args.disks, count, context)?;
+        let options = args.contender_options(args.log.as_deref())?;
+        let mut site = match other {
+            None => Self::open(&args.disks, usize::from(args.contenders), context)?,
+            Some(other) => Self::open_on_both_hosts(&args.disks, other, &options, &context.global)?,
+        };
         let mut session = site.open_session(context)?;
-        if !site.is_emulated_here() && !ask_consent(args, &mut session, context)? {
+        let plan = plan::build(args, &site, &mut session)?;
+        let mut consent = args.consent.clone();
+        consent.yes |= site.is_emulated_here() && other.is_none();
+        if !consent.confirm(&session, context, plan)? {
             return Ok(None);
         }
-        let requirements = Requirements {
-            mode: args.mode()?,
-            accept_no_aptpl: args.accept_no_aptpl,
-            holds_log: args.writes_log_on_disk(),
-        };
-        requirements.admit(session.disk, Depth::RegisterKey)?;
+        drop(session);
+        site.admit(&options)?;
+        if let Some(remote) = &site.remote {
+            remote.admit(&mut site.open_session(context)?, &options)?;
+        }
         Ok(Some(site))
+    }
+
+    /// Runs the admission test on this host, after which contenders may use the disk.
+    pub(super) fn admit(&mut self, options: &ContenderOptions) -> Result<(), Failure> {
+        let session = self.inspect(self.name())?;
+        options
+            .requirements()
+            .admit(session.disk, Depth::RegisterKey)?;
+        self.leftovers = Some(Leftovers::of(options)?);
+        Ok(())
+    }
+
+    fn open_on_both_hosts(
+        disks: &[String],
+        other: Destination<'_>,
+        options: &ContenderOptions,
+        global: &Global,
+    ) -> Result<Self, Failure> {
+        let [disk] = disks else {
+            return Err(Failure::usage(
+                "--with needs exactly one DISK",
+                "if the disk has another name on that host, specify it with --second",
+            ));
+        };
+        // A URL is valid on every host, whereas the name of a device node differs.
+        let names = derive_disk_names(disk, 2).unwrap_or_else(|_| vec![disk.clone()]);
+        let mut site = Self::open_on_one_of_two_hosts(&names[0], LOCAL_NODE, global)?;
+        let other = Destination {
+            disk: other.disk.or(names.get(1).map(String::as_str)),
+            ..other
+        };
+        let session = site.inspect(site.name())?;
+        site.remote = Some(Remote::open(other, &session, options, global)?);
+        Ok(site)
+    }
+
+    /// Opens the disk on a host that runs only `node`, and uses only that node's initiator name.
+    pub(super) fn open_on_one_of_two_hosts(
+        name: &str,
+        node: u8,
+        global: &Global,
+    ) -> Result<Self, Failure> {
+        Self::open_names(vec![name.to_owned(); 2], None, node, global)
     }
 
     /// Opens a disk for `count` contenders, each with its own nexus.
@@ -84,7 +138,6 @@ impl TestDisk {
         count: usize,
         context: &mut Context,
     ) -> Result<Self, Failure> {
-        let dir = TempDir::new("bench")?;
         let served = disks.is_empty().then(serve_new_disk).transpose()?;
         let names = match (&served, disks) {
             (Some((target, _)), _) => vec![target.url().to_owned(); count],
@@ -100,10 +153,21 @@ impl TestDisk {
                 ));
             }
         };
-        let initiator = context.global.initiator.clone();
+        Self::open_names(names, served, 0, &context.global)
+    }
+
+    fn open_names(
+        names: Vec<String>,
+        served: Option<(ServedTarget, TempDir)>,
+        inspector: u8,
+        global: &Global,
+    ) -> Result<Self, Failure> {
         let mut site = Self {
             names,
-            initiator: initiator.unwrap_or_else(|| INITIATOR.to_owned()),
+            global: global.clone(),
+            inspector,
+            remote: None,
+            leftovers: None,
             way: AccessMethod::Iscsi,
             identity: Identity::default(),
             remarks: served
@@ -111,10 +175,10 @@ impl TestDisk {
                 .map(|_| EMULATED_DISK_NOTE.to_owned())
                 .collect(),
             simulated_hosts: false,
-            dir,
+            dir: TempDir::new("bench")?,
             served,
         };
-        let session = site.open_session(context)?;
+        let session = site.inspect(site.name())?;
         if let Some(path) = session.disk.paths.first() {
             site.way = path.way;
         }
@@ -147,7 +211,13 @@ impl TestDisk {
 
     /// Returns the iSCSI initiator name of `node`.
     pub(super) fn initiator_of(&self, node: u8) -> String {
-        format!("{}-{node}", self.initiator)
+        let prefix = self.global.initiator.as_deref().unwrap_or(INITIATOR);
+        format!("{prefix}-{node}")
+    }
+
+    /// Returns the file with the CHAP secrets.
+    pub(super) fn chap_file(&self) -> Option<&Path> {
+        self.global.chap_file.as_deref()
     }
 
     /// Returns the directory for the files of `node`, if it simulates a separate host.
@@ -156,22 +226,48 @@ impl TestDisk {
             .then(|| self.dir.path().join(format!("host{node}")))
     }
 
-    /// Opens a session under an initiator name that no contender uses.
+    /// Opens a session on the disk's first name.
     pub(super) fn open_session(&self, context: &mut Context) -> Result<Session, Failure> {
-        let arg = DiskArg {
-            disk: self.name().to_owned(),
-            timeout: TIMEOUT,
-            via: None,
+        self.open_with(self.name(), &context.global)
+    }
+
+    /// Opens a session on one of the disk's names. Over iSCSI, no contender uses its nexus.
+    pub(super) fn inspect(&self, name: &str) -> Result<Session, Failure> {
+        self.open_with(name, &self.global)
+    }
+
+    fn open_with(&self, name: &str, global: &Global) -> Result<Session, Failure> {
+        let global = Global {
+            initiator: Some(self.initiator_of(self.inspector)),
+            ..global.clone()
         };
-        let before = context.global.initiator.replace(self.initiator_of(0));
-        let session = Session::open(&arg, context);
-        context.global.initiator = before;
-        session
+        let _notice = SlowNotice::new("waiting for the disk to respond".to_owned());
+        let arg = Session::disk_arg(name.to_owned(), TIMEOUT);
+        Session::open_for(Purpose::Verb, None, &arg, &global)
     }
 
     /// Returns whether the disk is emulated locally, so that no other host can be affected.
     const fn is_emulated_here(&self) -> bool {
         self.served.is_some() || matches!(self.way, AccessMethod::Emulated)
+    }
+}
+
+impl Drop for TestDisk {
+    fn drop(&mut self) {
+        // The other host's contender must end first, or it would register again.
+        self.remote = None;
+        let Some(leftovers) = self.leftovers.filter(|_| self.served.is_none()) else {
+            return;
+        };
+        let session = self.inspect(self.name());
+        let _notice = SlowNotice::new("removing the benchmark's reservations".to_owned());
+        if let Err(failure) = session.and_then(|mut session| leftovers.remove(&mut session)) {
+            output::print_warning(&format!(
+                "keys or a reservation may remain: {}; check with `qctl disk show {}`",
+                failure.message,
+                quoted(self.name())
+            ));
+        }
     }
 }
 
@@ -194,58 +290,6 @@ fn derive_disk_names(name: &str, count: usize) -> Result<Vec<String>, Failure> {
         "specify the disk once per contender, each through a different nexus (LIO's \
          tcm_loop, or several HBAs), or use an iscsi:// URL",
     ))
-}
-
-fn ask_consent(
-    args: &Contended,
-    session: &mut Session,
-    context: &mut Context,
-) -> Result<bool, Failure> {
-    let condition = Condition::with_admission(session, 0);
-    let mut refusals = guard::in_use_refusals(&session.disk);
-    if condition.admission == Some(Admission::ShutOut) {
-        refusals.push("another nexus has an SPC-2 reservation on it".to_owned());
-    }
-    match condition.reading() {
-        Some(reading) => {
-            let state = &reading.state;
-            if state.reservation.is_some() || !state.registrations.is_empty() {
-                refusals.push("the disk has registered keys or a reservation".to_owned());
-            }
-        }
-        None if args.mode()? == Mode::Persistent => {
-            refusals.push("its persistent reservations cannot be read".to_owned());
-        }
-        None => {}
-    }
-    let writes = if args.writes_log_on_disk() {
-        "each owner writes a new epoch to the log on the disk"
-    } else {
-        "nothing is written to the medium"
-    };
-    let change = Change {
-        name: "BENCH",
-        steps: vec![Step {
-            path: 0,
-            verb: Verb::Reset {
-                scope: ResetScope::Lun,
-                escalate: false,
-            },
-        }],
-        expectation: Box::new(|_| Ok(())),
-        spc2: true,
-        remarks: vec![format!(
-            "{} contenders repeatedly register, reserve, preempt, reset the LUN and release; \
-             {writes}, and no keys or reservations remain afterwards",
-            args.contenders
-        )],
-    };
-    let losses = vec![
-        "every host's queued commands on this disk are aborted repeatedly".to_owned(),
-        "no other host can use the disk during the benchmark".to_owned(),
-    ];
-    let plan = Plan::new(session, &condition, &change, losses, refusals);
-    args.consent.confirm(session, context, plan)
 }
 
 /// Returns the error for an interrupted benchmark.

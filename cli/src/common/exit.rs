@@ -9,13 +9,13 @@ use scsi::disk::OpenError;
 use scsi::reservation::{Answer, Refusal, Reservation, Uncertainty, Unsent, Verb};
 use scsi::wire::sense::Sense;
 use scsi::wire::status::Status;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(crate) use quorum_api::exit::Exit;
 
 /// Whether anything was changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Outcome {
     /// Nothing was changed.
@@ -63,7 +63,7 @@ pub(crate) struct Failure {
 }
 
 /// Why a command failed.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct FailureDocument {
     /// The exit code.
     #[schemars(range(min = 1))]
@@ -73,6 +73,16 @@ pub(crate) struct FailureDocument {
     message: String,
     /// What to do next.
     next: String,
+}
+
+impl FailureDocument {
+    /// Converts the failure of another `qctl` process. `source` is put before its message.
+    pub(crate) fn into_failure(self, source: &str) -> Failure {
+        let mut exits = Exit::ALL.into_iter().filter(|exit| *exit != Exit::Done);
+        let exit = exits.find(|exit| exit.code() == self.code);
+        let message = format!("{source}: {}", self.message);
+        Failure::new(exit.unwrap_or(Exit::Transport), message, self.next).outcome(self.outcome)
+    }
 }
 
 impl Failure {

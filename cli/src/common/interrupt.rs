@@ -55,11 +55,7 @@ impl Interrupts {
 
     /// Like [`Self::catch`], but also handles SIGHUP unless it is ignored, as under `nohup`.
     pub(crate) fn catch_with_hangup(json: bool) -> Self {
-        let mut signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
-        if is_ignored(Signal::SIGHUP) == Some(false) {
-            signals.add(Signal::SIGHUP);
-        }
-        Self::catch_signals(signals, json)
+        Self::catch_signals(signals_with_hangup(), json)
     }
 
     fn catch_signals(signals: SigSet, json: bool) -> Self {
@@ -159,6 +155,15 @@ fn is_ignored(signal: Signal) -> Option<bool> {
         .find_map(|line| line.strip_prefix("SigIgn:"))?;
     let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
     Some(mask & (1 << (signal as u8 - 1)) != 0)
+}
+
+/// Returns SIGINT and SIGTERM, and SIGHUP unless it is ignored.
+pub(crate) fn signals_with_hangup() -> SigSet {
+    let mut signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
+    if is_ignored(Signal::SIGHUP) == Some(false) {
+        signals.add(Signal::SIGHUP);
+    }
+    signals
 }
 
 fn handle_signals(signals: &SigSet, shared: &Shared, json: bool) {

@@ -2,16 +2,22 @@
 
 use super::{ContestMessage, SentCommandKind};
 use crate::arbitrate::record::Record;
+use crate::common::exit::{Exit, Failure, FailureDocument};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorum::keeper::die_with_parent;
+use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::SyncSender;
+use std::thread::JoinHandle;
 
 /// Maximum length of a contender's output line, in bytes.
 const LINE_MAX: u64 = 1 << 20;
+
+/// How much text is kept to explain a contender's exit, in bytes. The last line may exceed it.
+const DIAGNOSTICS_MAX: usize = 1 << 14;
 
 /// The settings with which a contender is started.
 pub(crate) struct ContenderConfig<'a> {
@@ -21,6 +27,8 @@ pub(crate) struct ContenderConfig<'a> {
     pub(crate) disk: &'a str,
     /// The contender's iSCSI initiator name.
     pub(crate) initiator: &'a str,
+    /// The file with the CHAP secrets.
+    pub(crate) chap_file: Option<&'a Path>,
     /// The profile's name.
     pub(crate) profile: &'a str,
     /// `pr`, `scsi2` or `auto`.
@@ -35,14 +43,43 @@ pub(crate) struct ContenderConfig<'a> {
     pub(crate) trace: bool,
 }
 
+/// How a contender has ended.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Ending {
+    /// The exit code, or `None` if a signal terminated the process.
+    pub(crate) code: Option<i32>,
+    error: Option<FailureDocument>,
+    stderr: String,
+}
+
+impl Ending {
+    /// Explains an unexpected exit of the contender called `name`.
+    pub(crate) fn into_failure(self, name: &str) -> Failure {
+        if let Some(error) = self.error {
+            return error.into_failure(&format!("{name} has exited"));
+        }
+        let mut message = match self.code {
+            Some(code) => format!("{name} has exited with {code}"),
+            None => format!("{name} was killed by a signal"),
+        };
+        if !self.stderr.is_empty() {
+            message = format!("{message}: {}", self.stderr.trim());
+        }
+        let next = "check that host's system log, then try again";
+        Failure::new(Exit::Unknown, message, next)
+    }
+}
+
 /// A running contender.
 pub(crate) struct Contender {
     process: Child,
     incarnation: u32,
+    stdout_reader: Option<JoinHandle<Option<FailureDocument>>>,
+    stderr_reader: Option<JoinHandle<String>>,
 }
 
 impl Contender {
-    pub(super) fn start(
+    pub(crate) fn start(
         config: &ContenderConfig<'_>,
         incarnation: u32,
         inbox: &SyncSender<ContestMessage>,
@@ -64,30 +101,43 @@ impl Contender {
             .env("QCTL_INITIATOR", config.initiator)
             .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
-            .stdout(Stdio::piped());
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         if let Some(directory) = config.host_files {
             command.arg("--host-files").arg(directory);
         }
-        command.stderr(if config.trace {
-            Stdio::piped()
-        } else {
-            Stdio::null()
-        });
+        if let Some(file) = config.chap_file {
+            command.env("QCTL_CHAP_FILE", file);
+        }
         die_with_parent(&mut command);
         let mut process = command.spawn()?;
-        if let Some(stderr) = process.stderr.take() {
-            let inbox = inbox.clone();
-            std::thread::spawn(move || forward_commands(node, stderr, &inbox));
-        }
+        let stderr_reader = process.stderr.take().map(|stderr| {
+            let (inbox, trace) = (inbox.clone(), config.trace);
+            std::thread::spawn(move || {
+                let mut text = String::new();
+                if trace {
+                    forward_commands(node, stderr, &inbox);
+                } else {
+                    each_line(stderr, |line| {
+                        keep_diagnostics(&mut text, line);
+                        true
+                    });
+                }
+                text
+            })
+        });
         let stdout = process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let inbox = inbox.clone();
-        std::thread::spawn(move || {
-            forward_events(stdout, &inbox);
+        let stdout_reader = std::thread::spawn(move || {
+            let error = forward_events(stdout, &inbox);
             let _contest_is_over = inbox.send(ContestMessage::Exited(incarnation));
+            error
         });
         Ok(Self {
             process,
             incarnation,
+            stdout_reader: Some(stdout_reader),
+            stderr_reader,
         })
     }
 
@@ -111,6 +161,18 @@ impl Contender {
     pub(crate) fn wait(&mut self) -> Option<i32> {
         self.process.wait().ok()?.code()
     }
+
+    /// Collects a process whose exit has been reported to the inbox.
+    pub(crate) fn into_ending(mut self) -> Ending {
+        let (stdout, stderr) = (self.stdout_reader.take(), self.stderr_reader.take());
+        Ending {
+            code: self.wait(),
+            error: stdout.and_then(|reader| reader.join().ok()?),
+            stderr: stderr
+                .and_then(|reader| reader.join().ok())
+                .unwrap_or_default(),
+        }
+    }
 }
 
 /// Kills the process, so that no contender outlives the demo or benchmark.
@@ -121,14 +183,27 @@ impl Drop for Contender {
     }
 }
 
-fn forward_events(stdout: impl Read, inbox: &SyncSender<ContestMessage>) {
-    each_line(stdout, |line| {
-        // Ignore error documents. They are not events, and the exit code reports the same failure.
-        match serde_json::from_str::<Record>(line) {
-            Ok(record) => inbox.send(ContestMessage::Event(Box::new(record))).is_ok(),
-            Err(_) => true,
+/// Forwards the events, and returns the error that follows them, if any.
+fn forward_events(
+    stdout: impl Read,
+    inbox: &SyncSender<ContestMessage>,
+) -> Option<FailureDocument> {
+    let mut rest = String::new();
+    each_line(stdout, |line| match serde_json::from_str::<Record>(line) {
+        Ok(record) => inbox.send(ContestMessage::Event(Box::new(record))).is_ok(),
+        Err(_) => {
+            keep_diagnostics(&mut rest, line);
+            true
         }
     });
+    let document: serde_json::Value = serde_json::from_str(&rest).ok()?;
+    FailureDocument::deserialize(document.get("error")?).ok()
+}
+
+fn keep_diagnostics(text: &mut String, line: &str) {
+    if text.len() < DIAGNOSTICS_MAX {
+        text.push_str(line);
+    }
 }
 
 /// Forwards a message for each command in the `--trace` output.
@@ -143,13 +218,14 @@ fn forward_commands(node: u8, stderr: impl Read, inbox: &SyncSender<ContestMessa
     });
 }
 
-fn each_line(stream: impl Read, mut with: impl FnMut(&str) -> bool) {
+/// Passes each line to `with`, until that returns false or the stream ends.
+pub(crate) fn each_line(stream: impl Read, mut with: impl FnMut(&str) -> bool) {
     let mut lines = BufReader::new(stream);
     loop {
-        let mut line = String::new();
-        match lines.by_ref().take(LINE_MAX).read_line(&mut line) {
+        let mut line = Vec::new();
+        match lines.by_ref().take(LINE_MAX).read_until(b'\n', &mut line) {
             Ok(0) | Err(_) => return,
-            Ok(_) if !with(&line) => return,
+            Ok(_) if !with(&String::from_utf8_lossy(&line)) => return,
             Ok(_) => {}
         }
     }

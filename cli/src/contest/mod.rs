@@ -25,9 +25,12 @@ pub(crate) mod served;
 pub(crate) mod temp_dir;
 
 use crate::arbitrate::record::Record;
+use crate::common::interrupt::signals_with_hangup;
 use contender::{Contender, ContenderConfig};
 use nix::sys::signal::{SigSet, Signal};
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
@@ -55,30 +58,66 @@ pub(crate) enum SentCommandKind {
     Other,
 }
 
+/// Whether the operator has interrupted the contest, for code that does not read the inbox.
+#[derive(Clone, Default)]
+pub(crate) struct InterruptFlag(Arc<AtomicBool>);
+
+impl InterruptFlag {
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.load(Ordering::SeqCst)
+    }
+}
+
 /// The shared inbox for messages from all contenders.
 pub(crate) struct Contest {
     inbox: Receiver<ContestMessage>,
     inbox_tx: SyncSender<ContestMessage>,
     incarnations: u32,
+    interrupt: InterruptFlag,
 }
 
 impl Contest {
     /// Creates the contest. From then on, Ctrl-C arrives as a message instead of terminating the
     /// process. Must be called before any other thread starts.
     pub(crate) fn new() -> Self {
+        Self::catching(SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]))
+    }
+
+    /// Like [`Self::new`], but the loss of the terminal also counts as an interrupt.
+    pub(crate) fn with_hangup() -> Self {
+        Self::catching(signals_with_hangup())
+    }
+
+    fn catching(signals: SigSet) -> Self {
+        let interrupt = InterruptFlag::default();
         let (inbox_tx, incoming) = sync_channel(INBOX_CAPACITY);
-        catch_interrupts(inbox_tx.clone());
+        catch_interrupts(signals, interrupt.clone(), inbox_tx.clone());
         Self {
             inbox: incoming,
             inbox_tx,
             incarnations: 0,
+            interrupt,
         }
     }
 
     /// Starts a contender.
     pub(crate) fn start(&mut self, config: &ContenderConfig<'_>) -> io::Result<Contender> {
+        Contender::start(config, self.next_incarnation(), &self.inbox_tx)
+    }
+
+    /// Returns the number for a new contender process.
+    pub(crate) const fn next_incarnation(&mut self) -> u32 {
         self.incarnations += 1;
-        Contender::start(config, self.incarnations, &self.inbox_tx)
+        self.incarnations
+    }
+
+    /// Returns a sender to the inbox.
+    pub(crate) fn sender(&self) -> SyncSender<ContestMessage> {
+        self.inbox_tx.clone()
+    }
+
+    pub(crate) fn interrupt_flag(&self) -> InterruptFlag {
+        self.interrupt.clone()
     }
 
     /// Receives the next message, or returns `None` on timeout.
@@ -91,13 +130,11 @@ impl Contest {
     }
 }
 
-fn catch_interrupts(incoming: SyncSender<ContestMessage>) {
-    let mut signals = SigSet::empty();
-    signals.add(Signal::SIGINT);
-    signals.add(Signal::SIGTERM);
+fn catch_interrupts(signals: SigSet, flag: InterruptFlag, incoming: SyncSender<ContestMessage>) {
     if signals.thread_block().is_ok() {
         std::thread::spawn(move || {
             while signals.wait().is_ok() {
+                flag.0.store(true, Ordering::SeqCst);
                 let _contest_is_over = incoming.send(ContestMessage::Interrupted);
             }
         });

@@ -138,6 +138,7 @@ impl<'a> Harness<'a> {
             node,
             disk: self.target.url(),
             initiator: &initiator,
+            chap_file: None,
             profile: self.profile.name(),
             mode: "pr",
             cluster: CLUSTER,

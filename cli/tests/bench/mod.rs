@@ -1,6 +1,10 @@
 //! End-to-end tests of `qctl bench`: the output matches its schema, the HTML page is
 //! self-contained, and real disks are protected.
 
+mod failures;
+mod two_hosts;
+mod world;
+
 use crate::folder::Folder;
 use serde_json::Value;
 use std::process::{Command, Output};

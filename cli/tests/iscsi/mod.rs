@@ -15,4 +15,4 @@ mod quirks;
 mod recovery;
 mod serving;
 mod verbs;
-mod world;
+pub(crate) mod world;
