@@ -1,21 +1,17 @@
 //! Refuses a new quorum disk that fails the library's admission test, before anything is written.
 //! `disk check` reports the results of the same test.
 
-use super::temporary_key;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output;
 use crate::common::words::quoted;
 use quorum::lun::Lun;
+pub(crate) use quorum_arbiter::internal::admission::Depth;
+use quorum_arbiter::internal::admission::{Refusal, TIMEOUT, admit};
 use quorum_core::arbitration::Mode;
 use scsi::disk::Disk;
-use scsi::internal::admission::{Defect, arbitration_type, declared_defects, test_paths};
-use scsi::internal::{read_capabilities, read_state, unopened_paths};
+use scsi::internal::admission::Defect;
 use scsi::reservation::{Answer, Verb};
 use std::io;
-use std::time::Duration;
-
-/// Timeout for each command.
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a command requires of a quorum disk.
 #[derive(Clone, Copy, Debug)]
@@ -23,15 +19,6 @@ pub(crate) struct Requirements {
     pub(crate) mode: Mode,
     pub(crate) accept_no_aptpl: bool,
     pub(crate) holds_log: bool,
-}
-
-/// How far the test goes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Depth {
-    /// Only reads what the disk reports, as for a dry run.
-    ReadOnly,
-    /// Also registers a temporary key on every path.
-    RegisterKey,
 }
 
 /// A disk that has passed the test.
@@ -59,31 +46,14 @@ impl Requirements {
 
     /// Returns whether the disk lacks APTPL.
     fn test_reservations(self, disk: &mut Disk, depth: Depth) -> Result<bool, Failure> {
-        let Disk { name, paths, .. } = disk;
-        let can = read_capabilities(paths, TIMEOUT);
-        let can = can.map_err(|answer| read_error(name, &Verb::ReadCapabilities, &answer))?;
-        let mut defects = declared_defects(&can, arbitration_type(&can, paths.len()));
-        self.refuse_defects(name, &defects)?;
-        if depth == Depth::RegisterKey {
-            let state = read_state(paths, TIMEOUT);
-            let state = state.map_err(|answer| read_error(name, &Verb::ReadState, &answer))?;
-            let found = test_paths(paths, &can, temporary_key::unused_key(&state), TIMEOUT);
-            defects.extend(found.defects);
-            self.refuse_defects(name, &defects)?;
-            for path in found.untested {
-                output::print_warning(&format!("{name}: {path}"));
-            }
-            for remark in unopened_paths(disk) {
-                output::print_warning(&format!("{}: {remark}", disk.name));
-            }
+        let passed = admit(disk, self.accept_no_aptpl, depth).map_err(|why| match why {
+            Refusal::Defect(defect) => refusal(&disk.name, &defect),
+            Refusal::Unreadable(verb, answer) => read_error(&disk.name, &verb, &answer),
+        })?;
+        for warning in passed.warnings {
+            output::print_warning(&format!("{}: {warning}", disk.name));
         }
-        Ok(defects.contains(&Defect::NoAptpl))
-    }
-
-    fn refuse_defects(self, disk: &str, defects: &[Defect]) -> Result<(), Failure> {
-        let is_accepted = |defect: &Defect| *defect == Defect::NoAptpl && self.accept_no_aptpl;
-        let refused = defects.iter().find(|defect| !is_accepted(defect));
-        refused.map_or(Ok(()), |defect| Err(refusal(disk, defect)))
+        Ok(passed.lacks_aptpl)
     }
 }
 

@@ -4,11 +4,9 @@
 //! These keys are recognisable by their upper 32 bits. If a command is killed,
 //! `disk check --cleanup` can therefore find and remove its keys.
 
-use crate::common::clock;
+use quorum_arbiter::internal::admission::{TEMPORARY_KEY_PREFIX, unused_key_with_prefix};
 use scsi::reservation::{Key, PersistentState, RegisterOptions, Verb};
 
-/// "QCHE": the key of a running command.
-const TEMPORARY_KEY_PREFIX: u32 = 0x5143_4845;
 /// "QCMK": a marker key, left on the disk to test whether it survives a power cycle.
 const POWER_CYCLE_MARK_PREFIX: u32 = 0x5143_4d4b;
 
@@ -30,20 +28,6 @@ pub(crate) fn is_temporary(key: Key) -> bool {
 /// Returns whether `key` is a marker key for the power-cycle test.
 pub(super) fn is_marker_key(key: Key) -> bool {
     key.get() >> 32 == u64::from(POWER_CYCLE_MARK_PREFIX)
-}
-
-fn unused_key_with_prefix(kind: u32, state: &PersistentState) -> Key {
-    // Seed from the boot clock's microseconds so that runs differ, and increment until the key is
-    // free.
-    let seed = u32::try_from(clock::since_boot().as_micros() & 0xffff_ffff).unwrap_or_default();
-    let mut serial = seed.max(1);
-    loop {
-        let value = u64::from(kind) << 32 | u64::from(serial);
-        match Key::new(value) {
-            Some(key) if !state.has_key(key) => return key,
-            Some(_) | None => serial = serial.wrapping_add(1),
-        }
-    }
 }
 
 /// Builds a REGISTER with no option other than APTPL.

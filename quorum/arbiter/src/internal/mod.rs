@@ -1,6 +1,7 @@
 //! Helpers for this project's drivers, most of which keep a process working on a host that is short
 //! of memory, descriptors or threads. Not part of the supported API.
 
+pub mod admission;
 pub mod children;
 pub mod descriptors;
 pub mod files;
