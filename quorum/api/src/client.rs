@@ -19,9 +19,9 @@ pub use crate::admin::{AdminClient, AdminError, Problem};
 pub use crate::published::Notice;
 pub use crate::{documents, requests};
 
-use crate::documents::Seen;
 use crate::published::{self, Assigned};
-use crate::requests::{GetConfig, WatchConfig};
+use crate::requests::GetConfig;
+use crate::watch::WatchedValues;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::views::check_name;
@@ -34,9 +34,6 @@ use std::time::Duration;
 
 /// Timeout for a request. The service answers from its local replica of the database.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Interval between attempts to reconnect to a restarting service.
-const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Interval at which a program polls the node's published files while it waits for notice that its
 /// group is about to stop.
@@ -209,25 +206,14 @@ impl App {
         application: &str,
         mut each: impl FnMut(&Settings) -> bool,
     ) -> Result<(), AdminError> {
-        let mut watch = WatchConfig {
-            below: format!("apps/{application}"),
-            after: None,
-        };
-        let mut values = Settings::new();
+        let below = format!("apps/{application}");
+        let mut watch = WatchedValues::new(self.client.clone(), below.clone());
         loop {
-            match self.client.follow(&watch) {
-                Ok(changes) => {
-                    for seen in changes.map_while(Result::ok) {
-                        watch.after = Some(apply_watch_line(&mut values, seen));
-                        if !each(&with_relative_keys(&watch.below, &values)) {
-                            return Ok(());
-                        }
-                    }
-                }
-                Err(AdminError::NotRunning(_) | AdminError::Broken(_)) => {}
-                Err(why) => return Err(why),
+            if let Some(values) = watch.advance()?
+                && !each(&with_relative_keys(&below, values))
+            {
+                return Ok(());
             }
-            sleep(RECONNECT_INTERVAL);
         }
     }
 
@@ -240,20 +226,6 @@ impl App {
 
 fn read_assignment(rights: &Path, group: &str) -> Option<Assigned> {
     serde_json::from_slice(&fs::read(rights.join(group)).ok()?).ok()
-}
-
-/// Applies one update from a watch stream to `values`, and returns the update's log position.
-fn apply_watch_line(values: &mut Settings, seen: Seen) -> String {
-    let is_deleted = |key: &str| {
-        let mut rests = seen
-            .deleted
-            .iter()
-            .filter_map(|above| key.strip_prefix(above.as_str()));
-        rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    values.retain(|key, _| !seen.anew && !is_deleted(key));
-    values.extend(seen.set);
-    seen.position
 }
 
 fn with_relative_keys(above: &str, values: &Settings) -> Settings {

@@ -13,3 +13,4 @@ pub mod extensible;
 pub mod prometheus;
 pub mod published;
 pub mod requests;
+pub mod watch;
