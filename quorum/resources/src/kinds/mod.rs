@@ -22,6 +22,7 @@
 //! * after `silence`, no client can reach the resource on this node;
 //! * after `clear`, nothing of the resource is left on this node, or the error names what is.
 
+pub mod custom;
 mod data_disks;
 pub mod filesystem;
 mod host_facts;

@@ -2,10 +2,13 @@
 
 use super::host_facts::{HostFacts, Prerequisite, PrerequisiteDirs, RestoreStage, ShutdownStage};
 use super::standby::{gate::GatedResource, is_replicated};
-use super::{Kind, Outcome, Place, Trouble, address, filesystem, ocf, probe, program, unit};
+use super::{
+    Kind, Outcome, Place, Trouble, address, custom, filesystem, ocf, probe, program, unit,
+};
 use quorum_core::kinds::{self as facts, TypeFacts};
 use quorum_core::resource::internal::VOLUME_GROUP;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// A resource type.
 #[derive(Clone, Copy, Debug)]
@@ -433,7 +436,17 @@ static KINDS: [ResourceTypeInfo; facts::ALL.len()] = [
     },
 ];
 
-/// Returns all resource types.
+/// The entry for all types of an embedding program. It has the facts of an unknown type.
+static CUSTOM: LazyLock<ResourceTypeInfo> = LazyLock::new(|| ResourceTypeInfo {
+    name: custom::FAMILY,
+    facts: TypeFacts::of(custom::FAMILY),
+    host: HostFacts::of(custom::FAMILY),
+    what: "a type of a program that embeds a node, such as custom:shard, with its own parameters",
+    parameters: &[],
+    new: Some(custom::new),
+});
+
+/// Returns all built-in resource types.
 #[must_use]
 pub fn kinds() -> &'static [ResourceTypeInfo] {
     &KINDS
@@ -445,7 +458,10 @@ pub fn kinds() -> &'static [ResourceTypeInfo] {
 /// Fails if this version does not know the type.
 pub fn look_up_type(kind: &str) -> Result<&'static ResourceTypeInfo, Trouble> {
     let family = kind.split(':').next().unwrap_or_default();
-    let found = KINDS.iter().find(|about| about.name == family);
+    let found = KINDS
+        .iter()
+        .chain([&*CUSTOM])
+        .find(|about| about.name == family);
     found.ok_or_else(|| {
         let names: Vec<&str> = KINDS.iter().map(|about| about.name).collect();
         let names = names.join(", ");
@@ -476,7 +492,8 @@ pub fn open(place: Place) -> Result<Box<dyn Kind>, Trouble> {
 /// # Errors
 /// Returns what is wrong with the parameters.
 pub fn check(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
-    if look_up_type(kind)?.facts.is_command() {
+    let about = look_up_type(kind)?;
+    if about.facts.is_command() {
         notifies(parameters)?;
         crate::launch::Launch::of(parameters).validate()?;
         return argv(parameters).map(drop);
@@ -486,6 +503,9 @@ pub fn check(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
         parameters: parameters.clone(),
         ..Place::default()
     };
+    if about.name == custom::FAMILY {
+        return custom::check(place);
+    }
     open(place)?;
     if TypeFacts::of(kind).is_guest() {
         super::vm::check(parameters)?;

@@ -1,0 +1,77 @@
+//! The resource types that are linked into a program which embeds a node.
+//!
+//! The database stores such a type as `custom:NAME`. The core has no entry for it, so every version
+//! treats it as a plain service. A node whose program lacks the type reports a missing
+//! prerequisite, which keeps the group away.
+
+use super::{Kind, Outcome, Place, Trouble};
+use quorum_core::views::check_name;
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+/// The part of a stored type's name before the colon.
+pub(super) const FAMILY: &str = "custom";
+
+/// Validates a resource's parameters, and creates it without touching the host.
+pub type Constructor = Box<dyn Fn(Place) -> Result<Box<dyn Kind>, Trouble> + Send + Sync>;
+
+static TYPES: OnceLock<BTreeMap<String, Constructor>> = OnceLock::new();
+
+/// Makes these types known to this process. Only the first call has an effect.
+pub fn install(types: BTreeMap<String, Constructor>) {
+    TYPES.get_or_init(|| types);
+}
+
+/// Returns the name under which the database stores a type.
+#[must_use]
+pub fn stored_name(name: &str) -> String {
+    format!("{FAMILY}:{name}")
+}
+
+/// Validates the parameters. A program that lacks the type accepts all of them.
+pub(super) fn check(place: Place) -> Outcome {
+    constructor(&place.kind)?.map_or(Ok(()), |new| new(place).map(drop))
+}
+
+pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+    let resource = match constructor(&place.kind)? {
+        Some(new) => new(place),
+        None => Err(Trouble(format!(
+            "the node's program lacks the resource type {}",
+            place.kind
+        ))),
+    };
+    Ok(resource.unwrap_or_else(|why| Box::new(Unavailable(why))))
+}
+
+fn constructor(kind: &str) -> Result<Option<&'static Constructor>, Trouble> {
+    let (_, name) = kind.split_once(':').unwrap_or_default();
+    check_name(name).map_err(|why| Trouble(format!("the NAME in {FAMILY}:NAME {why}")))?;
+    Ok(TYPES.get().and_then(|types| types.get(name)))
+}
+
+/// A resource that this program cannot create. A group can arrive before the node has reported
+/// that. It moves on only if cleaning up succeeds, which an error from [`new`] would prevent.
+struct Unavailable(Trouble);
+
+impl Kind for Unavailable {
+    fn fits(&mut self) -> Outcome {
+        Err(self.0.clone())
+    }
+
+    fn start(&mut self, _: &mut dyn FnMut(&str)) -> Outcome {
+        self.fits()
+    }
+
+    fn check(&mut self, _: bool) -> Outcome {
+        self.fits()
+    }
+
+    fn cannot_run_here(&self) -> bool {
+        true
+    }
+
+    fn stop(&mut self, _: &mut dyn FnMut(&str)) -> Outcome {
+        Ok(())
+    }
+}
