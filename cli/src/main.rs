@@ -70,7 +70,7 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     let arguments = pacemaker::expand_agent_link(std::env::args_os().collect());
     if let Some(role) = keeper::Role::from_arguments(&arguments) {
-        return Output::new(false, output::Colour::Auto).end(role.run());
+        return Output::new(false, output::Colour::Auto).end(keeper::run(role));
     }
     // Agents and tools are child processes, whose status an inherited SIG_IGN would discard.
     let _cannot_fail = quorum::keeper::default_sigchld();

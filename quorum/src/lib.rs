@@ -168,6 +168,20 @@ pub mod monitor {
     crate::compat::aliases!(monitor);
 }
 
+#[cfg(feature = "cluster")]
+pub use node::Node;
+
+/// A whole cluster node in your own binary, with your own resource types and without `qctl`.
+///
+/// Begin with [`Program`](node::Program). [`quorum_service::embedded`] explains the design.
+#[cfg(feature = "cluster")]
+pub mod node {
+    pub use quorum_api::documents::Node as Member;
+    pub use quorum_resources::kinds::{Kind, Outcome, Place, Trouble};
+    pub use quorum_service::embedded::{Builder, Error, ErrorKind, Node, Profile, Program, Watch};
+    pub use quorum_service::membership::founding::LocalNode;
+}
+
 /// The parts of the cluster service around its decision logic: authentication, communication
 /// between nodes, storage and request handling.
 #[cfg(feature = "client")]

@@ -119,7 +119,7 @@ impl Command {
             Self::Bench(args) => args.run(context),
             Self::Target(args) => args.run(context),
             Self::Sim(args) => args.run(context),
-            Self::Hidden(role) => role.run(),
+            Self::Hidden(role) => keeper::run(role),
             Self::Version(args) => args.run(context),
             Self::Schema(args) => args.run(context),
             Self::Completions(args) => args.run(context),

@@ -1,9 +1,6 @@
 //! Programs create and join a cluster through the library, and `qctl` operates it.
 
-#[path = "../../../quorum/examples/cluster_node.rs"]
-#[expect(dead_code, reason = "its `main` runs only in the example itself")]
-mod example;
-
+use crate::service_in_process;
 use crate::world::{World, until};
 use nix::unistd::{User, geteuid};
 use quorum::service::founding::{
@@ -20,13 +17,13 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// The environment variable with the example program's arguments. This test binary re-executes
-/// itself as the example, because Cargo builds no examples for a single test.
+/// itself as that program.
 const EXAMPLE_ARGUMENTS_ENV: &str = "QCTL_TEST_EXAMPLE";
 
 #[test]
 fn the_example_founds_a_cluster_joins_it_and_takes_over() {
     if let Ok(arguments) = std::env::var(EXAMPLE_ARGUMENTS_ENV) {
-        example::run(&arguments.lines().collect::<Vec<_>>()).unwrap();
+        service_in_process::run(&arguments.lines().collect::<Vec<_>>()).unwrap();
         return;
     }
     let world = World::new();

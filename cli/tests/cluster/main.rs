@@ -24,6 +24,7 @@ mod curl;
 mod data_disks;
 mod destroying;
 mod disk_sets;
+mod embedded;
 mod episodes;
 mod external_work;
 mod failing;
@@ -63,6 +64,7 @@ mod rolling;
 #[path = "../common/schema.rs"]
 mod schema;
 mod secrets;
+mod service_in_process;
 #[path = "../common/shortage.rs"]
 mod shortage;
 mod sick_host;

@@ -7,6 +7,7 @@
 pub mod base;
 mod compat;
 pub mod disks;
+pub mod embedded;
 pub(crate) mod groups;
 pub(crate) mod history;
 pub mod http;
@@ -15,6 +16,7 @@ pub(crate) mod power;
 mod probes;
 pub(crate) mod queries;
 pub mod requests;
+pub mod roles;
 pub mod roll;
 pub mod runtime;
 pub(crate) mod secrets;

@@ -113,10 +113,7 @@ pub(super) fn write_log(
     let whole = Lun::on_disk(&mut disk, COMMAND_TIMEOUT).map_err(unusable_disk_error)?;
     let unit = whole.unfenced();
     if overwrite == Overwrite::Nothing {
-        let found = signs_of_use(&mut disk, &unit).map_err(unusable_disk_error)?;
-        if !found.is_empty() {
-            return Err(DiskError::InUse(found));
-        }
+        refuse_used_disk(&mut disk, &unit)?;
     }
     let (id, size) = (u128::from_be_bytes(label.id.0), unit.region_bytes());
     let log_bytes = match overwrite {
@@ -166,6 +163,21 @@ pub(super) fn write_log(
         disk: disk.name,
         bytes,
     })
+}
+
+/// Applies the checks of [`Overwrite::Nothing`] without writing.
+pub(crate) fn ensure_blank(mut disk: Disk) -> Result<(), DiskError> {
+    let whole = Lun::on_disk(&mut disk, COMMAND_TIMEOUT).map_err(unusable_disk_error)?;
+    refuse_used_disk(&mut disk, &whole.unfenced())
+}
+
+fn refuse_used_disk(disk: &mut Disk, unit: &dyn Storage) -> Result<(), DiskError> {
+    let found = signs_of_use(disk, unit).map_err(unusable_disk_error)?;
+    if found.is_empty() {
+        Ok(())
+    } else {
+        Err(DiskError::InUse(found))
+    }
 }
 
 fn unusable_disk_error(why: impl Display) -> DiskError {

@@ -29,6 +29,7 @@ mod join;
 mod recover;
 
 pub use create::Founding;
+pub(crate) use disk::ensure_blank;
 pub use disk::{DiskError, LogLabel, LogOnDisk, Overwrite, prepare_disk};
 pub use join::{join, request_admission};
 pub use recover::Recovery;
