@@ -3,12 +3,12 @@
 use super::node::ContenderOptions;
 use super::test_disk::CLUSTER;
 use crate::common::exit::{Exit, Failure};
-use crate::common::named::ProfileArg;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::check::keys;
 use crate::disk::session::Session;
 use crate::disk::temporary_key::is_temporary;
 use quorum_core::arbitration::{ClusterTag, KeyParts};
+use quorum_core::times::Profile;
 use scsi::reservation::{Key, ResetScope, Verb};
 
 /// After a lost connection, the other host can change the keys between a read and their removal.
@@ -33,11 +33,11 @@ impl Leftovers {
         if options.scsi2 {
             return Ok(Self::Spc2Reservation);
         }
-        let profile: ProfileArg = options.profile.parse().map_err(|_| {
+        let profile = Profile::from_name(&options.profile).ok_or_else(|| {
             let message = format!("unknown profile {}", options.profile);
             Failure::usage(message, super::remote::SAME_VERSION)
         })?;
-        let times = profile.0.times(options.mode());
+        let times = profile.times(options.mode());
         Ok(Self::Keys(ClusterTag::new(CLUSTER, &times)))
     }
 
