@@ -19,7 +19,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The held lock, released on drop.
 #[derive(Debug)]
-pub(super) struct NexusLock {
+pub(crate) struct NexusLock {
     _locked: File,
 }
 
