@@ -51,6 +51,7 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
 use quorum_arbiter::host::realtime::make_thread_preferred;
+use quorum_core::database::{Effect, Key};
 use quorum_core::ids::Position;
 use quorum_core::internal::outputs::NodeOutput;
 use quorum_core::level::Level;
@@ -451,12 +452,15 @@ impl Service {
             }
             return;
         }
-        let mut concerns_cluster = false;
+        let (mut concerns_cluster, mut only_application_keys) = (false, true);
         match replica.records_after(self.stored.position) {
             Some(records) => {
                 for record in records {
                     self.stored.writer.follow(record, replica.database());
                     concerns_cluster |= record.transaction().concerns_cluster();
+                    let effects = record.transaction().effects();
+                    only_application_keys &=
+                        !effects.is_empty() && effects.iter().all(changes_application_key);
                     history::events::log_outages(&self.cx, record.transaction());
                     self.alarms
                         .on_transaction(&self.cx, &self.alerts, record.transaction());
@@ -466,9 +470,10 @@ impl Service {
             }
             None => {
                 self.stored.writer.replace(replica.database());
-                concerns_cluster = true;
+                (concerns_cluster, only_application_keys) = (true, false);
             }
         }
+        self.routine.on_change(now(), only_application_keys);
         if !concerns_cluster {
             self.stored.position = position;
             return;
@@ -486,6 +491,11 @@ impl Service {
         self.resources.update_adoption(&self.cx);
         self.links.update_peers(&self.cx);
     }
+}
+
+fn changes_application_key(effect: &Effect) -> bool {
+    let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
+    Key::is_application_change(key.as_str())
 }
 
 /// Maximum number of events to handle before sending or writing anything. A full batch delays
