@@ -77,9 +77,31 @@ def takeover(output: str) -> str:
 RATE = r"\n  (\S.*?) +(\d+) a second +p50 ([\d.]+) ms.*"
 
 
+def file_system(output: str) -> str:
+    """Fails for a run in memory, whose changes were not durable."""
+    return find(r"^the files are on (\S+)", output)[1]
+
+
 def changes(output: str) -> str:
+    rows = []
+    for found in re.findall(r"(\d+ client.*)" + RATE * 3, output):
+        load, _, ours, our_ms, _, theirs, their_ms, _, at_once, at_once_ms = found
+        row = [load, f"{number(theirs)} ({number(their_ms, 'ms')})"]
+        for rate, ms in (ours, our_ms), (at_once, at_once_ms):
+            row += [f"{number(rate)} ({number(ms, 'ms')})", f"{int(rate) / int(theirs):.1f}"]
+        rows.append(row)
+    etcd = "etcd " + find(r"^etcd has version (\S+)", output)[1]
+    head = ["changes/s (latency)", etcd, "qctl", "ratio", "qctl with `at_once`", "ratio"]
+    _, flushes, flush_ms = find("^bare writes.*" + RATE, output).groups()
+    return (
+        f"{table(head, rows)}\n\nAll files are on {file_system(output)}, where one thread writes"
+        f" and flushes 4 KiB {number(flushes)} times a second ({number(flush_ms, 'ms')})."
+    )
+
+
+def three_disks(output: str) -> str:
     one, _, _, other, _, _ = find(RATE * 2, output).groups()
-    head = ["load", f"{one}, changes/s", f"{other}, changes/s", "ratio"]
+    head = [f"load, on {file_system(output)}", f"{one}, changes/s", f"{other}, changes/s", "ratio"]
     rows = []
     for found in re.findall(r"(\d+ client.*)" + RATE * 2, output):
         load, _, ours, our_ms, _, theirs, their_ms = found
@@ -103,7 +125,7 @@ def change_cost(output: str) -> str:
     for label, names in threads.items():
         line = find(rf"^    (?:{names}) +([\d.]+) µs", output).re
         rows.append([label, number(sum(map(float, line.findall(output))), "µs")])
-    return table(["part", "CPU time for one change"], rows)
+    return table(["part", f"CPU time for one change, on {file_system(output)}"], rows)
 
 
 POWER_LOSS = "a machine that runs the service loses its power"
@@ -138,19 +160,27 @@ def pacemaker(output: str) -> str:
     return table(["median (range)", "qctl", peer, "ratio"], rows)
 
 
-def headline(pacemaker_output: str, changes_output: str) -> str:
+def headline(output: str) -> str:
     def medians_ms(name: str) -> list[float]:
-        return [float(cell.split()[0]) for cell in pacemaker_row(pacemaker_output, name)[:2]]
+        return [float(cell.split()[0]) for cell in pacemaker_row(output, name)[:2]]
 
     loss = [f"{ms / 1000:.1f} s" for ms in medians_ms(POWER_LOSS)]
     move = [number(ms, "ms") for ms in medians_ms(PLANNED_MOVE)]
-    _, ours, _, _, theirs, _ = find("^16 clients" + RATE * 2, changes_output).groups()
     rows = [
         ["a machine loses power, until its service runs again", loss[0], f"Pacemaker: {loss[1]}"],
         ["downtime of a planned move", move[0], f"Pacemaker: {move[1]}"],
-        ["durable changes a second, 16 clients", number(ours), f"etcd: {number(theirs)}"],
     ]
-    return table(["median, on three nodes", "qctl", "in the same run"], rows)
+    return table(["median, on three nodes, files in memory", "qctl", "in the same run"], rows)
+
+
+def changes_headline(output: str) -> str:
+    _, flushes, _ = find("^bare writes.*" + RATE, output).groups()
+    rows = []
+    for load, bare in ("1 client", flushes), ("16 clients", None):
+        _, ours, _, _, theirs, _ = find(f"^{load}" + RATE * 2, output).groups()
+        rows.append([load, number(ours), number(theirs), number(bare)])
+    what = f"durable changes a second, on {file_system(output)}"
+    return table([what, "qctl, one quorum disk", "etcd, three logs", "bare flushes"], rows)
 
 
 def nodes(output: str) -> str:

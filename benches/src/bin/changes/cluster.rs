@@ -47,11 +47,20 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Connects a client to the first node.
+    /// Connects a client whose changes are complete when all nodes have applied them.
     pub(crate) fn client(&self) -> io::Result<Client> {
+        self.connect(|entries| request_body(entries, ""))
+    }
+
+    /// Connects a client whose changes are complete when they are durable.
+    pub(crate) fn at_once_client(&self) -> io::Result<Client> {
+        self.connect(|entries| request_body(entries, r#""at_once":true,"#))
+    }
+
+    /// Connects to the first node, which is the owner.
+    fn connect(&self, body: fn(&[(String, String)]) -> String) -> io::Result<Client> {
         let socket = self.dir.join(NODES[0]).join("run/qctl.sock");
-        let stream = UnixStream::connect(socket)?;
-        Ok(Client::new(stream, "/config", request_body))
+        Ok(Client::new(UnixStream::connect(socket)?, "/config", body))
     }
 
     /// Starts a target that serves the disk, and returns the disk's URL.
@@ -150,10 +159,10 @@ impl Drop for Cluster {
     }
 }
 
-fn request_body(entries: &[(String, String)]) -> String {
+fn request_body(entries: &[(String, String)], terms: &str) -> String {
     let entries = entries.iter();
     let entries: Vec<String> = entries
         .map(|(key, value)| format!("\"apps/bench/{key}\":\"{value}\""))
         .collect();
-    format!("{{\"entries\":{{{}}}}}", entries.join(","))
+    format!("{{{terms}\"entries\":{{{}}}}}", entries.join(","))
 }

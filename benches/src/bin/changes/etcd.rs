@@ -2,7 +2,7 @@
 
 use super::client::Client;
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -66,9 +66,34 @@ impl Etcd {
         Ok(Some(etcd))
     }
 
-    /// Connects a client to the first server.
+    pub(crate) fn version(&self) -> io::Result<String> {
+        let (_, status) = self.leader()?;
+        Ok(field(&status, "version").unwrap_or("unknown").to_owned())
+    }
+
+    /// Returns the leader's client port and status document.
+    fn leader(&self) -> io::Result<(u16, String)> {
+        for port in (CLIENT_PORT + 1..).take(self.servers.len()) {
+            let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+            stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+            stream.write_all(
+                b"POST /v3/maintenance/status HTTP/1.0\r\ncontent-length: 2\r\n\r\n{}",
+            )?;
+            let status = io::read_to_string(stream)?;
+            let leader = field(&status, "leader");
+            if leader.is_some() && leader == field(&status, "member_id") {
+                return Ok((port, status));
+            }
+        }
+        Err(io::Error::other(
+            "etcd has no leader; measure on a quieter machine",
+        ))
+    }
+
+    /// Connects a client to the leader. A follower would add a hop that the owner's clients lack.
     pub(crate) fn client(&self) -> io::Result<Client> {
-        let stream = TcpStream::connect(("127.0.0.1", CLIENT_PORT + 1))?;
+        let (port, _) = self.leader()?;
+        let stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;
         Ok(Client::new(stream, "/v3/kv/txn", request_body))
     }
@@ -83,6 +108,12 @@ impl Drop for Etcd {
         }
         drop(fs::remove_dir_all(&self.data_dir));
     }
+}
+
+/// Returns the value of a string field in compact JSON.
+fn field<'a>(json: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = json.split_once(&format!("\"{name}\":\""))?;
+    rest.split('"').next()
 }
 
 fn request_body(entries: &[(String, String)]) -> String {

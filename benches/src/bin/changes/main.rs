@@ -6,13 +6,14 @@
 //! disk. Clients set keys through the Unix socket of one service. A client sends its next change
 //! once the previous change is in the on-disk log and all three nodes have applied it. If etcd is
 //! installed, three etcd servers get the same load in the same rounds. etcd replies once a majority
-//! has the change.
+//! has the change. Each round also measures changes with `at_once`, which do not wait for the other
+//! nodes, and bare flushes of a file.
 //!
 //! Two options replace etcd in the comparison. `--disks` compares the single-disk cluster with a
 //! cluster that has three quorum disks. `--beside OTHER` compares it with a cluster that runs
 //! another `qctl`, such as the last release.
 //!
-//! `--dir DIR` selects the file system that both clusters use, which is in memory by default.
+//! `--dir DIR` selects the file system that both clusters use, by default that of `/var/tmp`.
 //! `--parts` measures only the load of 16 clients, and prints each thread's CPU time per change. On
 //! a busy machine, run the binary under `chrt -f 1`, or the figures only show the scheduler's tick.
 
@@ -20,6 +21,7 @@ mod client;
 mod cluster;
 mod cpu_usage;
 mod etcd;
+mod file_system;
 mod series;
 
 use cluster::Cluster;
@@ -33,8 +35,8 @@ use std::process::ExitCode;
 /// The loads to measure: number of clients, total changes per round, and keys per change.
 const LOADS: [Load; 3] = [
     Load::new(1, 2_000, 1),
-    Load::new(16, 32_000, 1),
-    Load::new(16, 3_200, 100),
+    Load::new(16, 16_000, 1),
+    Load::new(16, 1_600, 100),
 ];
 
 const ROUNDS: usize = 5;
@@ -52,7 +54,7 @@ struct Arguments {
 fn parse_arguments() -> Option<Arguments> {
     let mut found = Arguments {
         program: PathBuf::new(),
-        dir: "/dev/shm".into(),
+        dir: "/var/tmp".into(),
         rounds: ROUNDS,
         parts: false,
         disks: false,
@@ -62,7 +64,7 @@ fn parse_arguments() -> Option<Arguments> {
     while let Some(word) = words.next() {
         match word.as_str() {
             "--beside" => found.beside = Some(PathBuf::from(words.next()?).canonicalize().ok()?),
-            "--dir" => found.dir = words.next()?.into(),
+            "--dir" => found.dir = std::path::absolute(words.next()?).ok()?,
             "--disks" => found.disks = true,
             "--parts" => found.parts = true,
             "--rounds" => found.rounds = words.next()?.parse().ok().filter(|rounds| *rounds > 0)?,
@@ -92,6 +94,7 @@ fn fail(why: &str) -> ExitCode {
 }
 
 fn measure(arguments: &Arguments) -> io::Result<()> {
+    writeln!(stdout(), "{}", file_system::describe(&arguments.dir)?)?;
     let cluster = Cluster::start(&arguments.program, &arguments.dir, 1)?;
     if arguments.disks {
         let three = Cluster::start(&arguments.program, &arguments.dir, 3)?;
@@ -107,29 +110,38 @@ fn measure(arguments: &Arguments) -> io::Result<()> {
     if arguments.parts {
         return measure_cpu_usage(&cluster, arguments.rounds);
     }
+    compare_with_etcd(&cluster, arguments)
+}
+
+fn compare_with_etcd(cluster: &Cluster, arguments: &Arguments) -> io::Result<()> {
     let etcd = Etcd::start(&arguments.dir)?;
     let mut out = stdout();
-    if etcd.is_none() {
-        writeln!(
+    match &etcd {
+        Some(etcd) => writeln!(out, "etcd has version {}", etcd.version()?)?,
+        None => writeln!(
             out,
             "etcd is not installed, so nothing stands beside the cluster"
-        )?;
+        )?,
     }
+    let mut flushes = Series::default();
     for load in LOADS {
-        let (mut ours, mut theirs) = (Series::default(), Series::default());
+        let [mut ours, mut theirs, mut at_once] = <[Series; 3]>::default();
         for _ in 0..arguments.rounds {
+            flushes.add(file_system::measure_flushes(&arguments.dir)?);
+            at_once.add(load.run(|| cluster.at_once_client())?);
             ours.add(load.run(|| cluster.client())?);
             if let Some(etcd) = &etcd {
                 theirs.add(load.run(|| etcd.client())?);
             }
         }
         writeln!(out, "{load}")?;
-        writeln!(out, "  qctl   {ours}")?;
+        writeln!(out, "  qctl    {ours}")?;
         if etcd.is_some() {
-            writeln!(out, "  etcd   {theirs}")?;
+            writeln!(out, "  etcd    {theirs}")?;
         }
+        writeln!(out, "  at_once {at_once}")?;
     }
-    Ok(())
+    writeln!(out, "bare writes of 4 KiB\n  flushes {flushes}")
 }
 
 /// Measures two clusters alternately, and prints the second cluster's rate divided by the first

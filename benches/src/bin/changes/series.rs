@@ -2,14 +2,17 @@
 
 use super::client::Client;
 use super::cpu_usage::CpuUsage;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::{PollFd, PollFlags, poll};
 use std::fmt;
 use std::io;
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Number of distinct keys that each client sets repeatedly.
 const KEYS_PER_CLIENT: usize = 1000;
+
+const REPLY_TIMEOUT_MS: u16 = 60_000;
 
 /// A workload in which each client sends one change at a time.
 #[derive(Clone, Copy)]
@@ -25,6 +28,28 @@ pub(crate) struct Round {
     took: Duration,
     /// The CPU usage of the clients.
     pub(crate) clients: CpuUsage,
+}
+
+impl Round {
+    /// Measures `count` calls in sequence. Each gets its index.
+    pub(crate) fn of_calls(
+        count: usize,
+        call: impl Fn(usize) -> io::Result<()>,
+    ) -> io::Result<Self> {
+        let (mut latencies, began) = (Vec::new(), Instant::now());
+        for index in 0..count {
+            let called = Instant::now();
+            call(index)?;
+            latencies.push(called.elapsed());
+        }
+        let took = began.elapsed();
+        latencies.sort();
+        Ok(Self {
+            latencies,
+            took,
+            clients: CpuUsage::default(),
+        })
+    }
 }
 
 impl Load {
@@ -62,7 +87,11 @@ impl Load {
                 .iter()
                 .map(|one| PollFd::new(one.client.as_fd(), PollFlags::POLLIN))
                 .collect();
-            poll(&mut fds, PollTimeout::NONE)?;
+            if poll(&mut fds, REPLY_TIMEOUT_MS)? == 0 {
+                return Err(io::Error::other(
+                    "no reply for a minute; check the disk below --dir",
+                ));
+            }
             let readable: Vec<bool> = fds.iter().map(|fd| fd.any() == Some(true)).collect();
             for (one, _) in running.iter_mut().zip(readable).filter(|(_, ready)| *ready) {
                 if !one.client.receive()? {
@@ -99,10 +128,8 @@ struct ActiveClient {
 impl ActiveClient {
     fn send_next(&mut self, keys: usize) -> io::Result<()> {
         // Use a value that the key does not have yet, because a no-op change would be cheaper.
-        let value = format!(
-            "{:064x}",
-            self.completed + usize::from(self.completed.is_multiple_of(2))
-        );
+        static NEXT_VALUE: AtomicU64 = AtomicU64::new(0);
+        let value = format!("{:064x}", NEXT_VALUE.fetch_add(1, Ordering::Relaxed));
         let first = self.completed * keys;
         let keys = (first..first + keys).map(|key| key % KEYS_PER_CLIENT);
         let number = self.number;
