@@ -62,6 +62,18 @@ fn the_service_is_a_separate_process_that_is_restarted() {
 }
 
 #[test]
+fn the_last_node_stops_its_group_and_starts_it_again() {
+    let Some(world) = world() else { return };
+    let mut a = Application::start(&world, "a", Some("found"));
+    a.order(&format!("create web {}", world.file("web").display()));
+    let worker = wait_for_worker(&world, |node| node == "a");
+    assert!(a.finish(), "{}", a.errors());
+    until("the worker to end", || (!worker.exists()).then_some(()));
+    let _again = Application::start(&world, "a", None);
+    world.wait_for_active_instance("web");
+}
+
+#[test]
 fn a_node_that_lacks_the_type_is_no_failover_target() {
     let Some(world) = world() else { return };
     let mut a = Application::start(&world, "a", Some("found"));

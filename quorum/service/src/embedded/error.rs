@@ -111,7 +111,9 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; next: {}", self.cause, self.next)
+        // Some of the service's messages include the next step.
+        let separator = if self.next.is_empty() { "" } else { "; next: " };
+        write!(f, "{}{separator}{}", self.cause, self.next)
     }
 }
 

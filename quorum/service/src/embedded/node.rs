@@ -25,7 +25,7 @@ const INVITATION_MS: u64 = 15 * 60 * 1000;
 /// groups are frozen when its lease expires, and then start elsewhere. Use [`Node::stop`] to hand
 /// them over.
 ///
-/// Requests block for up to a minute. They panic inside a Tokio task, so use `spawn_blocking` there.
+/// Requests block for up to a minute. They panic in a Tokio task, so use `spawn_blocking` there.
 #[derive(Debug)]
 #[must_use = "dropping a node ends its service"]
 pub struct Node {
@@ -64,7 +64,7 @@ impl Node {
     /// Returns a key's value. The read reflects every change that any node has acknowledged.
     ///
     /// # Errors
-    /// Fails if the key is invalid, or this node cannot reach the owner of the quorum disk.
+    /// Fails if this node cannot reach the owner of the quorum disk.
     pub fn get(&self, key: &str) -> Result<Option<String>, Error> {
         let request = GetConfig { below: key.into() };
         let reading = self.client.read_latest(&request, Self::TIMEOUT);
