@@ -32,7 +32,7 @@ struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 4)]
     seed: u64,
     /// Measure only these rows
-    #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = rows::names())]
+    #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = rows::row_name_parser())]
     rows: Vec<String>,
     /// Measure only these engines, in addition to the raw write
     #[arg(long, value_name = "ENGINE", value_delimiter = ',')]

@@ -5,13 +5,15 @@ use serde::Serialize;
 use crate::{
     engines::OUR_ENGINE_NAME,
     report::{Measurement, Unit},
-    rows::{BASELINES, RAW_LABEL},
+    rows::{BASELINES, RAW_LABEL, RENDEZVOUS_LABEL},
 };
 
 /// The contender that our engine is compared with.
 #[derive(Clone, Copy)]
 pub(crate) enum Reference {
     Raw,
+    /// The raw write by threads that wait for each other.
+    Rendezvous,
     BestPeer,
     Peer(&'static str),
 }
@@ -82,6 +84,7 @@ impl Reference {
     fn find(self, unit: Unit, measurements: &[Measurement]) -> Option<&Measurement> {
         match self {
             Self::Raw => find(measurements, RAW_LABEL),
+            Self::Rendezvous => find(measurements, RENDEZVOUS_LABEL),
             Self::Peer(name) => find(measurements, name),
             Self::BestPeer => measurements
                 .iter()
@@ -93,6 +96,7 @@ impl Reference {
     fn text(self) -> &'static str {
         match self {
             Self::Raw => "the raw write",
+            Self::Rendezvous => "the raw write by waiting threads",
             Self::BestPeer => "the best peer",
             Self::Peer(name) => name,
         }

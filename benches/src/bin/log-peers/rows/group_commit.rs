@@ -2,7 +2,8 @@
 //!
 //! Between two writes, every thread has to wake up, append and sleep again. To measure that cost on
 //! this machine, one contender runs the threads without a log or any other work. A log can beat
-//! this contender only if some of its threads are awake before the write completes.
+//! this contender only if some of its threads are awake before the write completes. It is
+//! therefore the reference for the goal, instead of the raw write by a single thread.
 
 use std::{
     sync::{
@@ -29,7 +30,7 @@ const THREADS: usize = 8;
 const RECORD_BYTES: usize = 256;
 const TURN_DURATION: Duration = Duration::from_millis(400);
 const GOALS: &[Goal] = &[
-    Goal::SpeedAtLeast(0.85, Reference::Raw),
+    Goal::SpeedAtLeast(0.85, Reference::Rendezvous),
     Goal::SpeedAtLeast(1.8, Reference::BestPeer),
 ];
 

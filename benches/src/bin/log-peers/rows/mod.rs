@@ -25,7 +25,7 @@ pub(crate) const RAW_LABEL: &str = "raw";
 
 /// Name of the raw-write baseline that uses as many threads as the group commit benchmark. The
 /// threads only wait for each other and wake each other.
-const RENDEZVOUS_LABEL: &str = "raw, meeting";
+pub(crate) const RENDEZVOUS_LABEL: &str = "raw, meeting";
 
 /// Name of the raw read into huge pages.
 const HUGE_PAGES_LABEL: &str = "raw, huge";
