@@ -3,8 +3,8 @@
 
 mod page;
 mod plot;
+mod wording;
 
-use super::events::Outcome;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use serde_json::Value;
@@ -71,7 +71,7 @@ pub(super) fn write(path: &Path, outcomes: &[Value]) -> Result<(), Failure> {
     let outcomes = outcomes
         .iter()
         .map(|value| serde_json::from_value(value.clone()))
-        .collect::<Result<Vec<Outcome>, _>>()
+        .collect::<Result<Vec<page::DatedOutcome>, _>>()
         .map_err(|error| {
             read_error(
                 path,
@@ -115,7 +115,7 @@ fn read_error(path: &Path, why: &str) -> Failure {
     Failure::new(
         Exit::CannotOpen,
         format!("{}: {why}", path.display()),
-        "pass the output of `qctl --json bench disk|arbitration|failover`",
+        "pass the output of `qctl --json bench disk|arbitration|failover|cluster`",
     )
 }
 

@@ -1,38 +1,102 @@
 //! Renders each benchmark's results as HTML, with inline plots.
 
 use super::plot;
+use super::wording::{self, Headline, quantity, scenario_and_metric, symbol};
 use crate::bench::conditions::Conditions;
 use crate::bench::events::Outcome;
 use crate::bench::series::{Series, format_value};
+use crate::contest::phases::NAMES;
+use serde::Deserialize;
 use std::fmt::Write;
 
-const STYLE: &str = "body{font:15px/1.5 sans-serif;max-width:62em;margin:2em auto;padding:0 1em;color:#222}\
-table{border-collapse:collapse;margin:1em 0}td,th{padding:.25em .8em;border-bottom:1px solid #ddd;text-align:right}\
-td:first-child,th:first-child{text-align:left}.bad{color:#b00020;font-weight:bold}.faint{color:#666}\
-svg{max-width:100%;height:auto}";
+const STYLE: &str = include_str!("page.css");
+
+/// A benchmark's result and the time at which it ended.
+#[derive(Deserialize)]
+pub(super) struct DatedOutcome {
+    time: Option<String>,
+    #[serde(flatten)]
+    outcome: Outcome,
+}
 
 /// Renders the whole page.
-pub(super) fn render_page(outcomes: &[Outcome]) -> Result<String, String> {
-    let mut html =
-        String::from("<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">");
-    append_html(
-        &mut html,
-        format_args!("<title>qctl bench</title><style>{STYLE}</style></head><body>\n"),
+pub(super) fn render_page(outcomes: &[DatedOutcome]) -> Result<String, String> {
+    let mut html = format!(
+        "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
+         <meta name=\"viewport\" content=\"width=device-width\">\
+         <title>qctl bench</title><style>{STYLE}</style></head><body>\n"
     );
-    for outcome in outcomes {
-        write_section(&mut html, outcome)?;
+    let failed = outcomes
+        .iter()
+        .filter(|dated| !dated.outcome.passed())
+        .count();
+    if failed > 0 && outcomes.len() > 1 {
+        append_html(
+            &mut html,
+            format_args!("<p class=\"bad\">{failed} of the benchmarks below failed.</p>\n"),
+        );
+    }
+    for DatedOutcome { time, outcome } in outcomes {
+        html.push_str("<section>\n");
+        write_headline(&mut html, outcome, time.as_deref());
+        write_findings(&mut html, outcome);
+        write_figures(&mut html, &outcome.series);
+        write_phases(&mut html, &outcome.series)?;
+        write_distributions(&mut html, &outcome.series)?;
+        write_conditions(&mut html, &outcome.conditions);
+        html.push_str("</section>\n");
     }
     html.push_str("</body></html>\n");
     Ok(html)
 }
 
-fn write_section(html: &mut String, outcome: &Outcome) -> Result<(), String> {
+fn write_headline(html: &mut String, outcome: &Outcome, time: Option<&str>) {
+    let headline = Headline::of(outcome);
     append_html(
         html,
-        format_args!("<h1>qctl bench {}</h1>\n", escape(&outcome.bench)),
+        format_args!(
+            "<header{}><h1>{}</h1><p class=\"faint\">qctl bench {}, {}</p></header>\n\
+             <div class=\"grid\">\n",
+            if headline.is_good {
+                ""
+            } else {
+                " class=\"bad\""
+            },
+            escape(&headline.verdict),
+            escape(&outcome.bench),
+            escape(&wording::date(time.unwrap_or("date unknown")))
+        ),
     );
-    write_conditions(html, &outcome.conditions);
-    write_figures(html, &outcome.series);
+    for (series, summary) in &headline.figures {
+        append_html(
+            html,
+            format_args!(
+                "<div class=\"card\">{}<b>{}</b>median {}, n = {}</div>\n",
+                escape(scenario_and_metric(series).0),
+                escape(&quantity(summary.p50, &series.unit)),
+                headline.subject,
+                summary.n
+            ),
+        );
+    }
+    html.push_str("</div>\n");
+    let late: usize = headline
+        .figures
+        .iter()
+        .map(|(_, summary)| summary.late)
+        .sum();
+    if late > 0 {
+        append_html(
+            html,
+            format_args!(
+                "<p class=\"bad\">This host's timers were late in {late} of these runs.</p>\n"
+            ),
+        );
+    }
+}
+
+/// Writes the checks, the comparisons with other systems, and the remarks.
+fn write_findings(html: &mut String, outcome: &Outcome) {
     for check in &outcome.checks {
         let class = if check.failed == 0 {
             ""
@@ -43,7 +107,7 @@ fn write_section(html: &mut String, outcome: &Outcome) -> Result<(), String> {
         append_html(
             html,
             format_args!(
-                "<p{class}>{}: {} passed, {} failed. {}</p>\n",
+                "<p{class}>Check “{}”: {} passed, {} failed. {}</p>\n",
                 escape(&check.name),
                 check.passed,
                 check.failed,
@@ -57,33 +121,68 @@ fn write_section(html: &mut String, outcome: &Outcome) -> Result<(), String> {
     for remark in &outcome.remarks {
         append_html(
             html,
-            format_args!("<p class=\"faint\">{}</p>\n", escape(remark)),
+            format_args!("<p class=\"faint\">Note: {}</p>\n", escape(remark)),
         );
     }
-    let bars = plot::bars(&outcome.series);
-    if !bars.is_empty() {
-        html.push_str("<h2>Where the time goes</h2>\n");
-        html.push_str(&plot::draw_waterfall(&bars)?);
+}
+
+fn write_phases(html: &mut String, series: &[Series]) -> Result<(), String> {
+    let bars = plot::bars(series);
+    if bars.is_empty() {
+        return Ok(());
     }
-    for unit in plottable_units(&outcome.series) {
+    html.push_str("<h2>Where the time goes</h2>\n<div class=\"wide\">");
+    html.push_str(&plot::draw_waterfall(&bars)?);
+    html.push_str("</div>\n<dl>\n");
+    for (phase, (name, meaning)) in NAMES.iter().zip(wording::PHASES).enumerate() {
+        let colour = plot::phase_colour(phase);
+        write_definition(
+            html,
+            &format!("<i style=\"background:{colour}\"></i>{name}"),
+            meaning,
+        );
+    }
+    html.push_str("</dl>\n");
+    Ok(())
+}
+
+/// Writes one plot for each series, because their ranges differ by orders of magnitude.
+fn write_distributions(html: &mut String, series: &[Series]) -> Result<(), String> {
+    let mut plots = String::new();
+    for series in series {
+        if scenario_and_metric(series).1 != "uncertainty"
+            && let Some(svg) = plot::draw_distribution(series)?
+        {
+            let name = escape(&series.name);
+            append_html(
+                &mut plots,
+                format_args!("<figure><figcaption>{name}</figcaption>{svg}</figure>\n"),
+            );
+        }
+    }
+    if !plots.is_empty() {
         append_html(
             html,
-            format_args!("<h2>Distribution ({})</h2>\n", escape(&unit)),
+            format_args!(
+                "<h2>Distributions</h2>\n<p>A curve shows the share of samples at or below a value. \
+                 Each plot has its own scale.</p>\n<div class=\"grid\">{plots}</div>\n"
+            ),
         );
-        let of_unit: Vec<&Series> = outcome
-            .series
-            .iter()
-            .filter(|series| series.unit == unit && !series.samples.is_empty())
-            .collect();
-        html.push_str(&plot::draw_distribution(&of_unit, &unit)?);
     }
     Ok(())
+}
+
+fn write_definition(html: &mut String, term_html: &str, text: &str) {
+    append_html(
+        html,
+        format_args!("<dt>{term_html}</dt><dd>{}</dd>\n", escape(text)),
+    );
 }
 
 fn write_conditions(html: &mut String, conditions: &Conditions) {
     let load = |load: [f64; 3]| load.map(|value| format!("{value:.2}")).join(", ");
     let mut rows = vec![
-        ("conditions", conditions.describe()),
+        ("disk and host", conditions.describe()),
         ("revision", conditions.revision.clone().unwrap_or_default()),
         (
             "world-wide name",
@@ -97,7 +196,7 @@ fn write_conditions(html: &mut String, conditions: &Conditions) {
         rows.push((
             "times",
             format!(
-                "defence every {} ms, challenge wait {} ms, settle {} ms; a takeover takes {} ms at most",
+                "defence every {} ms, challenge wait {} ms, settle {} ms; a takeover of the disk takes {} ms at most",
                 format_value(rules.defend_interval_ms),
                 format_value(rules.challenge_wait_ms),
                 format_value(rules.settle_ms),
@@ -113,19 +212,17 @@ fn write_conditions(html: &mut String, conditions: &Conditions) {
             ),
         ));
     }
-    html.push_str("<table>\n");
+    html.push_str("<h2>Conditions</h2>\n<dl>\n");
     for (name, value) in rows {
-        append_html(
-            html,
-            format_args!("<tr><td>{name}</td><td>{}</td></tr>\n", escape(&value)),
-        );
+        write_definition(html, name, &value);
     }
-    html.push_str("</table>\n");
+    html.push_str("</dl>\n");
 }
 
 fn write_figures(html: &mut String, series: &[Series]) {
+    html.push_str("<h2>All figures</h2>\n<div class=\"wide\">");
     html.push_str(
-        "<table>\n<tr><th></th><th>n</th><th>late</th><th>min</th><th>p50</th><th>p99</th><th>p99.9</th>\
+        "<table>\n<tr><th></th><th>n</th><th>late</th><th>min</th><th>median</th><th>p99</th><th>p99.9</th>\
          <th>max</th></tr>\n",
     );
     for series in series {
@@ -139,7 +236,7 @@ fn write_figures(html: &mut String, series: &[Series]) {
                 "<tr><td>{} ({})</td><td>{}</td><td>{}</td><td>{}</td><td>{}</td><td>{}</td><td>{}</td>\
                  <td>{}</td></tr>\n",
                 escape(&series.name),
-                escape(&series.unit),
+                escape(symbol(&series.unit)),
                 summary.n,
                 summary.late,
                 format_value(summary.min),
@@ -150,18 +247,21 @@ fn write_figures(html: &mut String, series: &[Series]) {
             ),
         );
     }
-    html.push_str("</table>\n");
-}
-
-/// Returns, in order, the units of the series that have enough samples for a distribution.
-fn plottable_units(series: &[Series]) -> Vec<String> {
-    let mut units = Vec::new();
-    for series in series {
-        if series.samples.len() > 1 && !units.contains(&series.unit) {
-            units.push(series.unit.clone());
+    html.push_str("</table></div>\n<dl class=\"faint\">\n");
+    for (metric, meaning) in wording::METRICS {
+        if series
+            .iter()
+            .any(|series| scenario_and_metric(series).1 == metric)
+        {
+            write_definition(html, metric, meaning);
         }
     }
-    units
+    write_definition(
+        html,
+        "p99, p99.9",
+        "shown with at least 100 and 1000 samples",
+    );
+    html.push_str("</dl>\n");
 }
 
 fn append_html(html: &mut String, text: std::fmt::Arguments<'_>) {
@@ -187,11 +287,12 @@ fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bench::events::Check;
     use crate::bench::series::Sample;
     use crate::contest::phases::Phases;
     use scsi::disk::Identity;
 
-    fn outcome(vendor: &str, values: &[f64]) -> Outcome {
+    fn outcome(vendor: &str, values: &[f64]) -> DatedOutcome {
         let identity = Identity {
             vendor: Some(vendor.to_owned()),
             ..Identity::default()
@@ -215,14 +316,40 @@ mod tests {
                 }),
             });
         }
-        Outcome {
+        let outcome = Outcome {
             bench: "failover".to_owned(),
             conditions: Conditions::now("d", "iscsi", &identity, None),
             series: vec![series],
             checks: Vec::new(),
             peers: Vec::new(),
             remarks: Vec::new(),
+        };
+        DatedOutcome {
+            time: Some("2026-03-04T05:06:07.8Z".to_owned()),
+            outcome,
         }
+    }
+
+    #[test]
+    fn headline_has_the_verdict_and_the_date() {
+        let page = |values: &[f64], result: Result<(), String>| {
+            let mut dated = outcome("V", values);
+            dated.outcome.series[0].name = "owner killed: next owner".to_owned();
+            dated.outcome.checks.push(Check::new("one owner"));
+            dated.outcome.checks[0].record_run(result);
+            render_page(&[dated]).unwrap()
+        };
+        let passed = page(&[900.0, 1500.0], Ok(()));
+        assert!(passed.contains("<h1>Passed: the longest time to the next owner was 1.50 s"));
+        assert!(passed.contains("2026-03-04 05:06 UTC"));
+        assert!(page(&[900.0], Err("two".to_owned())).contains("<h1>Failed"));
+        assert!(page(&[], Ok(())).contains("<h1>Incomplete"));
+    }
+
+    #[test]
+    fn bars_are_labelled_with_their_end() {
+        let page = render_page(&[outcome("V", &[700.0, 800.0, 900.0])]).unwrap();
+        assert!(page.contains("owner killed, median run: next owner after 806 ms"));
     }
 
     #[test]

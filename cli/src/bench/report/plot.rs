@@ -1,13 +1,21 @@
 //! SVG plots of distributions and takeover phases.
 
+use super::wording::{quantity, scenario_and_metric, symbol};
 use crate::bench::series::Series;
 use crate::contest::phases::NAMES;
 use plotters::prelude::*;
 
-const SIZE: (u32, u32) = (960, 420);
+const BARS_WIDTH: u32 = 960;
+const CURVE_SIZE: (u32, u32) = (320, 210);
+const FONT: (&str, u32) = ("sans-serif", 16);
+
+/// Maximum number of steps in a curve. Finer steps would be smaller than a pixel.
+const STEPS_MAX: usize = 400;
+/// The ratio of the largest to the smallest sample above which an axis is logarithmic.
+const LOGARITHMIC_RATIO: f64 = 100.0;
 
 /// The Okabe-Ito palette, distinguishable in print and by colour-blind readers.
-const COLOURS: [RGBColor; 8] = [
+const COLOURS: [RGBColor; NAMES.len()] = [
     RGBColor(0, 114, 178),
     RGBColor(230, 159, 0),
     RGBColor(0, 158, 115),
@@ -15,11 +23,16 @@ const COLOURS: [RGBColor; 8] = [
     RGBColor(204, 121, 167),
     RGBColor(86, 180, 233),
     RGBColor(120, 120, 120),
-    RGBColor(240, 228, 66),
 ];
 
-fn colour(index: usize) -> RGBColor {
-    COLOURS[index % COLOURS.len()]
+/// Returns the colour of a phase, for CSS.
+pub(super) fn phase_colour(phase: usize) -> String {
+    let RGBColor(red, green, blue) = COLOURS[phase];
+    format!("#{red:02x}{green:02x}{blue:02x}")
+}
+
+fn tick_label(value: &f64) -> String {
+    ((value * 1e4).round() / 1e4).to_string()
 }
 
 /// A bar that shows the phases of one takeover.
@@ -28,7 +41,7 @@ pub(super) struct Bar {
     lengths: [f64; NAMES.len()],
 }
 
-/// Returns two bars for each series of takeovers: the median of each phase, and the slowest run.
+/// Returns two bars for each series of takeovers: the median run and the slowest run.
 pub(super) fn bars(series: &[Series]) -> Vec<Bar> {
     let mut bars = Vec::new();
     for series in series {
@@ -47,19 +60,17 @@ pub(super) fn bars(series: &[Series]) -> Vec<Bar> {
         let Some(slowest) = runs.last() else {
             continue;
         };
-        let medians = std::array::from_fn(|phase| {
-            let mut lengths: Vec<f64> = runs.iter().map(|run| run.lengths()[phase]).collect();
-            lengths.sort_by(f64::total_cmp);
-            lengths[(lengths.len() - 1) / 2]
-        });
-        bars.push(Bar {
-            name: format!("{}, medians", series.name),
-            lengths: medians,
-        });
-        bars.push(Bar {
-            name: format!("{}, slowest", series.name),
-            lengths: slowest.lengths(),
-        });
+        let (scenario, _) = scenario_and_metric(series);
+        for (which, run) in [
+            ("median", &runs[(runs.len() - 1) / 2]),
+            ("slowest", slowest),
+        ] {
+            let total = quantity(run.owner_ms, "ms");
+            bars.push(Bar {
+                name: format!("{scenario}, {which} run: next owner after {total}"),
+                lengths: run.lengths(),
+            });
+        }
     }
     bars
 }
@@ -71,10 +82,10 @@ pub(super) fn draw_waterfall(bars: &[Bar]) -> Result<String, String> {
         .map(|bar| bar.lengths.iter().sum())
         .fold(1.0_f64, f64::max);
     let rows = i32::try_from(bars.len()).map_err(|error| error.to_string())?;
-    let height = 110 + 44 * u32::try_from(bars.len()).unwrap_or(u32::MAX).min(100);
+    let height = 60 + 48 * u32::try_from(bars.len()).unwrap_or(u32::MAX).min(100);
     let mut svg = String::new();
     {
-        let area = SVGBackend::with_string(&mut svg, (SIZE.0, height)).into_drawing_area();
+        let area = SVGBackend::with_string(&mut svg, (BARS_WIDTH, height)).into_drawing_area();
         let mut chart = ChartBuilder::on(&area)
             .margin(10)
             .x_label_area_size(40)
@@ -85,140 +96,101 @@ pub(super) fn draw_waterfall(bars: &[Bar]) -> Result<String, String> {
             .configure_mesh()
             .disable_y_mesh()
             .disable_y_axis()
-            .x_desc("ms since the owner was lost")
+            .max_light_lines(0)
+            .bold_line_style(BLACK.mix(0.1))
+            .label_style(FONT)
+            .x_label_formatter(&tick_label)
+            .x_desc("ms")
             .draw()
             .map_err(|error| error.to_string())?;
-        for (phase, name) in NAMES.iter().enumerate() {
-            let colour = colour(phase);
+        for (phase, colour) in COLOURS.iter().enumerate() {
             let parts = (0..).zip(bars).map(|(row, bar)| {
                 let from: f64 = bar.lengths[..phase].iter().sum();
                 let mut part = Rectangle::new(
                     [(from, row), (from + bar.lengths[phase], row + 1)],
                     colour.filled(),
                 );
-                part.set_margin(20, 4, 0, 0);
+                part.set_margin(18, 10, 0, 0);
                 part
             });
             chart
                 .draw_series(parts)
-                .map_err(|error| error.to_string())?
-                .label(*name)
-                .legend(move |(x, y)| {
-                    Rectangle::new([(x, y - 5), (x + 12, y + 5)], colour.filled())
-                });
+                .map_err(|error| error.to_string())?;
         }
         let names = (0..)
             .zip(bars)
-            .map(|(row, bar)| Text::new(bar.name.clone(), (0.0, row), ("sans-serif", 14)));
+            .map(|(row, bar)| Text::new(bar.name.clone(), (0.0, row), FONT));
         chart
             .draw_series(names)
             .map_err(|error| error.to_string())?;
-        chart
-            .configure_series_labels()
-            .position(SeriesLabelPosition::LowerRight)
-            .background_style(WHITE.mix(0.8))
-            .border_style(BLACK.mix(0.2))
-            .draw()
-            .map_err(|error| error.to_string())?;
         area.present().map_err(|error| error.to_string())?;
     }
     Ok(svg)
 }
 
-/// Draws the curves. This is a macro because linear and logarithmic charts have different types.
-macro_rules! draw_curves {
-    ($chart:ident, $curves:ident, $unit:ident) => {
-        $chart
-            .configure_mesh()
-            .x_desc($unit)
-            .y_desc("share of the samples")
-            .draw()
-            .map_err(|error| error.to_string())?;
-        for (index, name, points) in &$curves {
-            let colour = colour(*index);
-            $chart
-                .draw_series(LineSeries::new(
-                    points.iter().copied(),
-                    colour.stroke_width(2),
-                ))
-                .map_err(|error| error.to_string())?
-                .label(*name)
-                .legend(move |(x, y)| {
-                    PathElement::new([(x, y), (x + 14, y)], colour.stroke_width(2))
-                });
-        }
-        $chart
-            .configure_series_labels()
-            .position(SeriesLabelPosition::LowerRight)
-            .background_style(WHITE.mix(0.8))
-            .border_style(BLACK.mix(0.2))
-            .draw()
-            .map_err(|error| error.to_string())?;
+/// Draws the cumulative distribution of a series, unless it has fewer than two distinct values.
+pub(super) fn draw_distribution(series: &Series) -> Result<Option<String>, String> {
+    let mut values = series.sorted();
+    values.retain(|value| value.abs() < 1e12);
+    let (least, most) = match values[..] {
+        [least, .., most] if least < most => (least, most),
+        _ => return Ok(None),
     };
-}
-
-/// Draws the cumulative distribution of each series.
-pub(super) fn draw_distribution(series: &[&Series], unit: &str) -> Result<String, String> {
-    let sorted: Vec<(usize, &str, Vec<f64>)> = series
-        .iter()
-        .enumerate()
-        .map(|(index, series)| {
-            let mut values = series.sorted();
-            values.retain(|value| value.abs() < 1e12);
-            (index, series.name.as_str(), values)
-        })
-        .filter(|(.., values)| !values.is_empty())
-        .collect();
-    let all = || {
-        sorted
-            .iter()
-            .flat_map(|(.., values)| values.iter().copied())
-    };
-    let least = all().fold(f64::INFINITY, f64::min);
-    let most = all().fold(f64::NEG_INFINITY, f64::max);
-    if sorted.is_empty() {
-        return Ok(String::new());
-    }
-    let curves: Vec<_> = sorted
-        .iter()
-        .map(|(index, name, values)| (*index, *name, step_curve_points(values)))
-        .collect();
+    let unit = symbol(&series.unit);
     let mut svg = String::new();
     {
-        let area = SVGBackend::with_string(&mut svg, SIZE).into_drawing_area();
-        let mut builder = ChartBuilder::on(&area);
-        builder
-            .margin(10)
-            .x_label_area_size(40)
-            .y_label_area_size(50);
-        // Use a logarithmic axis, because round-trip times span several orders of magnitude.
-        if unit == "us" && least > 0.0 && most > least {
-            let x = (least..most).log_scale();
-            let mut chart = builder
-                .build_cartesian_2d(x, 0.0..1.0)
-                .map_err(|error| error.to_string())?;
-            draw_curves!(chart, curves, unit);
+        let area = SVGBackend::with_string(&mut svg, CURVE_SIZE).into_drawing_area();
+        // This is a macro because linear and logarithmic charts have different types.
+        macro_rules! draw {
+            ($axis:expr, $title:expr) => {
+                let mut chart = ChartBuilder::on(&area)
+                    .margin(10)
+                    .margin_right(20)
+                    .x_label_area_size(40)
+                    .y_label_area_size(42)
+                    .build_cartesian_2d($axis, 0.0..100.0)
+                    .map_err(|error| error.to_string())?;
+                chart
+                    .configure_mesh()
+                    .max_light_lines(0)
+                    .bold_line_style(BLACK.mix(0.1))
+                    .label_style(FONT)
+                    .x_labels(6)
+                    .y_labels(3)
+                    .x_label_formatter(&tick_label)
+                    .y_label_formatter(&|share| format!("{share:.0} %"))
+                    .x_desc($title)
+                    .draw()
+                    .map_err(|error| error.to_string())?;
+                let curve = LineSeries::new(step_curve_points(&values), COLOURS[0].stroke_width(2));
+                chart
+                    .draw_series(curve)
+                    .map_err(|error| error.to_string())?;
+            };
+        }
+        if least >= 1e-3 && most > least * LOGARITHMIC_RATIO {
+            draw!(
+                (least / 1.2..most * 1.2).log_scale(),
+                format!("{unit} (logarithmic)")
+            );
         } else {
-            let room = ((most - least) * 0.02).max(1e-3);
-            let x = least - room..most + room;
-            let mut chart = builder
-                .build_cartesian_2d(x, 0.0..1.0)
-                .map_err(|error| error.to_string())?;
-            draw_curves!(chart, curves, unit);
+            let room = ((most - least) * 0.05).max(1e-3);
+            draw!(least - room..most + room, unit);
         }
         area.present().map_err(|error| error.to_string())?;
     }
-    Ok(svg)
+    Ok(Some(svg))
 }
 
-/// Returns the points of a curve with one step per sample.
+/// Returns the points of a curve that rises from 0 to 100 % over the sorted `values`.
 fn step_curve_points(values: &[f64]) -> Vec<(f64, f64)> {
-    let count = values.len();
-    let share = |rank: usize| rank as f64 / count as f64;
-    let mut points = vec![(values[0], 0.0)];
-    for (rank, value) in values.iter().enumerate() {
-        points.push((*value, share(rank)));
-        points.push((*value, share(rank + 1)));
+    let share = |rank: usize| 100.0 * rank as f64 / values.len() as f64;
+    let mut points = Vec::new();
+    let mut rank = 0;
+    for step in values.chunks(values.len().div_ceil(STEPS_MAX)) {
+        points.push((step[0], share(rank)));
+        rank += step.len();
+        points.push((step[step.len() - 1], share(rank)));
     }
     points
 }
