@@ -15,7 +15,7 @@ use std::io::{self, Write};
 /// The JSON schema name of all benchmark events.
 const SCHEMA: &str = "bench";
 
-const BENCHMARKS: [&str; 3] = ["disk", "arbitration", "failover"];
+const BENCHMARKS: [&str; 4] = ["disk", "arbitration", "failover", "cluster"];
 
 /// One line of `qctl --json bench`. The last line has all results, and is the input of
 /// `qctl bench report`.

@@ -6,6 +6,7 @@
 //! | [`disk`] | round trips of single commands |
 //! | [`arbitration`] | takes, hand-overs, and the cost of defending |
 //! | [`failover`] | takeover with the owner killed, stopped, or cut off |
+//! | [`cluster`] | a group's failover and planned move, in a temporary cluster |
 //! | [`report`] | an HTML page with plots, from a benchmark's JSON output |
 //! | [`test_disk`] | the disk under test, and confirmation if it is a real disk |
 //! | [`plan`], [`leftovers`] | what a benchmark changes on the disk, and the cleanup afterwards |
@@ -20,6 +21,7 @@
 //! the benchmark exits with code 36.
 
 mod arbitration;
+mod cluster;
 mod conditions;
 mod contender_pool;
 mod disk;
@@ -58,6 +60,8 @@ and measures it over iSCSI. This does not require root.
 Examples:
   qctl bench disk /dev/sdb
       reads only
+  qctl bench cluster
+      a group's downtime, in a temporary cluster
   qctl bench failover --runs 100 --html failover.html
       on an emulated disk, with a page of plots
   qctl bench arbitration iscsi://192.0.2.1/iqn.2026-01.com.example:q/0 --yes
@@ -79,6 +83,8 @@ enum Verb {
     Arbitration(Box<arbitration::Args>),
     /// Measure takeover when the owner is killed, stopped or cut off
     Failover(Box<failover::Args>),
+    /// Measure a group's failover and planned move, as a client sees them
+    Cluster(Box<cluster::Args>),
     /// Create an HTML page with plots from a benchmark's --json output
     Report(report::Args),
     /// The second side of `failover --with`, which ssh starts
@@ -93,6 +99,7 @@ impl Args {
             Verb::Disk(args) => args.run(context),
             Verb::Arbitration(args) => args.run(context),
             Verb::Failover(args) => args.run(context),
+            Verb::Cluster(args) => args.run(context),
             Verb::Report(args) => args.run(context),
             Verb::Agent => Ok(remote::agent::serve(context)),
         }

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | [`contender`] | one process and its output |
 //! | [`served`] | the emulated target, as a process |
+//! | [`machine`] | a simulated machine for a cluster node, which its user must discard |
 //! | [`nexus`] | plain reads and writes through a contender's nexus or an unregistered one |
 //! | [`phases`] | the time spent in each phase of a takeover |
 //! | [`temp_dir`] | temporary files |
@@ -19,6 +20,7 @@
 //! signal), and every queue is bounded.
 
 pub(crate) mod contender;
+pub(crate) mod machine;
 pub(crate) mod nexus;
 pub(crate) mod phases;
 pub(crate) mod served;

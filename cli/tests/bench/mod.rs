@@ -1,6 +1,7 @@
 //! End-to-end tests of `qctl bench`: the output matches its schema, the HTML page is
 //! self-contained, and real disks are protected.
 
+mod cluster;
 mod failures;
 mod two_hosts;
 mod world;

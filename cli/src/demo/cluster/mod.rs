@@ -8,18 +8,16 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`machine`] | a simulated machine: running commands, cutting power |
 //! | [`workload`] | the demo's service, and the analysis of its file |
 
-mod machine;
 mod workload;
 
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
+use crate::contest::machine::Machine;
 use crate::contest::served::ServedTarget;
 use crate::contest::temp_dir::TempDir;
-use machine::Machine;
 use quorum::service::node::{DiskSet, NodeStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -72,7 +70,7 @@ impl Args {
         let result = demo.run(&target);
         target.set_paused(false);
         for machine in &demo.machines {
-            machine.power_off();
+            machine.discard();
         }
         if let Err(why) = result {
             demo.check("the play came to its end", false, &why);
