@@ -22,6 +22,15 @@ pub trait Proof: Send + Sync {
     /// # Errors
     /// Returns the reason why ownership is not proved.
     fn check(&self) -> Result<(), String>;
+
+    /// Called before the log is parked. The next owner starts as soon as it reads the mark, so the
+    /// bearer's other rights must end here. [`Self::check`] must still admit the remaining writes.
+    ///
+    /// # Errors
+    /// Returns the reason why the log must not be parked.
+    fn before_park(&self) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 /// How other writers are kept out during an epoch.

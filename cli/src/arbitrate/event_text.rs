@@ -2,9 +2,9 @@
 
 use super::record::{Holder, Registration, What, format_attention_codes, key_to_string};
 use crate::common::clock::ms;
-use quorum::arbiter::{ArbiterEvent, Notice, SerialNotice, Stall};
+use quorum::arbiter::{ArbiterEvent, Notice, Stall};
 use quorum_core::Instant;
-use quorum_core::arbitration::{BarrierKind, ClusterTag, Event, KeyParts, Refused, Stopped};
+use quorum_core::arbitration::{BarrierKind, ClusterTag, Event, KeyParts, Stopped};
 use scsi::reservation::{self, Key};
 
 /// Converts a notice from the arbiter of `cluster` to an event.
@@ -12,7 +12,7 @@ pub(super) fn from_notice(notice: &Notice, cluster: ClusterTag) -> What {
     match &notice.what {
         ArbiterEvent::Arbitration(event) => from_arbitration_event(event, notice.at, cluster),
         ArbiterEvent::Serials(serial_notice) => What::Serials {
-            text: describe_serial_notice(serial_notice),
+            text: serial_notice.to_string(),
         },
         ArbiterEvent::Unprivileged { what, why } => What::Unprivileged {
             what: (*what).to_owned(),
@@ -197,110 +197,19 @@ const fn barrier_name(kind: BarrierKind) -> &'static str {
 
 /// Builds the event that explains why the arbitration stopped.
 pub(super) fn stop_event(why: &Stopped, cluster: ClusterTag) -> What {
-    let (reason, words, held) = match why {
-        Stopped::NotTaken { holder } => (
-            "not-taken",
-            "another node holds the disk".to_owned(),
-            holder.as_ref(),
-        ),
-        Stopped::Refused(refused) => ("refused", describe_refusal(refused), None),
-        Stopped::Deposed { holder } => (
-            "deposed",
-            "another node took the disk".to_owned(),
-            holder.as_ref(),
-        ),
-        Stopped::SelfStop { age } => (
-            "self-stop",
-            format!(
-                "ownership of the disk could not be confirmed for {:.0} ms",
-                ms(*age)
-            ),
-            None,
-        ),
-        Stopped::Parked => (
-            "parked",
-            "handed over; this node still holds the reservation".to_owned(),
-            None,
-        ),
-        Stopped::Released { confirmed: true } => (
-            "released",
-            "the disk was released; this node has no key or reservation left on it".to_owned(),
-            None,
-        ),
-        Stopped::Released { confirmed: false } => (
-            "released",
-            "cannot confirm the release; this node may still have a key or reservation on the disk"
-                .to_owned(),
-            None,
-        ),
-        Stopped::Withdrawn => (
-            "withdrawn",
-            "this node stopped contending and has no key or reservation left on the disk"
-                .to_owned(),
-            None,
-        ),
+    let (reason, held) = match why {
+        Stopped::NotTaken { holder } => ("not-taken", holder.as_ref()),
+        Stopped::Refused(_) => ("refused", None),
+        Stopped::Deposed { holder } => ("deposed", holder.as_ref()),
+        Stopped::SelfStop { .. } => ("self-stop", None),
+        Stopped::Parked => ("parked", None),
+        Stopped::Released { .. } => ("released", None),
+        Stopped::Withdrawn => ("withdrawn", None),
     };
     What::Stopped {
         reason: reason.to_owned(),
-        words,
+        words: why.to_string(),
         holder: held.map(|held| convert_holder(held, cluster)),
-    }
-}
-
-/// Describes why the arbitration state machine refuses to contend for the disk.
-pub(super) fn describe_refusal(refused: &Refused) -> String {
-    match refused {
-        Refused::Foreign { registrations } => {
-            let whose = registrations.iter().map(|entry| match &entry.nexus {
-                Some(nexus) => format!("{} of {nexus}", entry.key),
-                None => entry.key.to_string(),
-            });
-            let whose: Vec<String> = whose.collect();
-            format!(
-                "keys from another cluster, or with different timings, are registered: {}",
-                whose.join(", ")
-            )
-        }
-        Refused::NoAptpl => {
-            "the target does not keep reservations through a power loss (PTPL_A reads 0)".to_owned()
-        }
-        Refused::Unsupported(what) => {
-            format!("the disk lacks a feature that this mode requires: {what}")
-        }
-        Refused::OtherProtocol => {
-            "the disk is reserved with the other protocol (SCSI-2 versus persistent reservations)"
-                .to_owned()
-        }
-        Refused::NoPath(why) => format!("no usable path to the disk: {why}"),
-        Refused::CannotRegister(why) => format!("cannot register this nexus with the disk: {why}"),
-        Refused::DuplicateNode { key } => {
-            format!("another host is using this node's number, with key {key}")
-        }
-    }
-}
-
-fn describe_serial_notice(serial_notice: &SerialNotice) -> String {
-    match serial_notice {
-        SerialNotice::BegunAtRandom { path, first } => format!(
-            "no record of earlier keys for this disk; starting at random serial {first}, saved in {}",
-            path.display()
-        ),
-        SerialNotice::Unreadable { path, why, first } => format!(
-            "cannot read the record of earlier keys in {} ({why}); starting at random serial {first}",
-            path.display()
-        ),
-        SerialNotice::NotSaved { path, why, first } => format!(
-            "cannot save the record of used keys in {} ({why}); continuing from the random key serial number {first}",
-            path.display()
-        ),
-        SerialNotice::Behind { registered, mark } => format!(
-            "this node's serial {registered} is registered, but the next recorded serial is \
-             {mark}: the record was restored from a backup, or another host has this node's \
-             number; continuing with a higher serial"
-        ),
-        SerialNotice::WrappedAround { first } => {
-            format!("all serials have been used; restarting at random serial {first}")
-        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! Maps the outcome of an arbitration to an exit code, a message and advice.
 
-use super::event_text::describe_refusal;
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::words::quoted;
 use quorum::keeper::DEADLINE_EXPIRED_ERRNO;
@@ -54,7 +53,7 @@ impl FinalState<'_> {
                 holder_suffix(holder.as_ref())
             ))),
             Stopped::Refused(refused) if self.held => {
-                Err(self.disk_lost_error(&describe_refusal(refused)))
+                Err(self.disk_lost_error(&refused.to_string()))
             }
             Stopped::NotTaken { holder } => Err(self.not_taken_error(holder.as_ref())),
             Stopped::Refused(refused) => Err(self.refusal_error(refused)),
@@ -151,7 +150,7 @@ impl FinalState<'_> {
     }
 
     fn refusal_error(&self, refused: &Refused) -> Failure {
-        let message = format!("refused: {}", describe_refusal(refused));
+        let message = format!("refused: {refused}");
         let hint = self.show_disk_hint();
         match refused {
             Refused::Foreign { .. } => Failure::new(

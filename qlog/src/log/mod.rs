@@ -270,6 +270,9 @@ impl<S: Storage> Log<S> {
     /// Returns a [`WriteError`]. Even then the handle accepts no further writes, because the mark
     /// may have reached the medium.
     pub fn park(&self) -> Result<Parked, WriteError> {
+        if let Fencing::Proved(proof) = &self.fencing {
+            proof.before_park().map_err(|why| self.fail(why, true))?;
+        }
         let superblock = self.close_or_park(true)?;
         Ok(superblock
             .parked()

@@ -20,10 +20,13 @@ crate::compat::aliases!(log);
 /// keeps failing causes an error.
 const CLAIM_ATTEMPTS_MAX: usize = 5;
 
-impl Proof for Ownership {
+/// The proof for a cluster's log. A cluster's rights are leases, and its disk manager decides when
+/// a log may be parked, so parking neither waits for this ownership nor ends it.
+struct ClusterProof(Ownership);
+
+impl Proof for ClusterProof {
     fn check(&self) -> Result<(), String> {
-        self.check_before_write()
-            .map_err(|fenced| fenced.to_string())
+        Proof::check(&self.0)
     }
 }
 
@@ -121,13 +124,25 @@ pub fn claim<'a, S: Storage, R: Replay>(
         let mut replayed = replay();
         Ok((qlog::open(storage()?, &mut replayed)?, replayed))
     };
-    claim_opened(open, ownership, cluster.into(), node)
+    let proof = Fencing::Proved(Arc::new(ownership.clone()));
+    claim_with_proof(open, ownership, &proof, cluster.into(), node)
 }
 
-/// Like [`claim`], with a custom function that opens the log.
+/// Like [`claim`], for the cluster service, with a custom function that opens the log.
 pub fn claim_opened<S: Storage, R>(
+    open: impl FnMut() -> Result<(Recovered<S>, R), LogError>,
+    ownership: &Ownership,
+    cluster: ExpectedCluster<'_>,
+    node: u32,
+) -> Result<Claimed<S, R>, LogError> {
+    let proof = Fencing::Proved(Arc::new(ClusterProof(ownership.clone())));
+    claim_with_proof(open, ownership, &proof, cluster, node)
+}
+
+fn claim_with_proof<S: Storage, R>(
     mut open: impl FnMut() -> Result<(Recovered<S>, R), LogError>,
     ownership: &Ownership,
+    proof: &Fencing,
     cluster: ExpectedCluster<'_>,
     node: u32,
 ) -> Result<Claimed<S, R>, LogError> {
@@ -136,16 +151,18 @@ pub fn claim_opened<S: Storage, R>(
         let seen = ownership.proved_until();
         ownership.check()?;
         let error = match open() {
-            Ok((found, replayed)) => match begin_log_epoch(found, ownership, cluster, node) {
-                Ok((log, notes)) => {
-                    return Ok(Claimed {
-                        log,
-                        replay: replayed,
-                        notes,
-                    });
+            Ok((found, replayed)) => {
+                match begin_log_epoch(found, ownership, proof, cluster, node) {
+                    Ok((log, notes)) => {
+                        return Ok(Claimed {
+                            log,
+                            replay: replayed,
+                            notes,
+                        });
+                    }
+                    Err(error) => error,
                 }
-                Err(error) => error,
-            },
+            }
             Err(error) => error,
         };
         tries -= 1;
@@ -175,7 +192,7 @@ pub enum ParkError {
 
 /// Writes the hand-over marker for a hand-over; call [`crate::arbiter::Arbiter::park`] next. All
 /// writers, and everything that the disk cannot fence, must have stopped first, because the next
-/// owner starts at once.
+/// owner starts at once. `ownership` fails its checks from before the marker is sent.
 ///
 /// # Errors
 /// [`ParkError`].
@@ -183,6 +200,7 @@ pub fn park<S: Storage>(log: &Log<S>, ownership: &Ownership) -> Result<(), ParkE
     if ownership.stage() < Stage::Owner {
         return Err(ParkError::NotOwner);
     }
+    ownership.relinquish();
     log.park()?;
     Ok(())
 }
@@ -190,14 +208,14 @@ pub fn park<S: Storage>(log: &Log<S>, ownership: &Ownership) -> Result<(), ParkE
 fn begin_log_epoch<S: Storage>(
     found: Recovered<S>,
     ownership: &Ownership,
+    proof: &Fencing,
     cluster: ExpectedCluster<'_>,
     node: u32,
 ) -> Result<(Log<S>, Vec<qlog::Note>), LogError> {
     cluster.check(found.cluster())?;
     let notes = found.notes().to_vec();
     let key = ownership.key().map_or(0, |key| key.get());
-    let proof = Fencing::Proved(Arc::new(ownership.clone()));
-    let log = found.claim(Claim::new(Owner { node, key }, proof))?;
+    let log = found.claim(Claim::new(Owner { node, key }, proof.clone()))?;
     Ok((log, notes))
 }
 

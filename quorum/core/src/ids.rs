@@ -11,7 +11,7 @@
 //! | [`RequestId`] | the requester | equality |
 //! | [`Mode`] | the operator, or the disk's capabilities | one of two values |
 
-use crate::times::Times;
+use crate::times::{TagOrigin, Times};
 use minicbor::{Decode, Encode};
 use std::fmt;
 use std::str::FromStr;
@@ -52,8 +52,14 @@ impl FromStr for ClusterId {
 }
 
 /// A 24-bit checksum of the cluster's name and timing parameters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct ClusterTag(u32);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClusterTag(u32, TagOrigin);
+
+impl fmt::Debug for ClusterTag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ClusterTag").field(&self.0).finish()
+    }
+}
 
 /// Mask of the bits that fit into a reservation key.
 const TAG_MASK: u32 = 0x00ff_ffff;
@@ -66,7 +72,7 @@ impl ClusterTag {
         checksum.update(name.as_bytes());
         checksum.update(&[0]); // Terminates the name, so that the input is unambiguous.
         checksum.update(&times.to_bytes());
-        Self(checksum.finalize() & TAG_MASK)
+        Self(checksum.finalize() & TAG_MASK, TagOrigin::of(times))
     }
 
     /// Computes the tag of a cluster that has an id. Every cluster run by the cluster service has
@@ -79,13 +85,18 @@ impl ClusterTag {
         checksum.update(&[0]);
         checksum.update(&id.to_be_bytes());
         checksum.update(&times.to_bytes());
-        Self(checksum.finalize() & TAG_MASK)
+        Self(checksum.finalize() & TAG_MASK, TagOrigin::of(times))
     }
 
     /// Creates a tag from the low 24 bits.
     #[must_use]
     pub const fn from_bits(bits: u32) -> Self {
-        Self(bits & TAG_MASK)
+        Self(bits & TAG_MASK, TagOrigin::UNKNOWN)
+    }
+
+    /// Returns whether the tag is known to have been computed from other times than these.
+    pub(crate) fn contradicts(self, times: &Times) -> bool {
+        self.1.contradicts(times)
     }
 
     /// Returns the tag's 24 bits.

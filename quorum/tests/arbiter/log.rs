@@ -2,7 +2,7 @@
 
 use super::{Capabilities, Exchange, Key, Owner, Reservations, TIMEOUT, World};
 use qlog::{Cluster, Entry, Format, Log, Lsn, Replay, Storage, WriteError};
-use quorum::arbiter::{Arbiter, ArbiterEvent, Ownership};
+use quorum::arbiter::{Arbiter, ArbiterEvent, Ownership, Stage};
 use quorum::log::{Claimed, LogError, claim};
 use quorum::lun::{Lun, LunStorage};
 use quorum_core::arbitration::{Event, Stopped};
@@ -112,10 +112,16 @@ fn parked_disk_is_taken_at_once_and_the_next_epoch_continues_its_log() {
     log.checkpoint(Lsn(1), b"so far").unwrap();
     append(&log, "two");
     let mark = log.park().unwrap();
+    assert_eq!(ownership.stage(), Stage::Owner, "only an owner parks");
+    assert!(!ownership.check().unwrap_err().retaking);
+    assert!(ownership.check_before_write().is_err());
+    assert!(
+        qlog::Proof::check(&ownership).is_err(),
+        "nor for other logs"
+    );
     assert_eq!(mark.owner.key, ownership.key().unwrap().get());
     let arbiter = first.stop_feeding();
     arbiter.park();
-    assert!(ownership.check().is_err(), "void from here on");
     assert_eq!(arbiter.join(), Some(Stopped::Parked));
     assert_eq!(
         world.state().registrations.len(),

@@ -454,8 +454,9 @@ fn arbiter_releases_the_disk_if_the_watchdog_is_missing() {
     let world = World::new();
     let mut owner = world.start_with(1, |settings| {
         // The watchdog needs a whole second, which is more than the other tests' timings allow.
-        settings.config.times.stop_time = Duration::from_secs(2);
-        settings.config.times.settle = Duration::from_secs(2);
+        let mut times = settings.config.times;
+        (times.stop_time, times.settle) = (Duration::from_secs(2), Duration::from_secs(2));
+        settings.config = Config::new(Mode::Persistent, "test", NodeNumber(1), times);
         settings.watchdog = Some(quorum::arbiter::WatchdogOptions {
             path: world.0.join("watchdog"),
             accept_no_way_out: false,
@@ -485,4 +486,31 @@ fn two_paths_of_one_node_are_registered_with_one_key() {
     assert_eq!(keys, [key, key]);
     let kind = state.reservation.unwrap().kind;
     assert_eq!(kind, ReservationType::WriteExclusiveRegistrantsOnly);
+}
+
+#[test]
+fn times_that_could_give_two_owners_are_refused() {
+    let world = World::new();
+    let sound = world.settings(1).config;
+    let mut short = sound.times;
+    short.challenge_wait = Duration::from_millis(100);
+    let (mut other_times, mut other_mode) = (sound.clone(), sound.clone());
+    other_times.times = Profile::Fast.times(Mode::Persistent);
+    other_mode.mode = Mode::Spc2;
+    for (config, reason) in [
+        (
+            Config::new(sound.mode, "test", sound.node, short),
+            "unsound",
+        ),
+        (other_times, "changed after"),
+        (other_mode, "unsound"),
+    ] {
+        let settings = Settings {
+            config,
+            ..world.settings(1)
+        };
+        let refusal = Arbiter::start(vec![world.disk("n1")], settings).unwrap_err();
+        assert!(refusal.to_string().contains(reason), "{refusal}");
+    }
+    assert_eq!(world.state().registrations, []);
 }

@@ -40,12 +40,12 @@ use crate::common::output::Output;
 use crate::disk::presence::PresenceFile;
 use nix::sys::signal::{SigSet, Signal};
 use qlog::ClaimError;
-use quorum::arbiter::internal::start_on_disk;
+use quorum::arbiter::internal::{access_right, start_on_disk};
 use quorum::arbiter::{Arbiter, ArbiterEvent, Notice, Settings, make_thread_urgent, now};
 use quorum::keeper::{CommandUpdate, SupervisedCommand};
 use quorum::log::{LogError, ParkError};
 use quorum_core::arbitration::{ClusterTag, Event, Mode};
-use quorum_core::tenancy::{DiskAccessRight, Input, LogPlace, Plan, Tenancy};
+use quorum_core::tenancy::{Input, LogPlace, Plan, Tenancy};
 use quorum_core::{Instant, Machine as _};
 use scsi::reservation::Reservation;
 use std::collections::VecDeque;
@@ -271,27 +271,12 @@ impl Session<'_> {
     fn step(&mut self, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
-            self.tenancy.set_access_right(self.right_to_disk());
+            self.tenancy.set_access_right(access_right(&self.arbiter));
             self.tenancy.handle(now(), input);
             let outputs: Vec<_> = self.tenancy.drain().collect();
             for output in outputs {
                 inputs.extend(self.execute(output));
             }
-        }
-    }
-
-    /// Returns what this node may currently do with the disk, according to the arbiter.
-    fn right_to_disk(&self) -> DiskAccessRight {
-        let Some(ownership) = self.arbiter.ownership() else {
-            return DiskAccessRight::NoTerm;
-        };
-        let proved_until = ownership.proved_until();
-        match ownership.check() {
-            Ok(()) => DiskAccessRight::Proved {
-                until: proved_until,
-            },
-            Err(fenced) if fenced.retaking => DiskAccessRight::Retaking { proved_until },
-            Err(_) => DiskAccessRight::Over { proved_until },
         }
     }
 

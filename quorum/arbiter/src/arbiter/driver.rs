@@ -20,7 +20,6 @@
 //! * Ownership is revoked whenever the thread exits, even by a panic.
 
 use super::alarm::Alarm;
-use super::lock::NexusLocks;
 use super::log_paths::{LogPaths, PathUpdate};
 use super::log_reader::{LogQuery, LogReader};
 use super::notice::{ArbiterEvent, Notices};
@@ -38,6 +37,7 @@ use quorum_core::arbitration::{
 };
 use quorum_core::times::Times;
 use quorum_core::{Instant, Machine as _};
+use scsi::device::Companion;
 use scsi::reservation::Key;
 use std::collections::VecDeque;
 use std::io;
@@ -95,7 +95,7 @@ pub(super) struct Driver {
     pub(super) times: Times,
     pub(super) paths: Vec<Path>,
     pub(super) log_paths: Arc<LogPaths>,
-    pub(super) locks: Arc<NexusLocks>,
+    pub(super) thread_setup: Companion,
     pub(super) serial_worker: SerialWorker,
     pub(super) log_reader: Option<LogReader>,
     pub(super) inbox: Inbox,
@@ -185,8 +185,8 @@ impl Driver {
             }
             PathUpdate::Added(handle) => {
                 let id = PathId(u16::try_from(self.paths.len()).expect("the watcher limits paths"));
-                let (locks, alarm) = (Arc::clone(&self.locks), Arc::clone(&self.alarm));
-                let path = Path::start(id, handle, locks, self.inbox.done_in.clone(), alarm);
+                let (setup, alarm) = (Arc::clone(&self.thread_setup), Arc::clone(&self.alarm));
+                let path = Path::start(id, handle, setup, self.inbox.done_in.clone(), alarm);
                 self.paths
                     .push(path.unwrap_or_else(|_| Path::without_thread(id)));
                 self.drive(|machine| add_path(machine, now()));

@@ -7,6 +7,7 @@ use super::{Arbiter, ContendOptions, QuorumLog, Settings, StartError};
 use crate::lun::Lun;
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::internal::PathTraits;
+use quorum_core::tenancy::DiskAccessRight;
 use scsi::disk::internal::NewPaths;
 use scsi::disk::{Disk, Identity};
 use std::io;
@@ -58,10 +59,18 @@ pub fn start_on_disk(
             waiting: Vec::new(),
             path_count,
             locks: Arc::clone(&arbiter.locks),
+            thread_setup: arbiter.companion(),
         };
         watcher.start(interval)?;
     }
     Ok(arbiter)
+}
+
+/// Returns what the arbiter's node may currently do with the disk, as `Tenancy` needs it.
+#[must_use]
+pub fn access_right(arbiter: &Arbiter) -> DiskAccessRight {
+    let ownership = arbiter.ownership();
+    ownership.map_or(DiskAccessRight::NoTerm, |it| it.access_right())
 }
 
 /// Recognises Linux's target by its vendor or its IEEE company ID. Appliances change the former.

@@ -22,20 +22,20 @@
 //!   [`Arbiter::release`] to stop cleanly.
 //!
 //! ```no_run
-//! use quorum_arbiter::arbiter::{Arbiter, Settings, StartError};
+//! use quorum_arbiter::arbiter::{Arbiter, Settings, Stage, StartError};
 //! use scsi::reservations::Reservations;
 //!
 //! fn run(path: Box<dyn Reservations>, settings: Settings) -> Result<(), StartError> {
 //!     let arbiter = Arbiter::start(vec![path], settings)?;
-//!     let notices = arbiter.notices();
-//!     while let Some(notice) = notices.next() {
+//!     for notice in arbiter.notices() {
 //!         arbiter.feed(); // in production, only after the service's health check
 //!         if let Some(ownership) = arbiter.ownership()
+//!             && ownership.stage() == Stage::Owner
 //!             && ownership.check().is_ok()
 //!         {
 //!             // the disk is ours, until ownership.proved_until()
 //!         }
-//!         println!("{notice:?}");
+//!         println!("{}", notice.what);
 //!     }
 //!     Ok(())
 //! }
@@ -50,6 +50,7 @@ mod log_reader;
 mod lost_write_file;
 mod names;
 mod notice;
+mod notice_text;
 mod ownership;
 mod path;
 mod path_watcher;
@@ -71,17 +72,17 @@ pub use notice::{ArbiterEvent, Notice, Notices};
 pub use ownership::{Fenced, Ownership, Stage};
 pub use serials::SerialNotice;
 pub use stall::Stall;
-pub use urgent::make_thread_urgent;
+pub use urgent::{Scheduling, make_thread_urgent};
 
 use crate::host::realtime::STACK_BYTES;
-use crate::host::{realtime, watchdog};
+use crate::host::watchdog;
 use crate::lun::Lun;
 use alarm::Alarm;
 use driver::{Driver, Inbox, Requests, State};
 use lock::NexusLocks;
 use log_reader::{ClaimedIncarnation, LogReader};
 use path::Path;
-use quorum_core::arbitration::internal::{PathTraits, set_path_traits};
+use quorum_core::arbitration::internal::{PathTraits, check_times, set_path_traits};
 use quorum_core::arbitration::{Arbitration, Config, KeyMarks, PathId, Stopped};
 use scsi::disk::Disk;
 use scsi::reservations::{Companion, Reservations};
@@ -127,7 +128,8 @@ pub enum StartError {
     /// The watchdog is incompatible with the timings.
     #[error("watchdog: {0}")]
     Watchdog(#[from] WatchdogError),
-    /// A thread or a file descriptor could not be created.
+    /// A thread or a file descriptor could not be created. With the kind `InvalidInput`: the
+    /// settings are unsafe, for example because the times are unsound.
     #[error("cannot start: {0}")]
     Host(#[from] std::io::Error),
 }
@@ -142,6 +144,7 @@ pub struct Arbiter {
     watchdog: Option<WatchdogFeeder>,
     claimed: ClaimedIncarnation,
     locks: Arc<NexusLocks>,
+    scheduling: Scheduling,
     log_paths: Arc<LogPaths>,
     driver: Option<JoinHandle<Option<Stopped>>>,
     timer: Option<JoinHandle<()>>,
@@ -157,10 +160,14 @@ pub struct ContendOptions {
     pub asks_first: bool,
     /// The flags encoded in the first reservation key. Use [`Arbiter::set_marks`] for later keys.
     pub marks: Option<KeyMarks>,
+    /// The priority of the arbiter's threads.
+    pub scheduling: Scheduling,
 }
 
 impl Arbiter {
     /// Starts contending for a disk. All `paths` must lead to the same logical unit.
+    ///
+    /// Starting locks the memory of the whole process for good, if the host permits that.
     ///
     /// If an earlier arbiter of this process still holds a nexus lock, this call waits for up to
     /// one command timeout.
@@ -269,6 +276,8 @@ impl Arbiter {
         if settings.watchdog.is_some() {
             watchdog::check_timeout_fits(&times)?;
         }
+        check_times(&config)
+            .map_err(|why| std::io::Error::new(std::io::ErrorKind::InvalidInput, why))?;
         // Each path's thread holds all nexus locks, so a nexus stays locked until its last command
         // has returned.
         let locks = Arc::new(NexusLocks::new(&settings.runtime_dir, &settings.wwid));
@@ -287,7 +296,9 @@ impl Arbiter {
             .watchdog
             .map(|options| WatchdogFeeder::start(options, times, notices.clone()))
             .transpose()?;
-        let memory = realtime::lock_memory().map_err(urgent::unprivileged_notice);
+        let scheduling = contend.scheduling;
+        let thread_setup = path::thread_setup_hook(&locks, scheduling);
+        let memory = scheduling.apply_to_process();
         memory.unwrap_or_else(|refused| notices.emit(refused));
 
         let (done_in, done) = channel();
@@ -295,9 +306,12 @@ impl Arbiter {
         let paths = (0..config.paths)
             .zip(paths)
             .map(|(id, verbs)| {
-                let (done, alarm, locks) =
-                    (done_in.clone(), Arc::clone(&alarm), Arc::clone(&locks));
-                Path::start(PathId(id), verbs, locks, done, alarm)
+                let (done, alarm, setup) = (
+                    done_in.clone(),
+                    Arc::clone(&alarm),
+                    Arc::clone(&thread_setup),
+                );
+                Path::start(PathId(id), verbs, setup, done, alarm)
             })
             .collect::<Result<Vec<_>, _>>()?;
         let store = Serials::new(&settings.state_dir, cluster, node, &settings.wwid);
@@ -320,7 +334,12 @@ impl Arbiter {
                 )
             })
             .transpose()?;
-        let timer = self_stop::start(Arc::clone(&term), notices.clone(), Arc::clone(&alarm))?;
+        let timer = self_stop::start(
+            Arc::clone(&term),
+            notices.clone(),
+            Arc::clone(&alarm),
+            scheduling,
+        )?;
         let mut machine = Arbitration::new(config);
         set_path_traits(&mut machine, traits);
         if contend.in_line {
@@ -337,7 +356,7 @@ impl Arbiter {
             times,
             paths,
             log_paths: Arc::clone(&log_paths),
-            locks: Arc::clone(&locks),
+            thread_setup,
             serial_worker,
             log_reader,
             inbox: Inbox {
@@ -362,11 +381,12 @@ impl Arbiter {
             watchdog,
             claimed,
             locks,
+            scheduling,
             log_paths,
             driver: None,
             timer: Some(timer),
         };
-        arbiter.driver = Some(spawn(driver)?);
+        arbiter.driver = Some(spawn(driver, scheduling)?);
         Ok(arbiter)
     }
 
@@ -512,7 +532,7 @@ impl Arbiter {
     /// arbiter has stopped.
     #[must_use]
     pub fn companion(&self) -> Companion {
-        path::thread_setup_hook(&self.locks)
+        path::thread_setup_hook(&self.locks, self.scheduling)
     }
 
     /// Waits for the arbiter to stop and returns the reason, or `None` if the driver panicked.
@@ -539,12 +559,12 @@ impl Drop for Arbiter {
     }
 }
 
-fn spawn(driver: Driver) -> std::io::Result<JoinHandle<Option<Stopped>>> {
+fn spawn(driver: Driver, scheduling: Scheduling) -> std::io::Result<JoinHandle<Option<Stopped>>> {
     std::thread::Builder::new()
         .name(String::from("arbiter"))
         .stack_size(STACK_BYTES)
         .spawn(move || {
-            let urgent = make_thread_urgent();
+            let urgent = scheduling.apply_to_thread();
             urgent.unwrap_or_else(|refused| driver.notices.emit(refused));
             driver.run()
         })

@@ -176,6 +176,14 @@ impl Notices {
     }
 }
 
+impl Iterator for Notices {
+    type Item = Notice;
+
+    fn next(&mut self) -> Option<Notice> {
+        Self::next(self)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{ArbiterEvent, Notices, QUEUE_CAPACITY};
@@ -187,9 +195,7 @@ mod tests {
             notices.emit(ArbiterEvent::WatchdogDisarmed);
         }
         notices.close();
-        let received: Vec<ArbiterEvent> = std::iter::from_fn(|| notices.next())
-            .map(|n| n.what)
-            .collect();
+        let received: Vec<ArbiterEvent> = notices.map(|n| n.what).collect();
         assert_eq!(received.len(), QUEUE_CAPACITY + 1);
         assert_eq!(received[0], ArbiterEvent::Missed(3));
     }

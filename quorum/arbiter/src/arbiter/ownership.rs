@@ -10,12 +10,15 @@
 //! * `proved_until` never decreases, and never changes after fencing.
 //! * `check` fails while the disk is retaken after a power loss, even if the proof has not expired.
 //! * After a host stall, `check_before_write` waits until ownership is proved again.
+//! * Once a log begins to park, only that log and its storage may still write.
 //! * A fenced ownership never becomes valid again. The next term gets a new value.
 
 use crate::host::now;
 use quorum_core::Instant;
 use quorum_core::arbitration::Succession;
+use quorum_core::tenancy::DiskAccessRight;
 use scsi::reservation::Key;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,10 +45,44 @@ pub struct Fenced {
 }
 
 /// A handle to one term of disk ownership. It is cheap to clone and to check.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Ownership {
     term: u64,
     shared: Arc<Shared>,
+    /// Whether this handle is the proof of a log that is being parked. Clones do not inherit it.
+    parks_log: AtomicBool,
+}
+
+impl Clone for Ownership {
+    fn clone(&self) -> Self {
+        Self {
+            term: self.term,
+            shared: Arc::clone(&self.shared),
+            parks_log: AtomicBool::new(false),
+        }
+    }
+}
+
+impl qlog::Proof for Ownership {
+    fn check(&self) -> Result<(), String> {
+        let checked = if self.parks_log.load(Ordering::Acquire) {
+            self.check_reservation()
+        } else {
+            self.check_before_write()
+        };
+        checked.map_err(|fenced| fenced.to_string())
+    }
+
+    /// Waits for [`Stage::Owner`], because the mark asserts that all earlier owners have stopped.
+    fn before_park(&self) -> Result<(), String> {
+        while self.stage() < Stage::Owner {
+            let proof = self.wait_for_proof_beyond(self.proved_until());
+            proof.map_err(|fenced| fenced.to_string())?;
+        }
+        self.parks_log.store(true, Ordering::Release);
+        self.relinquish();
+        Ok(())
+    }
 }
 
 #[derive(Debug)]
@@ -66,6 +103,8 @@ struct State {
     earlier_owner_until: Instant,
     handed_over: bool,
     fenced: Option<FencedBy>,
+    /// Whether a hand-over has begun. The disk is still defended, so that the mark can be written.
+    relinquished: bool,
     retaking: bool,
     /// Whether the host has stalled since the last proof of disk ownership.
     stalled: bool,
@@ -83,7 +122,7 @@ impl State {
     fn fenced_error(&self, at: Instant) -> Fenced {
         Fenced {
             proved_until: self.proved_until,
-            retaking: !self.is_fenced(at),
+            retaking: !self.is_fenced(at) && !self.relinquished,
         }
     }
 }
@@ -120,6 +159,7 @@ impl Ownership {
             earlier_owner_until: at,
             handed_over: false,
             fenced: None,
+            relinquished: false,
             retaking: false,
             stalled: false,
             checked_at: at,
@@ -132,6 +172,7 @@ impl Ownership {
         Self {
             term,
             shared: Arc::new(shared),
+            parks_log: AtomicBool::new(false),
         }
     }
 
@@ -143,7 +184,7 @@ impl Ownership {
     /// until the disk is retaken.
     pub fn check(&self) -> Result<(), Fenced> {
         let (state, at) = (self.lock(), now());
-        if state.retaking || state.is_fenced(at) {
+        if state.retaking || state.relinquished || state.is_fenced(at) {
             return Err(state.fenced_error(at));
         }
         Ok(())
@@ -155,6 +196,33 @@ impl Ownership {
     /// # Errors
     /// Returns [`Fenced`] if ownership is not proved.
     pub fn check_before_write(&self) -> Result<(), Fenced> {
+        self.check_reservation()?;
+        self.check()
+    }
+
+    /// Ends the bearer's rights because a hand-over begins.
+    pub(crate) fn relinquish(&self) {
+        self.lock().relinquished = true;
+        self.shared.changed.notify_all();
+    }
+
+    /// Returns the state of the reservation, which outlasts the beginning of a hand-over.
+    pub(crate) fn access_right(&self) -> DiskAccessRight {
+        let state = self.lock();
+        let proved_until = state.proved_until;
+        if state.is_fenced(now()) {
+            DiskAccessRight::Over { proved_until }
+        } else if state.retaking {
+            DiskAccessRight::Retaking { proved_until }
+        } else {
+            DiskAccessRight::Proved {
+                until: proved_until,
+            }
+        }
+    }
+
+    /// Like [`Self::check_before_write`], but also admits the writes of a hand-over.
+    pub(crate) fn check_reservation(&self) -> Result<(), Fenced> {
         let mut state = self.lock();
         loop {
             let at = now();
@@ -246,7 +314,7 @@ impl Ownership {
         let mut state = self.lock();
         loop {
             let at = now();
-            if state.is_fenced(at) {
+            if state.relinquished || state.is_fenced(at) {
                 return Err(state.fenced_error(at));
             }
             if state.proved_until > seen {

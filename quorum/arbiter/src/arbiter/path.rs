@@ -14,8 +14,9 @@
 use super::alarm::Alarm;
 use super::lock::NexusLocks;
 use super::notice::{ArbiterEvent, Notices};
+use super::urgent::Scheduling;
 use crate::host::now;
-use crate::host::realtime::{STACK_BYTES, make_thread_urgent};
+use crate::host::realtime::STACK_BYTES;
 use quorum_core::Instant;
 use quorum_core::arbitration::{CommandId, Input, PathId};
 use scsi::reservation::{Answer, Exchange, Uncertainty, Unsent, Verb};
@@ -84,7 +85,7 @@ impl Path {
     pub(super) fn start(
         id: PathId,
         reservations: Box<dyn Reservations>,
-        locks: Arc<NexusLocks>,
+        setup: Companion,
         done: Sender<Completion>,
         alarm: Arc<Alarm>,
     ) -> io::Result<Self> {
@@ -93,10 +94,10 @@ impl Path {
             .name(format!("path{}", id.0))
             .stack_size(STACK_BYTES)
             .spawn(move || {
-                run_path_thread(id, reservations, &locks, &orders_in, &done, &alarm);
+                run_path_thread(id, reservations, &setup, &orders_in, &done, &alarm);
                 // Any device thread with a command in flight keeps holding the nexus locks after
                 // this drop.
-                drop(locks);
+                drop(setup);
             })?;
         Ok(Self {
             id,
@@ -240,13 +241,13 @@ fn not_sent_input(id: CommandId, why: Unsent) -> Input {
     }
 }
 
-/// Returns a hook that gives a thread real-time priority and holds the nexus locks for the thread's
+/// Returns a hook that sets a thread's priority and holds the nexus locks for the thread's
 /// lifetime.
-pub(super) fn thread_setup_hook(locks: &Arc<NexusLocks>) -> Companion {
+pub(super) fn thread_setup_hook(locks: &Arc<NexusLocks>, scheduling: Scheduling) -> Companion {
     let locks = Arc::clone(locks);
     Arc::new(move || {
         // The driver thread reports a failure on behalf of all threads.
-        let _reported_by_driver = make_thread_urgent();
+        let _reported_by_driver = scheduling.apply_to_thread();
         Box::new(Arc::clone(&locks))
     })
 }
@@ -255,14 +256,13 @@ pub(super) fn thread_setup_hook(locks: &Arc<NexusLocks>) -> Companion {
 fn run_path_thread(
     path: PathId,
     mut reservations: Box<dyn Reservations>,
-    locks: &Arc<NexusLocks>,
+    setup: &Companion,
     orders: &Receiver<QueuedVerb>,
     done: &Sender<Completion>,
     alarm: &Alarm,
 ) {
-    // The driver thread reports a failure on behalf of all threads.
-    let _reported_by_driver = make_thread_urgent();
-    reservations.accompany(thread_setup_hook(locks));
+    let _locks = setup();
+    reservations.accompany(Arc::clone(setup));
     while let Ok(order) = orders.recv() {
         let sent_at = now();
         let exchange = reservations.perform(&order.verb, order.timeout);
@@ -337,11 +337,11 @@ mod tests {
         let (answer, held) = channel();
         let (done_in, done) = channel();
         let alarm = Arc::new(Alarm::new().unwrap());
-        let locks = Arc::default();
+        let setup = super::thread_setup_hook(&Arc::default(), Default::default());
         let path = Path::start(
             PathId(0),
             Box::new(GatedDevice(held)),
-            locks,
+            setup,
             done_in,
             Arc::clone(&alarm),
         );

@@ -2,11 +2,11 @@
 
 use super::lock::NexusLocks;
 use super::log_paths::{LogPaths, PathUpdate};
-use super::path::thread_setup_hook;
 use crate::host::now;
 use crate::host::realtime::STACK_BYTES;
 use crate::lun::Lun;
 use quorum_core::arbitration::PathId;
+use scsi::device::Companion;
 use scsi::disk::internal::NewPaths;
 use scsi::disk::{Options, Path, Purpose};
 use std::io;
@@ -24,6 +24,7 @@ pub(super) struct PathWatcher {
     pub(super) waiting: Vec<Path>,
     pub(super) path_count: u16,
     pub(super) locks: Arc<NexusLocks>,
+    pub(super) thread_setup: Companion,
 }
 
 impl PathWatcher {
@@ -60,7 +61,7 @@ impl PathWatcher {
             }
             self.log_paths.send(PathUpdate::Added(path.reservations));
             if let (Some(lun), Some(mut device)) = (&self.lun, path.device) {
-                device.accompany(thread_setup_hook(&self.locks));
+                device.accompany(Arc::clone(&self.thread_setup));
                 lun.paths().add(PathId(self.path_count), path.name, device);
             }
             self.path_count += 1;

@@ -7,8 +7,9 @@
 use super::alarm::Alarm;
 use super::notice::{ArbiterEvent, Notices};
 use super::ownership::Ownership;
+use super::urgent::Scheduling;
 use crate::host::now;
-use crate::host::realtime::{STACK_BYTES, make_thread_urgent};
+use crate::host::realtime::STACK_BYTES;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -77,6 +78,7 @@ pub(super) fn start(
     term: Arc<SharedTerm>,
     notices: Notices,
     defender: Arc<Alarm>,
+    scheduling: Scheduling,
 ) -> io::Result<JoinHandle<()>> {
     std::thread::Builder::new()
         .name(String::from("self-stop"))
@@ -84,7 +86,7 @@ pub(super) fn start(
         .spawn(move || {
             // Ignore a failure to raise the priority. The driver thread reports that failure for
             // all threads.
-            let _reported_by_driver = make_thread_urgent();
+            let _reported_by_driver = scheduling.apply_to_thread();
             run_timer(&term, &notices, &defender);
         })
 }
@@ -126,7 +128,13 @@ mod tests {
         let term = Arc::new(SharedTerm::new().unwrap());
         let notices = Notices::new();
         let defender = Arc::new(Alarm::new().unwrap());
-        let timer = start(Arc::clone(&term), notices.clone(), Arc::clone(&defender)).unwrap();
+        let timer = start(
+            Arc::clone(&term),
+            notices.clone(),
+            Arc::clone(&defender),
+            Default::default(),
+        )
+        .unwrap();
         let ownership = Ownership::new(1, None, now() + Duration::from_millis(20));
         term.begin(ownership.clone());
         let event = notices.next().unwrap().what;
@@ -145,7 +153,7 @@ mod tests {
         let term = Arc::new(SharedTerm::new().unwrap());
         let notices = Notices::new();
         let defender = Arc::new(Alarm::new().unwrap());
-        let timer = start(Arc::clone(&term), notices, defender).unwrap();
+        let timer = start(Arc::clone(&term), notices, defender, Default::default()).unwrap();
         let ownership = Ownership::new(1, None, now() + Duration::from_secs(3600));
         term.begin(ownership.clone());
         term.end();

@@ -14,9 +14,33 @@ pub fn make_thread_urgent() -> Result<(), ArbiterEvent> {
     realtime::make_thread_urgent().map_err(unprivileged_notice)
 }
 
+/// How an arbiter's threads are scheduled.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Scheduling {
+    /// They get real-time priority, and the memory of the whole process is locked.
+    #[default]
+    RealTime,
+    /// Like any other thread.
+    Ordinary,
+}
+
+impl Scheduling {
+    pub(crate) fn apply_to_thread(self) -> Result<(), ArbiterEvent> {
+        match self {
+            Self::RealTime => make_thread_urgent(),
+            Self::Ordinary => Ok(()),
+        }
+    }
+
+    pub(super) fn apply_to_process(self) -> Result<(), ArbiterEvent> {
+        match self {
+            Self::RealTime => realtime::lock_memory().map_err(unprivileged_notice),
+            Self::Ordinary => Ok(()),
+        }
+    }
+}
+
 /// Converts a denied request into an arbiter notice.
-pub(super) fn unprivileged_notice(
-    MissingPrivilege { what, why }: MissingPrivilege,
-) -> ArbiterEvent {
+fn unprivileged_notice(MissingPrivilege { what, why }: MissingPrivilege) -> ArbiterEvent {
     ArbiterEvent::Unprivileged { what, why }
 }

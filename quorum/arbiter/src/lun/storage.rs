@@ -6,6 +6,7 @@ use super::{Lun, READ_PAUSE, lock};
 use crate::arbiter::{Fenced, Ownership};
 use crate::host::now;
 use qlog::Storage;
+use quorum_core::tenancy::DiskAccessRight;
 use scsi::device::Data;
 use scsi::wire::cdb::{Access, BlockRange, Command};
 use std::io;
@@ -46,7 +47,7 @@ impl AccessRight {
         let Self::Owned(ownership) = self else {
             return Ok(timeout);
         };
-        ownership.check_before_write().map_err(fenced_error)?;
+        ownership.check_reservation().map_err(fenced_error)?;
         Ok(timeout.min(ownership.proved_until().saturating_since(now())))
     }
 
@@ -58,7 +59,7 @@ impl AccessRight {
             return true;
         };
         let seen = ownership.proved_until();
-        while ownership.check().is_ok() {
+        while matches!(ownership.access_right(), DiskAccessRight::Proved { .. }) {
             if ownership.proved_until() > seen {
                 return true;
             }

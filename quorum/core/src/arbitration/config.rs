@@ -46,7 +46,8 @@ pub struct Config {
     pub node: NodeNumber,
     /// How many paths (nexuses) this node has to the disk; at least one.
     pub paths: u16,
-    /// The timing parameters.
+    /// The timing parameters. `cluster` is computed from them, so an arbiter refuses a
+    /// configuration in which only this field was changed.
     pub times: Times,
     /// Behaviour that the operator has chosen.
     pub policy: Policy,
@@ -77,4 +78,27 @@ impl Config {
         let order = u32::from(self.node.0.saturating_sub(1) % 16);
         self.times.rechallenge_interval * order
     }
+}
+
+/// Checks that the times of `config` cannot give two owners.
+///
+/// # Errors
+/// Returns the defect and its remedy.
+pub fn check_times(config: &Config) -> Result<(), String> {
+    let inequalities = config.times.check(config.mode);
+    if let Some(broken) = inequalities.iter().find(|one| !one.holds()) {
+        return Err(format!(
+            "the times are unsound: {} does not hold ({:?} against {:?}; {}); use a `Profile`, \
+             or derive times from a `Demand`",
+            broken.formula, broken.left, broken.right, broken.name
+        ));
+    }
+    if config.cluster.contradicts(&config.times) {
+        return Err(
+            "the times were changed after the cluster tag was computed, so nodes with \
+                    other times would not be refused; pass the final times to `Config::new`"
+                .to_owned(),
+        );
+    }
+    Ok(())
 }

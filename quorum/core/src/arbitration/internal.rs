@@ -3,6 +3,8 @@
 //!
 //! A SCSI-2 reservation belongs to one nexus, so in that mode there is never another path to use.
 
+pub use super::config::check_times;
+
 use super::{Arbitration, Machine, PathId};
 use crate::Instant;
 

@@ -31,6 +31,7 @@
 mod config;
 mod dispatch;
 mod event;
+mod event_text;
 mod guards;
 pub mod internal;
 mod io;

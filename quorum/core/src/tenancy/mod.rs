@@ -12,6 +12,7 @@
 //! | `startup` | the steps from `Held` to the start of the command |
 //! | `command` | the command's lifecycle, and what happens to the disk when it exits |
 //! | `shutdown` | release, hand-over by a mark in the log, loss, and giving up after a hang |
+//! | `internal` | failed writes: claiming the log again, or stepping down |
 //! | [`TermLogIndex`] | what may be appended next to the log of a term |
 //!
 //! Only the [arbiter's machine](crate::arbitration) decides which node owns the disk. Before each
@@ -27,6 +28,7 @@
 //! * A loss is handled once, and every wait has a timeout.
 
 mod command;
+pub mod internal;
 mod io;
 mod shutdown;
 mod startup;
@@ -64,6 +66,10 @@ struct Log {
     claims: u32,
     /// Whether the log may be written.
     claimed: bool,
+    /// The number of writes that have failed since the last successful one.
+    failed_writes: u32,
+    /// If set, the log is claimed again once a reservation check sent since this time succeeds.
+    claim_when_proved: Option<Instant>,
     /// If set, the hand-over marker is written only after a reservation check sent since this time
     /// has succeeded.
     mark_when_proved: Option<Instant>,
@@ -192,7 +198,10 @@ impl Tenancy {
                 self.start_if_ready();
             }
             Input::Retaken => self.on_retaken(),
-            Input::Defended { proved_at } => self.on_defended(proved_at),
+            Input::Defended { proved_at } => {
+                self.claim_again_if_proved(proved_at);
+                self.on_defended(proved_at);
+            }
             Input::Stopped { at, why } => self.on_arbiter_stopped(at, why),
             Input::Fenced => self.on_disk_lost(),
             Input::ArbiterOver => {

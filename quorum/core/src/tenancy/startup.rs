@@ -57,7 +57,8 @@ impl Tenancy {
     }
 
     /// Claims the log. This node may read and own the log once it has received `Held`.
-    fn claim_log(&mut self) {
+    pub(super) fn claim_log(&mut self) {
+        self.log.claim_when_proved = None;
         self.drop_log();
         if self.plan.log.is_some() && self.right.proved_until().is_some() {
             self.log.claims += 1;
@@ -101,6 +102,11 @@ impl Tenancy {
             }
             return;
         }
+        self.give_up_log();
+    }
+
+    /// Ends the term because its log is unusable.
+    pub(super) fn give_up_log(&mut self) {
         self.push(Output::BlameLog);
         if self.command.is_running {
             self.stop_command();

@@ -27,10 +27,12 @@
 mod cluster;
 mod profile;
 mod solve;
+mod tag_origin;
 
 pub use cluster::ClusterTimes;
 pub use profile::Profile;
 pub use solve::{Demand, Measured, Unsolvable, check_measurements};
+pub(crate) use tag_origin::TagOrigin;
 
 use crate::ids::Mode;
 use std::time::Duration;

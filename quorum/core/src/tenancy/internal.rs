@@ -1,0 +1,39 @@
+//! What an owner does after a write to its log has failed. Not part of the supported API.
+//!
+//! It waits for a clean round and claims the log again, which may use another path. If writes keep
+//! failing, it releases the disk, because its defence would keep a healthy node out.
+
+use super::{Phase, Tenancy};
+use crate::Instant;
+
+/// The number of consecutive failed writes after which an owner steps down.
+const FAILED_WRITES_MAX: u32 = 3;
+
+/// Reports that a write has failed, which ends the log's handle.
+pub fn write_failed(tenancy: &mut Tenancy, now: Instant) {
+    tenancy.now = now;
+    if tenancy.phase != Phase::Owning || !tenancy.log.claimed {
+        return;
+    }
+    tenancy.drop_log();
+    tenancy.log.failed_writes += 1;
+    if tenancy.log.failed_writes < FAILED_WRITES_MAX {
+        tenancy.log.claim_when_proved = Some(now);
+    } else {
+        tenancy.give_up_log();
+    }
+}
+
+/// Reports that a record is durable. Only the first one after a failure needs to be reported.
+pub const fn write_succeeded(tenancy: &mut Tenancy) {
+    tenancy.log.failed_writes = 0;
+}
+
+impl Tenancy {
+    pub(super) fn claim_again_if_proved(&mut self, proved_at: Instant) {
+        let since = self.log.claim_when_proved;
+        if self.phase == Phase::Owning && since.is_some_and(|since| proved_at >= since) {
+            self.claim_log();
+        }
+    }
+}
