@@ -1,164 +1,110 @@
-//! A custom daemon in about a hundred lines. It takes the disk named on its command line, and
-//! counts its starts in a log on the same disk.
+//! A daemon that leads on a shared disk, and counts the terms of all its nodes there.
 //!
 //! ```sh
-//! # Create the log on an unused disk.
-//! cargo run --example daemon -- emu:/tmp/quorum?nexus=a --create
-//! # Run node 1. Run `nexus=b 2` in another terminal, then kill one of the two.
-//! cargo run --example daemon -- emu:/tmp/quorum?nexus=a 1
+//! cargo run --example daemon -- "emu:/tmp/quorum?nexus=a" 1 --create
+//! cargo run --example daemon -- "emu:/tmp/quorum?nexus=b" 2
 //! ```
 //!
-//! An optional last argument selects the timing profile: `classic`, `default` or `fast`. All nodes
-//! of a cluster must use the same one.
+//! The disk can also be a device, a multipath map, or with `QCTL_INITIATOR` an `iscsi://` URL.
+//! `--create` permits a new log on a blank disk. All nodes must use the same timing profile.
+//!
+//! SIGUSR1 hands the disk over. After that or a loss, the daemon contends again. SIGTERM and SIGINT
+//! hand over and exit.
 
-#![expect(clippy::print_stdout, reason = "an example that tells what happens")]
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "it acts on a few of the notices, and prints the others"
-)]
+#![expect(clippy::print_stdout, reason = "an example that prints what happens")]
 
-use qlog::{Cluster, Entry, Format, Log, Lsn, Replay, Storage};
-use quorum::arbiter::{Arbiter, ArbiterEvent, Ownership, Settings, now, runtime_dir, state_dir};
-use quorum::log::{Claimed, claim};
-use quorum::lun::{Lun, LunStorage};
-use quorum_core::arbitration::{Config, Event, Mode, NodeNumber};
-use quorum_core::times::Profile;
-use scsi::disk::{Disk, Options, Purpose};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use quorum::election::{self, Election, Leader, Profile, State, StateError};
 use std::error::Error;
-use std::num::NonZero;
-use std::sync::Arc;
 use std::time::Duration;
 
-const USAGE: &str = "usage: daemon DISK --create | daemon DISK NODE [classic | default | fast]";
-const CLUSTER: &str = "daemon-example";
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+const USAGE: &str = "usage: daemon DISK NODE [classic | default | fast] [--create]";
+const TICK: Duration = Duration::from_millis(50);
 
-/// The daemon's persistent state: how many times a node of the cluster has become the owner.
+/// How many terms there have been.
 #[derive(Default)]
-struct TermCount(u64);
+struct Count(u64);
 
-impl Replay for TermCount {
-    fn checkpoint(&mut self, _upto: Lsn, state: &[u8]) {
-        self.0 = state.try_into().map_or(0, u64::from_le_bytes);
-    }
-
-    fn record(&mut self, _term: Entry<'_>) {
+impl State for Count {
+    fn apply(&mut self, _record: &[u8]) -> Result<(), StateError> {
         self.0 += 1;
+        Ok(())
+    }
+    fn snapshot(&self) -> Vec<u8> {
+        self.0.to_le_bytes().into()
+    }
+    fn restore(bytes: &[u8]) -> Result<Self, StateError> {
+        Ok(Self(u64::from_le_bytes(bytes.try_into()?)))
     }
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let mut arguments = std::env::args().skip(1);
-    let name = arguments.next().ok_or(USAGE)?;
-    let what = arguments.next().ok_or(USAGE)?;
-    let options = Options {
-        bound: COMMAND_TIMEOUT,
-        purpose: Purpose::Arbitrate,
-        ..Options::default()
-    };
-    let mut disk = scsi::disk::open(&name, &options)?;
-    let lun = Lun::on_disk(&mut disk, COMMAND_TIMEOUT)?;
-    if what == "--create" {
-        return create(&lun.unfenced());
-    }
-    let node = NodeNumber(what.parse::<NonZero<u8>>().map_err(|_| USAGE)?.get());
-    let profile = arguments.next().unwrap_or_else(|| "default".to_owned());
-    let profile = Profile::from_name(&profile).ok_or(USAGE)?;
-
-    let settings = settings(&disk, node, profile);
-    let arbiter = Arc::new(Arbiter::start_on_disk(disk, Some(&lun), settings)?);
-    feed_arbiter_watchdog(&arbiter);
-    let notices = arbiter.notices();
-    let mut log = None;
-    while let Some(notice) = notices.next() {
-        match notice.what {
-            // The disk now rejects all other nodes, so this node may read and write the log.
-            ArbiterEvent::Arbitration(Event::Held { .. } | Event::Retaken { .. }) => {
-                if let Some(ownership) = arbiter.ownership() {
-                    let won = on_win(&lun, &ownership)?;
-                    arbiter.record_log_claim(won.incarnation());
-                    log = Some(won);
+    // Block the signals before any thread starts, so that all threads inherit the mask.
+    let handled = SigSet::from_iter([Signal::SIGUSR1, Signal::SIGTERM, Signal::SIGINT]);
+    handled.thread_block()?;
+    let signals = SignalFd::with_flags(&handled, SfdFlags::SFD_NONBLOCK)?;
+    let election = open()?;
+    let mut campaign = election.campaign();
+    loop {
+        let signal = match campaign.wait_timeout(TICK).transpose()? {
+            None => next_signal(&signals),
+            Some(leader) => {
+                let served = serve(&leader, &signals);
+                // A real daemon stops its services here, before it resigns.
+                match served.clone().and(leader.resign().wait()) {
+                    Ok(()) => println!("handed over"),
+                    Err(why) => println!("lost: {why}"),
                 }
+                campaign = election.campaign();
+                served.ok()
             }
-            // Services that the disk cannot fence, such as an address or another mount, may now
-            // start.
-            ArbiterEvent::Arbitration(Event::Owner { .. }) => println!("owner: services may start"),
-            ArbiterEvent::Arbitration(Event::Stopped(why)) => {
-                on_loss(&format!("{why:?}"), log.take());
-            }
-            ArbiterEvent::SelfStopTimer { .. } => on_loss("the proof ran out", log.take()),
-            other => println!("{:>9} {other:?}", now()),
+        };
+        if signal.is_some_and(|signal| signal != Signal::SIGUSR1) {
+            return Ok(());
         }
     }
-    Ok(())
 }
 
-/// Sends keep-alives to the arbiter, which stops defending the disk without them. A real daemon
-/// would send them from its health check.
-fn feed_arbiter_watchdog(arbiter: &Arc<Arbiter>) {
-    let arbiter = Arc::downgrade(arbiter);
-    std::thread::spawn(move || {
-        while let Some(arbiter) = arbiter.upgrade() {
-            arbiter.feed();
-            std::thread::sleep(Duration::from_millis(100));
+fn open() -> Result<Election<Count>, Box<dyn Error>> {
+    let mut arguments = std::env::args().skip(1);
+    let disk = arguments.next().ok_or(USAGE)?;
+    let node = arguments.next().and_then(|node| node.parse().ok());
+    let mut builder = Election::builder(disk, "daemon-example", node.ok_or(USAGE)?)
+        .with_env()
+        .real_time()
+        .health_timeout(Duration::from_secs(10))
+        .on_event(|event| println!("  {event}"));
+    for argument in arguments {
+        builder = match argument.as_str() {
+            "--create" => builder.create_log_if_blank(),
+            name => builder.profile(Profile::from_name(name).ok_or(USAGE)?),
+        };
+    }
+    Ok(builder.open()?)
+}
+
+/// Leads until a signal arrives or the lead is lost.
+fn serve(leader: &Leader<Count>, signals: &SignalFd) -> Result<Signal, election::Error> {
+    let term = leader.commit("a term", |count| count.0).wait()?;
+    let epoch = leader.fencing_number();
+    println!("won: epoch {epoch}, term {term} of this cluster");
+    leader.check()?;
+    println!("owner: services may start");
+    let mut lost = leader.lost();
+    loop {
+        // A real daemon does this only while its health check passes.
+        leader.feed();
+        if let Some(why) = lost.wait_timeout(TICK) {
+            return Err(why);
         }
-    });
-}
-
-fn create(storage: &LunStorage) -> Result<(), Box<dyn Error>> {
-    let format = Format::for_region(storage.region_bytes(), storage.block_bytes())?;
-    let cluster = Cluster {
-        name: CLUSTER.to_owned(),
-        times: Vec::new(),
-    };
-    let id = qlog::create(storage, format, cluster, &mut |_done| {})?;
-    println!("made log {id}");
-    Ok(())
-}
-
-fn settings(disk: &Disk, node: NodeNumber, profile: Profile) -> Settings {
-    let times = profile.times(Mode::Persistent);
-    let mut config = Config::new(Mode::Persistent, CLUSTER, node, times);
-    config.policy.wait = true;
-    Settings {
-        config,
-        wwid: disk
-            .identity
-            .wwid
-            .clone()
-            .unwrap_or_else(|| disk.name.clone()),
-        nexuses: Vec::new(),
-        state_dir: state_dir(),
-        runtime_dir: runtime_dir(),
-        watchdog: None,
+        if let Some(signal) = next_signal(signals) {
+            return Ok(signal);
+        }
     }
 }
 
-fn on_win(lun: &Lun, ownership: &Ownership) -> Result<Log<LunStorage>, Box<dyn Error>> {
-    let storage = || Ok(lun.owned_by(ownership.clone()));
-    let Claimed {
-        log,
-        replay: TermCount(terms),
-        ..
-    } = claim(storage, ownership, CLUSTER, 0, TermCount::default)?;
-    // Checkpoint before appending: an owner that was killed after its last record may have left the
-    // log full.
-    let position = log.position();
-    if position.wants_checkpoint {
-        log.checkpoint(Lsn(position.durable.0 - 1), &terms.to_le_bytes())?;
-    }
-    log.append_durable(b"a term")?;
-    println!(
-        "won: epoch {}, term {} of this cluster",
-        log.epoch(),
-        terms + 1
-    );
-    Ok(log)
-}
-
-fn on_loss(why: &str, log: Option<Log<LunStorage>>) {
-    println!(
-        "lost: {why}; {}",
-        log.map_or("nothing was begun", |_log| "the log is another's now")
-    );
+fn next_signal(signals: &SignalFd) -> Option<Signal> {
+    let number = signals.read_signal().ok()??.ssi_signo;
+    Signal::try_from(number.cast_signed()).ok()
 }

@@ -1,23 +1,4 @@
-//! Arbitration of a quorum disk, and the cluster service built on it.
-//!
-//! This crate is a facade over the `quorum-*` crates. Only the paths in this crate are stable.
-//! Hidden paths are internals that an earlier release exported, and they keep working.
-//! Modules named `internal`, in any crate, are not stable.
-//!
-//! | module | purpose | feature |
-//! |---|---|---|
-//! | [`arbiter`] | takes and defends a shared disk, and reports how long ownership is proved | |
-//! | [`block`] | a local block device's contents and users | |
-//! | [`host`] | the clock, the watchdog, thread priorities and file locations | |
-//! | [`keeper`] | supervises commands, and stops or freezes them in time without help | |
-//! | [`lun`] | a log's storage on the raw disk, for its owner only | |
-//! | [`log`] | the log of a quorum disk: claimed by its owner, parked at a hand-over | |
-//! | `client` | for programs that talk to a cluster or run in one | `client` |
-//! | `kinds` | the resource types | `cluster` |
-//! | `service` | the cluster service; its requests and client need only `client` | `cluster` |
-//!
-//! With the default features the crate provides only arbitration: threads and bounded queues,
-//! without TLS, HTTP or an async runtime.
+#![doc = include_str!("../README.md")]
 
 mod compat;
 
@@ -61,6 +42,9 @@ pub mod block {
 #[cfg(feature = "client")]
 #[doc(inline)]
 pub use quorum_api::client;
+
+#[doc(inline)]
+pub use quorum_arbiter::{election, testing};
 
 /// The operating system facilities that an arbiter and a cluster node need.
 ///

@@ -2,6 +2,7 @@
 
 mod arbiter;
 mod compat;
+mod election;
 mod handlers;
 mod kinds;
 mod kinds_disk;

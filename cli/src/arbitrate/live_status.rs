@@ -5,15 +5,12 @@
 //! lock, and release the lock before doing I/O.
 
 use super::record::{Record, What};
-use crate::disk::presence::Presence;
 use crate::metrics::{Histogram, Page, as_f64};
 use quorum::arbiter::{Ownership, now};
+use quorum_arbiter::internal::presence::{CHALLENGER_EXPIRY, Presence};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-
-/// How long a node counts as waiting for the disk after it last challenged the owner.
-const CHALLENGER_EXPIRY: Duration = Duration::from_secs(60);
 
 /// This node's progress in the arbitration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,7 +1,6 @@
 //! `qctl arbitrate`: takes the disk, defends it, and runs a command while this node owns it.
 //!
 //! * [`setup`]: turns the arguments into settings for the disk, the protocol and the node.
-//! * [`drain`]: flushes or discards this host's earlier writes to the disk before the start.
 //! * [`session`]: the main loop, which feeds events to `Tenancy` and executes its outputs.
 //! * [`mount`]: the file system that the owner mounts (`--mount`).
 //! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
@@ -12,7 +11,6 @@
 //! * [`live_status`]: the current state, for metrics and other local programs.
 //! * [`systemd`]: notifications to the service manager.
 
-mod drain;
 mod event_text;
 mod events;
 mod live_status;

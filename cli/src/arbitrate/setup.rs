@@ -1,33 +1,23 @@
 //! Turns the arguments into arbiter settings: opens the disk, chooses the protocol and resolves the
 //! names.
 
+use super::Args;
 use super::quorum_log::LogAccess;
 use super::record::What;
-use super::{Args, drain};
 use crate::common::Context;
 use crate::common::clock::ms;
 use crate::common::exit::{Exit, Failure};
 pub(crate) use crate::common::named::ProfileArg;
 use crate::common::words::quoted;
-use crate::disk::guard;
-use quorum::arbiter::{Settings, WatchdogOptions, runtime_dir, state_dir};
-use quorum::block::in_use;
+use quorum::arbiter::{Settings, WatchdogOptions};
+use quorum_arbiter::internal::setup::{self, OPEN_TIMEOUT, SetupError};
 use quorum_core::arbitration::{Config, Mode, NodeNumber, Policy};
 use quorum_core::times::{Demand, Times};
-use scsi::disk::{AccessMethod, Disk, Options, Path, Purpose};
+use scsi::disk::{AccessMethod, Disk, Options, Purpose};
 use scsi::internal::hash::fnv1a64;
-use scsi::linux::{Roots, claimable_nodes};
 use scsi::reservation::{Answer, Capabilities, Reply, Support, Verb};
 use std::path::PathBuf;
-use std::sync::mpsc::channel;
 use std::time::Duration;
-
-/// Timeout for opening the disk and for querying its capabilities.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How many times to check whether a block device is in use. Another process may only be probing it
-/// briefly.
-const IN_USE_CHECKS: u32 = 10;
 
 /// Advice for a file system that is still active.
 pub(super) const STILL_IN_USE_HINT: &str = "stop the processes using the file system, or unmount it in their namespace \
@@ -60,26 +50,22 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         place.ensure_exists()?;
     }
     let mut disk = open(args, context)?;
-    refuse_in_use(&disk)?;
-    refuse_hidden_mount(args, &disk)?;
-    reject_attached_disk(&disk)?;
+    let to_mount = args.mount.as_ref().map(|mount| mount.source());
+    setup::refuse_if_used(&disk, to_mount).map_err(refusal)?;
     let (mode, why) = choose_mode(args, &mut disk)?;
     if mode == Mode::Spc2 {
         remove_dead_paths(&mut disk);
     }
     let times = resolve_timings(args, mode)?;
     let mut remarks = std::mem::take(&mut disk.remarks);
-    remarks.extend(drain::sync_block_devices(&disk, OPEN_TIMEOUT)?);
-    let wwid = disk.identity.wwid.clone().unwrap_or_else(|| {
-        // All device nodes of a path share the same address.
-        let address = disk.identity.address.map(|address| address.to_string());
-        let name = address.unwrap_or_else(|| disk.name.clone());
+    remarks.extend(setup::sync_block_devices(&disk).map_err(refusal)?);
+    if disk.identity.wwid.is_none() {
+        let name = setup::unique_name(&disk);
         remarks.push(format!(
             "the disk has no world-wide name; identifying it as {name}, so other paths to it \
              will not be detected"
         ));
-        name
-    });
+    }
     let node = match args.node {
         Some(node) => NodeNumber(node),
         None => {
@@ -107,18 +93,12 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let mut config = Config::new(mode, &args.cluster, node, times);
     config.paths = count;
     config.policy = policy(args);
-    let (state_dir, runtime_dir) = state_and_lock_dirs(args, &disk)?;
-    let settings = Settings {
-        config,
-        wwid: wwid.clone(),
-        nexuses: Vec::new(),
-        state_dir,
-        runtime_dir,
-        watchdog: args.watchdog.as_ref().map(|path| WatchdogOptions {
-            path: path.clone(),
-            accept_no_way_out: args.watchdog_nowayout_ok,
-        }),
-    };
+    let host = simulated_host_dir(args);
+    let mut settings = setup::settings(&disk, config, host.as_deref()).map_err(refusal)?;
+    settings.watchdog = args.watchdog.as_ref().map(|path| WatchdogOptions {
+        path: path.clone(),
+        accept_no_way_out: args.watchdog_nowayout_ok,
+    });
     Ok(Setup {
         started: start_event(args, &disk, &settings, mode, &why),
         settings,
@@ -143,82 +123,35 @@ fn open(args: &Args, context: &Context) -> Result<Disk, Failure> {
     crate::disk::opening::open(&args.disk, &context.global, &options)
 }
 
-/// Rejects a disk that is mounted, used as swap or part of a stacked device. Each of these uses
-/// issues its own writes. Once this host is registered, nothing blocks those writes, even while
-/// another node owns the disk.
-fn refuse_in_use(disk: &Disk) -> Result<(), Failure> {
-    let uses = guard::in_use_refusals(disk);
-    if uses.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::new(
-        Exit::Unsafe,
-        format!("not started, nothing was sent: {}", uses.join("; ")),
-        "free the disk first (umount, swapoff, vgchange -an, mdadm --stop) and prevent its \
-         use at boot; let CMD mount it once this node is the owner",
-    ))
-}
-
-/// Rejects a disk with an active file system that this process's mount table does not show, such as
-/// one mounted in a container, or detached but still open. Registering its nexus would let its
-/// dirty pages through, and mounting it again would expose them.
-///
-/// Only the device nodes of the paths that this arbiter will register are checked, because the disk
-/// rejects writes on other paths.
-fn refuse_hidden_mount(args: &Args, disk: &Disk) -> Result<(), Failure> {
-    let source = args.mount.as_ref().map(|mount| mount.source().to_owned());
-    let mut devices: Vec<PathBuf> = source.into_iter().collect();
-    for path in &disk.paths {
-        let nodes = claimable_nodes(&path.name, &Roots::default());
-        devices.extend(nodes.into_iter().map(PathBuf::from));
-    }
-    let (found_tx, found) = channel();
-    std::thread::spawn(move || {
-        // Ignore a device that cannot be opened. The code that uses the device reports the error
-        // later.
-        let probe = |device: &PathBuf| {
-            in_use::describe_claimant(device, IN_USE_CHECKS)
-                .ok()
-                .flatten()
-        };
-        let _receiver_gone = found_tx.send(devices.iter().find_map(probe));
-    });
-    match found.recv_timeout(2 * OPEN_TIMEOUT) {
-        Ok(None) => Ok(()),
-        Ok(Some(claimed)) => Err(Failure::new(
+/// Adds the exit code and the next step to a guard's refusal.
+fn refusal(error: SetupError) -> Failure {
+    let message = error.to_string();
+    match error {
+        SetupError::InUse(_) => Failure::new(
             Exit::Unsafe,
-            format!("not started, nothing was sent: {claimed}"),
-            STILL_IN_USE_HINT,
-        )),
-        Err(_) => Err(Failure::new(
+            message,
+            "free the disk first (umount, swapoff, vgchange -an, mdadm --stop) and prevent its \
+             use at boot; let CMD mount it once this node is the owner",
+        ),
+        SetupError::HiddenMount(_) => Failure::new(Exit::Unsafe, message, STILL_IN_USE_HINT),
+        SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => Failure::new(
             Exit::TimedOut,
-            format!(
-                "not started, nothing was sent: timed out opening a block device of {}",
-                disk.name
-            ),
+            message,
             "check the kernel log; repair or remove the path, then try again",
-        )),
+        ),
+        SetupError::Attached(devices) => {
+            let next = format!(
+                "arbitrate over the block device ({}), or detach that device (iscsiadm --logout); \
+                 if these are really two different disks, give them different world-wide names on \
+                 their targets",
+                devices[0]
+            );
+            Failure::new(Exit::Unsafe, message, next)
+        }
+        SetupError::NotSimulated => {
+            Failure::usage(message, "omit the option and unset the variable")
+        }
     }
-}
-
-/// Rejects a disk that is also attached as a block device. That device uses the kernel's nexus, and
-/// registering or fencing our own nexus does not affect it. Nothing would stop the device's I/O if
-/// this node lost the disk.
-fn reject_attached_disk(disk: &Disk) -> Result<(), Failure> {
-    let [first, ..] = disk.attached.as_slice() else {
-        return Ok(());
-    };
-    Err(Failure::new(
-        Exit::Unsafe,
-        format!(
-            "not started, nothing was changed: the same disk is also attached to this host as \
-             {}; a disk arbitrated over iscsi:// must be accessed only through that session",
-            disk.attached.join(", ")
-        ),
-        format!(
-            "arbitrate over the block device ({first}), or detach that device (iscsiadm --logout); if these are really two different disks, give them different world-wide names on their targets"
-        ),
-    ))
 }
 
 /// Returns the profile's timings, or derives timings from `--takeover`. Derived timings depend only
@@ -312,23 +245,6 @@ fn remove_dead_paths(disk: &mut Disk) {
     });
 }
 
-/// Returns the state and lock directories. One host can simulate several hosts only if the nexus is
-/// independent of the real host. That is true of an emulated disk. It is also true of loopback
-/// iSCSI, if each simulated host has its own initiator name.
-fn state_and_lock_dirs(args: &Args, disk: &Disk) -> Result<(PathBuf, PathBuf), Failure> {
-    let Some(dir) = simulated_host_dir(args) else {
-        return Ok((state_dir(), runtime_dir()));
-    };
-    if !disk.paths.iter().all(is_simulated) {
-        return Err(Failure::usage(
-            "--host-files and QCTL_HOST_FILES are only for disks emulated on this host, \
-             because a lock in another directory would not exclude a second arbiter",
-            "omit the option and unset the variable",
-        ));
-    }
-    Ok((dir.join("state"), dir.join("run")))
-}
-
 fn simulated_host_dir(args: &Args) -> Option<PathBuf> {
     args.host_files.clone().or_else(quorum::host::host_files)
 }
@@ -348,15 +264,6 @@ fn refuse_real_watchdog(args: &Args) -> Result<(), Failure> {
         ));
     }
     Ok(())
-}
-
-fn is_simulated(path: &Path) -> bool {
-    let loopback = ["iscsi://127.", "iscsi://[::1]"];
-    match path.way {
-        AccessMethod::Emulated => true,
-        AccessMethod::Iscsi => loopback.iter().any(|start| path.name.starts_with(start)),
-        AccessMethod::SgIo | AccessMethod::IocPr | AccessMethod::Nvme => false,
-    }
 }
 
 /// Derives a default node number that is stable across restarts and unlikely to collide.
@@ -437,7 +344,7 @@ mod tests {
     #[test]
     fn disk_in_use_by_this_host_is_refused_with_107() {
         let (directory, mut disk) = disk("arbitrate-in-use");
-        assert!(refuse_in_use(&disk).is_ok());
+        assert!(setup::refuse_if_used(&disk, None).is_ok());
         let mounted = UsageKind::Mounted {
             at: "/srv".to_owned(),
             file_system: "ext4".to_owned(),
@@ -452,7 +359,7 @@ mod tests {
                 kind,
             };
             disk.usages = vec![usage.clone()];
-            let failure = refuse_in_use(&disk).unwrap_err();
+            let failure = refusal(setup::refuse_if_used(&disk, None).unwrap_err());
             assert_eq!(failure.exit, Exit::Unsafe);
             assert!(failure.message.contains(&usage.to_string()));
         }
@@ -462,9 +369,9 @@ mod tests {
     #[test]
     fn attached_disk_is_refused_with_107_naming_its_devices() {
         let (directory, mut disk) = disk("arbitrate-attached");
-        assert!(reject_attached_disk(&disk).is_ok());
+        assert!(setup::refuse_if_used(&disk, None).is_ok());
         disk.attached = vec!["/dev/sdb".to_owned(), "/dev/sdc".to_owned()];
-        let failure = reject_attached_disk(&disk).unwrap_err();
+        let failure = refusal(setup::refuse_if_used(&disk, None).unwrap_err());
         assert_eq!(failure.exit, Exit::Unsafe);
         assert!(failure.message.contains("/dev/sdb, /dev/sdc"));
         std::fs::remove_dir_all(directory).unwrap();

@@ -2,7 +2,6 @@
 //! takes it.
 
 use super::held::{Host, format_nodes};
-use super::presence::{self, Presence};
 use super::session::{DiskArg, Session};
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::output::{HEALTHY_STYLE, Report};
@@ -11,6 +10,7 @@ use crate::common::{Context, clock};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use quorum_arbiter::internal::presence::{self, Presence, Program};
 use quorum_core::arbitration::KeyParts;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -63,7 +63,7 @@ impl Args {
         self.ensure_target_is_waiting(&owner)?;
         let end = clock::since_boot() + self.within;
         stop(&owner)?;
-        while presence::list_running(&dir)
+        while presence::list(&dir, Program::Arbitrate)
             .iter()
             .any(|left| left.pid == owner.pid)
         {
@@ -105,7 +105,9 @@ impl Args {
             let same_node = link(&self.disk).is_some_and(|node| link(&presence.disk) == Some(node));
             presence.disk == self.disk || presence.wwid == self.disk || same_node
         };
-        let found = presence::list_running(dir).into_iter().filter(is_match);
+        let found = presence::list(dir, Program::Arbitrate)
+            .into_iter()
+            .filter(is_match);
         let mut found: Vec<Presence> = found.collect();
         let at = found.iter().position(|presence| presence.state == "owner");
         match (at, found.first()) {

@@ -4,13 +4,13 @@
 //! This command opens no disk and sends nothing to one. The data comes from this host's arbiters.
 
 use super::json;
-use super::presence::{self, Presence};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use quorum::service::admin::AdminClient;
 use quorum::service::node::Places;
 use quorum::service::requests::GetStatus;
+use quorum_arbiter::internal::presence::{self, Presence};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -45,8 +45,8 @@ impl Host {
 /// `qctl disk held`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Lists every `qctl arbitrate` process on this machine, and the cluster service.
-Exits with 36 if none of them holds a disk.
+Lists every `qctl arbitrate` process on this machine, the cluster service, and
+programs that use quorum::election. Exits with 36 if none of them holds a disk.
 
 Examples:
   qctl disk held
@@ -60,13 +60,14 @@ pub(crate) struct Args {
 impl Args {
     /// Prints the disks.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut disks: Vec<HeldDiskEntry> = presence::list_running(&self.host.runtime_dir())
-            .into_iter()
-            .map(|presence| HeldDiskEntry {
-                presence,
-                by: Program::Arbitrate,
-            })
-            .collect();
+        let mut disks = Vec::new();
+        for (program, by) in [
+            (presence::Program::Arbitrate, Program::Arbitrate),
+            (presence::Program::Election, Program::Election),
+        ] {
+            let found = presence::list(&self.host.runtime_dir(), program).into_iter();
+            disks.extend(found.map(|presence| HeldDiskEntry { presence, by }));
+        }
         disks.extend(held_by_service(&self.host.service_places().socket()));
         let holds = disks.iter().any(|held| held.presence.holds_disk());
         context.output.report(&List { disks })?;
@@ -106,6 +107,7 @@ struct HeldDiskEntry {
 enum Program {
     Arbitrate,
     Service,
+    Election,
 }
 
 struct List {

@@ -32,7 +32,6 @@ pub(crate) mod own;
 mod parallel;
 pub(crate) mod plan;
 pub(crate) mod pr;
-pub(crate) mod presence;
 mod recorded;
 mod reset;
 mod scsi2;

@@ -8,11 +8,11 @@
 use super::{host_name, metadata, runtime_dir};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::disk::presence::{self, Presence};
 use crate::disk::session::Session;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use quorum_arbiter::internal::presence::{self, Presence, Program};
 use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -123,7 +123,7 @@ impl Resource {
     }
 
     fn presence(pid: i32) -> Option<Presence> {
-        let all = presence::list_running(&runtime_dir());
+        let all = presence::list(&runtime_dir(), Program::Arbitrate);
         all.into_iter().find(|presence| presence.pid == pid)
     }
 

@@ -7,8 +7,10 @@
 pub mod arbiter;
 pub mod block;
 mod compat;
+pub mod election;
 pub mod host;
 pub mod internal;
 pub mod keeper;
 pub mod log;
 pub mod lun;
+pub mod testing;

@@ -37,13 +37,13 @@ use crate::common::Context;
 use crate::common::clock::{self, Moment, ms};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::Output;
-use crate::disk::presence::PresenceFile;
 use nix::sys::signal::{SigSet, Signal};
 use qlog::ClaimError;
 use quorum::arbiter::internal::{access_right, start_on_disk};
 use quorum::arbiter::{Arbiter, ArbiterEvent, Notice, Settings, make_thread_urgent, now};
 use quorum::keeper::{CommandUpdate, SupervisedCommand};
 use quorum::log::{LogError, ParkError};
+use quorum_arbiter::internal::presence::{PresenceFile, Program};
 use quorum_core::arbitration::{ClusterTag, Event, Mode};
 use quorum_core::tenancy::{Input, LogPlace, Plan, Tenancy};
 use quorum_core::{Instant, Machine as _};
@@ -177,7 +177,9 @@ pub(super) fn run(
         args,
         tenancy,
         printer: Printer::start(output, began.monotonic_ns),
-        presence_file: PresenceFile::create(&runtime_dir, move || shown.presence()),
+        presence_file: PresenceFile::create(&runtime_dir, Program::Arbitrate, move || {
+            shown.presence()
+        }),
         status,
         manager: ServiceManager::from_env(),
         cluster,

@@ -8,6 +8,8 @@ pub mod files;
 pub mod memory;
 pub mod oom;
 pub mod periodic;
+pub mod presence;
+pub mod setup;
 pub mod threads;
 
 /// The process from which a monitor forks its keepers.

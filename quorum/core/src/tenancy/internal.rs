@@ -5,6 +5,9 @@
 
 use super::{Phase, Tenancy};
 use crate::Instant;
+use crate::arbitration::Stopped;
+use crate::times::Times;
+use std::time::Duration;
 
 /// The number of consecutive failed writes after which an owner steps down.
 const FAILED_WRITES_MAX: u32 = 3;
@@ -27,6 +30,19 @@ pub fn write_failed(tenancy: &mut Tenancy, now: Instant) {
 /// Reports that a record is durable. Only the first one after a failure needs to be reported.
 pub const fn write_succeeded(tenancy: &mut Tenancy) {
     tenancy.log.failed_writes = 0;
+}
+
+/// Returns how long a node waits before it contends again. If it has given the disk up, that is
+/// long enough for any waiting node to take it.
+#[must_use]
+pub fn pause_after(tenancy: &Tenancy, times: &Times) -> Duration {
+    /// The last place in the order in which nodes challenge again.
+    const LAST_TURN: u32 = 15;
+    match tenancy.past.stopped {
+        Some(Stopped::Parked) => times.challenge_wait,
+        Some(Stopped::Released { .. }) if tenancy.past.held => times.takeover_at_most(LAST_TURN),
+        Some(_) | None => times.defend_interval,
+    }
 }
 
 impl Tenancy {

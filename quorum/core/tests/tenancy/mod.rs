@@ -11,6 +11,7 @@ mod recovery;
 
 use goldenscript::{Command, Context};
 use quorum_core::arbitration::Stopped;
+use quorum_core::tenancy::internal::{write_failed, write_succeeded};
 use quorum_core::tenancy::{DiskAccessRight, Input, LogPlace, Output, Phase, Plan, Tenancy};
 use quorum_core::{Instant, Machine as _};
 use std::error::Error;
@@ -129,6 +130,14 @@ impl Harness {
             "held" => {
                 self.right = self.proved_right();
                 Input::Held
+            }
+            "write-failed" => {
+                write_failed(&mut self.tenancy, self.now);
+                Input::Tick
+            }
+            "write-succeeded" => {
+                write_succeeded(&mut self.tenancy);
+                Input::Tick
             }
             "owner" => Input::Owner,
             "retaken" => {

@@ -9,20 +9,18 @@
 //! Writes after the sync are not a concern, because an earlier check has verified that nothing uses
 //! the disk.
 
-use crate::common::exit::{Exit, Failure};
+use super::{OPEN_TIMEOUT, SetupError, within};
 use scsi::disk::Disk;
 use scsi::linux::{Roots, block_nodes};
 use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
-use std::sync::mpsc::channel;
-use std::time::Duration;
 
-/// Synchronises the disk's block device nodes, each within `timeout`. Returns notes for the user.
+/// Synchronises the disk's block device nodes. Returns notes for the user.
 ///
 /// # Errors
 /// Fails if a sync does not return in time, which means that writes are still in flight.
-pub(super) fn sync_block_devices(disk: &Disk, timeout: Duration) -> Result<Vec<String>, Failure> {
+pub fn sync_block_devices(disk: &Disk) -> Result<Vec<String>, SetupError> {
     let mut nodes = Vec::new();
     for path in &disk.paths {
         nodes.extend(block_nodes(&path.name, &Roots::default()));
@@ -31,31 +29,16 @@ pub(super) fn sync_block_devices(disk: &Disk, timeout: Duration) -> Result<Vec<S
     nodes.dedup();
     let mut remarks = Vec::new();
     for node in nodes {
-        match sync_with_timeout(&node, timeout)? {
-            Ok(()) => {}
-            Err(error) => {
+        let name = node.clone();
+        match within(OPEN_TIMEOUT, move || sync_device_node(&name)) {
+            Some(Ok(())) => {}
+            Some(Err(error)) => {
                 remarks.push(format!("failed to flush pending writes to {node}: {error}"));
             }
+            None => return Err(SetupError::FlushHangs(node)),
         }
     }
     Ok(remarks)
-}
-
-/// Syncs the device node `node` on a separate thread. Abandons the thread if it hangs in the
-/// kernel.
-fn sync_with_timeout(node: &str, timeout: Duration) -> Result<io::Result<()>, Failure> {
-    let (done_tx, done) = channel();
-    let name = node.to_owned();
-    std::thread::spawn(move || {
-        let _receiver_gone = done_tx.send(sync_device_node(&name));
-    });
-    done.recv_timeout(timeout).map_err(|_| {
-        Failure::new(
-            Exit::TimedOut,
-            format!("not started: timed out flushing this host's pending writes to {node}"),
-            "check the kernel log; repair or remove the path, then try again",
-        )
-    })
 }
 
 fn sync_device_node(node: &str) -> io::Result<()> {

@@ -1,5 +1,5 @@
-//! Presence files. Each running `qctl arbitrate` keeps one in its lock directory, with its disk,
-//! its state and the waiting nodes.
+//! Presence files. Each running `qctl arbitrate` and each election keeps one in its lock directory,
+//! with its disk, its state and the waiting nodes.
 //!
 //! Invariant: the writer keeps its file locked, so an unlocked file was left by a killed process.
 
@@ -8,10 +8,12 @@ use std::fs::{File, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-const FILE_PREFIX: &str = "arbitrating-";
+/// How long a node counts as waiting for the disk after it last challenged the owner.
+pub const CHALLENGER_EXPIRY: Duration = Duration::from_secs(60);
 
 /// Maximum size of a valid presence file.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
@@ -23,40 +25,68 @@ const ATTEMPTS: u32 = 5;
 /// The pause between two attempts to read or lock a file.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
 
+/// The kind of program that keeps a presence file. Their files have different names, because
+/// `qctl disk hand-over` signals the process that it finds.
+#[derive(Clone, Copy, Debug)]
+pub enum Program {
+    /// `qctl arbitrate`.
+    Arbitrate,
+    /// A user's program, which may take part in several elections.
+    Election,
+}
+
+impl Program {
+    const fn file_prefix(self) -> &'static str {
+        match self {
+            Self::Arbitrate => "arbitrating-",
+            Self::Election => "electing-",
+        }
+    }
+
+    fn new_file_name(self) -> String {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let stem = format!("{}{}", self.file_prefix(), std::process::id());
+        match self {
+            Self::Arbitrate => format!("{stem}.json"),
+            Self::Election => format!("{stem}-{}.json", NEXT.fetch_add(1, Ordering::Relaxed)),
+        }
+    }
+}
+
 /// The contents of a presence file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Presence {
+pub struct Presence {
     /// The ID of the arbitrating process.
-    pub(crate) pid: i32,
-    /// The disk, as named on the command line of the `qctl arbitrate` process.
-    pub(crate) disk: String,
+    pub pid: i32,
+    /// The disk, as it was named to the process.
+    pub disk: String,
     /// The disk's world-wide name.
-    pub(crate) wwid: String,
+    pub wwid: String,
     /// `pr` or `scsi2`.
-    pub(crate) mode: String,
+    pub mode: String,
     /// The cluster's name.
-    pub(crate) cluster: String,
+    pub cluster: String,
     /// This node's number.
-    pub(crate) node: u8,
+    pub node: u8,
     /// `contending`, `held`, `owner` or `over`.
-    pub(crate) state: String,
-    /// When the process entered its current state, in RFC 3339 format.
-    pub(crate) since: String,
+    pub state: String,
+    /// When the process entered its current state, in RFC 3339 format, or empty.
+    pub since: String,
     /// The key that holds the disk.
-    pub(crate) key: Option<String>,
+    pub key: Option<String>,
     /// The other nodes that have recently challenged for the disk.
-    pub(crate) waiting: Vec<u8>,
+    pub waiting: Vec<u8>,
 }
 
 impl Presence {
     /// Returns whether the process holds the disk. If so, the disk refuses all other nodes.
-    pub(crate) fn holds_disk(&self) -> bool {
+    pub fn holds_disk(&self) -> bool {
         matches!(self.state.as_str(), "held" | "owner")
     }
 }
 
 /// This process's presence file, removed on drop.
-pub(crate) struct PresenceFile {
+pub struct PresenceFile {
     path: PathBuf,
     refresh_tx: SyncSender<()>,
 }
@@ -64,11 +94,12 @@ pub(crate) struct PresenceFile {
 impl PresenceFile {
     /// Creates the presence file. `presence` supplies the contents for each refresh. Returns `None`
     /// on failure, because arbitration must continue without the file.
-    pub(crate) fn create(
+    pub fn create(
         dir: &Path,
+        program: Program,
         presence: impl Fn() -> Presence + Send + 'static,
     ) -> Option<Self> {
-        let path = dir.join(format!("{FILE_PREFIX}{}.json", std::process::id()));
+        let path = dir.join(program.new_file_name());
         let file = File::options()
             .read(true)
             .write(true)
@@ -84,17 +115,18 @@ impl PresenceFile {
                 .is_ok()
         })?;
         let (refresh_tx, refresh_rx) = sync_channel(1);
-        std::thread::spawn(move || {
+        super::threads::spawn("presence", move || {
             while let Ok(()) = refresh_rx.recv() {
                 // Ignore errors: the next refresh rewrites the file.
                 drop(write(&file, &presence()));
             }
-        });
+        })
+        .ok()?;
         Some(Self { path, refresh_tx })
     }
 
     /// Asks the background thread to rewrite the presence file.
-    pub(crate) fn refresh(&self) {
+    pub fn refresh(&self) {
         // If a refresh is already queued, it covers this one too.
         let _waits = self.refresh_tx.try_send(());
     }
@@ -120,11 +152,11 @@ fn write(file: &File, presence: &Presence) -> io::Result<()> {
     file.set_len(length as u64)
 }
 
-/// Returns all running arbitrations on this host, sorted by disk.
-pub(crate) fn list_running(dir: &Path) -> Vec<Presence> {
+/// Returns the running arbitrations of one kind on this host, sorted by disk.
+pub fn list(dir: &Path, program: Program) -> Vec<Presence> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let notes =
-        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(FILE_PREFIX));
+    let prefix = program.file_prefix();
+    let notes = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
     let mut all: Vec<Presence> = notes.filter_map(|entry| read(&entry.path())).collect();
     all.sort_by(|one, other| (&one.disk, one.pid).cmp(&(&other.disk, other.pid)));
     all
@@ -154,22 +186,22 @@ mod tests {
     fn presence_is_listed_only_while_its_file_is_locked() {
         let dir = std::env::temp_dir().join(format!("qctl-presence-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
-        let left_over = dir.join(format!("{FILE_PREFIX}1.json"));
+        let left_over = dir.join("arbitrating-1.json");
         std::fs::write(
             &left_over,
             serde_json::to_vec(&Presence::default()).unwrap(),
         )
         .unwrap();
-        let note = PresenceFile::create(&dir, Presence::default).unwrap();
+        let note = PresenceFile::create(&dir, Program::Arbitrate, Presence::default).unwrap();
         note.refresh();
         let found = (0..1000).find_map(|_| {
             std::thread::sleep(Duration::from_millis(2));
-            Some(list_running(&dir)).filter(|all| !all.is_empty())
+            Some(list(&dir, Program::Arbitrate)).filter(|all| !all.is_empty())
         });
         let pids: Vec<i32> = found.unwrap().iter().map(|note| note.pid).collect();
         assert_eq!(pids, [std::process::id().cast_signed()]);
         drop(note);
-        assert_eq!(list_running(&dir), []);
+        assert_eq!(list(&dir, Program::Arbitrate), []);
         std::fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -1,0 +1,160 @@
+//! The settings of one node of an election.
+
+use super::candidate::Candidate;
+use super::{Access, Election, Error, ErrorKind, Event, Profile, State, campaign};
+use crate::arbiter::Scheduling;
+use quorum_core::arbitration::Mode;
+use quorum_core::times::{Demand, Times};
+use scsi::disk::internal::open_promptly;
+use scsi::disk::{Disk, OpenError, Options};
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest name that fits in a log's label.
+const NAME_BYTES_MAX: usize = 48;
+
+type OpenDisk = dyn Fn(&str, &Options<'_>) -> Result<Disk, OpenError> + Send + Sync;
+
+/// The settings of an [`Election`]. [`Self::open`] validates them.
+#[derive(Clone)]
+#[must_use = "call `open`"]
+pub struct Builder {
+    pub(super) disk: String,
+    pub(super) name: String,
+    pub(super) node: u8,
+    pub(super) access: Access,
+    pub(super) creates_log: bool,
+    pub(super) accepts_no_aptpl: bool,
+    pub(super) health_timeout: Option<Duration>,
+    pub(super) scheduling: Scheduling,
+    pub(super) on_event: Arc<dyn Fn(&Event) + Send + Sync>,
+    pub(crate) times: Result<Times, Error>,
+    pub(crate) simulated_host: Option<PathBuf>,
+    pub(crate) open_disk: Arc<OpenDisk>,
+}
+
+impl Builder {
+    pub(super) fn new(disk: String, name: String, node: u8) -> Self {
+        Self {
+            disk,
+            name,
+            node,
+            access: Access::new(),
+            creates_log: false,
+            accepts_no_aptpl: false,
+            health_timeout: None,
+            scheduling: Scheduling::Ordinary,
+            on_event: Arc::new(|_| {}),
+            times: Ok(Profile::Default.times(Mode::Persistent)),
+            simulated_host: None,
+            open_disk: Arc::new(open_promptly),
+        }
+    }
+
+    /// Sets the initiator name and the CHAP file, which an `iscsi://` disk needs.
+    pub fn access(mut self, access: Access) -> Self {
+        self.access = access;
+        self
+    }
+
+    /// Reads `QCTL_INITIATOR`, `QCTL_CHAP_FILE` and `QCTL_HOST_FILES`, as `qctl` does. This
+    /// replaces [`Self::access`].
+    pub fn with_env(mut self) -> Self {
+        self.simulated_host = self.simulated_host.or_else(crate::host::host_files);
+        self.access(Access::from_env())
+    }
+
+    /// Lets the first leader create the log, in the first 32 MiB of the disk. That range and the
+    /// disk's last mebibyte must contain only zeros. Any number of nodes may set this.
+    pub fn create_log_if_blank(mut self) -> Self {
+        self.creates_log = true;
+        self
+    }
+
+    /// Selects the times. The log records them, and refuses nodes with others.
+    pub fn profile(mut self, profile: Profile) -> Self {
+        self.times = Ok(profile.times(Mode::Persistent));
+        self
+    }
+
+    /// Instead of a profile, derives the times with which a dead leader is replaced within `limit`.
+    /// A longer limit tolerates slower disks and longer stalls.
+    pub fn takeover(mut self, limit: Duration) -> Self {
+        let solved = Demand::for_takeover(Mode::Persistent, limit).solve();
+        self.times = solved.map_err(|why| Error::new(ErrorKind::InvalidInput, why));
+        self
+    }
+
+    /// Stops defending the disk when [`Leader::feed`](super::Leader::feed) has not been called for
+    /// this long. By default a leader stays for as long as its process runs, even if the rest of
+    /// the program hangs.
+    pub fn health_timeout(mut self, timeout: Duration) -> Self {
+        self.health_timeout = Some(timeout);
+        self
+    }
+
+    /// Accepts a disk that loses its reservations in a power loss. Until the leader has taken such
+    /// a disk again, it refuses no other host's writes.
+    pub fn accept_no_aptpl(mut self) -> Self {
+        self.accepts_no_aptpl = true;
+        self
+    }
+
+    /// Gives the defending threads real-time priority, and **locks the memory of the whole process
+    /// for good**. A busy host then loses the lead less often. Safety does not depend on it, so a
+    /// lack of privileges is only reported as an event.
+    pub fn real_time(mut self) -> Self {
+        self.scheduling = Scheduling::RealTime;
+        self
+    }
+
+    /// Passes events to `listener`, on a separate thread. If it falls far behind, it misses some.
+    pub fn on_event(mut self, listener: impl Fn(&Event) + Send + Sync + 'static) -> Self {
+        self.on_event = Arc::new(listener);
+        self
+    }
+
+    /// Checks the settings and the disk. Blocks while it reads the disk, and changes nothing on it.
+    ///
+    /// # Errors
+    /// A setting is invalid, or the disk is unreachable, in use on this host, or holds something
+    /// other than this election's log.
+    pub fn open<S: State + 'static>(self) -> Result<Election<S>, Error> {
+        self.validate()
+            .map_err(|why| Error::new(ErrorKind::InvalidInput, why))?;
+        let candidate = Arc::new(Candidate::new(self)?);
+        let campaigns = campaign::start(Arc::clone(&candidate))?;
+        Ok(Election {
+            candidate,
+            campaigns,
+        })
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let is_printable = self.name.bytes().all(|byte| byte.is_ascii_graphic());
+        if !is_printable || !(1..=NAME_BYTES_MAX).contains(&self.name.len()) {
+            return Err(format!(
+                "an election's name needs 1 to {NAME_BYTES_MAX} ASCII characters, without spaces"
+            ));
+        }
+        if self.node == 0 {
+            return Err("node numbers begin at 1".to_owned());
+        }
+        if self.health_timeout == Some(Duration::ZERO) {
+            return Err("the health timeout must be longer than zero".to_owned());
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder")
+            .field("disk", &self.disk)
+            .field("name", &self.name)
+            .field("node", &self.node)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,45 @@
+//! The thread that runs a node's campaigns, one after another.
+
+use super::candidate::Candidate;
+use super::events::Level;
+use super::pending::Promise;
+use super::{Error, Leader, State, term};
+use crate::internal::threads;
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+
+pub(super) type Campaign<S> = Promise<Result<Leader<S>, Error>>;
+
+/// Starts the thread. It exits when the sender is gone and the last term has ended.
+pub(super) fn start<S: State + 'static>(
+    candidate: Arc<Candidate>,
+) -> Result<Sender<Campaign<S>>, Error> {
+    let (sender, campaigns) = channel();
+    let serve = move || {
+        // This thread feeds the arbiter, which reports a lack of privileges itself.
+        let _reported = candidate.options.scheduling.apply_to_thread();
+        for campaign in campaigns {
+            run(&candidate, campaign);
+        }
+    };
+    threads::spawn("election", serve).map_err(|_| Error::thread_failed())?;
+    Ok(sender)
+}
+
+/// Contends until the campaign is won and its term is over, or it is abandoned or hopeless.
+fn run<S: State + 'static>(candidate: &Arc<Candidate>, campaign: Campaign<S>) {
+    let mut campaign = Some(campaign);
+    while campaign.as_ref().is_some_and(|it| !it.is_abandoned()) {
+        let (error, pause) = match term::run(candidate, &mut campaign) {
+            Ok(end) => (end.failure, end.pause),
+            Err(error) => (Some(error), candidate.times().challenge_wait),
+        };
+        if let Some(error) = error {
+            candidate.events.emit(Level::Warning, &error);
+            if let Some(hopeless) = campaign.take_if(|_| !error.is_transient()) {
+                hopeless.fulfil(Err(error));
+            }
+        }
+        std::thread::sleep(pause);
+    }
+}

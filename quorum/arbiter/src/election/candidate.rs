@@ -1,0 +1,156 @@
+//! A node with validated settings, which opens the disk anew for each term and each observer.
+
+use super::events::{Events, Level};
+use super::log_format::{self, Contents};
+use super::term::Message;
+use super::{Builder, Error, ErrorKind};
+use crate::arbiter::internal::start_on_disk;
+use crate::arbiter::{Arbiter, ContendOptions, Settings};
+use crate::internal::setup;
+use crate::log::ExpectedCluster;
+use crate::lun::Lun;
+use qlog::OpenError;
+use quorum_core::arbitration::{Config, KeyParts, Mode, NodeNumber};
+use quorum_core::times::Times;
+use scsi::disk::{Disk, Purpose};
+use scsi::reservation::Key;
+use std::io;
+use std::sync::Mutex;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+pub(super) struct Candidate {
+    pub(super) options: Builder,
+    /// The name in the log and behind the keys. Its prefix keeps a cluster of the same name out.
+    pub(super) label: String,
+    pub(super) settings: Settings,
+    pub(super) events: Events,
+    pub(super) latest_term: Mutex<Option<Sender<Message>>>,
+}
+
+impl Candidate {
+    pub(super) fn new(options: Builder) -> Result<Self, Error> {
+        let label = format!("election:{}", options.name);
+        let (node, times) = (NodeNumber(options.node), options.times.clone()?);
+        let mut config = Config::new(Mode::Persistent, &label, node, times);
+        config.policy.wait = true;
+        config.policy.accept_no_aptpl = options.accepts_no_aptpl;
+        // A session for arbitration would end that of a leader on this host.
+        let mut disk = open(&options, Purpose::Verb)?;
+        setup::refuse_if_used(&disk, None).map_err(Error::from_setup)?;
+        let settings = setup::settings(&disk, config, options.simulated_host.as_deref());
+        let candidate = Self {
+            settings: settings.map_err(Error::from_setup)?,
+            events: Events::start(&options)?,
+            latest_term: Mutex::default(),
+            label,
+            options,
+        };
+        candidate.check_contents(&lun_of(&mut disk, setup::OPEN_TIMEOUT)?)?;
+        for remark in disk.remarks {
+            candidate.events.emit(Level::Info, remark);
+        }
+        Ok(candidate)
+    }
+
+    pub(super) const fn times(&self) -> &Times {
+        &self.settings.config.times
+    }
+
+    pub(super) fn expected_log(&self) -> ExpectedCluster<'_> {
+        ExpectedCluster {
+            name: &self.label,
+            times: Some(self.times()),
+        }
+    }
+
+    /// Accepts only this election's log, or a blank disk on which it may be created.
+    pub(super) fn check_contents(&self, lun: &Lun) -> Result<Contents, Error> {
+        let contents = log_format::inspect(lun, self.expected_log())?;
+        if contents == Contents::Blank && !self.options.creates_log {
+            let why = format!("{} is blank", self.options.disk);
+            let advice = "if it is the right disk, use `Builder::create_log_if_blank`";
+            return Err(Error::new(ErrorKind::NoLog, why).advise(advice));
+        }
+        Ok(contents)
+    }
+
+    /// Repeats all checks, because the disk may have changed, and starts to contend.
+    pub(super) fn start_arbiter(&self) -> Result<(Arbiter, Lun, Contents), Error> {
+        let mut disk = self.reopen(Purpose::Arbitrate)?;
+        setup::refuse_if_used(&disk, None).map_err(Error::from_setup)?;
+        for remark in setup::sync_block_devices(&disk).map_err(Error::from_setup)? {
+            self.events.emit(Level::Warning, remark);
+        }
+        let lun = lun_of(&mut disk, self.times().command_bound)?;
+        let contents = self.check_contents(&lun)?;
+        let contend = ContendOptions {
+            scheduling: self.options.scheduling,
+            ..ContendOptions::default()
+        };
+        let (reader, settings) = (Box::new(lun.reader()), self.settings.clone());
+        let arbiter = start_on_disk(disk, Some(&lun), Some(reader), settings, contend);
+        Ok((arbiter.map_err(Error::from_start)?, lun, contents))
+    }
+
+    /// Reads who leads, until `is_done` accepts the result. The leader is the holder of the
+    /// reservation, from its claim of the log until it parks.
+    pub(super) fn poll_leader(
+        &self,
+        is_done: impl Fn(Option<u8>) -> bool,
+    ) -> Result<Option<u8>, Error> {
+        let mut disk = self.reopen(Purpose::Verb)?;
+        let reader = lun_of(&mut disk, setup::OPEN_TIMEOUT)?.reader();
+        loop {
+            let state = scsi::internal::read_state(&mut disk.paths, setup::OPEN_TIMEOUT)
+                .map_err(|why| Error::unavailable(format!("cannot read the reservation: {why}")))?;
+            let claimant = match qlog::peek(&reader) {
+                Ok(root) if root.parked.is_none() => Key::new(root.owner.key),
+                Ok(_) | Err(OpenError::NotALog) => None,
+                Err(error) => return Err(Error::from_read(error)),
+            };
+            let holder = state.reservation.and_then(|held| held.key);
+            let key = holder.filter(|_| holder == claimant);
+            let leader = key.and_then(|key| self.node_of(key));
+            if is_done(leader) {
+                return Ok(leader);
+            }
+            std::thread::sleep(self.times().defend_interval);
+        }
+    }
+
+    /// Returns the node that a key belongs to, if it is one of this election.
+    pub(super) fn node_of(&self, key: Key) -> Option<u8> {
+        let parts = KeyParts::decode(key)?;
+        (parts.cluster == self.settings.config.cluster).then_some(parts.node.0)
+    }
+
+    fn reopen(&self, purpose: Purpose) -> Result<Disk, Error> {
+        let disk = open(&self.options, purpose)?;
+        let (found, wanted) = (setup::unique_name(&disk), &self.settings.wwid);
+        if found != *wanted {
+            let why = format!("{} now leads to {found} instead of {wanted}", disk.name);
+            return Err(Error::unavailable(why));
+        }
+        Ok(disk)
+    }
+}
+
+fn open(options: &Builder, purpose: Purpose) -> Result<Disk, Error> {
+    let opened = (options.open_disk)(&options.disk, &options.access.options(purpose));
+    opened.map_err(|error| {
+        if matches!(error, scsi::disk::OpenError::BadName { .. }) {
+            return Error::new(ErrorKind::InvalidInput, error);
+        }
+        Error::unavailable(error)
+    })
+}
+
+fn lun_of(disk: &mut Disk, timeout: Duration) -> Result<Lun, Error> {
+    Lun::on_disk(disk, timeout).map_err(|error| {
+        if error.kind() == io::ErrorKind::Unsupported {
+            return Error::new(ErrorKind::Unsupported, error).advise("run `qctl disk check`");
+        }
+        Error::unavailable(error)
+    })
+}

@@ -1,0 +1,189 @@
+//! The error of an election, and how the errors of the lower layers map to it.
+
+use crate::arbiter::{LockError, StartError};
+use crate::internal::setup::SetupError;
+use crate::log::LogError;
+use qlog::{ClaimError, OpenError};
+use quorum_core::arbitration::{Refused, Stopped};
+use std::error::Error as StdError;
+use std::fmt;
+use std::sync::Arc;
+
+/// Why an operation failed. Its text gives the cause and the next step.
+#[derive(Clone)]
+pub struct Error {
+    kind: ErrorKind,
+    cause: Arc<dyn StdError + Send + Sync>,
+    advice: Option<&'static str>,
+}
+
+/// What a program can conclude from an [`Error`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// An argument is invalid, or differs from that of the other nodes.
+    InvalidInput,
+    /// The disk is used by something else, or holds other data.
+    InUse,
+    /// The disk is blank, and creating a log was not requested.
+    NoLog,
+    /// The disk lacks a feature that an election needs.
+    Unsupported,
+    /// The disk cannot be opened, read or written at present.
+    Unavailable,
+    /// The log is damaged, or the state cannot be rebuilt from it.
+    BadLog,
+    /// This node does not lead. The record, if any, was not written.
+    NotLeader,
+    /// The term ended during a commit. The next leader's state shows whether it took effect.
+    OutcomeUnknown,
+    /// The state rejected the record, or the log has no room for it. It was not written.
+    Rejected,
+    /// Too many requests are waiting. The record, if any, was not written.
+    Busy,
+    /// This host denied a thread or a file, or a callback panicked.
+    Host,
+}
+
+impl Error {
+    /// Returns the kind of failure.
+    #[must_use]
+    pub const fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    pub(super) fn new(kind: ErrorKind, cause: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self {
+            kind,
+            cause: Arc::from(cause.into()),
+            advice: None,
+        }
+    }
+
+    pub(super) const fn advise(mut self, advice: &'static str) -> Self {
+        self.advice = Some(advice);
+        self
+    }
+
+    /// Returns whether a campaign should try again.
+    pub(super) const fn is_transient(&self) -> bool {
+        matches!(self.kind, ErrorKind::Unavailable | ErrorKind::NotLeader)
+    }
+
+    pub(super) fn unavailable(cause: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self::new(ErrorKind::Unavailable, cause).advise("check the disk with `qctl disk show`")
+    }
+
+    pub(super) fn not_leader(why: impl fmt::Display) -> Self {
+        Self::new(ErrorKind::NotLeader, format!("not the leader: {why}"))
+    }
+
+    /// Returns the error of a request that comes after the term ended for this reason.
+    pub(super) fn not_leader_since(reason: &Self) -> Self {
+        Self {
+            kind: ErrorKind::NotLeader,
+            ..reason.clone()
+        }
+    }
+
+    pub(super) fn thread_failed() -> Self {
+        let why = "a thread of the election panicked or could not start";
+        Self::new(ErrorKind::Host, why).advise("check the program's error output and its limits")
+    }
+
+    pub(super) fn from_setup(error: SetupError) -> Self {
+        match error {
+            SetupError::InUse(_) | SetupError::HiddenMount(_) => {
+                Self::new(ErrorKind::InUse, error).advise("use a disk that nothing else uses")
+            }
+            SetupError::Attached(_) => {
+                Self::new(ErrorKind::InUse, error).advise("name the block device, or detach it")
+            }
+            SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => Self::unavailable(error),
+            SetupError::NotSimulated => {
+                Self::new(ErrorKind::InvalidInput, error).advise("unset the variable")
+            }
+        }
+    }
+
+    pub(super) fn from_start(error: StartError) -> Self {
+        match error {
+            // A command of this process's previous term may still hang.
+            StartError::Lock(LockError::Taken { pid, .. }) if pid == Some(std::process::id()) => {
+                Self::unavailable(error)
+            }
+            StartError::Lock(LockError::Taken { .. }) => {
+                Self::new(ErrorKind::InUse, error).advise("stop that process first")
+            }
+            StartError::Lock(LockError::File { .. }) => {
+                Self::new(ErrorKind::Host, error).advise("make that directory writable")
+            }
+            StartError::Watchdog(_) | StartError::Host(_) => Self::unavailable(error),
+        }
+    }
+
+    pub(super) fn from_stop(why: &Stopped) -> Self {
+        let Stopped::Refused(refused) = why else {
+            return Self::not_leader(why);
+        };
+        let (kind, advice) = match refused {
+            Refused::Foreign { .. } | Refused::OtherProtocol => {
+                (ErrorKind::InUse, "find their owner with `qctl disk show`")
+            }
+            Refused::NoAptpl => (ErrorKind::Unsupported, "see `Builder::accept_no_aptpl`"),
+            Refused::Unsupported(_) => (ErrorKind::Unsupported, "run `qctl disk check`"),
+            Refused::DuplicateNode { .. } => {
+                (ErrorKind::InvalidInput, "give each node its own number")
+            }
+            Refused::NoPath(_) | Refused::CannotRegister(_) => {
+                return Self::unavailable(why.to_string());
+            }
+        };
+        Self::new(kind, why.to_string()).advise(advice)
+    }
+
+    pub(super) fn from_log(error: LogError) -> Self {
+        match error {
+            LogError::Fenced(_) | LogError::Claim(ClaimError::Fenced(_)) => Self::not_leader(error),
+            LogError::Storage(_) | LogError::Claim(ClaimError::Io { .. }) => {
+                Self::unavailable(error)
+            }
+            LogError::Open(error) => Self::from_read(error),
+            LogError::Claim(_) => Self::new(ErrorKind::BadLog, error).advise(VERIFY),
+            LogError::Foreign { .. } => {
+                Self::new(ErrorKind::InUse, error).advise("correct the name, or use another disk")
+            }
+            LogError::OtherTimes => Self::new(ErrorKind::InvalidInput, error)
+                .advise("use the same profile or takeover time on all nodes"),
+        }
+    }
+
+    pub(super) fn from_read(error: OpenError) -> Self {
+        if error.is_inconclusive() {
+            return Self::unavailable(error);
+        }
+        Self::new(ErrorKind::BadLog, error).advise(VERIFY)
+    }
+}
+
+const VERIFY: &str = "run `qctl log verify` on the disk";
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.cause)?;
+        self.advice.map_or(Ok(()), |advice| write!(f, "; {advice}"))
+    }
+}
+
+/// Includes the whole text, because this is what a `main` that returns the error prints.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {self}", self.kind)
+    }
+}
+
+impl StdError for Error {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        self.cause.source()
+    }
+}

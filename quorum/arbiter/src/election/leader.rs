@@ -1,0 +1,131 @@
+//! The program's handle to one term of leadership.
+
+use super::pending::{self, Pending};
+use super::queue::{Queue, Request};
+use super::term::Message;
+use super::{Error, ErrorKind, State, lock};
+use crate::arbiter::{Ownership, now};
+use quorum_core::Instant;
+use std::fmt;
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex};
+
+/// One term of leadership. Threads and tasks can share it by reference.
+///
+/// Dropping it releases the disk in the background, and the next leader waits as after a crash.
+/// [`Self::resign`] avoids that wait.
+#[must_use = "dropping a leader ends its term"]
+pub struct Leader<S> {
+    pub(super) queue: Arc<Queue<S>>,
+    pub(super) term: Sender<Message>,
+    pub(super) ownership: Ownership,
+    pub(super) fencing_number: u64,
+    pub(super) fed_at: Arc<Mutex<Instant>>,
+}
+
+impl<S: State + 'static> Leader<S> {
+    /// Applies `record`, and returns what `then` makes of the new state once the record is durable.
+    /// `then` runs earlier, on the election's thread, so it must only compute its result.
+    ///
+    /// Commits and reads run in the order of the calls, and concurrent commits share a write. A
+    /// failed path only delays them. Dropping the result does not cancel the commit.
+    ///
+    /// # Errors
+    /// After [`ErrorKind::OutcomeUnknown`] the record may be durable. After any other it is not.
+    pub fn commit<T: Send + 'static>(
+        &self,
+        record: impl Into<Vec<u8>>,
+        then: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Pending<Result<T, Error>> {
+        let interrupted = Error::new(ErrorKind::OutcomeUnknown, "the term ended during a commit")
+            .advise("read the next leader's state before repeating it");
+        self.submit(Some(record.into()), then, interrupted)
+    }
+
+    /// Returns what `view` makes of the state, which includes every commit that any leader has
+    /// acknowledged. This sends nothing to the disk. `view` must only compute its result.
+    ///
+    /// # Errors
+    /// [`ErrorKind::NotLeader`], [`ErrorKind::Busy`].
+    pub fn read<T: Send + 'static>(
+        &self,
+        view: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Pending<Result<T, Error>> {
+        self.submit(None, view, Error::not_leader("the term has ended"))
+    }
+
+    /// Returns a number that is constant in this term, and larger in each later one. Send it with
+    /// requests to other systems, and let those refuse a number below the largest they have seen.
+    #[must_use]
+    pub const fn fencing_number(&self) -> u64 {
+        self.fencing_number
+    }
+
+    /// Checks by the clock that this node still leads. Never blocks. Call it immediately before
+    /// each action that the disk cannot fence.
+    ///
+    /// # Errors
+    /// [`ErrorKind::NotLeader`]. That is final, except while the leader takes the disk again after
+    /// a power loss.
+    pub fn check(&self) -> Result<(), Error> {
+        match self.queue.ended() {
+            Some(why) => Err(Error::not_leader_since(&why)),
+            None => self.ownership.check().map_err(Error::not_leader),
+        }
+    }
+
+    /// Waits for the end of the term, and returns the reason. Work that the disk cannot fence must
+    /// then end within the stop time, which is 300 ms in the default profile.
+    pub fn lost(&self) -> Pending<Error> {
+        self.queue.watch_end()
+    }
+
+    /// Reports that the program is healthy. Only needed with a
+    /// [`health_timeout`](super::Builder::health_timeout).
+    pub fn feed(&self) {
+        *lock(&self.fed_at) = now();
+    }
+
+    /// Hands the lead over. Stop all of the leader's work first, because a waiting node takes over
+    /// at once. Requests that have not begun fail. Dropping the result does not cancel this.
+    ///
+    /// # Errors
+    /// The term had already ended, or the disk did not respond. This node no longer leads in any
+    /// case.
+    pub fn resign(self) -> Pending<Result<(), Error>> {
+        let (promise, pending) = pending::pair(Err(Error::not_leader("the term has ended")));
+        let _dropping_reports_it = self.term.send(Message::Resign(promise));
+        pending
+    }
+
+    fn submit<T: Send + 'static>(
+        &self,
+        record: Option<Vec<u8>>,
+        view: impl FnOnce(&S) -> T + Send + 'static,
+        interrupted: Error,
+    ) -> Pending<Result<T, Error>> {
+        let (promise, pending) = pending::pair(Err(interrupted));
+        self.queue.push_request(Request {
+            record,
+            evaluate: Box::new(move |state| {
+                let result = state.map(view);
+                Box::new(move || promise.fulfil(result))
+            }),
+        });
+        pending
+    }
+}
+
+impl<S> Drop for Leader<S> {
+    fn drop(&mut self) {
+        let _term_is_over = self.term.send(Message::LeaderDropped);
+    }
+}
+
+impl<S> fmt::Debug for Leader<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Leader")
+            .field("fencing_number", &self.fencing_number)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,89 @@
+//! Recognises an election's log, and creates one on a blank disk.
+//!
+//! Only the holder of the disk creates the log, so nodes cannot race. It writes only zeros before
+//! the superblock, so an interrupted attempt leaves the disk blank.
+
+use super::{Error, ErrorKind};
+use crate::arbiter::Ownership;
+use crate::block::content::{self, WINDOW_BYTES};
+use crate::log::ExpectedCluster;
+use crate::lun::Lun;
+use qlog::{Cluster, Format, OpenError, Storage};
+use std::io;
+
+/// The size of a new log, unless the disk is smaller.
+const LOG_BYTES: u64 = 32 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Contents {
+    Blank,
+    OwnLog,
+}
+
+/// Reads the disk, and refuses anything but zeros and the expected log.
+pub(super) fn inspect(lun: &Lun, expected: ExpectedCluster<'_>) -> Result<Contents, Error> {
+    let reader = lun.reader();
+    if has_log(&reader, expected)? {
+        return Ok(Contents::OwnLog);
+    }
+    format_for(&reader)?;
+    let Some(what) = find_data(&reader).map_err(Error::unavailable)? else {
+        return Ok(Contents::Blank);
+    };
+    // Another node may have created the log meanwhile.
+    if has_log(&reader, expected)? {
+        return Ok(Contents::OwnLog);
+    }
+    Err(occupied_by(what))
+}
+
+pub(super) fn create(lun: &Lun, ownership: &Ownership, label: Cluster) -> Result<(), Error> {
+    let format = format_for(&lun.reader())?;
+    let part = lun.part(0..format.region_bytes);
+    let storage = part
+        .map_err(Error::unavailable)?
+        .owned_by(ownership.clone());
+    // A single flush could exceed the command timeout. A failed one also fails the next write.
+    let mut flush = |_| drop(storage.flush());
+    qlog::create(&storage, format, label, &mut flush).map_err(Error::unavailable)?;
+    Ok(())
+}
+
+fn has_log(disk: &impl Storage, expected: ExpectedCluster<'_>) -> Result<bool, Error> {
+    let found = match qlog::peek(disk) {
+        Ok(root) => root.cluster,
+        Err(OpenError::NotALog) => return Ok(false),
+        Err(error) => return Err(Error::from_read(error)),
+    };
+    if found.name != expected.name {
+        return Err(occupied_by(&format!("a log named {:?}", found.name)));
+    }
+    expected.check(&found).map_err(Error::from_log)?;
+    Ok(true)
+}
+
+fn occupied_by(what: &str) -> Error {
+    Error::new(ErrorKind::InUse, format!("the disk contains {what}"))
+        .advise("check the names of the disk and the election, or use a blank disk")
+}
+
+fn format_for(disk: &impl Storage) -> Result<Format, Error> {
+    Format::for_region(disk.region_bytes().min(LOG_BYTES), disk.block_bytes())
+        .map_err(|error| Error::new(ErrorKind::Unsupported, error).advise("use a larger disk"))
+}
+
+/// Describes any data in the range of a new log, or at the end of the disk.
+fn find_data(disk: &impl Storage) -> io::Result<Option<&'static str>> {
+    let size = disk.region_bytes();
+    let window = WINDOW_BYTES.next_multiple_of(disk.block_bytes() as usize);
+    let window = usize::try_from(size).map_or(window, |size| size.min(window));
+    let (zeros, mut bytes) = (vec![0; window], vec![0; window]);
+    for offset in (0..size.min(LOG_BYTES)).step_by(window).chain([size]) {
+        disk.read_at(offset.min(size - window as u64), &mut bytes)?;
+        if bytes != zeros {
+            let known = content::recognise(&bytes).first().copied();
+            return Ok(known.filter(|_| offset == 0).or(Some("data")));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,129 @@
+//! Elects one leader among the processes that share a disk, and keeps the leader's state on it.
+//!
+//! ```text
+//!   Election::campaign ──► Leader ──resign──────────────► a waiting node leads at once
+//!           ▲                │ └─────dropped, or lost ──► another node leads after its wait
+//!           └────────────────┘
+//! ```
+//!
+//! Threads do the work. Every slow call returns a [`Pending`], which you can `.await` on any
+//! runtime, or [`wait`](Pending::wait) for.
+//!
+//! Invariants:
+//! * [`Leader::check`] succeeds on at most one node at a time.
+//! * Every later leader finds each acknowledged record exactly once.
+//! * A caller gets only results of a state that is durable.
+//! * A leader that cannot write steps down.
+//! * Nothing is written to a disk unless it is blank or holds this election's log.
+
+mod builder;
+mod campaign;
+mod candidate;
+mod error;
+mod events;
+mod leader;
+mod log_format;
+mod pending;
+mod presence;
+mod queue;
+mod term;
+mod writer;
+
+pub use builder::Builder;
+pub use error::{Error, ErrorKind};
+pub use events::Event;
+pub use leader::Leader;
+pub use pending::Pending;
+pub use qlog::{State, StateError};
+pub use quorum_core::times::Profile;
+pub use scsi::Access;
+
+use crate::internal::threads;
+use campaign::Campaign;
+use candidate::Candidate;
+use std::fmt;
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// One node's part in an election whose leader keeps the state `S`.
+pub struct Election<S> {
+    candidate: Arc<Candidate>,
+    campaigns: Sender<Campaign<S>>,
+}
+
+impl Election<()> {
+    /// Begins to configure a node. `disk` is a name that `qctl` accepts: `/dev/…`, `iscsi://…` or
+    /// `emu:…`. All nodes use the same `name`, and each has its own `node` number, from 1 up.
+    pub fn builder(disk: impl Into<String>, name: impl Into<String>, node: u8) -> Builder {
+        Builder::new(disk.into(), name.into(), node)
+    }
+}
+
+impl<S: State + 'static> Election<S> {
+    /// Contends until this node leads and has replayed the state. It waits out an unreachable
+    /// disk, and begins only when this node's earlier campaigns and terms have ended.
+    ///
+    /// Dropping the result withdraws the node, even if it has just won. A new campaign starts its
+    /// wait again, so in a `select!` loop, keep one campaign and poll it by reference.
+    ///
+    /// # Errors
+    /// Only those that waiting does not cure: the disk is in use or unsuitable, or its log is
+    /// damaged, foreign, or rejected by `S`.
+    pub fn campaign(&self) -> Pending<Result<Leader<S>, Error>> {
+        let (promise, pending) = pending::pair(Err(Error::thread_failed()));
+        let _dropping_reports_it = self.campaigns.send(promise);
+        pending
+    }
+
+    /// Makes a campaign look for a hand-over now, instead of at its next poll. If your nodes can
+    /// reach each other, call this when the leader begins to resign, and again when it has. A false
+    /// report is harmless. Never blocks.
+    pub fn notify_handover(&self) {
+        if let Some(term) = &*lock(&self.candidate.latest_term) {
+            let _term_is_over = term.send(term::Message::HandOverReported);
+        }
+    }
+
+    /// Reads from the disk which node leads. A leader that has died is reported until another node
+    /// takes over, so use this to find the leader, and never as a permission.
+    ///
+    /// # Errors
+    /// The disk or its log cannot be read.
+    pub fn leader(&self) -> Pending<Result<Option<u8>, Error>> {
+        self.poll_leader(|_| true)
+    }
+
+    /// Waits until [`Self::leader`] differs from `known`, and returns it. The disk is read once per
+    /// defend interval, until the result is ready or dropped.
+    ///
+    /// # Errors
+    /// The disk or its log cannot be read.
+    pub fn observe(&self, known: Option<u8>) -> Pending<Result<Option<u8>, Error>> {
+        self.poll_leader(move |leader| leader != known)
+    }
+
+    fn poll_leader(
+        &self,
+        is_wanted: impl Fn(Option<u8>) -> bool + Send + 'static,
+    ) -> Pending<Result<Option<u8>, Error>> {
+        let (promise, pending) = pending::pair(Err(Error::thread_failed()));
+        let candidate = Arc::clone(&self.candidate);
+        let _dropping_reports_it = threads::spawn("observer", move || {
+            let found = candidate.poll_leader(|leader| is_wanted(leader) || promise.is_abandoned());
+            promise.fulfil(found);
+        });
+        pending
+    }
+}
+
+impl<S> fmt::Debug for Election<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Election")
+            .field(&self.candidate.options)
+            .finish()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

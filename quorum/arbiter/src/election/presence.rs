@@ -1,0 +1,70 @@
+//! Keeps the presence file through which `qctl disk held` shows an election.
+
+use super::candidate::Candidate;
+use super::lock;
+use crate::internal::presence::{CHALLENGER_EXPIRY, Presence, PresenceFile, Program};
+use quorum_core::Instant;
+use quorum_core::arbitration::Event;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+pub(super) struct Listing {
+    presence: Arc<Mutex<Presence>>,
+    file: Option<PresenceFile>,
+    /// When each other node last challenged.
+    challengers: BTreeMap<u8, Instant>,
+}
+
+impl Listing {
+    pub(super) fn new(candidate: &Candidate) -> Self {
+        let settings = &candidate.settings;
+        let presence = Arc::new(Mutex::new(Presence {
+            disk: candidate.options.disk.clone(),
+            wwid: settings.wwid.clone(),
+            mode: settings.config.mode.name().to_owned(),
+            cluster: candidate.label.clone(),
+            node: candidate.options.node,
+            state: "contending".to_owned(),
+            ..Presence::default()
+        }));
+        let shown = Arc::clone(&presence);
+        let read = move || lock(&shown).clone();
+        let file = PresenceFile::create(&settings.runtime_dir, Program::Election, read);
+        file.iter().for_each(PresenceFile::refresh);
+        Self {
+            presence,
+            file,
+            challengers: BTreeMap::new(),
+        }
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "most events change nothing here"
+    )]
+    pub(super) fn update(&mut self, candidate: &Candidate, at: Instant, event: &Event) {
+        let mut presence = lock(&self.presence);
+        let before = presence.clone();
+        match event {
+            Event::Held { key, .. } => {
+                presence.state = "held".to_owned();
+                presence.key = key.map(|key| key.to_string());
+            }
+            Event::Retaken { key } => presence.key = Some(key.to_string()),
+            Event::Owner { .. } => presence.state = "owner".to_owned(),
+            Event::Stopped(_) => presence.state = "over".to_owned(),
+            Event::Removed { registration, .. } => {
+                let node = candidate.node_of(registration.key);
+                let other = node.filter(|node| *node != presence.node);
+                self.challengers.extend(other.map(|node| (node, at)));
+            }
+            _ => {}
+        }
+        self.challengers
+            .retain(|_, seen| at < *seen + CHALLENGER_EXPIRY);
+        presence.waiting = self.challengers.keys().copied().collect();
+        if *presence != before {
+            self.file.iter().for_each(PresenceFile::refresh);
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The work that waits for a term's writer.
+//!
+//! Invariant: no request waits after the term has ended, even if the writer hangs.
+
+use super::pending::{self, Pending, Promise};
+use super::{Error, ErrorKind, lock};
+use crate::arbiter::Ownership;
+use std::collections::VecDeque;
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+/// Maximum number of waiting requests.
+const REQUESTS_MAX: usize = 4096;
+
+/// The limits of the requests that share one write. A single record may be larger.
+const BATCH_REQUESTS_MAX: usize = 128;
+const BATCH_BYTES_MAX: usize = 8192;
+
+/// An upper bound on the bytes that the log adds to a record.
+const RECORD_OVERHEAD_BYTES: usize = 16;
+
+/// Delivers a request's result. If it is dropped instead, the caller gets an error.
+pub(super) type Reply = Box<dyn FnOnce()>;
+
+type Evaluate<S> = Box<dyn FnOnce(Result<&S, Error>) -> Reply + Send>;
+
+/// A commit, or without a record a read.
+pub(super) struct Request<S> {
+    pub(super) record: Option<Vec<u8>>,
+    pub(super) evaluate: Evaluate<S>,
+}
+
+impl<S> Request<S> {
+    pub(super) fn fail(self, error: Error) {
+        (self.evaluate)(Err(error))();
+    }
+}
+
+/// The writer's next task.
+pub(super) enum Task {
+    Claim(Ownership),
+    Park,
+    Exit,
+    /// Serves this many requests. Their records, if any, need as much room as one of `bytes`.
+    Serve {
+        count: usize,
+        bytes: Option<usize>,
+    },
+    Seal,
+}
+
+pub(super) struct Queue<S> {
+    inner: Mutex<Inner<S>>,
+    grown: Condvar,
+}
+
+struct Inner<S> {
+    /// The tasks from the term's thread, which come before all requests.
+    tasks: VecDeque<Task>,
+    requests: VecDeque<Request<S>>,
+    ended: Option<Error>,
+    end_watchers: Vec<Promise<Error>>,
+}
+
+impl<S> Queue<S> {
+    pub(super) const fn new() -> Self {
+        Self {
+            inner: Mutex::new(Inner {
+                tasks: VecDeque::new(),
+                requests: VecDeque::new(),
+                ended: None,
+                end_watchers: Vec::new(),
+            }),
+            grown: Condvar::new(),
+        }
+    }
+
+    pub(super) fn push_task(&self, task: Task) {
+        lock(&self.inner).tasks.push_back(task);
+        self.grown.notify_one();
+    }
+
+    pub(super) fn push_request(&self, request: Request<S>) {
+        let mut inner = lock(&self.inner);
+        let refusal = match &inner.ended {
+            Some(why) => Error::not_leader_since(why),
+            None if inner.requests.len() >= REQUESTS_MAX => {
+                let why = format!("{REQUESTS_MAX} requests are waiting");
+                Error::new(ErrorKind::Busy, why).advise("try again when some have completed")
+            }
+            None => {
+                inner.requests.push_back(request);
+                return self.grown.notify_one();
+            }
+        };
+        drop(inner);
+        request.fail(refusal);
+    }
+
+    /// Waits for a task. Returns [`Task::Seal`] if there is none within `idle`.
+    pub(super) fn next_task(&self, can_serve: bool, idle: Duration) -> Task {
+        let has_work = |it: &Inner<S>| !it.tasks.is_empty() || can_serve && !it.requests.is_empty();
+        let waited = self
+            .grown
+            .wait_timeout_while(lock(&self.inner), idle, |it| !has_work(it));
+        let (mut inner, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        if !has_work(&inner) {
+            return Task::Seal;
+        }
+        inner
+            .tasks
+            .pop_front()
+            .unwrap_or_else(|| inner.next_batch())
+    }
+
+    pub(super) fn pop_request(&self) -> Option<Request<S>> {
+        lock(&self.inner).requests.pop_front()
+    }
+
+    /// Fails all waiting and future requests. The first reason is kept.
+    pub(super) fn end(&self, why: Error) {
+        let mut inner = lock(&self.inner);
+        let why = inner.ended.get_or_insert(why).clone();
+        let requests = std::mem::take(&mut inner.requests);
+        let watchers = std::mem::take(&mut inner.end_watchers);
+        drop(inner);
+        for watcher in watchers {
+            watcher.fulfil(why.clone());
+        }
+        for request in requests {
+            request.fail(Error::not_leader_since(&why));
+        }
+    }
+
+    pub(super) fn ended(&self) -> Option<Error> {
+        lock(&self.inner).ended.clone()
+    }
+
+    pub(super) fn watch_end(&self) -> Pending<Error> {
+        let (promise, pending) = pending::pair(Error::thread_failed());
+        let mut inner = lock(&self.inner);
+        inner.end_watchers.retain(|watcher| !watcher.is_abandoned());
+        match &inner.ended {
+            Some(why) => promise.fulfil(why.clone()),
+            None => inner.end_watchers.push(promise),
+        }
+        pending
+    }
+}
+
+impl<S> Inner<S> {
+    fn next_batch(&self) -> Task {
+        let (mut count, mut bytes) = (0, None);
+        for request in self.requests.iter().take(BATCH_REQUESTS_MAX) {
+            if let Some(record) = &request.record {
+                let total = record.len() + bytes.map_or(0, |sum| sum + RECORD_OVERHEAD_BYTES);
+                if count > 0 && total > BATCH_BYTES_MAX {
+                    break;
+                }
+                bytes = Some(total);
+            }
+            count += 1;
+        }
+        Task::Serve { count, bytes }
+    }
+}

@@ -1,0 +1,298 @@
+//! Drives [`Tenancy`] through one attempt to lead: passes it events, and executes its outputs.
+//!
+//! Invariant: the loop waits neither for the disk nor for the program, so a loss is reported on
+//! time.
+
+use super::campaign::Campaign;
+use super::candidate::Candidate;
+use super::events::{Level, level_of};
+use super::pending::Promise;
+use super::presence::Listing;
+use super::queue::{Queue, Task};
+use super::writer::{Claim, Writer};
+use super::{Error, ErrorKind, Leader, State, lock};
+use crate::arbiter::internal::access_right;
+use crate::arbiter::{Arbiter, ArbiterEvent, Notice, now};
+use crate::internal::threads;
+use quorum_core::arbitration::{Event, Stopped};
+use quorum_core::internal::outputs::TenancyOutput;
+use quorum_core::tenancy::internal::{pause_after, write_failed, write_succeeded};
+use quorum_core::tenancy::{Input, LogPlace, Phase, Plan, Tenancy};
+use quorum_core::{Instant, Machine as _};
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// Longest delay until a dropped campaign is noticed.
+const TICK_MAX: Duration = Duration::from_millis(200);
+
+pub(super) enum Message {
+    Notice(Notice),
+    Input(Input),
+    Claimed(Result<Claim, Error>),
+    WriteFailed(Error),
+    /// A write has succeeded after a failure.
+    WriteSucceeded,
+    WriterExited,
+    Resign(Promise<Result<(), Error>>),
+    LeaderDropped,
+    HandOverReported,
+}
+
+pub(super) struct End {
+    /// Why the attempt ended, unless the program asked for that.
+    pub(super) failure: Option<Error>,
+    /// How long to wait before contending again.
+    pub(super) pause: Duration,
+}
+
+struct Term<'a, S> {
+    candidate: &'a Candidate,
+    /// The caller that waits to lead. Taken when it gets its [`Leader`].
+    campaign: &'a mut Option<Campaign<S>>,
+    arbiter: Arbiter,
+    tenancy: Tenancy,
+    queue: Arc<Queue<S>>,
+    inbox: Sender<Message>,
+    listing: Listing,
+    claim: Claim,
+    log_error: Option<Error>,
+    failure: Option<Error>,
+    resignation: Option<Promise<Result<(), Error>>>,
+    /// When the leader last reported that it is healthy.
+    fed_at: Arc<Mutex<Instant>>,
+}
+
+/// Contends once, and if that succeeds, fulfils `campaign` and runs the term to its end.
+pub(super) fn run<S: State + 'static>(
+    candidate: &Arc<Candidate>,
+    campaign: &mut Option<Campaign<S>>,
+) -> Result<End, Error> {
+    let (arbiter, lun, contents) = candidate.start_arbiter()?;
+    let (inbox, messages) = channel();
+    *lock(&candidate.latest_term) = Some(inbox.clone());
+    let mut plan = Plan::new(candidate.times().stop_time);
+    plan.log = Some(LogPlace::OnTheDisk);
+    let mut term = Term {
+        candidate,
+        campaign,
+        arbiter,
+        tenancy: Tenancy::new(plan),
+        queue: Arc::new(Queue::new()),
+        inbox: inbox.clone(),
+        listing: Listing::new(candidate),
+        claim: Claim::default(),
+        log_error: None,
+        failure: None,
+        resignation: None,
+        fed_at: Arc::new(Mutex::new(now())),
+    };
+    let (shared, queue) = (Arc::clone(candidate), Arc::clone(&term.queue));
+    let write = move || Writer::new(shared, lun, contents, queue, inbox).run();
+    threads::spawn("election-log", write).map_err(|_| Error::thread_failed())?;
+    term.forward_notices()?;
+    let tick = TICK_MAX.min(candidate.times().self_stop / 4);
+    while !term.tenancy.is_over() {
+        term.tick();
+        if let Ok(message) = messages.recv_timeout(tick) {
+            term.handle(message);
+        }
+    }
+    Ok(term.finish())
+}
+
+impl<S> Term<'_, S> {
+    fn forward_notices(&self) -> Result<(), Error> {
+        let (notices, inbox) = (self.arbiter.notices(), self.inbox.clone());
+        let forward = move || {
+            let last = Message::Input(Input::ArbiterOver);
+            for message in notices.map(Message::Notice).chain([last]) {
+                let _term_is_over = inbox.send(message);
+            }
+        };
+        threads::spawn("election-notices", forward).map_err(|_| Error::thread_failed())?;
+        Ok(())
+    }
+
+    fn tick(&mut self) {
+        let unfed = now().saturating_since(*lock(&self.fed_at));
+        let timeout = self.candidate.options.health_timeout;
+        if self.tenancy.phase() != Phase::Owning || timeout.is_none_or(|limit| unfed <= limit) {
+            self.arbiter.feed();
+        }
+        if self.campaign.as_ref().is_some_and(Promise::is_abandoned) {
+            self.stop();
+        }
+        self.step(Input::Tick);
+    }
+
+    fn handle(&mut self, message: Message) {
+        match message {
+            Message::Notice(notice) => self.on_notice(notice),
+            Message::Input(input) => self.step(input),
+            Message::Claimed(Ok(claim)) => {
+                self.claim = claim;
+                self.step(Input::LogClaimed);
+            }
+            Message::Claimed(Err(error)) => {
+                let fenced = error.kind() == ErrorKind::NotLeader;
+                self.log_error = Some(error);
+                self.step(Input::LogFailed { fenced });
+            }
+            Message::WriteFailed(error) => {
+                self.candidate.events.emit(Level::Warning, &error);
+                self.log_error = Some(error);
+                self.drive(|tenancy| write_failed(tenancy, now()));
+            }
+            Message::WriteSucceeded => write_succeeded(&mut self.tenancy),
+            Message::WriterExited => {
+                self.failure = Some(Error::thread_failed());
+                self.log_error = Some(Error::thread_failed());
+                self.step(Input::LogFailed { fenced: false });
+                self.stop();
+            }
+            Message::Resign(promise) => {
+                self.resignation = Some(promise);
+                self.stop();
+            }
+            Message::LeaderDropped => self.stop(),
+            Message::HandOverReported => self.arbiter.notify_handover(),
+        }
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "most notices are only logged"
+    )]
+    fn on_notice(&mut self, Notice { at, what }: Notice) {
+        self.candidate.events.emit(level_of(&what), &what);
+        if let ArbiterEvent::Arbitration(event) = &what {
+            self.listing.update(self.candidate, at, event);
+        }
+        self.step(match what {
+            ArbiterEvent::Arbitration(event) => match event {
+                Event::Held { .. } => Input::Held,
+                Event::Owner { .. } => Input::Owner,
+                Event::Retaken { .. } => Input::Retaken,
+                Event::Defended { proved_at } => Input::Defended { proved_at },
+                Event::Stopped(why) => Input::Stopped { at, why },
+                _ => return,
+            },
+            ArbiterEvent::SelfStopTimer { .. } => Input::Fenced,
+            _ => return,
+        });
+    }
+
+    /// Asks to stop only once, because `Tenancy` abandons its cleanup at a second request.
+    fn stop(&mut self) {
+        if matches!(self.tenancy.phase(), Phase::Contending | Phase::Owning) {
+            self.step(Input::AskedToStop);
+        }
+    }
+
+    fn step(&mut self, input: Input) {
+        self.drive(|tenancy| tenancy.handle(now(), input));
+    }
+
+    fn drive(&mut self, act: impl FnOnce(&mut Tenancy)) {
+        self.tenancy.set_access_right(access_right(&self.arbiter));
+        act(&mut self.tenancy);
+        while let Some(output) = self.tenancy.poll_output() {
+            self.execute(output.into());
+        }
+    }
+
+    fn execute(&mut self, output: TenancyOutput) {
+        let events = &self.candidate.events;
+        match output {
+            TenancyOutput::Enter(Phase::Owning) => self.lead(),
+            TenancyOutput::Enter(phase) => self.end_leadership(phase),
+            TenancyOutput::ClaimLog => match self.arbiter.ownership() {
+                Some(ownership) => self.queue.push_task(Task::Claim(ownership)),
+                None => self.step(Input::LogFailed { fenced: true }),
+            },
+            TenancyOutput::KeepLog => self.arbiter.record_log_claim(self.claim.incarnation),
+            TenancyOutput::BlameLog => self.failure = self.log_error.take(),
+            // Only a resignation asserts that the program's work has stopped.
+            TenancyOutput::Mark if self.resignation.is_none() => self.step(Input::NotMarked),
+            TenancyOutput::Mark => self.queue.push_task(Task::Park),
+            TenancyOutput::Release => self.arbiter.release(),
+            TenancyOutput::Park => self.arbiter.park(),
+            TenancyOutput::TellStopped {
+                why, handed_over, ..
+            } => {
+                let is_clean = matches!(
+                    why,
+                    Stopped::Parked | Stopped::Withdrawn | Stopped::Released { confirmed: true }
+                );
+                if !is_clean && !handed_over {
+                    self.failure.get_or_insert_with(|| Error::from_stop(&why));
+                }
+            }
+            TenancyOutput::TellMarked { error: Some(error) } => events.emit(Level::Warning, error),
+            TenancyOutput::TellLogHangs | TenancyOutput::TellAllHangs => {
+                self.failure
+                    .get_or_insert_with(|| Error::unavailable("the log does not respond"));
+            }
+            // The writer drops its log when a write fails, and at the next claim.
+            TenancyOutput::DropLog | TenancyOutput::TellMarked { error: None } => {}
+            // The plan has no file system, command or watchdog.
+            TenancyOutput::Mount
+            | TenancyOutput::Unmount
+            | TenancyOutput::Detach
+            | TenancyOutput::TellUnmounted { .. }
+            | TenancyOutput::Start
+            | TenancyOutput::StartErrand
+            | TenancyOutput::Stop
+            | TenancyOutput::Kill
+            | TenancyOutput::Fence
+            | TenancyOutput::KillKeeper
+            | TenancyOutput::DisarmWatchdog => {}
+        }
+    }
+
+    fn lead(&mut self) {
+        if let Some(ownership) = self.arbiter.ownership()
+            && let Some(campaign) = self.campaign.take()
+        {
+            let fencing_number = self.claim.epoch;
+            let text = format!("leading, with the fencing number {fencing_number}");
+            self.candidate.events.emit(Level::Info, text);
+            *lock(&self.fed_at) = now();
+            campaign.fulfil(Ok(Leader {
+                queue: Arc::clone(&self.queue),
+                term: self.inbox.clone(),
+                ownership,
+                fencing_number,
+                fed_at: Arc::clone(&self.fed_at),
+            }));
+        }
+    }
+
+    fn end_leadership(&mut self, phase: Phase) {
+        if phase == Phase::Losing && self.failure.is_none() {
+            self.failure = Some(Error::not_leader("the proof of ownership has expired"));
+        }
+        let why = self.failure.clone();
+        self.queue
+            .end(why.unwrap_or_else(|| Error::not_leader("it has resigned")));
+    }
+
+    fn finish(mut self) -> End {
+        let pause = pause_after(&self.tenancy, self.candidate.times());
+        let (failure, resignation) = (self.failure.take(), self.resignation.take());
+        // The program may exit as soon as it has the result.
+        drop(self);
+        if let Some(promise) = resignation {
+            promise.fulfil(failure.clone().map_or(Ok(()), Err));
+        }
+        End { failure, pause }
+    }
+}
+
+impl<S> Drop for Term<'_, S> {
+    fn drop(&mut self) {
+        self.queue.end(Error::not_leader("the term has ended"));
+        self.queue.push_task(Task::Exit);
+    }
+}

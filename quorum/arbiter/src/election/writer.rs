@@ -1,0 +1,271 @@
+//! The thread that owns a term's state and log. It alone runs the program's [`State`].
+//!
+//! ```text
+//!   make room ─► apply a batch ─► write, flush ─► check ownership ─► reply
+//!                                   └─ failed ─► claim again, replay ─► write what is missing ─┘
+//! ```
+//!
+//! Invariants:
+//! * A reply is held back until all records before it are durable.
+//! * A failed write discards the state, which may be ahead of the log.
+//! * A record is written again only if the newly claimed log ends before its LSN. No other node has
+//!   written in between, because the term has continued.
+
+use super::candidate::Candidate;
+use super::events::Level;
+use super::log_format::{self, Contents};
+use super::queue::{Queue, Reply, Task};
+use super::term::Message;
+use super::{Error, ErrorKind, State};
+use crate::arbiter::Ownership;
+use crate::log::{self, ParkError};
+use crate::lun::{Lun, LunStorage};
+use qlog::internal::{StateReplay, make_room};
+use qlog::{Cluster, Log, Lsn, StoreError};
+use quorum_core::tenancy::Input;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+/// How long the log is idle before its last record is sealed.
+const SEAL_AFTER: Duration = Duration::from_millis(50);
+
+/// What the term needs to know about a claim of the log.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Claim {
+    pub(super) epoch: u64,
+    pub(super) incarnation: u64,
+}
+
+pub(super) struct Writer<S> {
+    candidate: Arc<Candidate>,
+    lun: Lun,
+    contents: Contents,
+    queue: Arc<Queue<S>>,
+    term: Sender<Message>,
+    open: Option<OpenLog<S>>,
+    /// The applied records that are not acknowledged yet.
+    records: Vec<Vec<u8>>,
+    /// The LSN of the first of `records`, once the log has been claimed.
+    first_lsn: Option<Lsn>,
+    replies: Vec<Reply>,
+    needs_seal: bool,
+    has_failed: bool,
+}
+
+struct OpenLog<S> {
+    log: Log<LunStorage>,
+    state: S,
+    ownership: Ownership,
+}
+
+impl<S: State> Writer<S> {
+    pub(super) const fn new(
+        candidate: Arc<Candidate>,
+        lun: Lun,
+        contents: Contents,
+        queue: Arc<Queue<S>>,
+        term: Sender<Message>,
+    ) -> Self {
+        Self {
+            candidate,
+            lun,
+            contents,
+            queue,
+            term,
+            open: None,
+            records: Vec::new(),
+            first_lsn: None,
+            replies: Vec::new(),
+            needs_seal: false,
+            has_failed: false,
+        }
+    }
+
+    pub(super) fn run(mut self) {
+        loop {
+            let idle = if self.needs_seal {
+                SEAL_AFTER
+            } else {
+                Duration::MAX
+            };
+            match self.queue.next_task(self.open.is_some(), idle) {
+                Task::Claim(ownership) => {
+                    let claimed = self.claim(ownership);
+                    self.report(Message::Claimed(claimed));
+                    self.with_log(Self::resume);
+                }
+                Task::Serve { count, bytes } => {
+                    self.with_log(|writer, open| writer.serve(open, count, bytes));
+                }
+                Task::Seal => {
+                    self.needs_seal = false;
+                    self.with_log(|_, open| open.log.seal().map_err(Error::unavailable));
+                }
+                Task::Park => self.park(),
+                Task::Exit => return,
+            }
+        }
+    }
+
+    /// Runs `work` if the log is open. A failure closes it, and the term decides what follows.
+    fn with_log(&mut self, work: impl FnOnce(&mut Self, &mut OpenLog<S>) -> Result<(), Error>) {
+        let Some(mut open) = self.open.take() else {
+            return;
+        };
+        match work(self, &mut open) {
+            Ok(()) => self.open = Some(open),
+            Err(error) => {
+                self.has_failed = true;
+                self.report(Message::WriteFailed(error));
+            }
+        }
+    }
+
+    fn claim(&mut self, ownership: Ownership) -> Result<Claim, Error> {
+        self.open = None;
+        self.create_log_if_blank(&ownership)?;
+        let storage = || Ok(self.lun.owned_by(ownership.clone()));
+        let (expected, node) = (self.candidate.expected_log(), self.candidate.options.node);
+        let claimed = log::claim(
+            storage,
+            &ownership,
+            expected,
+            node.into(),
+            StateReplay::default,
+        );
+        let log::Claimed { log, replay, notes } = claimed.map_err(Error::from_log)?;
+        for note in notes {
+            self.candidate.events.emit(Level::Warning, note);
+        }
+        let state = replay
+            .finish()
+            .map_err(|error| Error::new(ErrorKind::BadLog, error))?;
+        self.forget_records_before(log.position().next)?;
+        let claim = Claim {
+            epoch: log.epoch().0,
+            incarnation: log.incarnation(),
+        };
+        self.open = Some(OpenLog {
+            log,
+            state,
+            ownership,
+        });
+        Ok(claim)
+    }
+
+    fn create_log_if_blank(&mut self, ownership: &Ownership) -> Result<(), Error> {
+        let candidate = &self.candidate;
+        if self.contents == Contents::Blank
+            && candidate.check_contents(&self.lun)? == Contents::Blank
+        {
+            let label = Cluster {
+                name: candidate.label.clone(),
+                times: candidate.times().to_bytes(),
+            };
+            log_format::create(&self.lun, ownership, label)?;
+            candidate.events.emit(Level::Info, "created the log");
+        }
+        self.contents = Contents::OwnLog;
+        Ok(())
+    }
+
+    /// Drops the records that a log which ends at `next` already contains.
+    fn forget_records_before(&mut self, next: Lsn) -> Result<(), Error> {
+        let first = self.first_lsn.unwrap_or(next);
+        let landed = (0..=self.records.len()).find(|&count| first.0 + count as u64 == next.0);
+        let Some(landed) = landed else {
+            let why = format!("the log continues at LSN {next}, but this leader was at {first}");
+            let advice = "check that the disk honours flushes and reservations";
+            return Err(Error::new(ErrorKind::BadLog, why).advise(advice));
+        };
+        self.records.drain(..landed);
+        self.first_lsn = Some(next);
+        Ok(())
+    }
+
+    /// Completes a batch that a failed write has interrupted.
+    fn resume(&mut self, open: &mut OpenLog<S>) -> Result<(), Error> {
+        for record in &self.records {
+            make_room(&open.log, &open.state, record.len()).map_err(Error::unavailable)?;
+            open.state
+                .apply(record)
+                .map_err(|error| Error::new(ErrorKind::BadLog, error))?;
+            open.log
+                .append_durable(record)
+                .map_err(Error::unavailable)?;
+        }
+        self.acknowledge(open)
+    }
+
+    fn serve(
+        &mut self,
+        open: &mut OpenLog<S>,
+        count: usize,
+        bytes: Option<usize>,
+    ) -> Result<(), Error> {
+        let rejected = |error| Error::new(ErrorKind::Rejected, error);
+        let room = bytes.map_or(Ok(()), |bytes| make_room(&open.log, &open.state, bytes));
+        if let Err(StoreError::Write(error)) = room {
+            return Err(Error::unavailable(error));
+        }
+        let room = room.map_err(rejected);
+        for request in (0..count).map_while(|_| self.queue.pop_request()) {
+            let applied = request.record.map_or(Ok(()), |record| {
+                room.clone()?;
+                let applied = open.state.apply(&record);
+                applied.map_err(|why| rejected(StoreError::Rejected(why)))?;
+                self.records.push(record);
+                Ok(())
+            });
+            self.replies
+                .push((request.evaluate)(applied.map(|()| &open.state)));
+        }
+        let mut last = None;
+        for record in &self.records {
+            last = Some(open.log.append(record).map_err(Error::unavailable)?);
+        }
+        if let Some(ticket) = last {
+            open.log.commit(ticket).map_err(Error::unavailable)?;
+        }
+        self.acknowledge(open)
+    }
+
+    fn acknowledge(&mut self, open: &OpenLog<S>) -> Result<(), Error> {
+        // A batch of reads has written nothing, so nothing else has checked the proof.
+        open.ownership
+            .check_before_write()
+            .map_err(Error::not_leader)?;
+        if !self.records.is_empty() {
+            self.needs_seal = true;
+            if std::mem::take(&mut self.has_failed) {
+                self.report(Message::WriteSucceeded);
+            }
+        }
+        self.forget_records_before(open.log.position().next)?;
+        self.replies.drain(..).for_each(|reply| reply());
+        Ok(())
+    }
+
+    fn park(&mut self) {
+        let open = self.open.take();
+        let input = match open.map(|open| log::park(&open.log, &open.ownership)) {
+            None | Some(Err(ParkError::NotOwner)) => Input::NotMarked,
+            Some(sent) => Input::Marked {
+                error: sent.err().map(|error| error.to_string()),
+                arrived: self.lun.only_a_read_failed(),
+            },
+        };
+        self.report(Message::Input(input));
+    }
+
+    fn report(&self, message: Message) {
+        let _term_is_over = self.term.send(message);
+    }
+}
+
+impl<S> Drop for Writer<S> {
+    fn drop(&mut self) {
+        let _term_is_over = self.term.send(Message::WriterExited);
+    }
+}

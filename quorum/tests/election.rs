@@ -1,0 +1,225 @@
+//! Elections on the disk of `quorum::testing`, with real threads and the real clock.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
+use qlog::{Cluster, Format, Storage};
+use quorum::election::{Election, Error, ErrorKind, Leader, Pending, Profile, State, StateError};
+use quorum::lun::{Lun, LunStorage};
+use quorum::testing::Disk;
+use quorum_arbiter::internal::presence::{self, Program};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::{Duration, Instant};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The number of records, each of which must begin with `SIGN`.
+#[derive(Default)]
+struct Count<const SIGN: u8 = b'+'>(u64);
+
+impl<const SIGN: u8> State for Count<SIGN> {
+    fn apply(&mut self, record: &[u8]) -> Result<(), StateError> {
+        record.strip_prefix(&[SIGN]).ok_or("unknown record")?;
+        self.0 += 1;
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.0.to_le_bytes().into()
+    }
+
+    fn restore(bytes: &[u8]) -> Result<Self, StateError> {
+        Ok(Self(u64::from_le_bytes(bytes.try_into()?)))
+    }
+}
+
+struct Wakeups(Sender<()>);
+
+impl Wake for Wakeups {
+    fn wake(self: Arc<Self>) {
+        let _done = self.0.send(());
+    }
+}
+
+/// Polls only after a wake-up, so that a lost one fails the test.
+#[track_caller]
+fn block_on<T>(future: impl Future<Output = T> + Send) -> T {
+    let (sender, wakeups) = channel();
+    let waker = Waker::from(Arc::new(Wakeups(sender)));
+    let mut future = pin!(future);
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(result) => return result,
+            Poll::Pending => wakeups.recv_timeout(TIMEOUT).unwrap(),
+        }
+    }
+}
+
+#[track_caller]
+fn ok<T: Send>(pending: Pending<Result<T, Error>>) -> T {
+    block_on(pending).unwrap()
+}
+
+#[track_caller]
+fn failure<T: Send>(pending: Pending<Result<T, Error>>) -> ErrorKind {
+    block_on(pending).err().unwrap().kind()
+}
+
+fn node(disk: &Disk, number: u8) -> Election<Count> {
+    disk.election(number).open().unwrap()
+}
+
+fn add(leader: &Leader<Count>) -> Pending<Result<u64, Error>> {
+    leader.commit("+", |count| count.0)
+}
+
+fn raw(disk: &Disk) -> LunStorage {
+    let device = scsi::emulated::open(&disk.name(), TIMEOUT).unwrap();
+    Lun::open(Box::new(device), TIMEOUT).unwrap().unfenced()
+}
+
+#[track_caller]
+fn wait_until_listed(disk: &Disk, number: u8, states: &[&str]) {
+    let (dir, began) = (disk.host_files(number).join("run"), Instant::now());
+    let listed = || presence::list(&dir, Program::Election).into_iter();
+    while Vec::from_iter(listed().map(|it| it.state)) != states {
+        assert!(began.elapsed() < TIMEOUT);
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn state_survives_checkpoints_and_hand_overs() {
+    let disk = Disk::new().unwrap();
+    let (first, second) = (node(&disk, 1), node(&disk, 2));
+    assert_eq!(ok(second.leader()), None);
+    let observed = second.observe(None);
+    let leader = ok(first.campaign());
+    assert_eq!(ok(observed), Some(1));
+    wait_until_listed(&disk, 1, &["owner"]);
+    // Together these are larger than the disk.
+    let record = |n: u64| vec![b'+'; if n.is_multiple_of(10) { 200_000 } else { 500 }];
+    let commits = Vec::from_iter((0..250).map(|n| leader.commit(record(n), |count| count.0)));
+    assert!(commits.into_iter().map(ok).eq(1..=250));
+    for refused in [vec![b'-'], vec![b'+'; 2 << 20]] {
+        assert_eq!(failure(leader.commit(refused, |_| ())), ErrorKind::Rejected);
+    }
+    drop(add(&leader));
+    assert_eq!(
+        block_on(async { leader.read(|count| count.0).await }).unwrap(),
+        251
+    );
+
+    let (earlier, waiting) = (leader.fencing_number(), second.campaign());
+    ok(leader.resign());
+    second.notify_handover();
+    let leader = ok(waiting);
+    assert!(leader.fencing_number() > earlier);
+    assert_eq!(ok(add(&leader)), 252);
+    ok(leader.resign());
+    assert_eq!(ok(first.leader()), None);
+    let other_program = disk.election(3).open::<Count<b'-'>>().unwrap();
+    assert_eq!(failure(other_program.campaign()), ErrorKind::BadLog);
+    let other_times = disk.election(4).profile(Profile::Classic).open::<Count>();
+    assert_eq!(other_times.unwrap_err().kind(), ErrorKind::InvalidInput);
+}
+
+#[test]
+fn commits_continue_exactly_once_after_a_cut_path() {
+    let disk = Arc::new(Disk::with_paths(2).unwrap());
+    let leader = ok(node(&disk, 1).campaign());
+    let cutter = Arc::clone(&disk);
+    let interrupted = leader.commit("+", move |_| cutter.cut(1, 0));
+    assert_eq!(ok(add(&leader)), 2);
+    ok(interrupted);
+    let claimed_again = qlog::peek(&raw(&disk));
+    assert!(claimed_again.unwrap().epoch.0 > leader.fencing_number());
+}
+
+#[test]
+fn leader_that_cannot_write_steps_down() {
+    let disk = Disk::new().unwrap();
+    let leader = ok(node(&disk, 1).campaign());
+    assert_eq!(ok(add(&leader)), 1);
+    let waiting = node(&disk, 2).campaign();
+    disk.fail_writes(1);
+    assert!(block_on(add(&leader)).is_err());
+    let successor = ok(waiting);
+    assert!(leader.check().is_err());
+    assert_eq!(failure(add(&leader)), ErrorKind::NotLeader);
+    assert_eq!(ok(add(&successor)), 2);
+}
+
+#[test]
+fn campaign_outlasts_a_power_loss() {
+    let disk = Arc::new(Disk::new().unwrap());
+    let election = node(&disk, 1);
+    let leader = ok(election.campaign());
+    assert_eq!(ok(add(&leader)), 1);
+    let switch = Arc::clone(&disk);
+    let interrupted = leader.commit("+", move |_| switch.power_off());
+    let again = election.campaign();
+    assert_eq!(failure(interrupted), ErrorKind::OutcomeUnknown);
+    assert_eq!(failure(leader.read(|_| ())), ErrorKind::NotLeader);
+    disk.power_on().unwrap();
+    assert_eq!(ok(add(&ok(again))), 2);
+}
+
+#[test]
+fn dropped_campaign_withdraws_even_if_it_has_won() {
+    let disk = Disk::new().unwrap();
+    let won = node(&disk, 1).campaign();
+    wait_until_listed(&disk, 1, &["owner"]);
+    let waiting = node(&disk, 2).campaign();
+    wait_until_listed(&disk, 2, &["contending"]);
+    drop(waiting);
+    wait_until_listed(&disk, 2, &[]);
+    drop(won);
+    wait_until_listed(&disk, 1, &[]);
+    let mut opened = scsi::disk::open(&disk.name(), &Default::default()).unwrap();
+    let state = scsi::internal::read_state(&mut opened.paths, TIMEOUT).unwrap();
+    assert_eq!(state.registrations, []);
+}
+
+#[test]
+fn leader_that_is_not_fed_or_panics_loses_the_lead() {
+    let disks = [Disk::new().unwrap(), Disk::new().unwrap()];
+    let watched = disks[0]
+        .election(1)
+        .health_timeout(Duration::from_millis(1));
+    let unfed = watched.open::<Count>().unwrap().campaign();
+    let leader = ok(node(&disks[1], 1).campaign());
+    assert!(block_on(leader.read(|count| assert_eq!(count.0, 1, "on purpose"))).is_err());
+    assert_eq!(block_on(leader.lost()).kind(), ErrorKind::Host);
+    let leader = ok(unfed);
+    assert_eq!(block_on(leader.lost()).kind(), ErrorKind::NotLeader);
+}
+
+#[test]
+fn only_a_blank_disk_or_the_own_log_is_accepted() {
+    let disk = Disk::new().unwrap();
+    let refusal = |name: &str, number| {
+        let opened = Election::builder(disk.name(), name, number).open::<Count>();
+        opened.unwrap_err().kind()
+    };
+    assert_eq!(refusal("test", 1), ErrorKind::NoLog);
+    for (name, number) in [("test", 0), ("", 1), ("a b", 1), (&"x".repeat(49), 1)] {
+        assert_eq!(refusal(name, number), ErrorKind::InvalidInput);
+    }
+    let (opened_while_blank, storage) = (node(&disk, 1), raw(&disk));
+    storage.write_at(2 << 20, &[1; 512]).unwrap();
+    assert_eq!(failure(opened_while_blank.campaign()), ErrorKind::InUse);
+    let of_cluster = quorum_core::arbitration::log_name_with_id("test", 7);
+    for name in ["", "test", "election:other", &of_cluster] {
+        let format = Format::for_region(storage.region_bytes(), 512).unwrap();
+        let label = Cluster {
+            name: name.to_owned(),
+            times: Vec::new(),
+        };
+        qlog::create(&storage, format, label, &mut |_| {}).unwrap();
+        let opened = disk.election(1).open::<Count>();
+        assert_eq!(opened.unwrap_err().kind(), ErrorKind::InUse, "{name}");
+    }
+}
