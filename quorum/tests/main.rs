@@ -1,6 +1,7 @@
 //! The integration tests of the code that performs I/O for the state machines, built as one binary.
 
 mod arbiter;
+#[cfg(feature = "cluster")]
 mod compat;
 mod election;
 mod handlers;
