@@ -198,3 +198,44 @@ fn a_simulated_host_opens_no_watchdog() {
     }
     assert_eq!(std::fs::read(device).unwrap(), b"");
 }
+
+#[test]
+fn an_election_is_listed_but_never_signalled() {
+    use quorum::election::{State, StateError};
+
+    #[derive(Default)]
+    struct Empty;
+
+    impl State for Empty {
+        fn apply(&mut self, _record: &[u8]) -> Result<(), StateError> {
+            Ok(())
+        }
+
+        fn snapshot(&self) -> Vec<u8> {
+            Vec::new()
+        }
+
+        fn restore(_snapshot: &[u8]) -> Result<Self, StateError> {
+            Ok(Self)
+        }
+    }
+
+    let disk = quorum::testing::Disk::new().unwrap();
+    let _campaign = disk.election(7).open::<Empty>().unwrap().campaign();
+    let qctl = |words: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
+        command.env("QCTL_HOST_FILES", disk.host_files(7));
+        command
+            .args(["--json", "disk"])
+            .args(words)
+            .output()
+            .unwrap()
+    };
+    let listed = until("the election is listed", || {
+        document(&qctl(&["held"]))["disks"].get(0).cloned()
+    });
+    assert_eq!(listed["by"], "election");
+    assert_eq!(listed["node"], 7);
+    let refused = qctl(&["hand-over", listed["wwid"].as_str().unwrap()]);
+    assert!(format!("{refused:?}").contains("no `qctl arbitrate` process"));
+}
