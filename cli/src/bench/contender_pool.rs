@@ -413,6 +413,8 @@ impl<'a> ContenderPool<'a> {
             if !self.running().any(&from) {
                 let mut exited = self.processes.keys().filter(|node| from(**node));
                 if let Some(failure) = exited.find_map(|node| self.exit_error(*node)) {
+                    // Ctrl-C ends the contenders too, and their exit can arrive first.
+                    self.collect_events_for(PIPE_SKEW)?;
                     return Err(failure);
                 }
             }

@@ -2,7 +2,7 @@
 
 use super::series;
 use super::world::{assert_fails, result_of};
-use crate::iscsi::world::{Disk, Hosts, RunningProcess, until};
+use crate::iscsi::world::{Disk, Hosts, RunningProcess};
 use crate::lateness::retry_if_late;
 use nix::sys::signal::Signal;
 use std::fs::Permissions;
@@ -39,7 +39,8 @@ fn an_owner_with_chap_and_two_portals_is_cut_off() {
 #[test]
 fn a_target_that_redirects_past_the_proxy_is_reported() {
     retry_if_late(|| {
-        let disk = Disk::serve_with_qctl(&["--behaviour=standard,redirects"]);
+        let mut disk = Disk::serve_with_qctl(&["--behaviour=redirects", "--listen=127.0.0.2:0"]);
+        disk.url = disk.first_portal();
         let mut bench = disk.bench("failover DISK --yes --runs 1 --cause cut-off");
         assert_fails(&mut bench, 9, "redirects logins");
         disk.assert_bench_left_nothing();
@@ -97,14 +98,18 @@ fn every_name_must_be_the_disk_of_the_plan() {
 #[test]
 fn an_interrupted_benchmark_leaves_nothing() {
     let disk = Disk::serve_with_qctl(&[]);
-    for (line, signal, registers) in [
-        ("disk DISK --runs 1000000", Signal::SIGINT, false),
-        ("arbitration DISK --yes", Signal::SIGTERM, true),
-        ("failover DISK --yes", Signal::SIGINT, true),
+    for (line, signal, keys) in [
+        ("disk DISK --runs 1000000", Signal::SIGINT, 0),
+        (
+            "arbitration DISK --yes --profile classic",
+            Signal::SIGTERM,
+            1,
+        ),
+        ("failover DISK --yes --profile classic", Signal::SIGINT, 3),
     ] {
         let mut bench = RunningProcess::spawn(disk.bench(line));
         bench.until("began");
-        until("a key", || (!registers || !disk.is_unused()).then_some(()));
+        disk.wait_for_keys(keys);
         bench.signal(signal);
         assert_eq!(bench.wait_for_exit().0, Some(130), "{line}");
         disk.assert_bench_left_nothing();

@@ -5,6 +5,7 @@ use super::world::{assert_fails, result_of};
 use crate::iscsi::world::{Disk, RunningProcess, until};
 use crate::lateness::retry_if_late;
 use nix::sys::signal::{Signal, kill};
+use nix::sys::termios::{LocalFlags, tcgetattr};
 use nix::unistd::Pid;
 use std::process::Command;
 
@@ -25,11 +26,11 @@ fn bench_with(disk: &Disk, script: &str, options: &str) -> Command {
     command
 }
 
-/// Starts a long benchmark, and waits until it has keys on the disk.
+/// Starts a long benchmark, and waits until both hosts have keys on the disk.
 fn start(disk: &Disk, script: &str) -> RunningProcess {
     let mut bench = RunningProcess::spawn(bench_with(disk, script, "--yes --profile classic"));
     bench.until("began");
-    until("a key", || (!disk.is_unused()).then_some(()));
+    disk.wait_for_keys(2);
     bench
 }
 
@@ -115,6 +116,26 @@ fn an_interrupt_removes_only_the_keys_of_the_benchmark() {
     assert!(!disk.is_unused());
     assert_eq!(disk.hosts.run(3, &unregister).0, Some(0));
     disk.assert_bench_left_nothing();
+}
+
+#[test]
+fn an_interrupt_at_the_password_prompt_restores_the_echo() {
+    let disk = Disk::serve_with_qctl(&[]);
+    let terminal = nix::pty::openpty(None, None).unwrap();
+    let has_echo = || {
+        tcgetattr(&terminal.slave)
+            .unwrap()
+            .local_flags
+            .contains(LocalFlags::ECHO)
+    };
+    let mut command = bench_with(&disk, "stty -echo <&2; exec cat", "--yes");
+    command.stdin(terminal.slave.try_clone().unwrap());
+    command.stderr(terminal.slave.try_clone().unwrap());
+    let mut bench = RunningProcess::spawn(command);
+    until("the prompt", || (!has_echo()).then_some(()));
+    bench.signal(Signal::SIGINT);
+    assert_eq!(bench.wait_for_exit().0, Some(130));
+    assert!(has_echo());
 }
 
 #[test]

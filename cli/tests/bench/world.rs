@@ -1,6 +1,6 @@
 //! The fixture: benchmarks on a target that the test serves.
 
-use crate::iscsi::world::Disk;
+use crate::iscsi::world::{Disk, until};
 use crate::lateness::record_lateness;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -25,6 +25,13 @@ impl Disk {
     /// Returns whether the disk has no keys or reservations.
     pub(super) fn is_unused(&self) -> bool {
         self.bench_plan("failover DISK")["refusals"] == json!([])
+    }
+
+    pub(super) fn wait_for_keys(&self, count: usize) {
+        until("the contenders' keys", || {
+            let plan = self.bench_plan("failover DISK");
+            (plan["state"]["registrations"].as_array()?.len() == count).then_some(())
+        });
     }
 
     pub(super) fn assert_bench_left_nothing(&self) {

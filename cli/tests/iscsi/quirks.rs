@@ -16,7 +16,7 @@ impl Disk {
     }
 
     /// Returns the URL with only the first portal.
-    fn first_portal(&self) -> String {
+    pub(crate) fn first_portal(&self) -> String {
         let (portals, rest) = self.url["iscsi://".len()..].split_once('/').unwrap();
         format!("iscsi://{}/{rest}", portals.split(',').next().unwrap())
     }

@@ -9,6 +9,7 @@ use crate::common::words::quoted;
 use crate::common::{clock, ssh};
 use crate::contest::contender::each_line;
 use crate::contest::{Contest, ContestMessage, InterruptFlag};
+use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
 use std::io::{self, Read, Write};
@@ -40,6 +41,8 @@ pub(super) struct Connection {
     responses: Receiver<Response>,
     has_responded: Cell<bool>,
     interrupt: InterruptFlag,
+    /// Whether the terminal echoed its input before ssh started.
+    had_echo: bool,
 }
 
 impl Connection {
@@ -51,6 +54,7 @@ impl Connection {
     }
 
     fn start(destination: &str, contest: &Contest) -> io::Result<Self> {
+        let terminal = tcgetattr(io::stdin());
         let mut ssh = ssh::start_agent(destination, AGENT_COMMAND)?;
         let pipes = ssh.stdin.take().zip(ssh.stdout.take());
         let (input, output) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
@@ -66,6 +70,7 @@ impl Connection {
             responses,
             has_responded: Cell::new(false),
             interrupt: contest.interrupt_flag(),
+            had_echo: terminal.is_ok_and(|modes| modes.local_flags.contains(LocalFlags::ECHO)),
         })
     }
 
@@ -150,6 +155,19 @@ impl Drop for Connection {
         }
         let _gone = self.ssh.kill();
         let _reaped = self.ssh.wait();
+        if self.had_echo && !self.has_responded.get() {
+            restore_echo();
+        }
+    }
+}
+
+/// Switches the terminal's echo on, which ssh leaves off if it is killed at a password prompt.
+fn restore_echo() {
+    if let Ok(mut modes) = tcgetattr(io::stdin())
+        && !modes.local_flags.contains(LocalFlags::ECHO)
+    {
+        modes.local_flags.insert(LocalFlags::ECHO);
+        let _best_effort = tcsetattr(io::stdin(), SetArg::TCSANOW, &modes);
     }
 }
 
