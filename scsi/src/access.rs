@@ -1,6 +1,8 @@
 //! How this host identifies itself to a disk, and how long it waits for an answer.
 
 use crate::disk::{Options, Purpose};
+#[cfg(feature = "initiator")]
+use crate::internal::places::User;
 use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +19,8 @@ use std::time::Duration;
 pub struct Access {
     initiator: Option<String>,
     chap_file: Option<PathBuf>,
-    timeout: Duration,
+    lock_dir: Option<PathBuf>,
+    pub(crate) timeout: Duration,
 }
 
 impl Access {
@@ -26,16 +29,20 @@ impl Access {
         Self {
             initiator: None,
             chap_file: None,
+            lock_dir: None,
             timeout: Options::default().bound,
         }
     }
 
-    /// Reads `QCTL_INITIATOR` and `QCTL_CHAP_FILE`, as `qctl` does. An empty variable is ignored.
+    /// Reads `QCTL_INITIATOR` and `QCTL_CHAP_FILE`, and finds the [lock directory](Self::lock_dir),
+    /// as `qctl` does. An empty variable is ignored.
     pub fn from_env() -> Self {
         let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
         Self {
             initiator: variable("QCTL_INITIATOR").map(|name| name.to_string_lossy().into_owned()),
             chap_file: variable("QCTL_CHAP_FILE").map(PathBuf::from),
+            #[cfg(feature = "initiator")]
+            lock_dir: Some(user().confined_runtime_dir(&|name| env::var_os(name))),
             ..Self::new()
         }
     }
@@ -50,6 +57,19 @@ impl Access {
     pub fn chap_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.chap_file = Some(file.into());
         self
+    }
+
+    /// Sets where a [`Registrant`](crate::Registrant) locks its iSCSI session. All programs with one
+    /// initiator name must agree on it. The default is `/run/qctl` for a privileged process, and
+    /// otherwise `/tmp/qctl-UID`, to which [`Self::from_env`] prefers `$XDG_RUNTIME_DIR/qctl`.
+    pub fn lock_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.lock_dir = Some(dir.into());
+        self
+    }
+
+    #[cfg(feature = "initiator")]
+    pub(crate) fn lock_dir_or_default(&self) -> PathBuf {
+        (self.lock_dir.clone()).unwrap_or_else(|| user().runtime_dir(&|_| None))
     }
 
     /// Sets the timeout for opening a disk, and for each command.
@@ -69,6 +89,11 @@ impl Access {
             ..Options::default()
         }
     }
+}
+
+#[cfg(feature = "initiator")]
+fn user() -> User {
+    User::of_this_process(nix::unistd::geteuid().as_raw())
 }
 
 impl Default for Access {

@@ -1,5 +1,6 @@
-//! Shared-disk reservations behind one set of operations: SCSI-2 RESERVE/RELEASE, SCSI-3 persistent
-//! reservations, resets, and their NVMe equivalents.
+#![doc = include_str!("../README.md")]
+//!
+//! ## The layers below
 //!
 //! | module | contents | I/O |
 //! |---|---|---|
@@ -13,7 +14,7 @@
 //! | `iscsi` | the iSCSI protocol as values; initiator and target | by feature |
 //! | `tcp` | faster retransmission on disk sockets | by feature |
 //!
-//! With no Cargo features enabled, this crate performs no I/O.
+//! With no Cargo features enabled, this crate reaches no disk.
 
 mod access;
 mod compat;
@@ -29,9 +30,11 @@ pub mod linux;
 pub mod logical_unit;
 pub mod reservation;
 pub mod reservations;
+mod shared_disk;
 pub mod size;
 #[cfg(any(feature = "linux", feature = "initiator", feature = "target"))]
 pub mod tcp;
 pub mod wire;
 
 pub use access::Access;
+pub use shared_disk::{DiskError, Registrant, SharedDisk};

@@ -76,7 +76,7 @@ impl Unit {
                 options: RegisterOptions::default(),
             };
             let mut path = unit.path(nexus, SOUND).reservations;
-            path.perform(&Verb::TestUnitReady, TIMEOUT);
+            let _drained = path.perform(&Verb::TestUnitReady, TIMEOUT);
             let answer = path.perform(&verb, TIMEOUT).answer;
             assert_eq!(answer, Answer::Done(Reply::Good));
         }

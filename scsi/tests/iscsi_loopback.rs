@@ -7,6 +7,7 @@
 )]
 
 mod paths;
+mod shared_disk;
 
 use scsi::device::{Completion, Data, Device, DeviceError, ResetError};
 use scsi::iscsi::initiator::{ConnectError, IscsiDevice, Options, Portal, own_isid};

@@ -10,7 +10,7 @@
 use super::exit::{Exit, Failure};
 use super::words::quoted;
 use quorum_core::arbitration::{KeyParts, Mode};
-use scsi::reservation::{Key, PersistentState, Registration, ReservationType};
+use scsi::reservation::{Key, ParseKeyError, PersistentState, Registration, ReservationType};
 use scsi::wire::transport_id::TransportId;
 use std::str::FromStr;
 use std::time::Duration;
@@ -49,27 +49,19 @@ impl FromStr for KeyArg {
 
 /// Parses a non-zero literal key: `0x` followed by one to sixteen hexadecimal digits.
 pub(crate) fn parse_literal_key(text: &str) -> Result<Key, String> {
-    let Some(digits) = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) else {
-        let hex = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        return Err(if hex {
-            format!(
-                "bare digits are ambiguous (sg_persist reads them as hexadecimal, others as decimal); \
-                 if you mean hexadecimal, write 0x{text}"
-            )
-        } else {
-            "expected 0x followed by hexadecimal digits, node:N, or nexus:NAME".to_owned()
-        });
-    };
-    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err("expected only hexadecimal digits after 0x".to_owned());
+    let is_bare = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match text.parse() {
+        Ok(key) => Ok(key),
+        Err(_) if is_bare => Err(format!(
+            "bare digits are ambiguous (sg_persist reads them as hexadecimal, others as decimal); \
+             if you mean hexadecimal, write 0x{text}"
+        )),
+        Err(error @ ParseKeyError::NoPrefix) => Err(format!("{error}, node:N, or nexus:NAME")),
+        Err(error @ ParseKeyError::Zero) => Err(format!(
+            "{error}; to remove a registration use `qctl disk pr unregister`"
+        )),
+        Err(error) => Err(error.to_string()),
     }
-    let value = u64::from_str_radix(digits, 16)
-        .map_err(|_| "a key has 64 bits: at most sixteen hexadecimal digits".to_owned())?;
-    Key::new(value).ok_or_else(|| {
-        "key 0 means \"no key\" and cannot be registered; to remove a registration use \
-         `qctl disk pr unregister`"
-            .to_owned()
-    })
 }
 
 impl KeyArg {

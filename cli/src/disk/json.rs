@@ -1,11 +1,11 @@
 //! The JSON types that several `qctl disk` documents share.
 
 use super::condition::{self, Condition};
-use super::own::Attribution;
 use super::session::{DiskInfo, PathAttention, Reading};
 use crate::common::words;
 use schemars::JsonSchema;
 use scsi::disk::{Usage, UsageKind};
+use scsi::internal::own::Attribution;
 use scsi::reservation::{self, AttentionKind, NexusId, ReservationType};
 use serde::Serialize;
 

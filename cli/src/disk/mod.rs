@@ -28,7 +28,6 @@ pub(crate) mod json;
 pub(crate) mod list;
 mod nexus_lock;
 pub(crate) mod opening;
-pub(crate) mod own;
 mod parallel;
 pub(crate) mod plan;
 pub(crate) mod pr;

@@ -6,12 +6,13 @@
 //! * The state is read over the first path that responds.
 //! * Attentions that a read drained are never dropped. They are returned with their path.
 
-use super::nexus_lock::{self, NexusLock};
+use super::nexus_lock;
 use super::opening;
-use super::own::{self, Attribution};
 use crate::common::exit::Failure;
 use crate::common::{Context, Global, output, words};
 use scsi::disk::{AccessMethod, Disk, Identity, Options, Purpose};
+use scsi::internal::own::{self, Attribution};
+use scsi::internal::session_lock::SessionLock;
 use scsi::internal::{is_path_failure, unopened_paths};
 use scsi::reservation::{
     Answer, Attention, Capabilities, Exchange, NexusId, PersistentState, Registration, Reply, Verb,
@@ -88,7 +89,7 @@ pub(crate) struct Session {
     /// reports them.
     pending_attentions: Vec<PathAttention>,
     /// The nexus lock, released only after the disk is closed.
-    _nexus_lock: Option<NexusLock>,
+    _nexus_lock: Option<SessionLock>,
     /// Whether `--trace` is set. Commands are logged before they are sent, because they may never
     /// return.
     trace: bool,
@@ -124,10 +125,9 @@ impl Reading {
         path: usize,
     ) -> impl Iterator<Item = &Registration> {
         let nexus = self.nexuses[path].as_ref();
-        let covering = self.entries().filter(move |(entry, own)| {
-            *own == Attribution::Path(path)
-                || nexus.is_some_and(|ours| own::is_shared_with(entry, ours))
-        });
+        let covering = self
+            .entries()
+            .filter(move |(entry, own)| own::covers(entry, *own, path, nexus));
         covering.map(|(entry, _)| entry)
     }
 }
@@ -201,7 +201,7 @@ impl Session {
     /// Opens the disk for `purpose`. A caller that already holds the nexus lock passes `None`.
     pub(crate) fn open_for(
         purpose: Purpose,
-        lock: Option<NexusLock>,
+        lock: Option<SessionLock>,
         arg: &DiskArg,
         global: &Global,
     ) -> Result<Self, Failure> {
@@ -212,7 +212,7 @@ impl Session {
     fn of(
         disk: Disk,
         purpose: Purpose,
-        lock: Option<NexusLock>,
+        lock: Option<SessionLock>,
         arg: &DiskArg,
         global: &Global,
     ) -> Self {

@@ -2,7 +2,6 @@
 //! It therefore prints everything that it can find out before it reports a failure.
 
 use super::condition::Condition;
-use super::own::Attribution;
 use super::recorded::{LogProbe, LogSummary};
 use super::session::{DiskArg, DiskInfo, Session};
 use super::{capabilities, json, pr, view};
@@ -11,6 +10,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::{HEADING_STYLE, Report, WARNING_STYLE};
 use schemars::JsonSchema;
 use scsi::disk::Usage;
+use scsi::internal::own::Attribution;
 use scsi::reservation::{Capabilities, Key, Support};
 use serde::Serialize;
 use serde_json::{Value, json};

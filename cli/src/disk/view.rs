@@ -1,10 +1,10 @@
 //! Formats a disk and its reservation state as text, consistently for all subcommands.
 
-use super::own::Attribution;
 use super::session::{DiskInfo, PathAttention, Reading};
 use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, WARNING_STYLE};
 use crate::common::words;
 use scsi::disk::Identity;
+use scsi::internal::own::Attribution;
 use scsi::reservation::{NexusId, Registration, Reservation};
 use std::io::{self, Write};
 

@@ -20,10 +20,11 @@ use super::{metadata, runtime_dir};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::words::quoted;
-use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{Reading, Session};
+use scsi::DiskError;
 use scsi::internal::fence::Fencing;
-use scsi::reservation::{Answer, Key, RegisterOptions, ReservationType, Support, Verb};
+use scsi::internal::registration::{ExistingKey, Host};
+use scsi::reservation::{Key, ReservationType};
 use std::time::Duration;
 
 /// Timeout for disk commands. By default, Pacemaker allows a minute for a whole action.
@@ -31,10 +32,6 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reservation type, under which only registrants may write.
 const RESERVATION_TYPE: ReservationType = ReservationType::WriteExclusiveRegistrantsOnly;
-
-/// Maximum number of attempts per command. Each pending unit attention makes one attempt fail.
-/// There may be one each for a reset, a lost registration and changed inquiry data.
-const COMMAND_TRIES_MAX: usize = 4;
 
 /// Runs the requested action. Exit codes follow the fence agent API: 0 for success or on, 2 for
 /// off, and 1 otherwise.
@@ -122,26 +119,20 @@ fn read(disk: &str, context: &Context) -> Result<(Session, Reading), Failure> {
 fn unfence_local_node(disk: &str, key: Key, aptpl: bool, context: &Context) -> Result<(), Failure> {
     let (mut session, reading) = open(disk, context)?;
     check_reservation_type(&reading, disk)?;
-    // APTPL applies to all nodes, so keep the disk's setting unless this node asks to enable it.
-    let kept = Aptpl::preserving_current(&mut session)?;
-    let switches_on = aptpl && !kept.bit && kept.capabilities.aptpl_capable == Support::Yes;
-    for path in session.working_paths() {
-        let existing = note::key_on(&reading, path);
-        if existing != Some(key) || switches_on || session.may_be_unregistered(&reading, path) {
-            register(&mut session, path, existing, key, aptpl || kept.bit)?;
-        }
+    let working = session.working_paths();
+    let mut host = Host {
+        paths: &mut session.disk.paths[working],
+        key,
+        timeout: COMMAND_TIMEOUT,
+    };
+    let failed = host.register(ExistingKey::Replace, aptpl);
+    let failed = failed.map_err(|error| registration_failure(disk, &error))?;
+    if let Some(failure) =
+        (failed.iter()).find_map(|one| Failure::from_answer(&one.verb, &one.answer, disk))
+    {
+        return Err(failure);
     }
-    if reading.state.reservation.is_none() {
-        // Another node may reserve concurrently. The read below shows the outcome.
-        let _won = send(
-            &mut session,
-            0,
-            &Verb::Reserve {
-                key,
-                kind: RESERVATION_TYPE,
-            },
-        );
-    }
+    let _read_back_below = host.reserve(RESERVATION_TYPE);
     let after = session.read()?;
     check_reservation_type(&after, disk)?;
     let is_registered = session.working_paths().all(|path| {
@@ -157,34 +148,13 @@ fn unfence_local_node(disk: &str, key: Key, aptpl: bool, context: &Context) -> R
     UnfenceRecord::of(&session, key).write(&runtime_dir())
 }
 
-/// Registers `key`, replacing any existing key atomically so that the path always has one.
-fn register(
-    session: &mut Session,
-    path: usize,
-    existing: Option<Key>,
-    key: Key,
-    aptpl: bool,
-) -> Result<(), Failure> {
-    let options = RegisterOptions {
-        aptpl,
-        ..RegisterOptions::default()
-    };
-    let new = Some(key);
-    let verb = Verb::Register {
-        existing,
-        new,
-        options: options.clone(),
-    };
-    match send(session, path, &verb) {
-        // A conflict has two possible causes. Either the path has a key that the disk does not
-        // report, or `existing` belongs to an earlier session.
-        Err(failure) if failure.exit == Exit::Conflict => send(
-            session,
-            path,
-            &Verb::RegisterIgnoringExisting { new, options },
-        ),
-        sent => sent,
+fn registration_failure(disk: &str, error: &DiskError) -> Failure {
+    if let DiskError::Command { verb, answer, .. } = error
+        && let Some(failure) = Failure::from_answer(verb, answer, disk)
+    {
+        return failure;
     }
+    unexpected_state(disk, &error.to_string())
 }
 
 /// Fences the node whose key is `victim`.
@@ -270,24 +240,6 @@ fn check_reservation_type(reading: &Reading, disk: &str) -> Result<(), Failure> 
         )),
         Some(_) | None => Ok(()),
     }
-}
-
-/// Sends a command, and retries after a unit attention, which means that it was not executed.
-fn send(session: &mut Session, path: usize, verb: &Verb) -> Result<(), Failure> {
-    let mut last = None;
-    for _ in 0..COMMAND_TRIES_MAX {
-        let answer = session.perform(path, verb).answer;
-        let failure = Failure::from_answer(verb, &answer, session.name());
-        let again = matches!(answer, Answer::Attention(_));
-        match failure {
-            None => return Ok(()),
-            Some(failure) if !again => return Err(failure),
-            failure => last = failure,
-        }
-    }
-    Err(last.unwrap_or_else(|| {
-        unexpected_state(session.name(), "the disk keeps reporting unit attentions")
-    }))
 }
 
 fn unexpected_state(disk: &str, what: &str) -> Failure {

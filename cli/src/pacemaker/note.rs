@@ -4,9 +4,9 @@
 use super::runtime_dir;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::disk::own::Attribution;
 use crate::disk::session::{Reading, Session};
 use scsi::internal::hash::fnv1a64;
+use scsi::internal::own::Attribution;
 use scsi::reservation::Key;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};

@@ -128,7 +128,7 @@ impl<D: Device> Device for Fault<D> {
         match action {
             Action::Drop => Err(connection_gone()),
             Action::Transport => {
-                self.device.execute(cdb, data, bound)?;
+                let _withheld = self.device.execute(cdb, data, bound)?;
                 Err(connection_gone())
             }
             Action::TimeoutWithoutEffect => {
@@ -136,13 +136,13 @@ impl<D: Device> Device for Fault<D> {
                 Err(DeviceError::TimedOut)
             }
             Action::TimeoutWithEffect => {
-                self.device.execute(cdb, data, bound)?;
+                let _withheld = self.device.execute(cdb, data, bound)?;
                 (self.pause)(bound);
                 Err(DeviceError::TimedOut)
             }
             Action::LateEffect(time) => {
                 (self.pause)(time);
-                self.device.execute(cdb, data, bound)?;
+                let _withheld = self.device.execute(cdb, data, bound)?;
                 Err(DeviceError::TimedOut)
             }
             Action::Delay(time) => {

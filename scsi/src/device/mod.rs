@@ -36,6 +36,7 @@ pub enum Data<'a> {
 
 /// A command that completed with a status.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[must_use = "the command may have failed; check `status`"]
 pub struct Completion {
     /// The SAM status.
     pub status: Status,

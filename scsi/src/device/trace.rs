@@ -248,9 +248,9 @@ mod tests {
         );
         let keys = Cdb::new(&[0x5e, 0, 0, 0, 0, 0, 0, 0, 8, 0]).unwrap();
         let bound = Duration::from_secs(1);
-        traced.execute(&keys, Data::In(&mut [0; 8]), bound).unwrap();
+        let _traced = traced.execute(&keys, Data::In(&mut [0; 8]), bound).unwrap();
         let out = Cdb::new(&[0x5f, 3, 0, 0, 0, 0, 0, 0, 24, 0]).unwrap();
-        traced.execute(&out, Data::Out(&[1; 3]), bound).unwrap();
+        let _traced = traced.execute(&out, Data::Out(&[1; 3]), bound).unwrap();
         let lines = lines.lock().unwrap();
         assert_eq!(
             lines[0],

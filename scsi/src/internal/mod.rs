@@ -1,10 +1,15 @@
-//! Procedures over all paths of a disk, and a hash, for this project's own crates. Their interfaces
-//! may change in any release.
+//! Items for this project's own crates, mostly procedures over all paths of a disk. They may change
+//! in any release.
 
 pub mod admission;
 pub mod fence;
 pub mod hash;
+pub mod own;
+pub mod places;
+pub mod registration;
 mod sending;
+#[cfg(feature = "initiator")]
+pub mod session_lock;
 
 pub use crate::compat::texts::{is_held_by_lvm, unopened_paths};
 pub use sending::{is_path_failure, is_rejected_request, read_capabilities, read_state};

@@ -111,6 +111,10 @@ impl<'a> Route<'a> {
         }
     }
 
+    pub(super) fn put_current_first(self) {
+        self.paths.rotate_left(self.current);
+    }
+
     pub(super) fn state(&mut self) -> Result<PersistentState, Answer> {
         match self.read(&Verb::ReadState)? {
             Reply::State(state) => Ok(state),

@@ -100,7 +100,6 @@ impl Device for SharedDevice {
 
 impl Outcome {
     /// Performs the data phase, copying as much as fits into the host's buffer.
-    #[must_use]
     pub fn deliver(self, data: Data<'_>) -> Completion {
         let transferred = match data {
             Data::None => 0,

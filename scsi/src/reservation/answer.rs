@@ -51,6 +51,7 @@ pub enum Unsent {
 
 /// The outcome of one operation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[must_use = "the disk may have refused the operation"]
 pub enum Answer {
     /// The operation succeeded.
     Done(Reply),
@@ -75,7 +76,17 @@ pub enum Answer {
 }
 
 /// An operation's outcome, and the unit attentions drained while performing it.
+///
+/// Ignoring one is a compiler warning:
+///
+/// ```compile_fail
+/// #![deny(unused_must_use)]
+/// fn send(path: &mut scsi::disk::Path, verb: &scsi::reservation::Verb) {
+///     path.reservations.perform(verb, std::time::Duration::from_secs(5));
+/// }
+/// ```
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[must_use = "the disk may have refused the operation; check `answer`"]
 pub struct Exchange {
     /// The operation's outcome.
     pub answer: Answer,

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::num::NonZeroU64;
+use std::str::FromStr;
 
 /// A reservation key (SPC-4 5.13.1; NVMe, Reservations): 64 bits that are never zero.
 ///
@@ -40,6 +41,54 @@ impl Key {
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:#x}", self.0)
+    }
+}
+
+/// Parses `0x` and hexadecimal digits. Bare digits are refused, because tools differ on their base.
+///
+/// ```
+/// use scsi::reservation::Key;
+///
+/// assert_eq!("0x1F".parse().ok(), Key::new(31));
+/// for text in ["31", "0x", "0x0", "0x+1", "0x10000000000000000"] {
+///     assert!(text.parse::<Key>().is_err());
+/// }
+/// ```
+impl FromStr for Key {
+    type Err = ParseKeyError;
+
+    fn from_str(text: &str) -> Result<Self, ParseKeyError> {
+        let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
+        let digits = digits.ok_or(ParseKeyError::NoPrefix)?;
+        if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err(ParseKeyError::NotHexadecimal);
+        }
+        let value = u64::from_str_radix(digits, 16).map_err(|_| ParseKeyError::TooLong)?;
+        Self::new(value).ok_or(ParseKeyError::Zero)
+    }
+}
+
+/// Why a text is not a [`Key`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ParseKeyError {
+    /// `0x` is missing.
+    #[error("expected 0x followed by hexadecimal digits")]
+    NoPrefix,
+    /// The digits are missing or invalid.
+    #[error("expected only hexadecimal digits after 0x")]
+    NotHexadecimal,
+    /// The value exceeds 64 bits.
+    #[error("a key has 64 bits: at most sixteen hexadecimal digits")]
+    TooLong,
+    /// The value is zero.
+    #[error("key 0 means \"no key\" and cannot be registered")]
+    Zero,
+}
+
+impl fmt::LowerHex for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::LowerHex::fmt(&self.0, f)
     }
 }
 

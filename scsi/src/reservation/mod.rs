@@ -17,7 +17,7 @@ mod verb;
 pub use answer::{Answer, Exchange, Refusal, Reply, Uncertainty, Unsent};
 pub use attention::{Attention, AttentionKind};
 pub use capabilities::{Capabilities, ResetSupport, Support, TypeMask};
-pub use key::Key;
+pub use key::{Key, ParseKeyError};
 pub use kind::ReservationType;
 pub use nexus::{HostId, NexusId};
 pub use state::{PersistentState, Registration, Reservation};

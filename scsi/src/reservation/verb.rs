@@ -19,7 +19,9 @@ pub enum ResetScope {
 /// Options for a registration.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct RegisterOptions {
-    /// APTPL: registrations and reservation survive a power loss of the target.
+    /// APTPL: registrations and reservation survive a power loss of the target. The last
+    /// REGISTER decides for all hosts, so the default, `false`, switches it off.
+    /// [`SharedDisk::register`](crate::SharedDisk::register) keeps it.
     pub aptpl: bool,
     /// ALL_TG_PT: register through every target port at once.
     pub all_target_ports: bool,

@@ -1,9 +1,9 @@
 //! Finds and removes test keys: the keys that a disk check creates with [`temporary_key`].
 
 use crate::common::exit::Failure;
-use crate::disk::own::Attribution;
 use crate::disk::session::Session;
 use crate::disk::temporary_key::{self, register_verb, unused_key};
+use scsi::internal::own::Attribution;
 use scsi::reservation::{Key, PersistentState, ReservationType, Verb};
 
 fn is_test_key(key: Key) -> bool {
@@ -44,7 +44,7 @@ pub(crate) fn remove_matching(
         };
         // Preempting a key that has since disappeared causes a conflict. Ignore it, because the
         // remaining keys are read below.
-        session.perform(0, &preempt);
+        let _read_below = session.perform(0, &preempt);
     }
     send(session, 0, register_verb(Some(key), None, aptpl))?;
     Ok(matching_keys(&session.read()?.state, matches))

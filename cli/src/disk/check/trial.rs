@@ -480,7 +480,7 @@ impl<'a> Trial<'a> {
         let claim = "no test keys remain, and the data is unchanged";
         let mut errors = Vec::new();
         if self.capabilities.spc2 == Support::Yes {
-            self.first.session.perform(0, &Verb::Spc2Release);
+            let _best_effort = self.first.session.perform(0, &Verb::Spc2Release);
         }
         if self.capabilities.persistent == Support::Yes {
             errors.extend(self.remove_keys());

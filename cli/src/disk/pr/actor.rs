@@ -4,8 +4,8 @@ use super::own_key;
 use crate::common::args::KeyArg;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
-use crate::disk::own::Attribution;
 use crate::disk::session::{Reading, Session};
+use scsi::internal::own::Attribution;
 use scsi::reservation::Key;
 
 /// A path of this host and the key that it has registered.

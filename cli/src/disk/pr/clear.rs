@@ -13,12 +13,12 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::{self, Admission, Condition};
-use crate::disk::own::Attribution;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
+use scsi::internal::own::Attribution;
 use scsi::reservation::{Key, PersistentState, Verb};
 use std::time::Duration;
 

@@ -15,6 +15,7 @@ use crate::disk::plan::{self, Consent};
 use crate::disk::session::{DiskArg, PathAttention, Session, Via};
 use crate::disk::{nexus_lock, parallel};
 use scsi::disk::Purpose;
+use scsi::internal::session_lock;
 use scsi::iscsi::initiator::Url;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -47,7 +48,7 @@ impl DisksArg {
         };
         let _nexus_lock = match (
             action,
-            self.disks.iter().find(|disk| nexus_lock::is_needed(disk)),
+            self.disks.iter().find(|disk| session_lock::is_needed(disk)),
         ) {
             (Action::Operation(_), Some(disk)) => nexus_lock::take_if_needed(disk, self.timeout)?,
             _ => None,

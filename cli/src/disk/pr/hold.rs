@@ -9,9 +9,9 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::own::Attribution;
 use crate::disk::session::{Reading, Session};
 use crate::disk::view;
+use scsi::internal::own::Attribution;
 use scsi::reservation::{Key, ReservationType, Verb};
 
 /// `qctl disk pr reserve`.

@@ -19,10 +19,10 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::own::{self, Attribution};
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
 use scsi::disk::AccessMethod;
+use scsi::internal::own::{self, Attribution};
 use scsi::iscsi::initiator::{PORTALS_MAX, verbs_isid};
 use scsi::reservation::{Key, NexusId, RegisterOptions, Registration, ReservationType, Verb};
 

@@ -14,10 +14,10 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::own::Attribution;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, view};
+use scsi::internal::own::Attribution;
 use scsi::reservation::{Key, ReservationType, Verb};
 use std::str::FromStr;
 

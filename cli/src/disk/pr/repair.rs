@@ -12,9 +12,9 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::{Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::own::Attribution;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
+use scsi::internal::own::Attribution;
 use scsi::reservation::{Key, Verb};
 
 /// `qctl disk pr repair`.

@@ -9,9 +9,9 @@ use crate::common::exit::{Exit, Failure, Outcome};
 use crate::disk::aptpl::AptplArgs;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::own::{self, Attribution};
 use crate::disk::session::{Reading, Session};
 use crate::disk::view;
+use scsi::internal::own::{self, Attribution};
 use scsi::reservation::{Key, Registration, Verb};
 
 /// `qctl disk pr unregister`.

@@ -13,29 +13,23 @@
 //! itself for a restart of the first and take its disk. A systemd unit's `StateDirectory=qctl` and
 //! `RuntimeDirectory=qctl` are these same directories.
 
-use super::realtime::has_capability;
-use std::ffi::OsString;
+use scsi::internal::places::{self, Environment, User, dir_from_variable};
 use std::path::PathBuf;
-
-/// The capability bits that permit reservation commands. This constant is for SG_IO; the next one
-/// is for `IOC_PR_*` and NVMe.
-const CAP_SYS_RAWIO: u32 = 17;
-const CAP_SYS_ADMIN: u32 = 21;
 
 /// Returns the default for [`crate::arbiter::Settings::state_dir`].
 #[must_use]
 pub fn state_dir() -> PathBuf {
-    state_dir_of(can_access_disks(), &|name| std::env::var_os(name))
+    state_dir_of(user(), &|name| std::env::var_os(name))
 }
 
 /// Returns the default for [`crate::arbiter::Settings::runtime_dir`].
 #[must_use]
 pub fn runtime_dir() -> PathBuf {
-    runtime_dir_of(can_access_disks(), &|name| std::env::var_os(name))
+    user().runtime_dir(&|name| std::env::var_os(name))
 }
 
 /// The environment variable that confines a program to the directory of a simulated host.
-pub const HOST_FILES: &str = "QCTL_HOST_FILES";
+pub const HOST_FILES: &str = places::HOST_FILES;
 
 /// Returns the directory named by `QCTL_HOST_FILES`. It replaces this host's configuration, state
 /// and runtime directories, so that one machine can simulate several hosts.
@@ -49,56 +43,45 @@ pub fn host_files() -> Option<PathBuf> {
 /// arbiter's lock on a real disk: that lock's location must not depend on the environment.
 #[must_use]
 pub fn confined_runtime_dir() -> PathBuf {
-    host_files().map_or_else(runtime_dir, |root| root.join("run"))
+    user().confined_runtime_dir(&|name| std::env::var_os(name))
 }
 
-fn can_access_disks() -> bool {
-    nix::unistd::geteuid().is_root()
-        || has_capability(CAP_SYS_RAWIO)
-        || has_capability(CAP_SYS_ADMIN)
+fn user() -> User {
+    User::of_this_process(nix::unistd::geteuid().as_raw())
 }
 
-type Environment<'a> = &'a dyn Fn(&str) -> Option<OsString>;
-
-fn state_dir_of(reaches_disks: bool, environment: Environment<'_>) -> PathBuf {
-    if reaches_disks {
+fn state_dir_of(user: User, environment: Environment<'_>) -> PathBuf {
+    if user.reaches_disks {
         return PathBuf::from("/var/lib/qctl");
     }
     let state = dir_from_variable("XDG_STATE_HOME", environment)
         .or_else(|| dir_from_variable("HOME", environment).map(|home| home.join(".local/state")))
-        .unwrap_or_else(temporary_dir);
+        .unwrap_or_else(|| user.temporary_dir());
     state.join("qctl")
-}
-
-fn runtime_dir_of(reaches_disks: bool, environment: Environment<'_>) -> PathBuf {
-    if reaches_disks {
-        return PathBuf::from("/run/qctl");
-    }
-    dir_from_variable("XDG_RUNTIME_DIR", environment)
-        .map_or_else(temporary_dir, |dir| dir.join("qctl"))
-}
-
-fn temporary_dir() -> PathBuf {
-    PathBuf::from(format!("/tmp/qctl-{}", nix::unistd::geteuid()))
-}
-
-fn dir_from_variable(name: &str, environment: Environment<'_>) -> Option<PathBuf> {
-    let path = PathBuf::from(environment(name)?);
-    path.is_absolute().then_some(path)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{runtime_dir_of, state_dir_of};
+    use super::{User, state_dir_of};
     use std::path::Path;
+
+    const fn user(reaches_disks: bool) -> User {
+        User {
+            id: 1000,
+            reaches_disks,
+        }
+    }
 
     #[test]
     fn privileged_process_ignores_the_environment() {
         let elsewhere = |_: &str| Some("/elsewhere".into());
-        assert_eq!(runtime_dir_of(true, &elsewhere), Path::new("/run/qctl"));
-        assert_eq!(state_dir_of(true, &elsewhere), Path::new("/var/lib/qctl"));
+        assert_eq!(user(true).runtime_dir(&elsewhere), Path::new("/run/qctl"));
         assert_eq!(
-            runtime_dir_of(false, &elsewhere),
+            state_dir_of(user(true), &elsewhere),
+            Path::new("/var/lib/qctl")
+        );
+        assert_eq!(
+            user(false).runtime_dir(&elsewhere),
             Path::new("/elsewhere/qctl")
         );
     }
@@ -106,6 +89,6 @@ mod tests {
     #[test]
     fn relative_directory_in_the_environment_is_ignored() {
         let relative = |_: &str| Some("here".into());
-        assert!(runtime_dir_of(false, &relative).starts_with("/tmp"));
+        assert!(user(false).runtime_dir(&relative).starts_with("/tmp"));
     }
 }

@@ -22,6 +22,7 @@ use nix::errno::Errno;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
 use nix::time::ClockId;
+use scsi::internal::places::has_capability;
 use std::cell::Cell;
 use std::hint::black_box;
 use std::os::unix::fs::MetadataExt;
@@ -87,19 +88,6 @@ fn raise_memlock_limit() -> nix::Result<bool> {
         setrlimit(Resource::RLIMIT_MEMLOCK, hard, hard)?;
     }
     Ok(hard == RLIM_INFINITY)
-}
-
-/// Returns whether the process has this effective capability. Returns false if `/proc` does not
-/// show it.
-pub(crate) fn has_capability(bit: u32) -> bool {
-    let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
-        return false;
-    };
-    status
-        .lines()
-        .find_map(|line| line.strip_prefix("CapEff:"))
-        .and_then(|set| u64::from_str_radix(set.trim(), 16).ok())
-        .is_some_and(|set| set >> bit & 1 == 1)
 }
 
 /// Gives the calling thread real-time priority, and pre-faults its stack. Threads and processes

@@ -357,6 +357,6 @@ fn namespace_without_reservations_is_detected() {
         identify_namespace_data(TypeMask::default()),
     ]
     .into();
-    disk.perform(&Verb::ReadCapabilities, TIMEOUT);
+    let _answer = disk.perform(&Verb::ReadCapabilities, TIMEOUT);
     assert_eq!(disk.capabilities().persistent, Support::No);
 }

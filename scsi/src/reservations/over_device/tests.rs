@@ -201,7 +201,7 @@ fn lios_answer_to_an_unregistered_nexus_is_explained() {
 fn preempt_and_abort_support_is_recorded() {
     let (mut disk, _) = disk([ScriptedReply::Sense(5, 0x24, 0)]);
     assert_eq!(disk.capabilities().preempt_and_abort, Support::Unknown);
-    disk.perform(&preempt_and_abort(), TIMEOUT);
+    let _answer = disk.perform(&preempt_and_abort(), TIMEOUT);
     assert_eq!(disk.capabilities().preempt_and_abort, Support::No);
 }
 
@@ -247,7 +247,7 @@ fn fallback_to_six_byte_reserve_is_remembered() {
             Answer::Done(Reply::Good)
         );
     }
-    disk.perform(&Verb::Spc2Release, TIMEOUT);
+    let _answer = disk.perform(&Verb::Spc2Release, TIMEOUT);
     assert_eq!(
         logged_commands(&log),
         [
@@ -637,7 +637,7 @@ fn probe_only_reads_and_records_the_capabilities() {
     assert_eq!(asked_so_far[0], "5e 02 00 00 00 00 00 00 08 00");
     assert_eq!(asked_so_far[4], "a3 0c 02 5f 00 05 00 00 02 00 00 00");
     // The probe has detected that only the six-byte RESERVE is supported.
-    disk.perform(&Verb::Spc2Reserve, TIMEOUT);
+    let _answer = disk.perform(&Verb::Spc2Reserve, TIMEOUT);
     assert_eq!(logged_commands(&log).last().unwrap(), "16 00 00 00 00 00");
 }
 
@@ -650,7 +650,7 @@ fn second_probe_only_repeats_report_capabilities() {
         opcode_support_reply(3),
     ];
     let (mut disk, log) = disk(probe.into_iter().chain([capabilities_reply()]));
-    disk.perform(&Verb::ReadCapabilities, TIMEOUT);
+    let _answer = disk.perform(&Verb::ReadCapabilities, TIMEOUT);
     let before = logged_commands(&log).len();
     let again = disk.perform(&Verb::ReadCapabilities, TIMEOUT).answer;
     assert!(
@@ -671,7 +671,7 @@ fn arbiter_queries_opcodes_only_without_persistent_reservations() {
         let device = ScriptedDevice::new([first_response, full_status_reply(1, &[])]);
         let log = device.commands();
         let mut disk = OverDevice::new(device).for_an_arbiter();
-        disk.perform(&Verb::ReadCapabilities, TIMEOUT);
+        let _answer = disk.perform(&Verb::ReadCapabilities, TIMEOUT);
         let sent = |start: &str| {
             let sent = logged_commands(&log);
             sent.iter().filter(|cdb| cdb.starts_with(start)).count()
@@ -689,7 +689,7 @@ fn support_stays_unknown_without_an_opcode_report() {
         full_status_reply(1, &[]),
         ScriptedReply::Sense(5, 0x20, 0),
     ]);
-    disk.perform(&Verb::ReadCapabilities, TIMEOUT);
+    let _answer = disk.perform(&Verb::ReadCapabilities, TIMEOUT);
     assert_eq!(disk.capabilities().spc2, Support::Unknown);
     assert_eq!(disk.capabilities().preempt_and_abort, Support::Unknown);
     assert_eq!(disk.capabilities().persistent, Support::Yes);

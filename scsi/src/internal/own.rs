@@ -1,13 +1,13 @@
 //! Identifies this host's registrations by nexus. A key alone is never enough, because a key that
 //! looks like ours may belong to a dead nexus or to another node.
 
-use scsi::disk::Path;
-use scsi::reservation::{Key, NexusId, PersistentState, Registration};
-use scsi::wire::transport_id::TransportId;
+use crate::disk::Path;
+use crate::reservation::{Key, NexusId, PersistentState, Registration};
+use crate::wire::transport_id::TransportId;
 
 /// The nexus that a registration belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Attribution {
+pub enum Attribution {
     /// The local path with this index.
     Path(usize),
     /// Another nexus.
@@ -18,7 +18,8 @@ pub(crate) enum Attribution {
 
 /// Attributes each registration to a nexus, in the disk's order. Paths can look alike, such as two
 /// kernel iSCSI sessions to one target port. Their registrations are then matched one to one.
-pub(crate) fn attribute_registrations(state: &PersistentState, paths: &[Path]) -> Vec<Attribution> {
+#[must_use]
+pub fn attribute_registrations(state: &PersistentState, paths: &[Path]) -> Vec<Attribution> {
     let mut attributed = Vec::new();
     for entry in &state.registrations {
         attributed.push(attribute_registration(entry, paths, &attributed));
@@ -102,7 +103,8 @@ fn known_isid(isid: Option<[u8; 6]>) -> Option<[u8; 6]> {
 /// Returns whether the registration covers several paths, including the nexus `ours`. A
 /// registration with ALL_TG_PT covers all target ports, but only for the initiator port that
 /// registered.
-pub(crate) fn is_shared_with(entry: &Registration, ours: &NexusId) -> bool {
+#[must_use]
+pub fn is_shared_with(entry: &Registration, ours: &NexusId) -> bool {
     let spans_sessions = matches!(
         entry.nexus,
         Some(NexusId::Scsi {
@@ -117,10 +119,23 @@ pub(crate) fn is_shared_with(entry: &Registration, ours: &NexusId) -> bool {
         && (entry.nexus.as_ref()).is_some_and(|theirs| same_nexus(ours, theirs))
 }
 
+/// Returns whether a registration with this attribution belongs to the path with this index and
+/// nexus, or is shared with it.
+#[must_use]
+pub fn covers(
+    entry: &Registration,
+    owner: Attribution,
+    path: usize,
+    nexus: Option<&NexusId>,
+) -> bool {
+    owner == Attribution::Path(path) || nexus.is_some_and(|ours| is_shared_with(entry, ours))
+}
+
 /// Returns whether the registration may belong to an earlier session of this path. The kernel does
 /// not expose the ISID of its iSCSI sessions, so a kernel iSCSI path matches every session of its
 /// initiator.
-pub(crate) fn may_be_earlier_session(path: &Path, entry: &Registration) -> bool {
+#[must_use]
+pub fn may_be_earlier_session(path: &Path, entry: &Registration) -> bool {
     matches!(
         (
             iscsi_port(path.nexus.as_ref()),
@@ -131,7 +146,8 @@ pub(crate) fn may_be_earlier_session(path: &Path, entry: &Registration) -> bool 
 }
 
 /// Returns the initiator name and the ISID of an iSCSI nexus.
-pub(crate) fn iscsi_port(nexus: Option<&NexusId>) -> Option<(&str, Option<[u8; 6]>)> {
+#[must_use]
+pub fn iscsi_port(nexus: Option<&NexusId>) -> Option<(&str, Option<[u8; 6]>)> {
     match nexus {
         Some(NexusId::Scsi {
             initiator: TransportId::Iscsi { name, isid },
@@ -143,7 +159,7 @@ pub(crate) fn iscsi_port(nexus: Option<&NexusId>) -> Option<(&str, Option<[u8; 6
 
 /// Returns the key that `path` has registered, `Ok(None)` if it has none, or `Err` if that cannot
 /// be determined.
-pub(crate) fn key_of_path(
+pub fn key_of_path(
     state: &PersistentState,
     own: &[Attribution],
     path: usize,
@@ -162,14 +178,14 @@ pub(crate) fn key_of_path(
 
 /// The error for a disk that does not report which nexus registered which key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct UnknownRegistrant;
+pub struct UnknownRegistrant;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scsi::disk::AccessMethod;
-    use scsi::reservation::{Answer, Capabilities, Exchange, Verb};
-    use scsi::reservations::Reservations;
+    use crate::disk::AccessMethod;
+    use crate::reservation::{Answer, Capabilities, Exchange, Verb};
+    use crate::reservations::Reservations;
     use std::time::Duration;
 
     struct StubReservations;

@@ -1,0 +1,17 @@
+//! `fence DISK OWN_KEY VICTIM_KEY`: joins a disk, and shuts another host out of it.
+#![expect(clippy::print_stdout, reason = "an example")]
+
+use scsi::{Access, SharedDisk};
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let [_, name, own, victim] = &std::env::args().collect::<Vec<_>>()[..] else {
+        return Err("usage: fence DISK OWN_KEY VICTIM_KEY".into());
+    };
+    let (own, victim) = (own.parse()?, victim.parse()?);
+    let mut disk = SharedDisk::open(name, &Access::from_env())?;
+    // A host that has joined before calls `resume`, which fails if it was fenced itself.
+    let mut host = disk.register(own)?;
+    host.fence(victim)?;
+    println!("fenced {victim}: {:?}", disk.state()?.reservation);
+    Ok(())
+}

@@ -1,0 +1,274 @@
+//! Keeps one key on all paths of a host, and acts with it.
+//!
+//! Invariant: every REGISTER carries the disk's current APTPL bit unless asked to set it, because
+//! the last one decides for all hosts (SPC-4 5.13.5).
+
+use super::fence::{FenceError, Fencing};
+use super::own::{self, Attribution};
+use super::sending::{Route, is_path_failure, is_rejected_request, read_capabilities, send};
+use crate::DiskError;
+use crate::disk::Path;
+use crate::reservation::{
+    Answer, Capabilities, Key, PersistentState, RegisterOptions, Registration, ReservationType,
+    Support, Verb,
+};
+use std::time::Duration;
+
+/// A host's paths to one disk, and its key.
+#[derive(Debug)]
+pub struct Host<'a> {
+    /// The paths. Every operation may reorder them, to start with one that works.
+    pub paths: &'a mut [Path],
+    /// The host's key.
+    pub key: Key,
+    /// The timeout for each command.
+    pub timeout: Duration,
+}
+
+/// What to do with a path that has another key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ExistingKey {
+    /// Fail.
+    Refuse,
+    /// Replace it atomically, so that the path always has a key.
+    Replace,
+}
+
+/// A path that did not deliver a command.
+#[derive(Debug)]
+pub struct FailedPath {
+    /// The path's name.
+    pub path: String,
+    /// The command.
+    pub verb: Verb,
+    /// How it failed.
+    pub answer: Answer,
+}
+
+impl Host<'_> {
+    /// Registers the key on each path that may lack it, and returns the paths that are down. The
+    /// caller reads the result back.
+    ///
+    /// # Errors
+    /// The disk refuses, or all paths are down.
+    pub fn register(
+        &mut self,
+        existing: ExistingKey,
+        enable_aptpl: bool,
+    ) -> Result<Vec<FailedPath>, DiskError> {
+        let state = self.state()?;
+        let can = self.capabilities()?;
+        let is_active = can.aptpl_active == Support::Yes;
+        let switches_on = enable_aptpl && !is_active && can.aptpl_capable == Support::Yes;
+        let mut todo = Vec::new();
+        for (index, path) in self.paths.iter().enumerate() {
+            let entries = self.registrations_of(&state, index);
+            let certain = entries
+                .iter()
+                .find(|entry| !own::may_be_earlier_session(path, entry));
+            match certain.map(|entry| entry.key == self.key) {
+                Some(true) if !switches_on => continue,
+                Some(false) if existing == ExistingKey::Refuse => {
+                    return Err(DiskError::OtherKey(path.name.clone()));
+                }
+                Some(_) | None => {}
+            }
+            let mut options = options_keeping(&can, &entries);
+            options.aptpl |= enable_aptpl;
+            todo.push((index, self.attempts(&state, &entries, existing, &options)));
+        }
+        let mut failed = Vec::new();
+        for (index, [mut verb, after_conflict]) in todo {
+            let mut answer = send(&mut self.paths[index], &verb, self.timeout);
+            if matches!(answer, Answer::Conflict { .. }) {
+                verb = after_conflict;
+                answer = send(&mut self.paths[index], &verb, self.timeout);
+            }
+            let path = self.paths[index].name.clone();
+            if is_path_failure(&answer) && failed.len() + 1 < self.paths.len() {
+                failed.push(FailedPath { path, verb, answer });
+            } else if !matches!(answer, Answer::Done(_)) {
+                return Err(DiskError::command(verb, answer));
+            }
+        }
+        Ok(failed)
+    }
+
+    /// Returns the REGISTER for a path, and the one to send after a conflict. The path may have a
+    /// key that the disk does not attribute to it, or its `entries` may be an earlier session's.
+    fn attempts(
+        &self,
+        state: &PersistentState,
+        entries: &[&Registration],
+        existing: ExistingKey,
+        options: &RegisterOptions,
+    ) -> [Verb; 2] {
+        let new = Some(self.key);
+        let from = |existing| Verb::Register {
+            existing,
+            new,
+            options: options.clone(),
+        };
+        match existing {
+            ExistingKey::Replace => [
+                from(entries.first().map(|entry| entry.key)),
+                Verb::RegisterIgnoringExisting {
+                    new,
+                    options: options.clone(),
+                },
+            ],
+            ExistingKey::Refuse if state.has_key(self.key) => [from(new), from(None)],
+            ExistingKey::Refuse => [from(None), from(new)],
+        }
+    }
+
+    /// Checks that every path except the `failed` ones has the key, as far as the disk tells.
+    pub(crate) fn verify_registered(
+        &mut self,
+        failed: &[FailedPath],
+        needs_aptpl: bool,
+    ) -> Result<(), DiskError> {
+        let state = self.state()?;
+        let is_complete = self.paths.iter().enumerate().all(|(index, path)| {
+            self.may_have_key(&state, index) || failed.iter().any(|one| one.path == path.name)
+        });
+        if !is_complete {
+            return Err(DiskError::NoEffect("PR REGISTER"));
+        }
+        if needs_aptpl && self.capabilities()?.aptpl_active == Support::No {
+            return Err(DiskError::NoEffect("PR REGISTER with APTPL"));
+        }
+        Ok(())
+    }
+
+    /// Reserves the disk if it is free, and checks that the reservation admits the key.
+    ///
+    /// # Errors
+    /// See [`Registrant::reserve`](crate::Registrant::reserve).
+    pub fn reserve(&mut self, kind: ReservationType) -> Result<(), DiskError> {
+        let key = self.key;
+        let verb = Verb::Reserve { key, kind };
+        let (mut state, mut failure) = (self.state()?, None);
+        if state.reservation.is_none() && state.has_key(key) {
+            // Another host may reserve at the same time, so only the state tells the outcome.
+            failure = Route::new(self.paths, self.timeout)
+                .send_on_any(&verb, |_| true)
+                .err();
+            state = self.state()?;
+        }
+        let admits_key = kind.admits_registrants() || state.is_held_by(key);
+        match (state.reservation, failure) {
+            _ if !state.has_key(key) => Err(DiskError::NotRegistered(key)),
+            (Some(held), _) if held.kind == kind && admits_key => Ok(()),
+            (Some(held), _) => Err(DiskError::Reserved(held)),
+            (None, Some(answer)) => Err(DiskError::command(verb, answer)),
+            (None, None) => Err(DiskError::NoEffect(verb.name())),
+        }
+    }
+
+    pub(crate) fn fence(&mut self, victim: Key) -> Result<(), DiskError> {
+        let key = self.key;
+        if victim == key {
+            return Err(DiskError::OwnKey);
+        }
+        let held = self.registered_state()?.reservation;
+        let kind = held.map_or(ReservationType::WriteExclusiveRegistrantsOnly, |held| {
+            held.kind
+        });
+        // This reveals a declared lack of PREEMPT AND ABORT. Fencing also works without it.
+        let _optional = self.capabilities();
+        let fencing = Fencing { key, victim, kind };
+        match fencing.run(self.paths, self.timeout) {
+            Ok(_) => Ok(()),
+            Err(FenceError::CallerFenced) => Err(DiskError::NotRegistered(key)),
+            Err(error) => Err(DiskError::NotFenced(error.into())),
+        }
+    }
+
+    pub(crate) fn unregister(&mut self) -> Result<(), DiskError> {
+        let state = self.state()?;
+        let can = self.capabilities()?;
+        let mut error = DiskError::StillRegistered(self.key);
+        for index in 0..self.paths.len() {
+            let verb = Verb::Register {
+                existing: Some(self.key),
+                new: None,
+                options: options_keeping(&can, &self.registrations_of(&state, index)),
+            };
+            let answer = send(&mut self.paths[index], &verb, self.timeout);
+            // A conflict means that this path does not have the key.
+            if !matches!(answer, Answer::Done(_) | Answer::Conflict { .. }) {
+                error = DiskError::command(verb, answer);
+            }
+        }
+        if self.state()?.has_key(self.key) {
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    /// Reads the state, and fails if no path has the key.
+    pub(crate) fn registered_state(&mut self) -> Result<PersistentState, DiskError> {
+        let state = self.state()?;
+        if !(0..self.paths.len()).any(|index| self.may_have_key(&state, index)) {
+            return Err(DiskError::NotRegistered(self.key));
+        }
+        Ok(state)
+    }
+
+    fn may_have_key(&self, state: &PersistentState, path: usize) -> bool {
+        let owners = own::attribute_registrations(state, self.paths);
+        let entries = state.registrations.iter().zip(owners);
+        entries
+            .filter(|(entry, _)| entry.key == self.key)
+            .any(|(entry, owner)| {
+                owner == Attribution::Unknown
+                    || own::covers(entry, owner, path, self.paths[path].nexus.as_ref())
+            })
+    }
+
+    fn registrations_of<'s>(
+        &self,
+        state: &'s PersistentState,
+        path: usize,
+    ) -> Vec<&'s Registration> {
+        let owners = own::attribute_registrations(state, self.paths);
+        let nexus = self.paths[path].nexus.as_ref();
+        let entries = state.registrations.iter().zip(owners);
+        let covering = entries.filter(|(entry, owner)| own::covers(entry, *owner, path, nexus));
+        covering.map(|(entry, _)| entry).collect()
+    }
+
+    fn state(&mut self) -> Result<PersistentState, DiskError> {
+        read_and_prefer(self.paths, self.timeout)
+    }
+
+    fn capabilities(&mut self) -> Result<Capabilities, DiskError> {
+        match read_capabilities(self.paths, self.timeout) {
+            // A disk may accept registrations without reporting its capabilities.
+            Err(answer) if is_rejected_request(&answer) => Ok(Capabilities::default()),
+            read => read.map_err(|answer| DiskError::command(Verb::ReadCapabilities, answer)),
+        }
+    }
+}
+
+/// Reads the state, and puts the path that responded first, so that a silent one is awaited once.
+pub(crate) fn read_and_prefer(
+    paths: &mut [Path],
+    timeout: Duration,
+) -> Result<PersistentState, DiskError> {
+    let mut route = Route::new(paths, timeout);
+    let state = route.state();
+    route.put_current_first();
+    state.map_err(|answer| DiskError::command(Verb::ReadState, answer))
+}
+
+/// Returns the options that keep APTPL, and ALL_TG_PT, which LIO requires to be repeated.
+fn options_keeping(can: &Capabilities, entries: &[&Registration]) -> RegisterOptions {
+    RegisterOptions {
+        aptpl: can.aptpl_active == Support::Yes,
+        all_target_ports: !can.host_registration
+            && entries.iter().any(|entry| entry.all_target_ports),
+        also: Vec::new(),
+    }
+}

@@ -1,0 +1,200 @@
+//! A disk that several hosts share, and this host's registration on it.
+//!
+//! Invariants:
+//! * a change succeeds only if its effect has been read back;
+//! * only `register` registers, so a fenced host never lets itself back in by accident;
+//! * reading takes no lock, and ends no other program's iSCSI session.
+
+mod error;
+
+pub use error::DiskError;
+
+use crate::Access;
+use crate::disk::{self, Disk, Identity, Purpose};
+use crate::internal::registration::{ExistingKey, Host, read_and_prefer};
+#[cfg(feature = "initiator")]
+use crate::internal::session_lock::{self, SessionLock};
+use crate::internal::unopened_paths;
+use crate::reservation::{Key, PersistentState, ReservationType};
+use std::time::Duration;
+
+/// A disk with persistent reservations. The [front page](crate) has an example.
+///
+/// Every call uses a path that works, and repeats a command that met a unit attention. No call
+/// writes to the medium.
+#[derive(Debug)]
+pub struct SharedDisk {
+    disk: Disk,
+    access: Access,
+}
+
+impl SharedDisk {
+    /// Opens a device (`/dev/…`), an `iscsi://…` URL or `emu:FILE?nexus=NAME`.
+    ///
+    /// # Errors
+    /// [`DiskError::Open`].
+    pub fn open(name: &str, access: &Access) -> Result<Self, DiskError> {
+        Ok(Self {
+            disk: disk::internal::open_promptly(name, &access.options(Purpose::Look))?,
+            access: access.clone(),
+        })
+    }
+
+    /// Returns the disk's identity, such as its WWID.
+    #[must_use]
+    pub const fn identity(&self) -> &Identity {
+        &self.disk.identity
+    }
+
+    /// Reads the registrations and the reservation.
+    ///
+    /// # Errors
+    /// [`DiskError::Command`].
+    pub fn state(&mut self) -> Result<PersistentState, DiskError> {
+        read_and_prefer(&mut self.disk.paths, self.access.timeout)
+    }
+
+    /// Registers `key` on every path that works and lacks it. APTPL stays as the disk reports it.
+    ///
+    /// **This also lets a fenced host back in.** Call it when the host joins, and use
+    /// [`Self::resume`] afterwards.
+    ///
+    /// # Errors
+    /// No path works, a path has another key, or the disk refuses.
+    pub fn register(&self, key: Key) -> Result<Registrant, DiskError> {
+        self.connect(key)?.register(false)
+    }
+
+    /// Like [`Self::register`], and switches APTPL on for all hosts. Without APTPL, a power loss of
+    /// the target removes the reservation, and fenced hosts can write again.
+    ///
+    /// # Errors
+    /// As for [`Self::register`], or the disk lacks APTPL.
+    pub fn register_with_aptpl(&self, key: Key) -> Result<Registrant, DiskError> {
+        self.connect(key)?.register(true)
+    }
+
+    /// Continues with a key that this host registered earlier, without changing the disk.
+    ///
+    /// # Errors
+    /// [`DiskError::NotRegistered`] if this host has been fenced, or the disk cannot be reached.
+    pub fn resume(&self, key: Key) -> Result<Registrant, DiskError> {
+        let mut registrant = self.connect(key)?;
+        registrant.host().registered_state()?;
+        Ok(registrant)
+    }
+
+    /// Opens the paths that exist now, with the nexuses that all changes from this host use.
+    fn connect(&self, key: Key) -> Result<Registrant, DiskError> {
+        let (name, timeout) = (&self.disk.name, self.access.timeout);
+        #[cfg(feature = "initiator")]
+        let lock = session_lock::is_needed(name)
+            .then(|| SessionLock::take(&self.access.lock_dir_or_default(), timeout))
+            .transpose()?;
+        let disk = disk::open(name, &self.access.options(Purpose::Change))?;
+        if self.disk.identity.wwid.is_some() && disk.identity.wwid != self.disk.identity.wwid {
+            return Err(DiskError::Replaced);
+        }
+        Ok(Registrant {
+            skipped_paths: unopened_paths(&disk).cloned().collect(),
+            disk,
+            key,
+            timeout,
+            #[cfg(feature = "initiator")]
+            _lock: lock,
+        })
+    }
+}
+
+/// This host's registration on a [`SharedDisk`]. Dropping it does not unregister.
+///
+/// For `iscsi://` disks, a host makes all changes under one session identifier, which `qctl disk
+/// pr` uses too. So it has one registrant at a time, even for different disks. The next waits for
+/// the timeout, and then fails with [`DiskError::Busy`].
+#[derive(Debug)]
+pub struct Registrant {
+    disk: Disk,
+    key: Key,
+    timeout: Duration,
+    skipped_paths: Vec<String>,
+    /// Last, so that it is released after the sessions have ended.
+    #[cfg(feature = "initiator")]
+    _lock: Option<SessionLock>,
+}
+
+impl Registrant {
+    /// Describes each path that could not be opened or registered. Register again once it is back,
+    /// because a reserved disk refuses writes on an unregistered path.
+    #[must_use]
+    pub fn skipped_paths(&self) -> &[String] {
+        &self.skipped_paths
+    }
+
+    /// Makes sure that the disk has a reservation of this type, under which this host may write.
+    /// If the type admits all registrants, another host may be the holder.
+    ///
+    /// # Errors
+    /// [`DiskError::Reserved`], [`DiskError::NotRegistered`], or a command has failed.
+    pub fn reserve(&mut self, kind: ReservationType) -> Result<(), DiskError> {
+        self.host().reserve(kind)?;
+        #[cfg(feature = "tracing")]
+        tracing::info!(disk = self.disk.name, key = %self.key, %kind, "reserved");
+        Ok(())
+    }
+
+    /// Removes `victim`'s registrations and ends its queued commands. After `Ok`, the victim cannot
+    /// write until it registers again or the reservation ends. A key that is not registered counts
+    /// as fenced, so make sure that it is the victim's.
+    ///
+    /// The reservation keeps its type, and passes to this host if the victim held it. A free disk
+    /// is first reserved as Write Exclusive, Registrants Only. A disk without PREEMPT AND ABORT
+    /// gets PREEMPT and LUN resets, which end the queued commands of all hosts.
+    ///
+    /// # Errors
+    /// After any error the victim may still write. [`DiskError::NotRegistered`] means that this
+    /// host was fenced first.
+    pub fn fence(&mut self, victim: Key) -> Result<(), DiskError> {
+        self.host().fence(victim)?;
+        #[cfg(feature = "tracing")]
+        tracing::info!(disk = self.disk.name, key = %self.key, %victim, "fenced");
+        Ok(())
+    }
+
+    /// Removes the key from all paths, and keeps APTPL. If this host is the only holder, the
+    /// reservation ends, and **fenced hosts can write again**.
+    ///
+    /// # Errors
+    /// The key is still registered, for example on a path that is down.
+    pub fn unregister(mut self) -> Result<(), DiskError> {
+        self.host().unregister()?;
+        #[cfg(feature = "tracing")]
+        tracing::info!(disk = self.disk.name, key = %self.key, "unregistered");
+        Ok(())
+    }
+
+    fn register(mut self, enable_aptpl: bool) -> Result<Self, DiskError> {
+        let mut host = self.host();
+        let failed = host.register(ExistingKey::Refuse, enable_aptpl)?;
+        host.verify_registered(&failed, enable_aptpl)?;
+        let skipped = failed
+            .iter()
+            .map(|one| format!("{}: {}", one.path, one.answer));
+        self.skipped_paths.extend(skipped);
+        #[cfg(feature = "tracing")]
+        {
+            tracing::info!(disk = self.disk.name, key = %self.key, "registered");
+            for path in &self.skipped_paths {
+                tracing::warn!(disk = self.disk.name, path, "skipped a path");
+            }
+        }
+        Ok(self)
+    }
+
+    fn host(&mut self) -> Host<'_> {
+        Host {
+            paths: &mut self.disk.paths,
+            key: self.key,
+            timeout: self.timeout,
+        }
+    }
+}

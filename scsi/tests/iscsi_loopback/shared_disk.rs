@@ -1,0 +1,140 @@
+//! `SharedDisk` over several portals, and over the emulated disk's behaviours.
+
+use super::{TARGET_NAME, TIMEOUT, Target};
+use scsi::disk::Purpose;
+use scsi::internal::read_capabilities;
+use scsi::internal::session_lock::{LockError, SessionLock};
+use scsi::reservation::{Key, ReservationType, Support};
+use scsi::{Access, DiskError, SharedDisk};
+use std::path::PathBuf;
+use std::time::Duration;
+use test_support::cable::Cable;
+
+const A: Key = Key::new(0xa).unwrap();
+const B: Key = Key::new(0xb).unwrap();
+
+/// A target that each host reaches on two paths.
+struct Hosts {
+    target: Target,
+    cable: Cable,
+    dir: PathBuf,
+}
+
+impl Hosts {
+    fn new(faults: &str) -> Self {
+        let target = Target::start(faults, "");
+        let name = format!("scsi-shared-{}-{}", std::process::id(), target.port);
+        let dir = std::env::temp_dir().join(name);
+        std::fs::create_dir_all(&dir).unwrap();
+        let cable = Cable::to(([127, 0, 0, 1], target.port).into()).unwrap();
+        Self { target, cable, dir }
+    }
+
+    fn url(&self) -> String {
+        let (port, second) = (self.target.port, self.cable.address);
+        format!("iscsi://127.0.0.1:{port},{second}/{TARGET_NAME}/0")
+    }
+
+    fn access(&self, host: &str) -> Access {
+        Access::new()
+            .initiator(format!("iqn.2026-01.test:{host}"))
+            .lock_dir(self.dir.join(host))
+            .timeout(TIMEOUT)
+    }
+
+    fn open(&self, host: &str) -> SharedDisk {
+        SharedDisk::open(&self.url(), &self.access(host)).unwrap()
+    }
+}
+
+impl Drop for Hosts {
+    fn drop(&mut self) {
+        drop(std::fs::remove_dir_all(&self.dir));
+    }
+}
+
+fn keys(disk: &mut SharedDisk) -> Vec<Key> {
+    let state = disk.state().unwrap();
+    state.registrations.iter().map(|entry| entry.key).collect()
+}
+
+#[test]
+fn a_registration_covers_all_paths_keeps_aptpl_and_outlives_its_handle() {
+    let hosts = Hosts::new("");
+    let (mut a, b) = (hosts.open("a"), hosts.open("b"));
+    a.register_with_aptpl(A).unwrap();
+    b.register(B).unwrap();
+    assert_eq!(keys(&mut a), [A, A, B, B]);
+    assert!(matches!(a.register(B), Err(DiskError::OtherKey(_))));
+    assert!(matches!(a.resume(B), Err(DiskError::NotRegistered(B))));
+    b.resume(B).unwrap().unregister().unwrap();
+    assert_eq!(keys(&mut a), [A, A]);
+    let access = hosts.access("c");
+    let mut disk = scsi::disk::open(&hosts.url(), &access.options(Purpose::Verb)).unwrap();
+    let can = read_capabilities(&mut disk.paths, TIMEOUT).unwrap();
+    assert_eq!(can.aptpl_active, Support::Yes);
+}
+
+#[test]
+fn a_registrant_locks_the_session_of_its_host() {
+    let hosts = Hosts::new("");
+    let _registrant = hosts.open("a").register(A).unwrap();
+    let second = SessionLock::take(&hosts.dir.join("a"), Duration::ZERO);
+    assert!(matches!(second, Err(LockError::Busy(_))));
+    assert_eq!(keys(&mut hosts.open("a")), [A, A]);
+}
+
+#[test]
+fn a_failed_path_is_reported_and_registered_later() {
+    let hosts = Hosts::new("at 1 on REGISTER: sense 02/04/0c");
+    let mut disk = hosts.open("a");
+    let mut a = disk.register(A).unwrap();
+    assert_eq!(a.skipped_paths().len(), 1);
+    hosts.open("b").register(B).unwrap();
+    a.fence(B).unwrap();
+    assert_eq!(keys(&mut disk), [A]);
+    drop(a);
+    assert!(disk.register(A).unwrap().skipped_paths().is_empty());
+    assert_eq!(keys(&mut disk), [A, A]);
+}
+
+#[test]
+fn a_change_that_the_disk_refuses_or_ignores_is_an_error() {
+    for faults in ["ABORT: conflict", "ABORT: lie", "PR-RESERVE: lie"] {
+        let hosts = Hosts::new(faults);
+        hosts.open("b").register(B).unwrap();
+        let fenced = hosts.open("a").register(A).unwrap().fence(B);
+        assert!(matches!(fenced, Err(DiskError::NotFenced(_))), "{faults}");
+    }
+    let hosts = Hosts::new("at 1 on REGISTER: lie");
+    let registered = hosts.open("a").register(A);
+    assert!(matches!(registered, Err(DiskError::NoEffect(_))));
+}
+
+#[test]
+fn fencing_keeps_the_type_on_every_kind_of_disk() {
+    let hosts = Hosts::new("");
+    for behaviour in ["standard", "lio", "tgt"] {
+        for kind in ReservationType::ALL {
+            let file = hosts.dir.join(format!("{behaviour}-{kind}"));
+            let [mut disk, other] = ["a", "b"].map(|host| {
+                let file = file.display();
+                let name = format!("emu:{file}?nexus={host}&behaviour={behaviour}&size=1M");
+                SharedDisk::open(&name, &hosts.access(host)).unwrap()
+            });
+            let mut b = other.register(B).unwrap();
+            b.reserve(kind).unwrap();
+            disk.register(A).unwrap();
+            assert!(disk.register(B).is_err());
+            let mut a = disk.register(A).unwrap();
+            assert_eq!(a.reserve(kind).is_ok(), kind.admits_registrants());
+            assert!(matches!(a.fence(A), Err(DiskError::OwnKey)));
+            a.fence(B).unwrap();
+            let state = disk.state().unwrap();
+            assert!(state.is_held_by(A) && !state.has_key(B));
+            assert_eq!(state.reservation.unwrap().kind, kind, "{behaviour}");
+            assert!(matches!(b.fence(A), Err(DiskError::NotRegistered(B))));
+            a.unregister().unwrap();
+        }
+    }
+}
