@@ -419,7 +419,8 @@ fn write_block(world: &World, lba: u64, block: &[u8]) {
     let mut disk = scsi::disk::open(&name, &Options::default()).unwrap();
     let path = &mut disk.paths[0];
     // Consume the unit attention of the new nexus.
-    path.reservations
+    let _answer = path
+        .reservations
         .perform(&Verb::TestUnitReady, COMMAND_TIMEOUT);
     let write = Command::Write {
         range: BlockRange::new(lba, 1),

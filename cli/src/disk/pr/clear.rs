@@ -347,8 +347,8 @@ mod tests {
         let directory = sessions::create_test_dir(name);
         let mut session = sessions::open_multipath_session(&directory, &["a"]);
         let (key, kind) = (Key::new(0xa).unwrap(), ReservationType::WriteExclusive);
-        session.perform(0, &temporary_key::register_verb(None, Some(key), false));
-        session.perform(0, &Verb::Reserve { key, kind });
+        let _answer = session.perform(0, &temporary_key::register_verb(None, Some(key), false));
+        let _answer = session.perform(0, &Verb::Reserve { key, kind });
         alter(&mut session);
         let reading = session.read().ok().unwrap();
         assert!(reading.state.is_held_by(key));

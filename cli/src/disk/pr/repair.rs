@@ -230,7 +230,7 @@ mod tests {
         register(&mut session, 1, 0xb);
         let key = Key::new(0xb).unwrap();
         let kind = scsi::reservation::ReservationType::WriteExclusive;
-        session.perform(1, &Verb::Reserve { key, kind });
+        let _answer = session.perform(1, &Verb::Reserve { key, kind });
         assert_eq!(
             findings_before_and_after(&mut session),
             (

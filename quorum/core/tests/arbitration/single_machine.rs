@@ -261,8 +261,8 @@ impl SingleMachine {
             key: holder,
             kind: ReservationType::WriteExclusive,
         };
-        disk.perform(stranger, &register);
-        disk.perform(stranger, &reserve);
+        let _answer = disk.perform(stranger, &register);
+        let _answer = disk.perform(stranger, &reserve);
         self.execute_commands(&mut disk);
         self.generation = disk.state().generation;
         Ok(format!("waiting at {}", ms(self.now.elapsed_since_zero())))

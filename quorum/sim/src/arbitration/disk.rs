@@ -115,7 +115,7 @@ impl Disk {
 
     /// Consumes a nexus's unit attentions, as other processes on the host would.
     pub fn drain_attentions(&mut self, nexus: Nexus) {
-        self.perform(nexus, &Verb::TestUnitReady);
+        let _answer = self.perform(nexus, &Verb::TestUnitReady);
     }
 
     /// Power-cycles the disk.
@@ -197,7 +197,7 @@ impl Disk {
     }
 
     fn drain(&mut self, nexus: Nexus) {
-        self.send(nexus, &Verb::TestUnitReady);
+        let _answer = self.send(nexus, &Verb::TestUnitReady);
     }
 
     /// Returns the rejection for a verb that needs a missing feature.

@@ -240,7 +240,7 @@ impl World {
         self.opened_by_operator = true;
         let aptpl = self.disk.keeps_through_power_loss();
         self.register_foreign_key(OPERATOR_NEXUS, key, aptpl);
-        self.disk.perform(OPERATOR_NEXUS, &Verb::Clear { key });
+        let _answer = self.disk.perform(OPERATOR_NEXUS, &Verb::Clear { key });
         self.on_disk_change(was_open);
     }
 
@@ -271,7 +271,7 @@ impl World {
                 ..RegisterOptions::default()
             },
         };
-        self.disk.perform(nexus, &register);
+        let _answer = self.disk.perform(nexus, &register);
     }
 
     /// Releases the reservation from the holding nexus without the node's knowledge, as a tool on
@@ -287,7 +287,7 @@ impl World {
             && let (Some(key), Some(held)) = (self.disk.key_of(nexus), held)
         {
             let kind = held.kind;
-            self.disk.perform(nexus, &Verb::Release { key, kind });
+            let _answer = self.disk.perform(nexus, &Verb::Release { key, kind });
         }
         self.on_disk_change(was_open);
     }
@@ -296,7 +296,7 @@ impl World {
     pub fn reserve_stranger(&mut self, which: u32, verb: &Verb) {
         let was_open = self.disk.is_open();
         self.checkers.live_owner.disk_trouble(self.now);
-        self.disk.perform(Nexus(FIRST_FOREIGN_NEXUS + which), verb);
+        let _answer = self.disk.perform(Nexus(FIRST_FOREIGN_NEXUS + which), verb);
         self.on_disk_change(was_open);
     }
 
@@ -314,7 +314,7 @@ impl World {
                         ..RegisterOptions::default()
                     },
                 };
-                self.disk.perform(nexus, &unregister);
+                let _answer = self.disk.perform(nexus, &unregister);
             }
         }
     }

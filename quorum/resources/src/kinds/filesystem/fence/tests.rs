@@ -163,7 +163,7 @@ fn disk_without_aptpl_is_released_while_another_host_is_registered() {
         new: Key::new(0xb2),
         options: RegisterOptions::default(),
     };
-    script.send("b", &register).unwrap();
+    let _answer = script.send("b", &register).unwrap();
     let given_back = fence.release();
     let state = script.state().unwrap();
     std::fs::remove_file(disk).unwrap();
