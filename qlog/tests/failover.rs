@@ -4,6 +4,7 @@
 //! the disk.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
+use qlog::internal::MarkWatch;
 use qlog::storage::MemoryStorage;
 use qlog::{
     Claim, Cluster, Entry, Fencing, Format, Log, Lsn, Owner, Proof, Replay, Storage, create, open,
@@ -216,4 +217,61 @@ fn repeated_look_ahead_reads_the_checkpoint_once() {
     prefetch_checkpoint(&disk).unwrap();
     let commands = disk.commands.lock().unwrap();
     assert_eq!(commands.len(), 2, "the superblocks: {commands:#?}");
+}
+
+/// Returns the commands since the last call, without their offsets.
+fn take_commands(disk: &Disk) -> Vec<String> {
+    let commands = std::mem::take(&mut *disk.commands.lock().unwrap());
+    let shorten = |command: &String| command.split(" bytes").next().unwrap().to_owned();
+    commands.iter().map(shorten).collect()
+}
+
+#[test]
+fn a_mark_is_written_with_three_commands_and_read_with_one() {
+    let (disk, log) = log_after_owners(2);
+    let mut watch = MarkWatch::default();
+    assert_eq!(watch.read(&disk), None);
+    take_commands(&disk);
+    let mark = log.park().unwrap();
+    assert_eq!(
+        take_commands(&disk),
+        ["write 4096", "write 4096", "flush 0"]
+    );
+    assert_eq!(watch.read(&disk), Some(mark));
+    assert_eq!(take_commands(&disk), ["read 32768"]);
+}
+
+#[test]
+fn a_poll_reads_one_block_and_finds_the_mark_at_once() {
+    for checkpoints in 0..3 {
+        let (disk, log) = log_after_owners(1 + checkpoints);
+        let mut watch = MarkWatch::default();
+        assert_eq!((watch.poll(&disk), watch.take_change()), (None, true));
+        take_commands(&disk);
+        assert_eq!((watch.poll(&disk), watch.take_change()), (None, false));
+        assert_eq!(take_commands(&disk), ["read 4096"]);
+        for byte in 0..checkpoints {
+            store_checkpoint(&log, byte);
+        }
+        let mark = log.park().unwrap();
+        assert_eq!(watch.poll(&disk), Some(mark));
+    }
+}
+
+#[test]
+fn a_watch_follows_epochs_and_ignores_a_superseded_mark() {
+    for is_damaged in [false, true] {
+        let (disk, log) = log_after_owners(1);
+        let mut watch = MarkWatch::default();
+        watch.read(&disk);
+        log.park().unwrap();
+        let (_, log) = open_and_claim(&disk, 1);
+        if is_damaged {
+            let offset = log.layout().superblock(log.epoch().0, 0, 1);
+            disk.write_at(offset, &[0x55; 8192]).unwrap();
+        }
+        assert_eq!(watch.poll(&disk), None);
+        let mark = open_and_claim(&disk, 2).1.park().unwrap();
+        assert_eq!((0..10).find_map(|_| watch.poll(&disk)), Some(mark));
+    }
 }

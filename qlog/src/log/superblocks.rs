@@ -21,7 +21,9 @@ pub(super) fn replace<S: Storage>(
     guards: Guards,
 ) -> Result<(), (u64, io::Error)> {
     write(storage, layout, superblock, guards)?;
-    if !guards.on(Guard::ReadBack) {
+    // A hand-over mark frees nothing and ends its epoch. If the disk loses it, the log is as after a
+    // crash. The next owner's reset could also fail the read.
+    if superblock.parked || !guards.on(Guard::ReadBack) {
         return Ok(());
     }
     let found = read_all(storage, layout, guards).map_err(|why| (0, io::Error::other(why)))?;

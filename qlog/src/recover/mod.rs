@@ -20,6 +20,7 @@ mod chain;
 mod checkpoint_cache;
 mod cursor;
 pub(crate) mod heads;
+pub(crate) mod mark_watch;
 mod outline;
 mod prefetch;
 mod read_ahead;

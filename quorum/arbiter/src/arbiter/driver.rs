@@ -121,6 +121,8 @@ pub(super) struct State {
     /// When the driver detected a stall of this host. `None` once disk ownership has been proved
     /// again.
     stalled_at: Option<Instant>,
+    /// Whether the input being handled is a tick.
+    is_ticking: bool,
     terms: u64,
     ended: Option<Stopped>,
 }
@@ -304,7 +306,9 @@ impl Driver {
         {
             self.handle_path_update(PathUpdate::Report(path, PathReport::WriteLost));
         }
+        self.state.is_ticking = input == Input::Tick;
         self.drive(|machine| machine.handle(now(), input));
+        self.state.is_ticking = false;
     }
 
     fn drive(&mut self, act: impl FnOnce(&mut Arbitration)) {
@@ -352,6 +356,7 @@ impl Driver {
             Output::NeedSerials => self.serial_worker.request_block(),
             Output::ProvedUntil(until) => self.extend_proof(until),
             Output::Event(event) => self.handle_event(event),
+            Output::ReadMark { id } if self.state.is_ticking => self.query_log(LogQuery::Poll(id)),
             Output::ReadMark { id } => self.query_log(LogQuery::Mark(id)),
             Output::ReadEpoch { id } => self.query_log(LogQuery::Epoch(id)),
         }
@@ -364,7 +369,7 @@ impl Driver {
         let log_reader = log_reader.expect("a state machine without a log issues no log queries");
         if !log_reader.try_query(question) {
             self.state.ready.push_back(match question {
-                LogQuery::Mark(id) => Input::Mark { id, mark: None },
+                LogQuery::Mark(id) | LogQuery::Poll(id) => Input::Mark { id, mark: None },
                 LogQuery::Epoch(id) => Input::Epoch {
                     id,
                     still_ours: false,

@@ -9,7 +9,8 @@
 //! that time to prefetch the data needed to open the log.
 
 use super::alarm::Alarm;
-use qlog::Root;
+use qlog::internal::MarkWatch;
+use qlog::{Parked, Root};
 use quorum_core::arbitration::{CommandId, Input, ParkedMark};
 use scsi::reservation::Key;
 use std::io;
@@ -31,6 +32,12 @@ pub trait QuorumLog: Send {
     /// Prefetches the data needed to open the log, if supported. Called when this node may soon
     /// hold the disk.
     fn look_ahead(&mut self) {}
+
+    /// Returns the log's storage, if it can be read directly. A waiting node then watches a single
+    /// block for the hand-over marker, instead of calling [`Self::root`] each time.
+    fn watched_storage(&self) -> Option<&dyn qlog::Storage> {
+        None
+    }
 }
 
 impl<S: qlog::Storage> QuorumLog for S {
@@ -43,6 +50,10 @@ impl<S: qlog::Storage> QuorumLog for S {
         // is reported.
         let _unread = qlog::prefetch_checkpoint(self);
     }
+
+    fn watched_storage(&self) -> Option<&dyn qlog::Storage> {
+        Some(self)
+    }
 }
 
 /// The incarnation number with which the service claimed the log. The arbiter compares it with the
@@ -53,6 +64,8 @@ pub(super) type ClaimedIncarnation = Arc<Mutex<Option<u64>>>;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LogQuery {
     Mark(CommandId),
+    /// A periodic look for the marker, which will probably find none.
+    Poll(CommandId),
     Epoch(CommandId),
 }
 
@@ -93,14 +106,20 @@ fn serve_queries(
     answers: &Sender<Input>,
     alarm: &Alarm,
 ) {
+    let mut watch = MarkWatch::default();
     while let Ok(query) = queries_in.recv() {
-        let root = log.root().ok();
         let answer = match query {
-            LogQuery::Mark(id) => Input::Mark {
-                id,
-                mark: root.and_then(|root| parked_mark_of(&root)),
-            },
+            LogQuery::Mark(id) | LogQuery::Poll(id) => {
+                let parked = match log.watched_storage() {
+                    Some(storage) if matches!(query, LogQuery::Poll(_)) => watch.poll(storage),
+                    Some(storage) => watch.read(storage),
+                    None => log.root().ok().and_then(|root| root.parked),
+                };
+                let mark = parked.and_then(parked_mark_of);
+                Input::Mark { id, mark }
+            }
             LogQuery::Epoch(id) => {
+                let root = log.root().ok();
                 let ours = *claimed.lock().unwrap_or_else(PoisonError::into_inner);
                 let still_ours = root.is_some_and(|root| Some(root.incarnation) == ours);
                 Input::Epoch { id, still_ours }
@@ -111,14 +130,13 @@ fn serve_queries(
             return;
         }
         alarm.ring();
-        if has_to_wait {
+        if has_to_wait && (watch.take_change() || log.watched_storage().is_none()) {
             log.look_ahead();
         }
     }
 }
 
-fn parked_mark_of(root: &Root) -> Option<ParkedMark> {
-    let parked = root.parked?;
+fn parked_mark_of(parked: Parked) -> Option<ParkedMark> {
     let holder = Key::new(parked.owner.key)?;
     Some(ParkedMark {
         epoch: parked.epoch.0,

@@ -432,6 +432,8 @@ impl Arbiter {
     /// Makes a contender check now, rather than at its next turn, whether the log marks the disk as
     /// parked. Call this when another node reports that it has parked the disk. A false report is
     /// harmless, because only the log is trusted. Never blocks.
+    ///
+    /// An additional call when the owner begins to park lets this node register in the meantime.
     pub fn notify_handover(&self) {
         self.requests.handed_over.store(true, Ordering::Release);
         self.alarm.ring();
