@@ -63,3 +63,12 @@ pub fn add_path(machine: &mut Arbitration, now: Instant) {
         Machine::Spc2(_) => {}
     }
 }
+
+/// Makes the machine take a parked disk with the commands of version 0.1.3, so that a simulation
+/// can mix versions. Call this before starting.
+pub const fn use_long_hand_over(machine: &mut Arbitration) {
+    match &mut machine.0 {
+        Machine::Persistent(machine) => machine.use_long_hand_over(),
+        Machine::Spc2(_) => {}
+    }
+}

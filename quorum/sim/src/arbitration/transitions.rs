@@ -59,6 +59,7 @@ const PERSISTENT_TRANSITIONS: &[Transition] = &[
     (Stage::ReadingMark, Stage::Looking),
     (Stage::ReadingMark, Stage::Taking),
     (Stage::ReadingMark, Stage::Leaving),
+    (Stage::Waiting, Stage::Registering),
     (Stage::Waiting, Stage::ReadingMark),
     (Stage::Waiting, Stage::Looking),
     (Stage::Waiting, Stage::Leaving),

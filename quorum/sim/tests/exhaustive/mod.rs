@@ -1,5 +1,6 @@
 //! Model-checks small worlds up to a state limit. The `exhaustive` example runs the full search.
 
+mod hand_over;
 mod model;
 
 use model::{SAFETY_PROPERTY, SmallWorldModel};

@@ -24,6 +24,11 @@
 //! * After `ask_first`, a machine pauses before the take. It checks repeatedly until it gets a
 //!   permit, and once more afterwards. A permit is valid for one challenge.
 //!
+//! A live owner has usually removed a waiting node's key by the time it parks. A hint of a hand-over
+//! therefore makes the node peek, and register again if necessary, before it reads the mark. That
+//! can overlap with the owner's last writes. A hint proves nothing, and replaces at most one key per
+//! challenge wait, so that the owner's rounds still end.
+//!
 //! Three rules let the better side of a partition win before its leases expire. None shortens a
 //! wait.
 //! * A challenger with a majority peeks at the keys while it waits. If the owner has removed its
@@ -72,6 +77,10 @@ pub(super) struct Challenge {
     /// When to look for a hand-over marker again. The owner may write one at any time during the
     /// wait.
     mark_at: Option<Instant>,
+    /// Whether a hint has asked for a peek before the next read of the marker.
+    is_hinted: bool,
+    /// Whether the current read of the marker directly follows a state that allows a take.
+    mark_follows_state: bool,
     /// When this node saw the holder's hand-over marker, if it has seen one.
     parked_at: Option<Instant>,
     /// When to check the disk again, if this node could take it but is waiting for a permit or
@@ -114,6 +123,8 @@ impl Challenge {
             replaced,
             noted: None,
             mark_at: None,
+            is_hinted: false,
+            mark_follows_state: false,
             parked_at: None,
             ready_until: None,
             permitted: false,
@@ -263,6 +274,7 @@ impl Persistent {
         } = *challenge;
         let noting = challenge.stage == Stage::Noting;
         let peeking = challenge.stage == Stage::Peeking;
+        let is_hinted = challenge.is_hinted;
         if self.key_is_shared(state, key) {
             self.refuse(Refused::DuplicateNode { key });
             return;
@@ -274,7 +286,9 @@ impl Persistent {
             self.quick_retries = 0;
         }
         if peeking {
-            if !state.has_key(key) {
+            if is_hinted {
+                self.prepare_for_hand_over(state, key, noted);
+            } else if !state.has_key(key) {
                 self.on_challenger_key_removed(noted, held, registered_at);
             } else if let Phase::Challenge(challenge) = &mut self.phase {
                 challenge.stage = Stage::Waiting;
@@ -313,6 +327,26 @@ impl Persistent {
             self.on_race_lost(held, Some(registered_at));
         } else {
             self.take_disk();
+        }
+    }
+
+    /// Handles the peek after a hint. Anything unusual is left to the check before the take.
+    fn prepare_for_hand_over(
+        &mut self,
+        state: &PersistentState,
+        key: Key,
+        noted: Option<Reservation>,
+    ) {
+        let holder = noted.and_then(|held| held.key);
+        let is_as_noted = state.reservation == noted
+            && holder.is_some_and(|key| matches!(self.owner_of(key), KeyOwner::Peer(_)))
+            && self.foreign_registrations(state).is_empty();
+        if is_as_noted && !state.has_key(key) {
+            self.registered_on_hint = true;
+            self.paths.clear_failures();
+            self.register(None);
+        } else {
+            self.read_mark(is_as_noted);
         }
     }
 
@@ -359,7 +393,7 @@ impl Persistent {
         let until = challenge.check_at;
         challenge.stage = Stage::Waiting;
         if policy.has_log && held.is_some() {
-            self.read_mark();
+            self.read_mark(true);
         }
         self.dispatch.emit(Event::Waiting {
             holder: held,
@@ -367,12 +401,14 @@ impl Persistent {
         });
     }
 
-    fn read_mark(&mut self) {
+    fn read_mark(&mut self, follows_state: bool) {
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
         challenge.stage = Stage::Mark;
         challenge.mark_at = None;
+        challenge.is_hinted = false;
+        challenge.mark_follows_state = follows_state;
         self.dispatch.query_log(|id| Output::ReadMark { id });
     }
 
@@ -392,7 +428,12 @@ impl Persistent {
         let parked = mark.is_some_and(|mark| holder == Some(mark.holder) || !names_holder);
         challenge.parked_at = parked.then_some(self.dispatch.now);
         if parked && !self.register_only {
-            self.take_disk();
+            if challenge.mark_follows_state || !self.shortens_hand_over {
+                self.take_disk();
+            } else {
+                challenge.stage = Stage::Looking;
+                self.read_state();
+            }
         } else if !parked {
             let again = self.dispatch.config.times.defend_interval / MARK_READS_PER_INTERVAL;
             challenge.mark_at.get_or_insert(self.dispatch.now + again);
@@ -423,8 +464,9 @@ impl Persistent {
         self.handle(now, Input::Tick);
     }
 
-    /// Handles a hint that the disk was handed over.
-    pub(super) fn schedule_mark_read(&mut self) {
+    /// Handles a hint that the disk was handed over, or is about to be.
+    pub(super) fn on_hand_over_hint(&mut self) {
+        let prepares = self.shortens_hand_over && self.dispatch.config.policy.wait;
         let now = self.dispatch.now;
         let has_log = self.dispatch.config.policy.has_log;
         match &mut self.phase {
@@ -438,6 +480,12 @@ impl Persistent {
                     ) =>
             {
                 challenge.mark_at = challenge.noted.is_some().then_some(now);
+                challenge.is_hinted =
+                    prepares && challenge.noted.is_some() && !self.registered_on_hint;
+            }
+            // The capabilities are known, and PTPL_A is read again after the REGISTER.
+            Phase::Resting { .. } if has_log && prepares && self.described => {
+                self.probe_with(Verb::ReadState);
             }
             Phase::Resting { until } if has_log => *until = (*until).min(now),
             Phase::Idle
@@ -469,15 +517,16 @@ impl Persistent {
         let mark_at = challenge
             .mark_at
             .filter(|_| challenge.ready_until.is_none());
-        let mark_due = mark_at.is_some_and(|at| self.dispatch.now >= at);
+        let mark_due =
+            challenge.stage == Stage::Waiting && mark_at.is_some_and(|at| self.dispatch.now >= at);
         if waits && (due || !full_wait) {
             challenge.stage = Stage::Looking;
             self.read_state();
-        } else if peek_due {
+        } else if peek_due || mark_due && challenge.is_hinted {
             (challenge.stage, challenge.peeked_at) = (Stage::Peeking, self.dispatch.now);
             self.read_state();
-        } else if challenge.stage == Stage::Waiting && mark_due {
-            self.read_mark();
+        } else if mark_due {
+            self.read_mark(false);
         }
     }
 
@@ -555,8 +604,11 @@ impl Persistent {
             Answer::Done(_) => {
                 let handed_over = challenge.parked_at.is_some();
                 let earlier_until = challenge.earlier_owner_until(self.dispatch.now);
+                // An earlier attempt could still take effect, behind the barrier.
+                let is_direct = handed_over && challenge.takes == 1;
                 self.dispatch.emit(Event::Taken);
-                self.enter_win_phase(key, TakeMethod::of(verb));
+                let expected = self.generation_if_alone(key).filter(|_| is_direct);
+                self.enter_win_phase_expecting(key, TakeMethod::of(verb), expected);
                 self.set_predecessor(earlier_until, handed_over);
             }
             Answer::Conflict { holder } if too_often => {

@@ -127,6 +127,10 @@ pub(crate) struct Persistent {
     needs_permit: bool,
     /// Remaining number of immediate re-registrations after the owner removes this node's key.
     quick_retries: u32,
+    /// Whether a hint of a hand-over has made this node register again since the last probe.
+    registered_on_hint: bool,
+    /// False only in simulations, for a node that stands for version 0.1.3.
+    shortens_hand_over: bool,
     /// The other challengers' keys at the last probe: see [`crowd`].
     rivals: BTreeSet<Key>,
     /// The times of the last three removals of foreign registrations.
@@ -188,6 +192,8 @@ impl Persistent {
             register_only: false,
             needs_permit: false,
             quick_retries: 0,
+            registered_on_hint: false,
+            shortens_hand_over: true,
             rivals: BTreeSet::new(),
             foreign_removed: VecDeque::new(),
             path_up_at: None,
@@ -223,7 +229,7 @@ impl Persistent {
             Input::Fed => self.fed_at = self.dispatch.now,
             Input::Tick => {}
             Input::Park => self.park(),
-            Input::HandedOver => self.schedule_mark_read(),
+            Input::HandedOver => self.on_hand_over_hint(),
             Input::Stalled => self.renew_ownership_proof(),
             Input::Release => self.release(),
             Input::PathChanged { path, usable } => self.on_path_changed(path, usable),
@@ -238,6 +244,10 @@ impl Persistent {
 
     pub(crate) const fn stand_in_line(&mut self) {
         self.register_only = true;
+    }
+
+    pub(crate) const fn use_long_hand_over(&mut self) {
+        self.shortens_hand_over = false;
     }
 
     pub(crate) const fn require_permit(&mut self) {

@@ -15,11 +15,16 @@ use super::{
 impl Persistent {
     /// Starts contending from the beginning.
     pub(super) fn probe(&mut self) {
+        self.probe_with(Verb::ReadCapabilities);
+    }
+
+    pub(super) fn probe_with(&mut self, first: Verb) {
+        self.registered_on_hint = false;
         self.sequence = CommandSequence::default();
         self.wins = 0;
         self.paths.clear_failures();
         self.phase = Phase::Probing;
-        self.read(Verb::ReadCapabilities);
+        self.read(first);
     }
 
     pub(super) fn on_probe_state(&mut self, state: &PersistentState) {

@@ -25,6 +25,8 @@
 //!   every take and every removal of registrations. PREEMPT AND ABORT covers only the holder that
 //!   it names. If that holder took the disk without an abort and died before its own barrier, an
 //!   earlier owner's writes may still be queued in the target.
+//! * After a hand-over with no third registrant, the barrier directly follows the PREEMPT. It counts
+//!   only if the next state's generation shows that the PREEMPT was the only change.
 //! * If no LUN reset can be sent, PREEMPT AND ABORT is the barrier, and a win by plain PREEMPT is
 //!   abandoned. After a RESERVE, or if the nexus was already the holder, only the settle time
 //!   protects the log. This is reported, and the log may be read only after that time. Even then,
@@ -89,6 +91,8 @@ pub(super) struct Win {
     method: TakeMethod,
     barrier: Barrier,
     barrier_tries: u32,
+    /// The generation that the first state must have, if the barrier was sent before reading one.
+    expected_generation: Option<u32>,
     /// Whether no barrier could be sent against the previous owner's writes, so that only the
     /// settle time protects the log.
     settle_only: bool,
@@ -132,6 +136,7 @@ impl Win {
             method,
             barrier: Barrier::Due,
             barrier_tries: 0,
+            expected_generation: None,
             settle_only: false,
             settled: false,
             sweep: Vec::new(),
@@ -171,16 +176,48 @@ impl Persistent {
     /// Starts verifying the reservation, after PREEMPT or RESERVE returned GOOD or this nexus
     /// turned out to be the holder.
     pub(super) fn enter_win_phase(&mut self, key: Key, method: TakeMethod) {
+        self.enter_win_phase_expecting(key, method, None);
+    }
+
+    /// Returns the generation after a PREEMPT of the holder, if by the last state that leaves `key`
+    /// alone and a LUN reset is the next step.
+    pub(super) fn generation_if_alone(&self, key: Key) -> Option<u32> {
+        let seen = self.seen.as_ref().filter(|_| self.shortens_hand_over)?;
+        let parties = [key, seen.reservation?.key?];
+        let is_alone = seen
+            .registrations
+            .iter()
+            .all(|one| parties.contains(&one.key));
+        let resets = self.capabilities.resets.lun != Support::No && self.needs_barrier();
+        (is_alone && resets).then_some(seen.generation.wrapping_add(1))
+    }
+
+    fn needs_barrier(&self) -> bool {
+        self.dispatch.is_enabled(Guard::BarrierBeforeHeld)
+    }
+
+    /// Like [`Self::enter_win_phase`], but begins with the barrier if a generation is expected.
+    pub(super) fn enter_win_phase_expecting(
+        &mut self,
+        key: Key,
+        method: TakeMethod,
+        expected_generation: Option<u32>,
+    ) {
         if method == TakeMethod::FoundHolding {
             self.kind = self.wanted_kind();
         }
         self.wins += 1;
         self.may_hold = Some(key);
-        self.phase = Phase::Win(Win::new(key, method));
-        if self.dispatch.is_enabled(Guard::FirstCleanRound) {
-            self.read_state();
-        } else {
+        self.phase = Phase::Win(Win {
+            expected_generation,
+            ..Win::new(key, method)
+        });
+        if !self.dispatch.is_enabled(Guard::FirstCleanRound) {
             self.begin_term(self.dispatch.now);
+        } else if expected_generation.is_some() {
+            self.send_barrier();
+        } else {
+            self.read_state();
         }
     }
 
@@ -212,6 +249,10 @@ impl Persistent {
             return;
         };
         win.reads += 1;
+        let expected = win.expected_generation.take();
+        if expected.is_some_and(|expected| expected != state.generation) {
+            win.barrier = Barrier::Due;
+        }
         win.aptpl_at.take_if(|at| *at != state.generation);
         let retakes = win.retake.is_some();
         if win.reads > READS_MAX && !retakes {
@@ -257,7 +298,7 @@ impl Persistent {
     /// runs first, followed by another read.
     fn on_sole_registrant(&mut self, sent_at: Instant, generation: u32) {
         let check = self.win_demands_aptpl();
-        let barrier_first = self.dispatch.is_enabled(Guard::BarrierBeforeHeld);
+        let barrier_first = self.needs_barrier();
         let Phase::Win(win) = &self.phase else {
             return;
         };
@@ -286,7 +327,7 @@ impl Persistent {
             return;
         };
         if active {
-            win.aptpl_at = generation;
+            win.aptpl_at = win.expected_generation.or(generation);
             self.read_state();
         } else if win.aptpl_tries >= APTPL_TRIES_MAX {
             self.refuse(Refused::NoAptpl);

@@ -7,6 +7,7 @@ use crate::arbitration::faults::FaultKind;
 use crate::arbitration::node::{Belief, TriggeredEvent};
 use crate::arbitration::world::tenancies::Tenant;
 use quorum_core::Instant;
+use quorum_core::arbitration::internal::use_long_hand_over;
 use quorum_core::arbitration::{Arbitration, Input, Mode, ParkedMark, PathId};
 use scsi::reservation::{Key, RegisterOptions, Verb};
 use std::time::Duration;
@@ -35,7 +36,12 @@ impl World {
         let node = &mut self.nodes[index];
         let serials = node.allocate_serials();
         let life = node.incarnation;
-        node.machine = Some(Arbitration::new(node.config.clone()));
+        let mut machine = Arbitration::new(node.config.clone());
+        // Larger worlds mix versions.
+        if number.is_multiple_of(3) {
+            use_long_hand_over(&mut machine);
+        }
+        node.machine = Some(machine);
         node.tenant = Tenant::new(&node.config);
         let feed = Step::Feed { node: number, life };
         self.schedule(self.rhythm.feed, feed);

@@ -234,6 +234,7 @@ impl World {
             return self.on_mark_written(index, false);
         }
         self.nodes[index].tenant.marked = true;
+        self.announce_hand_over(index);
         match key {
             _ if self.log.is_some() => self.park_log(index),
             Some(key) => self.write_mark(index, key),
