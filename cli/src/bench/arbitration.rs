@@ -81,7 +81,6 @@ impl Args {
             cycle: times.challenge_wait + times.defend_interval,
             probe: TimerProbe::start(),
             series: Vec::new(),
-            hand_over_s: None,
             deposed: Check::new("a live owner was not deposed"),
         };
         bench.measure_acquisitions(
@@ -111,13 +110,11 @@ impl Args {
         let Bench {
             probe,
             mut series,
-            hand_over_s,
             deposed,
             ..
         } = bench;
         series.push(Series::timer_delays(&probe));
-        outcome.peers =
-            peer::hand_over_figures(&self.contended.peer, hand_over_s, &contest, context)?;
+        outcome.peers = peer::hand_over_figures(&self.contended.peer, &contest, context)?;
         outcome.series = series;
         outcome.checks = vec![deposed];
         outcome.conditions.record_final_load();
@@ -131,8 +128,6 @@ struct Bench<'a> {
     /// The interval at which each waiting contender challenges the disk's owner.
     cycle: Duration,
     probe: TimerProbe,
-    /// The median time until a notified node holds a parked disk.
-    hand_over_s: Option<f64>,
     series: Vec<Series>,
     deposed: Check,
 }
@@ -229,10 +224,7 @@ impl Bench<'_> {
                 owner = next;
             }
         }
-        for (notified, _, held, next_owner) in found {
-            if notified {
-                self.hand_over_s = held.median_s();
-            }
+        for (_, _, held, next_owner) in found {
             self.series.extend([held, next_owner]);
         }
         pool.stop_all(Some(owner))

@@ -141,7 +141,7 @@ impl Args {
             stood_down: Check::new("who lost the disk stood down, and ended with 106"),
             no_overlap: Check::new("who lost the disk knew before the next owner started anything"),
         };
-        let mut medians = peer::FailoverMedians::default();
+        let mut takeover_s = None;
         for cause in self.causes() {
             if let (Cause::CutOff, Some(why)) = (cause, self.why_no_cut()) {
                 outcome
@@ -152,8 +152,7 @@ impl Args {
             let mut pool = ContenderPool::new(&mut contest, &site, terms);
             let measured = bench.run_contest(&mut pool, cause, self.runs, context)?;
             if cause == Cause::Killed {
-                medians.takeover_s = measured.owner.median_s();
-                medians.fencing_s = measured.beyond.median_s();
+                takeover_s = measured.owner.median_s();
             }
             outcome
                 .series
@@ -172,7 +171,7 @@ impl Args {
         }
         outcome.peers = peer::figures(
             &self.contended.peer,
-            medians,
+            takeover_s,
             &contest,
             &site,
             self.contended.no_abort,

@@ -1,5 +1,6 @@
 //! Comparisons with other systems. The benchmark measures each system that is installed on this
-//! host. For the others, it shows earlier results, labelled as stored and with their date.
+//! host. For the others, it shows earlier results, labelled as stored and with their date. Only a
+//! figure that was measured in this run, for the same job as ours, has a ratio.
 //!
 //! sanlock arbitrates a shared disk without reservations, using leases on the disk itself. By
 //! design, its takeover includes a 60 s watchdog timeout, regardless of io_timeout. fence_scsi is a
@@ -99,17 +100,10 @@ impl Figure {
     }
 }
 
-/// Our median times after the owner was killed, if they were measured.
-#[derive(Clone, Copy, Default)]
-pub(super) struct FailoverMedians {
-    pub(super) takeover_s: Option<f64>,
-    pub(super) fencing_s: Option<f64>,
-}
-
-/// Returns the measurements of `peers`, with their ratios to `ours`.
+/// Returns the measurements of `peers`. `takeover_s` is our median time to replace a killed owner.
 pub(super) fn figures(
     peers: &[Peer],
-    ours: FailoverMedians,
+    takeover_s: Option<f64>,
     contest: &Contest,
     site: &TestDisk,
     no_abort: bool,
@@ -118,25 +112,16 @@ pub(super) fn figures(
     let mut figures = Vec::new();
     for peer in peers {
         match peer {
-            Peer::Sanlock => figures.extend(sanlock_figures(contest, context)?),
+            Peer::Sanlock => figures.extend(sanlock_figures(takeover_s, contest, context)?),
             Peer::FenceScsi => figures.extend(fence_scsi_figures(site, no_abort, context)),
         }
-    }
-    for figure in &mut figures {
-        let ours = if figure.what == FENCING_LABEL {
-            ours.fencing_s
-        } else {
-            ours.takeover_s
-        };
-        figure.ratio = ours.map(|ours| figure.seconds / ours);
     }
     Ok(figures)
 }
 
-/// Returns the hand-over times of `peers`, with their ratios to `ours_s`.
+/// Returns the hand-over times of `peers`. They have no ratio, because the storage differs.
 pub(super) fn hand_over_figures(
     peers: &[Peer],
-    ours_s: Option<f64>,
     contest: &Contest,
     context: &mut Context,
 ) -> Result<Vec<Figure>, Failure> {
@@ -172,9 +157,8 @@ pub(super) fn hand_over_figures(
                 .message(&format!("sanlock could not be run: {why}")),
         }
     }
-    figure.note += ", until the lease is held (comparable to our held state); claiming our log \
-        takes additional time and has no sanlock equivalent";
-    figure.ratio = ours_s.map(|ours| figure.seconds / ours);
+    figure.note += ", until the lease is held; not comparable with our times, which are for other \
+        storage and include signals between processes";
     Ok(vec![figure])
 }
 
@@ -190,13 +174,13 @@ fn sleep(contest: &Contest, span: Duration) -> Result<(), Failure> {
 }
 
 fn fence_scsi_figures(site: &TestDisk, no_abort: bool, context: &mut Context) -> Vec<Figure> {
-    let pacemaker = |note| {
+    let pacemaker = |note: &str| {
         reference_figure(
             TAKEOVER_LABEL,
             "Pacemaker and Corosync (token 1 s), 2 nodes, with a fence agent that succeeds immediately",
             2.33,
             5,
-            note,
+            &format!("a whole resource's failover, as in `qctl bench cluster`; {note}"),
         )
     };
     let fenced = if fence_scsi::is_installed() {
@@ -214,8 +198,8 @@ fn fence_scsi_figures(site: &TestDisk, no_abort: bool, context: &mut Context) ->
                 measured: "here".to_owned(),
                 date: None,
                 ratio: None,
-                note: "compared with our time after the challenge wait: state read, PREEMPT, barrier, \
-                    state read, and claiming the log, if any"
+                note: "one run of the agent, including the start of its programs; it detects no failure, \
+                    so this is not a takeover"
                     .to_owned(),
             },
             pacemaker("excludes the time taken by fence_scsi"),
@@ -238,7 +222,11 @@ fn is_program_in_path(program: &str) -> bool {
     std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
 }
 
-fn sanlock_figures(contest: &Contest, context: &mut Context) -> Result<Vec<Figure>, Failure> {
+fn sanlock_figures(
+    takeover_s: Option<f64>,
+    contest: &Contest,
+    context: &mut Context,
+) -> Result<Vec<Figure>, Failure> {
     let tightest = "sanlock, io_timeout 1 (its tightest)";
     let stored_tightest = || reference_figure(TAKEOVER_LABEL, tightest, 69.5, 5, WATCHDOG_NOTE);
     let by_default = reference_figure(
@@ -262,7 +250,8 @@ fn sanlock_figures(contest: &Contest, context: &mut Context) -> Result<Vec<Figur
             n: 1,
             measured: "here".to_owned(),
             date: None,
-            ratio: None,
+            // Timeouts decide both takeovers, so the storage does not matter.
+            ratio: takeover_s.map(|ours| seconds / ours),
             note: WATCHDOG_NOTE.to_owned(),
         },
         Err(why) => {
