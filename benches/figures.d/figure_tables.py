@@ -58,10 +58,11 @@ def hand_over(output: str) -> str:
         "defender: processor time": "defending a disk: share of one core",
         "defender: resident": "defending a disk: memory",
     }
-    pattern = r"sanlock.*?: (\S+ ms) for a hand-over \((.*?)\).*? (on a file .*?),"
-    took, source, medium = find(pattern, output).groups()
-    peer = f"sanlock {medium} takes {took} until the lease is held ({source})."
-    return f"{bench_series(output, labels)}\n\n{peer}"
+    return bench_series(output, labels)
+
+
+def sanlock(output: str) -> str:
+    return find(r"\| added to each command.*(\n\|.*)+", output)[0]
 
 
 def takeover(output: str) -> str:

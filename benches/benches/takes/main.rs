@@ -1,24 +1,31 @@
 //! Benchmarks the arbitration latency that a user sees, over each disk transport.
 //!
-//! Measures two operations: the disk read in a defence round, and a complete acquisition of the
-//! disk. An acquisition lasts from the start of an arbiter to `Held`, and the disk is then
-//! released. It uses the `fast` profile, so 250 ms of the result is the challenge wait.
+//! | name | measures |
+//! |---|---|
+//! | `state` | one read of the reservations |
+//! | `take` | from an arbiter's start until it holds a free disk, without the challenge wait |
+//! | `round` | a defence round, from its first command until the application has the proof |
+//! | `hand-over/announced`, `hand-over/told` | from parking until the next node holds the disk |
+//!
+//! A hand-over writes a log, so it does not run on a real disk.
 //!
 //! ```sh
 //! cargo bench --bench takes
+//! cargo bench --bench takes -- --sanlock                            # hand-overs beside sanlock's
 //! QCTL_BENCH_DISK=/dev/disk/by-id/... cargo bench --bench takes     # also an unused real disk
 //! ```
 
 #![expect(clippy::unwrap_used, reason = "a bench that cannot be set up ends")]
 
-use criterion::{
-    BenchmarkGroup, Criterion, criterion_group, criterion_main, measurement::WallTime,
-};
-use quorum::arbiter::{Arbiter, ArbiterEvent, Settings};
-use quorum_core::arbitration::{Config, Event, Mode, NodeNumber};
-use quorum_core::times::Profile;
+mod nodes;
+mod sanlock;
+
+use criterion::{BenchmarkGroup, Criterion, SamplingMode, measurement::WallTime};
+use nodes::{LOG_BYTES, Owner, Site, release, times, wait_for};
+use quorum::arbiter::Arbiter;
+use quorum_core::arbitration::Event;
 use scsi::device::schedule::Schedule;
-use scsi::disk::{Disk, Options, Purpose};
+use scsi::disk::Disk;
 use scsi::iscsi::keyring::Keyring;
 use scsi::iscsi::target::{Backend, FileStore, Server, Settings as TargetSettings};
 use scsi::logical_unit::{Behaviour, Config as UnitConfig};
@@ -32,7 +39,7 @@ use std::time::{Duration, Instant};
 /// Environment variable that names a real disk for a third benchmark group.
 const REAL_DISK_ENV_VAR: &str = "QCTL_BENCH_DISK";
 
-const INITIATOR: &str = "iqn.2026-01.local.qctl:criterion";
+const DISK_BYTES: u64 = 2 * LOG_BYTES;
 const TARGET: &str = "iqn.2026-01.local.qctl:criterion-disk";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -54,7 +61,7 @@ struct Target {
 
 impl Target {
     fn start(dir: &Path) -> Self {
-        let store = FileStore::open(&dir.join("disk"), Some(8 << 20)).unwrap();
+        let store = FileStore::open(&dir.join("disk"), Some(DISK_BYTES)).unwrap();
         let config = UnitConfig {
             behaviour: Behaviour::Standard,
             seed: 0,
@@ -94,16 +101,6 @@ impl Drop for Target {
     }
 }
 
-fn open(name: &str) -> Disk {
-    let options = Options {
-        bound: TIMEOUT,
-        purpose: Purpose::Arbitrate,
-        initiator: Some(INITIATOR),
-        ..Options::default()
-    };
-    scsi::disk::open(name, &options).unwrap()
-}
-
 fn read_disk_state(disk: &mut Disk) -> PersistentState {
     let exchange = disk.paths[0]
         .reservations
@@ -120,41 +117,25 @@ fn read_disk_state(disk: &mut Disk) -> PersistentState {
     }
 }
 
-/// Measures the time from an arbiter's start until it holds the disk, then releases the disk.
-fn time_disk_acquisition(name: &str, dir: &Path) -> Duration {
-    let disk = open(name);
-    let times = Profile::Fast.times(Mode::Persistent);
-    let mut config = Config::new(Mode::Persistent, "criterion", NodeNumber(1), times);
-    config.paths = u16::try_from(disk.paths.len()).unwrap();
-    let settings = Settings {
-        config,
-        wwid: disk.identity.wwid.clone().unwrap_or_default(),
-        nexuses: disk
-            .paths
-            .iter()
-            .flat_map(|path| path.lock_names.clone())
-            .collect(),
-        state_dir: dir.join("state"),
-        runtime_dir: dir.join("run"),
-        watchdog: None,
-    };
-    let paths = disk.paths.into_iter().map(|path| path.reservations);
+fn time_take(site: Site<'_>) -> Duration {
+    let disk = site.open(1);
     let began = Instant::now();
-    let arbiter = Arbiter::start(paths.collect(), settings).unwrap();
-    let notices = arbiter.notices();
-    let mut took = None;
-    while let Some(notice) = notices.next() {
-        arbiter.feed();
-        if let ArbiterEvent::Arbitration(Event::Held { .. }) = notice.what {
-            took = Some(began.elapsed());
-            arbiter.release();
-        }
-    }
-    took.unwrap()
+    let arbiter = site.start(1, disk, None, true);
+    wait_for(&arbiter, |event| matches!(event, Event::Held { .. }));
+    let took = began.elapsed();
+    release(arbiter);
+    took
 }
 
-fn bench(group: &mut BenchmarkGroup<'_, WallTime>, name: &str, dir: &Path) {
-    let mut disk = open(name);
+fn time_round(arbiter: &Arbiter) -> Duration {
+    wait_for(arbiter, |event| matches!(event, Event::Defended { .. }));
+    let self_stop = times().self_stop;
+    let sent_at = arbiter.ownership().unwrap().proved_until() - self_stop;
+    quorum::host::now().saturating_since(sent_at)
+}
+
+fn bench_one_node(group: &mut BenchmarkGroup<'_, WallTime>, site: Site<'_>) {
+    let (name, mut disk) = (site.disk, site.open(1));
     assert!(disk.usages.is_empty(), "{name} is used: {:?}", disk.usages);
     let found = read_disk_state(&mut disk);
     assert!(
@@ -165,31 +146,52 @@ fn bench(group: &mut BenchmarkGroup<'_, WallTime>, name: &str, dir: &Path) {
         bencher.iter(|| read_disk_state(&mut disk));
     });
     drop(disk);
-    group.sample_size(10);
+    group.sample_size(10).sampling_mode(SamplingMode::Flat);
     group.bench_function("take", |bencher| {
-        bencher.iter_custom(|count| (0..count).map(|_| time_disk_acquisition(name, dir)).sum());
+        bencher.iter_custom(|count| (0..count).map(|_| time_take(site)).sum());
+    });
+    group.bench_function("round", |bencher| {
+        let arbiter = site.start(1, site.open(1), None, true);
+        wait_for(&arbiter, |event| matches!(event, Event::Owner { .. }));
+        bencher.iter_custom(|count| (0..count).map(|_| time_round(&arbiter)).sum());
+        release(arbiter);
     });
 }
 
-fn bench_disk_acquisition(criterion: &mut Criterion) {
-    let path = std::env::temp_dir().join(format!("qctl-takes-{}", std::process::id()));
-    std::fs::create_dir_all(&path).unwrap();
-    let dir = TempDir(path);
-    let emulated = format!("emu:{}?nexus=a", dir.0.join("emulated").display());
-    let target = Target::start(&dir.0);
-    let real = std::env::var(REAL_DISK_ENV_VAR).ok();
-    let transports = [
-        ("emulated", Some(emulated)),
-        ("iscsi", Some(target.url.clone())),
-        ("real", real),
-    ];
-    for (transport, name) in transports {
-        let Some(name) = name else { continue };
-        let mut group = criterion.benchmark_group(format!("arbitration/{transport}"));
-        bench(&mut group, &name, &dir.0);
-        group.finish();
+fn bench_hand_overs(group: &mut BenchmarkGroup<'_, WallTime>, site: Site<'_>) {
+    for (name, is_announced) in [("hand-over/announced", true), ("hand-over/told", false)] {
+        group.bench_function(name, |bencher| {
+            let mut owner = Owner::first(site);
+            bencher.iter_custom(|count| (0..count).map(|_| owner.hand_over(is_announced)).sum());
+            owner.release();
+        });
     }
 }
 
-criterion_group!(benches, bench_disk_acquisition);
-criterion_main!(benches);
+fn main() {
+    let path = std::env::temp_dir().join(format!("qctl-takes-{}", std::process::id()));
+    std::fs::create_dir_all(&path).unwrap();
+    let dir = TempDir(path);
+    let target = Target::start(&dir.0);
+    let site = Site {
+        disk: &target.url,
+        dir: &dir.0,
+        delay: Duration::ZERO,
+    };
+    if std::env::args().any(|argument| argument == "--sanlock") {
+        return sanlock::compare(site);
+    }
+    let file = dir.0.join("emulated");
+    let emulated = format!("emu:{}?nexus=n{{node}}&size={DISK_BYTES}", file.display());
+    let mut criterion = Criterion::default().configure_from_args();
+    for (transport, disk) in [("emulated", &emulated), ("iscsi", &target.url)] {
+        let mut group = criterion.benchmark_group(format!("arbitration/{transport}"));
+        bench_one_node(&mut group, Site { disk, ..site });
+        bench_hand_overs(&mut group, Site { disk, ..site });
+    }
+    if let Ok(disk) = &std::env::var(REAL_DISK_ENV_VAR) {
+        let mut group = criterion.benchmark_group("arbitration/real");
+        bench_one_node(&mut group, Site { disk, ..site });
+    }
+    criterion.final_summary();
+}
