@@ -134,8 +134,7 @@ fn commits_continue_exactly_once_after_a_cut_path() {
     let interrupted = leader.commit("+", move |_| cutter.cut(1, 0));
     assert_eq!(ok(add(&leader)), 2);
     ok(interrupted);
-    let claimed_again = qlog::peek(&raw(&disk));
-    assert!(claimed_again.unwrap().epoch.0 > leader.fencing_number());
+    assert_eq!(ok(add(&leader)), 3, "the replayed state agrees");
 }
 
 #[test]

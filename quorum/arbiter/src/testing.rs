@@ -227,15 +227,20 @@ impl Device for Cable {
     ) -> Result<Completion, DeviceError> {
         let node = self.node;
         self.send(|device, faults| {
-            let is_write = matches!(Command::parse(cdb.as_bytes()), Ok(Command::Write { .. }));
-            if is_write && faults.write_protected.contains(&node) {
-                return Ok(Completion {
-                    status: Status::CHECK_CONDITION,
-                    sense: Some(Sense::new(0x07, 0x27, 0x00)), // DATA PROTECT, WRITE PROTECTED
-                    transferred: 0,
-                });
-            }
-            device.execute(cdb, data, bound)
+            let (status, sense) = match Command::parse(cdb.as_bytes()) {
+                Ok(Command::Write { .. }) if faults.write_protected.contains(&node) => {
+                    let write_protected = Sense::new(0x07, 0x27, 0x00);
+                    (Status::CHECK_CONDITION, Some(write_protected))
+                }
+                // Nothing here outlives the host, whose busy file system would only cause timeouts.
+                Ok(Command::SynchronizeCache { .. }) => (Status::GOOD, None),
+                Ok(_) | Err(_) => return device.execute(cdb, data, bound),
+            };
+            Ok(Completion {
+                status,
+                sense,
+                transferred: 0,
+            })
         })
     }
 

@@ -47,9 +47,6 @@ impl Candidate {
             options,
         };
         candidate.check_contents(&lun_of(&mut disk, setup::OPEN_TIMEOUT)?)?;
-        for remark in disk.remarks {
-            candidate.events.emit(Level::Info, remark);
-        }
         Ok(candidate)
     }
 
@@ -79,6 +76,9 @@ impl Candidate {
     pub(super) fn start_arbiter(&self) -> Result<(Arbiter, Lun, Contents), Error> {
         let mut disk = self.reopen(Purpose::Arbitrate)?;
         setup::refuse_if_used(&disk, None).map_err(Error::from_setup)?;
+        for remark in &disk.remarks {
+            self.events.emit(Level::Info, remark);
+        }
         for remark in setup::sync_block_devices(&disk).map_err(Error::from_setup)? {
             self.events.emit(Level::Warning, remark);
         }
@@ -140,7 +140,8 @@ fn open(options: &Builder, purpose: Purpose) -> Result<Disk, Error> {
     let opened = (options.open_disk)(&options.disk, &options.access.options(purpose));
     opened.map_err(|error| {
         if matches!(error, scsi::disk::OpenError::BadName { .. }) {
-            return Error::new(ErrorKind::InvalidInput, error);
+            let advice = "see `Election::builder`, `Builder::access` and `Builder::with_env`";
+            return Error::new(ErrorKind::InvalidInput, error).advise(advice);
         }
         Error::unavailable(error)
     })
