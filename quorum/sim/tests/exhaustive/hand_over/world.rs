@@ -204,7 +204,7 @@ impl World {
             }
             Action::LoseResponse(node, request) => {
                 if let Some((nexus, verb)) = self.time_out(node, request) {
-                    self.perform(nexus, &verb);
+                    let _unseen = self.perform(nexus, &verb);
                 }
             }
             Action::Delay(node, request) => {
@@ -213,7 +213,7 @@ impl World {
             }
             Action::ArriveLate(index) => {
                 let (nexus, verb) = self.late.remove(index);
-                self.perform(nexus, &verb);
+                let _unseen = self.perform(nexus, &verb);
             }
             Action::Hint(node) => {
                 self.nodes[node].looks -= 1;
@@ -321,8 +321,8 @@ impl World {
             options: RegisterOptions::default(),
         };
         let (nexus, key) = (nexus(STRANGER, 0), Key::new(2));
-        self.perform(nexus.clone(), &Verb::ReadState);
-        self.perform(nexus.clone(), &register(None, key));
+        let _unseen = self.perform(nexus.clone(), &Verb::ReadState);
+        let _unseen = self.perform(nexus.clone(), &register(None, key));
         self.late.push((nexus, register(key, None)));
     }
 
