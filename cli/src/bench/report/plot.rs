@@ -96,7 +96,7 @@ pub(super) fn draw_waterfall(bars: &[Bar]) -> Result<String, String> {
             .configure_mesh()
             .disable_y_mesh()
             .disable_y_axis()
-            .max_light_lines(0)
+            .x_max_light_lines(0)
             .bold_line_style(BLACK.mix(0.1))
             .label_style(FONT)
             .x_label_formatter(&tick_label)
