@@ -41,7 +41,7 @@ impl Machine {
     pub(crate) fn with_login(self, initiator: String, chap_file: Option<PathBuf>) -> Self {
         Self {
             initiator,
-            chap_file,
+            chap_file: chap_file.map(|file| std::path::absolute(&file).unwrap_or(file)),
             ..self
         }
     }

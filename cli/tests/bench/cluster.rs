@@ -77,8 +77,9 @@ fn assert_cleans_up_after(signal: Signal, code: Option<i32>) {
             "cluster",
             "--runs=1000",
             "--yes",
-            &disk_in(&folder),
+            "emu:disk",
         ])
+        .current_dir(&folder.0)
         .env("TMPDIR", &folder.0)
         .stdout(Stdio::piped());
     let mut bench = RunningProcess::spawn(command);

@@ -37,6 +37,17 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The space at each end of the disk that partitioning may write, in addition to the log.
 const MARGIN_BYTES: u64 = 4 << 20;
 
+/// Returns a name that also means this disk for a node's service, whose working directory is `/`.
+pub(super) fn absolute_name(name: &str) -> String {
+    let (scheme, path) = name
+        .strip_prefix("emu:")
+        .map_or(("", name), |path| ("emu:", path));
+    match std::env::current_dir() {
+        Ok(dir) if !name.contains("://") => format!("{scheme}{}", dir.join(path).display()),
+        Ok(_) | Err(_) => name.to_owned(),
+    }
+}
+
 fn open(name: &str, context: &Context) -> Result<Session, Failure> {
     Session::open(&Session::disk_arg(name.to_owned(), TIMEOUT), context)
 }
@@ -190,7 +201,9 @@ fn find_data(
 /// Removes the keys and the data of the cluster of `seat`, whose nodes must be dead.
 pub(super) fn erase(name: &str, seat: &Seat, context: &mut Context) -> Result<(), Failure> {
     context.output.progress("releasing the disk");
-    try_erase(name, seat, context).map_err(|why| {
+    // Each step opens the disk anew, because the reset in the first invalidates its `Lun`.
+    let erased = release(name, seat, context).and_then(|()| write_zeros(name, context));
+    erased.map_err(|why| {
         Failure::new(
             Exit::Unknown,
             format!("the temporary cluster was not erased from {name}: {why}"),
@@ -203,7 +216,7 @@ pub(super) fn erase(name: &str, seat: &Seat, context: &mut Context) -> Result<()
     })
 }
 
-fn try_erase(name: &str, seat: &Seat, context: &mut Context) -> Result<(), Box<dyn Error>> {
+fn release(name: &str, seat: &Seat, context: &Context) -> Result<(), Box<dyn Error>> {
     let mut session = open(name, context).map_err(|failure| failure.message)?;
     session.start_with_working_path();
     let lun = Lun::on_disk(&mut session.disk, TIMEOUT)?;
@@ -220,6 +233,12 @@ fn try_erase(name: &str, seat: &Seat, context: &mut Context) -> Result<(), Box<d
         &mut session,
         ClusterTag::with_id(&seat.name, id, &profile.times(MODE)),
     )?;
+    Ok(())
+}
+
+fn write_zeros(name: &str, context: &mut Context) -> Result<(), Box<dyn Error>> {
+    let mut session = open(name, context).map_err(|failure| failure.message)?;
+    let lun = Lun::on_disk(&mut session.disk, TIMEOUT)?;
     let storage = lun.unfenced();
     for (done, at) in writable_chunks(storage.region_bytes()).enumerate() {
         context

@@ -142,7 +142,11 @@ impl Args {
                 context.global.chap_file = None;
                 vec![target.url().to_owned()]
             }
-            None => self.disks.clone(),
+            None => self
+                .disks
+                .iter()
+                .map(|name| given_disk::absolute_name(name))
+                .collect(),
         };
         let disk = TestDisk::open(&names, NODES.len(), context)?;
         context.global.initiator = Some(disk.initiator_of(0));
