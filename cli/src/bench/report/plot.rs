@@ -155,7 +155,7 @@ pub(super) fn draw_distribution(series: &Series) -> Result<Option<String>, Strin
                     .max_light_lines(0)
                     .bold_line_style(BLACK.mix(0.1))
                     .label_style(FONT)
-                    .x_labels(6)
+                    .x_labels(5)
                     .y_labels(3)
                     .x_label_formatter(&tick_label)
                     .y_label_formatter(&|share| format!("{share:.0} %"))

@@ -62,22 +62,16 @@ pub(super) struct Headline<'a> {
 
 impl<'a> Headline<'a> {
     pub(super) fn of(outcome: &'a Outcome) -> Self {
-        let (subject, metrics): (_, &[&str]) = match outcome.bench.as_str() {
-            "cluster" => ("downtime", &["downtime"]),
-            "disk" => (
-                "round trip",
-                &[
-                    "TEST UNIT READY",
-                    "READ of one block",
-                    "the state, as a defence round reads it",
-                ],
-            ),
-            _ => ("time to the next owner", &["next owner"]),
+        let (subject, metric) = match outcome.bench.as_str() {
+            "cluster" => ("downtime", Some("downtime")),
+            "disk" => ("round trip", None),
+            _ => ("time to the next owner", Some("next owner")),
         };
         let figures: Vec<_> = outcome
             .series
             .iter()
-            .filter(|series| metrics.contains(&scenario_and_metric(series).1))
+            .filter(|series| series.is_measurement())
+            .filter(|series| metric.is_none_or(|metric| metric == scenario_and_metric(series).1))
             .filter_map(|series| Some((series, series.summary()?)))
             .collect();
         let longest = figures
