@@ -135,7 +135,13 @@ impl Machine {
                 .to_string_lossy()
                 .starts_with(prefix.trim_start_matches('-'))
             {
-                let _best_effort = cgroup.remove();
+                // A killed process loses its environment before it leaves its cgroup.
+                for _ in 0..100 {
+                    if cgroup.remove().is_ok() {
+                        break;
+                    }
+                    std::thread::sleep(std::time::Duration::from_millis(10));
+                }
             }
         }
     }
