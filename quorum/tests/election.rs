@@ -126,6 +126,42 @@ fn state_survives_checkpoints_and_hand_overs() {
     assert_eq!(other_times.unwrap_err().kind(), ErrorKind::InvalidInput);
 }
 
+/// All records since the last empty one.
+#[derive(Default)]
+struct Joined(Vec<u8>);
+
+impl State for Joined {
+    fn apply(&mut self, record: &[u8]) -> Result<(), StateError> {
+        if record.is_empty() {
+            self.0.clear();
+        }
+        self.0.extend(record);
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.0.clone()
+    }
+
+    fn restore(bytes: &[u8]) -> Result<Self, StateError> {
+        Ok(Self(bytes.into()))
+    }
+}
+
+#[test]
+fn state_that_has_outgrown_its_log_can_be_shrunk() {
+    let disk = Disk::new().unwrap();
+    let lead = |number| ok(disk.election(number).open::<Joined>().unwrap().campaign());
+    let leader = lead(1);
+    let grow = |_| block_on(leader.commit(vec![1; 50_000], |_| ())).err();
+    assert_eq!((0..100).find_map(grow).unwrap().kind(), ErrorKind::Rejected);
+    assert_eq!(failure(leader.commit("a", |_| ())), ErrorKind::Rejected);
+    ok(leader.commit("", |_| ()));
+    ok(leader.commit("b", |_| ()));
+    ok(leader.resign());
+    assert_eq!(ok(lead(2).read(Joined::snapshot)), b"b");
+}
+
 #[test]
 fn commits_continue_exactly_once_after_a_cut_path() {
     let disk = Arc::new(Disk::with_paths(2).unwrap());

@@ -29,6 +29,23 @@ pub fn make_room<S: State>(
     Ok(())
 }
 
+/// Applies `record` and stores the resulting state instead of it. This needs no room for records, so
+/// it can shrink a state for which [`make_room`] reports [`StoreError::StateTooLarge`].
+///
+/// # Errors
+/// `state` is unchanged after any error. After [`StoreError::Write`] the log may have the new state.
+pub fn apply_by_checkpoint<S: State>(
+    log: &Log<impl Storage>,
+    state: &mut S,
+    record: &[u8],
+) -> Result<(), StoreError> {
+    let mut changed = S::restore(&state.snapshot()).map_err(StoreError::BadSnapshot)?;
+    changed.apply(record).map_err(StoreError::Rejected)?;
+    write_both(log, &checked_snapshot(log, &changed)?)?;
+    *state = changed;
+    Ok(())
+}
+
 pub(super) fn checked_snapshot<S: State>(
     log: &Log<impl Storage>,
     state: &S,
@@ -45,7 +62,14 @@ pub(super) fn checked_snapshot<S: State>(
     Ok(snapshot)
 }
 
-pub(super) fn write(log: &Log<impl Storage>, snapshot: &[u8]) -> Result<(), StoreError> {
+/// Stores a change that no record describes. If the newest checkpoint is damaged, recovery uses the
+/// previous one and the records after it, so both checkpoints must contain the change.
+pub(super) fn write_both(log: &Log<impl Storage>, snapshot: &[u8]) -> Result<(), StoreError> {
+    write(log, snapshot)?;
+    write(log, snapshot)
+}
+
+fn write(log: &Log<impl Storage>, snapshot: &[u8]) -> Result<(), StoreError> {
     let upto = Lsn(log.position().durable.0 - 1);
     (log.checkpoint_large(upto, snapshot)).map_err(StoreError::Write)?;
     #[cfg(feature = "tracing")]

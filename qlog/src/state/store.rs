@@ -73,10 +73,7 @@ impl<S: State> Store<S> {
     pub fn replace(&mut self, state: S) -> Result<(), StoreError> {
         let snapshot = checkpoint::checked_snapshot(&self.log, &state)?;
         self.state.take().ok_or(StoreError::Stopped)?;
-        // If the newest checkpoint is damaged, recovery uses the previous one and the records after
-        // it. No record describes this change, so both checkpoints must contain it.
-        checkpoint::write(&self.log, &snapshot)?;
-        checkpoint::write(&self.log, &snapshot)?;
+        checkpoint::write_both(&self.log, &snapshot)?;
         self.state = Some(state);
         Ok(())
     }

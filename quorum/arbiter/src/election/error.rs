@@ -35,7 +35,8 @@ pub enum ErrorKind {
     BadLog,
     /// This node does not lead. The record, if any, was not written.
     NotLeader,
-    /// The term ended during a commit. The next leader's state shows whether it took effect.
+    /// A commit was interrupted, usually by the end of the term. The next successful read, on any
+    /// node, shows whether it took effect.
     OutcomeUnknown,
     /// The state rejected the record, or the log has no room for it. It was not written.
     Rejected,

@@ -20,7 +20,7 @@ use super::{Error, ErrorKind, State};
 use crate::arbiter::Ownership;
 use crate::log::{self, ParkError};
 use crate::lun::{Lun, LunStorage};
-use qlog::internal::{StateReplay, make_room};
+use qlog::internal::{StateReplay, apply_by_checkpoint, make_room};
 use qlog::{Cluster, Log, Lsn, StoreError};
 use quorum_core::tenancy::Input;
 use std::sync::Arc;
@@ -209,6 +209,9 @@ impl<S: State> Writer<S> {
         if let Err(StoreError::Write(error)) = room {
             return Err(Error::unavailable(error));
         }
+        if matches!(room, Err(StoreError::StateTooLarge { .. })) {
+            return self.serve_oversized(open);
+        }
         let room = room.map_err(rejected);
         for request in (0..count).map_while(|_| self.queue.pop_request()) {
             let applied = request.record.map_or(Ok(()), |record| {
@@ -228,6 +231,27 @@ impl<S: State> Writer<S> {
         if let Some(ticket) = last {
             open.log.commit(ticket).map_err(Error::unavailable)?;
         }
+        self.acknowledge(open)
+    }
+
+    /// Serves one request while the state is too large for a checkpoint. Only a record that makes it
+    /// fit is accepted.
+    fn serve_oversized(&mut self, open: &mut OpenLog<S>) -> Result<(), Error> {
+        let Some(request) = self.queue.pop_request() else {
+            return Ok(());
+        };
+        let applied = request.record.as_ref().map_or(Ok(()), |record| {
+            apply_by_checkpoint(&open.log, &mut open.state, record)
+        });
+        if let Err(StoreError::Write(error)) = applied {
+            // The record has no LSN by which the next claim could tell whether it took effect.
+            let unknown = Error::new(ErrorKind::OutcomeUnknown, error.to_string());
+            request.fail(unknown.advise("read the state before repeating the commit"));
+            return Err(Error::unavailable(error));
+        }
+        let applied = applied.map_err(|error| Error::new(ErrorKind::Rejected, error));
+        self.replies
+            .push((request.evaluate)(applied.map(|()| &open.state)));
         self.acknowledge(open)
     }
 
