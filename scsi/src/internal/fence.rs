@@ -16,7 +16,7 @@
 //! * a caller that finds its own key missing sends nothing more.
 
 use super::sending::{Route, is_rejected_request};
-use crate::disk::Path;
+use crate::disk::{Identity, Path};
 use crate::reservation::{
     Answer, Key, PersistentState, ReservationType, ResetScope, Support, Verb,
 };
@@ -148,6 +148,13 @@ impl Fencing {
 /// The response on the last path.
 pub fn reset_unit(paths: &mut [Path], timeout: Duration) -> Result<(), Answer> {
     reset(&mut Route::new(paths, timeout))
+}
+
+/// Recognises Linux's target by its vendor or its IEEE company ID. Appliances change the former.
+#[must_use]
+pub fn is_lio(identity: &Identity) -> bool {
+    let has_company_id = |wwid: &String| wwid.starts_with("naa.6001405");
+    identity.vendor.as_deref() == Some("LIO-ORG") || identity.wwid.iter().any(has_company_id)
 }
 
 fn reset(route: &mut Route<'_>) -> Result<(), Answer> {

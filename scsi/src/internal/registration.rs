@@ -3,7 +3,7 @@
 //! Invariant: every REGISTER carries the disk's current APTPL bit unless asked to set it, because
 //! the last one decides for all hosts (SPC-4 5.13.5).
 
-use super::fence::{FenceError, Fencing};
+use super::fence::{FenceError, Fenced, Fencing, reset_unit};
 use super::own::{self, Attribution};
 use super::sending::{Route, is_path_failure, is_rejected_request, read_capabilities, send};
 use crate::DiskError;
@@ -166,7 +166,9 @@ impl Host<'_> {
         }
     }
 
-    pub(crate) fn fence(&mut self, victim: Key) -> Result<(), DiskError> {
+    /// Until a correction of late 2022, LIO's PREEMPT AND ABORT ended only the commands of the
+    /// holder. A disk does not report its kernel, so on LIO a reset follows for any other victim.
+    pub(crate) fn fence(&mut self, victim: Key, is_lio: bool) -> Result<(), DiskError> {
         let key = self.key;
         if victim == key {
             return Err(DiskError::OwnKey);
@@ -178,8 +180,15 @@ impl Host<'_> {
         // This reveals a declared lack of PREEMPT AND ABORT. Fencing also works without it.
         let _optional = self.capabilities();
         let fencing = Fencing { key, victim, kind };
-        match fencing.run(self.paths, self.timeout) {
-            Ok(_) => Ok(()),
+        let needs_reset = is_lio && held.and_then(|held| held.key) != Some(victim);
+        let fenced = fencing.run(self.paths, self.timeout).and_then(|how| {
+            if needs_reset && how != Fenced::Reset {
+                reset_unit(self.paths, self.timeout).map_err(FenceError::NotAborted)?;
+            }
+            Ok(())
+        });
+        match fenced {
+            Ok(()) => Ok(()),
             Err(FenceError::CallerFenced) => Err(DiskError::NotRegistered(key)),
             Err(error) => Err(DiskError::NotFenced(error.into())),
         }

@@ -11,6 +11,7 @@ pub use error::DiskError;
 
 use crate::Access;
 use crate::disk::{self, Disk, Identity, Purpose};
+use crate::internal::fence::is_lio;
 use crate::internal::registration::{ExistingKey, Host, read_and_prefer};
 #[cfg(feature = "initiator")]
 use crate::internal::session_lock::{self, SessionLock};
@@ -148,13 +149,15 @@ impl Registrant {
     ///
     /// The reservation keeps its type, and passes to this host if the victim held it. A free disk
     /// is first reserved as Write Exclusive, Registrants Only. A disk without PREEMPT AND ABORT
-    /// gets PREEMPT and LUN resets, which end the queued commands of all hosts.
+    /// gets PREEMPT and LUN resets, which end the queued commands of all hosts. Linux's target also
+    /// gets a reset unless the victim is the holder, because older kernels abort nothing then.
     ///
     /// # Errors
     /// After any error the victim may still write. [`DiskError::NotRegistered`] means that this
     /// host was fenced first.
     pub fn fence(&mut self, victim: Key) -> Result<(), DiskError> {
-        self.host().fence(victim)?;
+        let is_lio = is_lio(&self.disk.identity);
+        self.host().fence(victim, is_lio)?;
         #[cfg(feature = "tracing")]
         tracing::info!(disk = self.disk.name, key = %self.key, %victim, "fenced");
         Ok(())
@@ -195,6 +198,41 @@ impl Registrant {
             paths: &mut self.disk.paths,
             key: self.key,
             timeout: self.timeout,
+        }
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "emulated")]
+mod tests {
+    use super::*;
+    use crate::reservation::{Answer, Verb};
+
+    #[test]
+    fn lio_is_reset_unless_the_victim_is_the_holder() {
+        let file = std::env::temp_dir().join(format!("scsi-lio-fence-{}", std::process::id()));
+        for (vendor, victim_holds, is_reset) in [
+            ("LIO-ORG", false, true),
+            ("LIO-ORG", true, false),
+            ("OTHER", false, false),
+        ] {
+            let [mut host, mut victim, mut bystander] = [1, 2, 3].map(|number| {
+                let name = format!("emu:{}?nexus=n{number}&size=1M", file.display());
+                let disk = SharedDisk::open(&name, &Access::new()).unwrap();
+                disk.register(Key::new(number).unwrap()).unwrap()
+            });
+            if victim_holds {
+                let kind = ReservationType::WriteExclusiveRegistrantsOnly;
+                victim.reserve(kind).unwrap();
+            }
+            host.disk.identity.vendor = Some(vendor.to_owned());
+            host.fence(victim.key).unwrap();
+            let path = &mut bystander.disk.paths[0].reservations;
+            let read = path.perform(&Verb::ReadState, bystander.timeout);
+            let is_told =
+                matches!(read.answer, Answer::Attention(_)) || !read.attentions.is_empty();
+            assert_eq!(is_told, is_reset, "{vendor}: {read:?}");
+            std::fs::remove_file(&file).unwrap();
         }
     }
 }

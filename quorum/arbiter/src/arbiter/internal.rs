@@ -8,8 +8,9 @@ use crate::lun::Lun;
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::internal::PathTraits;
 use quorum_core::tenancy::DiskAccessRight;
+use scsi::disk::Disk;
 use scsi::disk::internal::NewPaths;
-use scsi::disk::{Disk, Identity};
+use scsi::internal::fence::is_lio;
 use std::io;
 use std::sync::Arc;
 
@@ -71,10 +72,4 @@ pub fn start_on_disk(
 pub fn access_right(arbiter: &Arbiter) -> DiskAccessRight {
     let ownership = arbiter.ownership();
     ownership.map_or(DiskAccessRight::NoTerm, |it| it.access_right())
-}
-
-/// Recognises Linux's target by its vendor or its IEEE company ID. Appliances change the former.
-fn is_lio(identity: &Identity) -> bool {
-    let has_company_id = |wwid: &String| wwid.starts_with("naa.6001405");
-    identity.vendor.as_deref() == Some("LIO-ORG") || identity.wwid.iter().any(has_company_id)
 }
