@@ -37,4 +37,4 @@ pub mod tcp;
 pub mod wire;
 
 pub use access::Access;
-pub use shared_disk::{DiskError, Registrant, SharedDisk};
+pub use shared_disk::{DiskError, FenceOutcome, Registrant, SharedDisk};

@@ -6,12 +6,12 @@
 use super::fence::{FenceError, Fenced, Fencing, reset_unit};
 use super::own::{self, Attribution};
 use super::sending::{Route, is_path_failure, is_rejected_request, read_capabilities, send};
-use crate::DiskError;
 use crate::disk::Path;
 use crate::reservation::{
     Answer, Capabilities, Key, PersistentState, RegisterOptions, Registration, ReservationType,
     Support, Verb,
 };
+use crate::{DiskError, FenceOutcome};
 use std::time::Duration;
 
 /// A host's paths to one disk, and its key.
@@ -168,12 +168,13 @@ impl Host<'_> {
 
     /// Until a correction of late 2022, LIO's PREEMPT AND ABORT ended only the commands of the
     /// holder. A disk does not report its kernel, so on LIO a reset follows for any other victim.
-    pub(crate) fn fence(&mut self, victim: Key, is_lio: bool) -> Result<(), DiskError> {
+    pub(crate) fn fence(&mut self, victim: Key, is_lio: bool) -> Result<FenceOutcome, DiskError> {
         let key = self.key;
         if victim == key {
             return Err(DiskError::OwnKey);
         }
-        let held = self.registered_state()?.reservation;
+        let before = self.registered_state()?;
+        let held = before.reservation;
         let kind = held.map_or(ReservationType::WriteExclusiveRegistrantsOnly, |held| {
             held.kind
         });
@@ -188,7 +189,8 @@ impl Host<'_> {
             Ok(())
         });
         match fenced {
-            Ok(()) => Ok(()),
+            Ok(()) if before.has_key(victim) => Ok(FenceOutcome::Removed),
+            Ok(()) => Ok(FenceOutcome::Absent),
             Err(FenceError::CallerFenced) => Err(DiskError::NotRegistered(key)),
             Err(error) => Err(DiskError::NotFenced(error.into())),
         }

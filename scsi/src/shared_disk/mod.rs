@@ -107,6 +107,18 @@ impl SharedDisk {
     }
 }
 
+/// What [`Registrant::fence`] found.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[must_use = "an absent key may be a wrong one, and then the victim still writes"]
+#[non_exhaustive]
+pub enum FenceOutcome {
+    /// The key was registered, and is now fenced.
+    Removed,
+    /// The key was not registered. Either its host was fenced earlier or never joined, or that host
+    /// has another key and **can still write**.
+    Absent,
+}
+
 /// This host's registration on a [`SharedDisk`]. Dropping it does not unregister.
 ///
 /// For `iscsi://` disks, a host makes all changes under one session identifier, which `qctl disk
@@ -143,9 +155,8 @@ impl Registrant {
         Ok(())
     }
 
-    /// Removes `victim`'s registrations and ends its queued commands. After `Ok`, the victim cannot
-    /// write until it registers again or the reservation ends. A key that is not registered counts
-    /// as fenced, so make sure that it is the victim's.
+    /// Removes `victim`'s registrations and ends its queued commands. After `Ok`, no host can write
+    /// with that key until it registers again or the reservation ends.
     ///
     /// The reservation keeps its type, and passes to this host if the victim held it. A free disk
     /// is first reserved as Write Exclusive, Registrants Only. A disk without PREEMPT AND ABORT
@@ -155,12 +166,12 @@ impl Registrant {
     /// # Errors
     /// After any error the victim may still write. [`DiskError::NotRegistered`] means that this
     /// host was fenced first.
-    pub fn fence(&mut self, victim: Key) -> Result<(), DiskError> {
+    pub fn fence(&mut self, victim: Key) -> Result<FenceOutcome, DiskError> {
         let is_lio = is_lio(&self.disk.identity);
-        self.host().fence(victim, is_lio)?;
+        let outcome = self.host().fence(victim, is_lio)?;
         #[cfg(feature = "tracing")]
-        tracing::info!(disk = self.disk.name, key = %self.key, %victim, "fenced");
-        Ok(())
+        tracing::info!(disk = self.disk.name, key = %self.key, %victim, ?outcome, "fenced");
+        Ok(outcome)
     }
 
     /// Removes the key from all paths, and keeps APTPL. If this host is the only holder, the
@@ -226,7 +237,7 @@ mod tests {
                 victim.reserve(kind).unwrap();
             }
             host.disk.identity.vendor = Some(vendor.to_owned());
-            host.fence(victim.key).unwrap();
+            assert_eq!(host.fence(victim.key).unwrap(), FenceOutcome::Removed);
             let path = &mut bystander.disk.paths[0].reservations;
             let read = path.perform(&Verb::ReadState, bystander.timeout);
             let is_told =

@@ -5,7 +5,7 @@ use scsi::disk::Purpose;
 use scsi::internal::read_capabilities;
 use scsi::internal::session_lock::{LockError, SessionLock};
 use scsi::reservation::{Key, ReservationType, Support};
-use scsi::{Access, DiskError, SharedDisk};
+use scsi::{Access, DiskError, FenceOutcome, SharedDisk};
 use std::path::PathBuf;
 use std::time::Duration;
 use test_support::cable::Cable;
@@ -91,7 +91,7 @@ fn a_failed_path_is_reported_and_registered_later() {
     let mut a = disk.register(A).unwrap();
     assert_eq!(a.skipped_paths().len(), 1);
     hosts.open("b").register(B).unwrap();
-    a.fence(B).unwrap();
+    assert_eq!(a.fence(B).unwrap(), FenceOutcome::Removed);
     assert_eq!(keys(&mut disk), [A]);
     drop(a);
     assert!(disk.register(A).unwrap().skipped_paths().is_empty());
@@ -129,7 +129,8 @@ fn fencing_keeps_the_type_on_every_kind_of_disk() {
             let mut a = disk.register(A).unwrap();
             assert_eq!(a.reserve(kind).is_ok(), kind.admits_registrants());
             assert!(matches!(a.fence(A), Err(DiskError::OwnKey)));
-            a.fence(B).unwrap();
+            assert_eq!(a.fence(B).unwrap(), FenceOutcome::Removed);
+            assert_eq!(a.fence(B).unwrap(), FenceOutcome::Absent);
             let state = disk.state().unwrap();
             assert!(state.is_held_by(A) && !state.has_key(B));
             assert_eq!(state.reservation.unwrap().kind, kind, "{behaviour}");
