@@ -86,15 +86,6 @@ fn is_safe_with_a_fault() {
 
 #[test]
 #[ignore = "long"]
-fn is_safe_on_two_paths() {
-    assert_safe_on_all_targets(Scope {
-        paths: 2,
-        ..SMALLEST
-    });
-}
-
-#[test]
-#[ignore = "long"]
 fn is_safe_between_rivals_of_two_versions() {
     assert_safe_on_all_targets(Scope {
         successors: &[Current, Released],
