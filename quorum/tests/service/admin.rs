@@ -115,6 +115,23 @@ fn a_typed_request_is_read_as_it_was_sent() {
 }
 
 #[test]
+fn the_client_works_in_an_async_task() {
+    let service = Service::new(|ask| match ask.path.as_str() {
+        "/events" => ask
+            .reply
+            .stream(|mut lines| while lines.write(&json!(2)).is_ok() {}),
+        _ => ask.reply.answer(json!(1)),
+    });
+    let client = service.client.clone();
+    let task = quorum_net::runtime::thread("application", move || async move {
+        assert_eq!(client.get::<u8>("/status", &[], TIMEOUT).unwrap(), 1);
+        let mut lines = client.stream("/events", &[]).unwrap();
+        assert_eq!(lines.next().unwrap().unwrap(), 2);
+    });
+    task.unwrap().join().unwrap();
+}
+
+#[test]
 fn problem_reaches_the_client_unchanged() {
     let problem = Problem::new(105, "there is no group \"web\"", "see qctl group list");
     let for_handler = problem.clone();

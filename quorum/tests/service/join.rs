@@ -55,6 +55,17 @@ impl Member {
     }
 }
 
+#[test]
+fn a_node_joins_from_an_async_task() {
+    let member = Member::new();
+    let token = member.invite(QUARTER_HOUR);
+    let task = quorum_net::runtime::thread("application", move || async move {
+        let reply = join(&new_identity(), &token, b"please", TIMEOUT);
+        assert_eq!(reply.unwrap(), b"welcome");
+    });
+    task.unwrap().join().unwrap();
+}
+
 /// As many nodes as a cluster allows join concurrently, as they would from a playbook. One
 /// additional joiner has to wait for its turn.
 #[test]

@@ -1,6 +1,7 @@
 //! The client with which `qctl` sends requests to the local service.
 
 use super::address::uri;
+use super::blocking::BlockingRuntime;
 use super::typed::EncodedRequest;
 use super::{
     Failed, LATEST, POSITION_HEADER, Problem, REPLY_BYTES_MAX, STALE_HEADER, WITHIN_HEADER,
@@ -19,7 +20,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::net::UnixStream;
-use tokio::runtime::Runtime;
 
 /// Extra time beyond a request's timeout, so that the service can report the timeout itself.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(2);
@@ -225,7 +225,7 @@ impl AdminClient {
     pub fn stream(&self, path: &str, query: &[(&str, &str)]) -> Result<Lines, AdminError> {
         let header_timeout = Duration::from_secs(30);
         let request = build_request("GET", &uri(path, query), header_timeout, Vec::new())?;
-        let runtime = runtime()?;
+        let runtime = BlockingRuntime::new()?;
         let body = runtime.block_on(async {
             let response = self.send(request);
             let response = tokio::time::timeout(header_timeout + TIMEOUT_MARGIN, response).await;
@@ -247,23 +247,23 @@ impl AdminClient {
         request: Request<Full<Bytes>>,
         within: Duration,
     ) -> Result<Reading<T>, AdminError> {
-        runtime()?.block_on(async {
+        let (status, headers, bytes) = BlockingRuntime::new()?.block_on(async {
             let answered = tokio::time::timeout(within.saturating_add(TIMEOUT_MARGIN), async {
                 let response = self.send(request).await?;
                 let (status, headers) = (response.status(), response.headers().clone());
                 Ok((status, headers, read_body(response).await?))
             });
-            let (status, headers, bytes) = answered.await.map_err(|_elapsed| timeout_error())??;
-            if status != StatusCode::OK {
-                return Err(parse_error_reply(&bytes));
-            }
-            let value = serde_json::from_slice(&bytes);
-            let header = |name: &str| headers.get(name)?.to_str().ok();
-            Ok(Reading {
-                value: value.map_err(|error| AdminError::Broken(error.to_string()))?,
-                position: header(POSITION_HEADER).and_then(|text| text.parse().ok()),
-                is_stale: header(STALE_HEADER) == Some("true"),
-            })
+            answered.await.map_err(|_elapsed| timeout_error())?
+        })?;
+        if status != StatusCode::OK {
+            return Err(parse_error_reply(&bytes));
+        }
+        let value = serde_json::from_slice(&bytes);
+        let header = |name: &str| headers.get(name)?.to_str().ok();
+        Ok(Reading {
+            value: value.map_err(|error| AdminError::Broken(error.to_string()))?,
+            position: header(POSITION_HEADER).and_then(|text| text.parse().ok()),
+            is_stale: header(STALE_HEADER) == Some("true"),
         })
     }
 
@@ -294,7 +294,7 @@ impl AdminClient {
 /// An iterator over the documents of a stream.
 #[derive(Debug)]
 pub struct Lines {
-    runtime: Runtime,
+    runtime: BlockingRuntime,
     body: Option<Incoming>,
     read: Vec<u8>,
 }
@@ -311,30 +311,24 @@ impl Iterator for Lines {
                 return Some(document.map_err(|error| AdminError::Broken(error.to_string())));
             }
             let body = self.body.as_mut()?;
-            let why = match self.runtime.block_on(body.frame()) {
-                Some(Ok(frame)) if self.read.len() <= REPLY_BYTES_MAX => {
+            let broken = |error: hyper::Error| AdminError::Broken(error.to_string());
+            let frame = async { body.frame().await.transpose().map_err(broken) };
+            let why = match self.runtime.block_on(frame) {
+                Ok(Some(frame)) if self.read.len() <= REPLY_BYTES_MAX => {
                     self.read.extend(frame.into_data().into_iter().flatten());
                     continue;
                 }
-                Some(Ok(_)) => "unterminated line".to_owned(),
-                Some(Err(error)) => error.to_string(),
-                None => {
+                Ok(Some(_)) => AdminError::Broken("unterminated line".to_owned()),
+                Err(why) => why,
+                Ok(None) => {
                     self.body = None;
                     return None;
                 }
             };
             self.body = None;
-            return Some(Err(AdminError::Broken(why)));
+            return Some(Err(why));
         }
     }
-}
-
-fn runtime() -> Result<Runtime, AdminError> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_io()
-        .enable_time()
-        .build()
-        .map_err(AdminError::Host)
 }
 
 fn build_request(

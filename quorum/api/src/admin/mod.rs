@@ -15,6 +15,7 @@
 //! * requests, connections, streams and their lengths are bounded.
 
 pub mod address;
+mod blocking;
 mod client;
 mod dry_run;
 mod typed;

@@ -18,6 +18,18 @@ pub fn spawn<T: Send + 'static>(
     started.map_err(|why| io::Error::new(why.kind(), format!("cannot start a thread: {why}")))
 }
 
+/// Runs `work` on a new thread, which has none of the caller's thread-local state.
+///
+/// # Errors
+/// Fails if the system denies the thread.
+pub fn run_and_wait<T: Send>(name: &str, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    scope(|scope| {
+        let thread = Builder::new().name(name.into()).spawn_scoped(scope, work)?;
+        let result = thread.join();
+        Ok(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
 /// Applies `work` to all items concurrently. An item that gets no thread uses the caller's.
 pub fn map_concurrently<I: Sync, T: Send>(items: &[I], work: impl Fn(&I) -> T + Sync) -> Vec<T> {
     let work = &work;

@@ -14,6 +14,7 @@ use super::{Fingerprint, tls};
 use crate::identity::{Identity, SERVER_NAME};
 use crate::invite::{Invitations, Secret, Token};
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::threads;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -199,6 +200,11 @@ pub fn join(
         return Err(JoinError::TooLong);
     }
     let host = |error: io::Error| JoinError::Host(error.to_string());
+    if tokio::runtime::Handle::try_current().is_ok() {
+        // Tokio cannot nest runtimes.
+        let outside = || join(identity, token, request, within);
+        return threads::run_and_wait("join", outside).map_err(host)?;
+    }
     let crypto = tls::quic_client_config(identity, &[tls::ALPN_JOIN], token.fingerprint)
         .map_err(JoinError::Host)?;
     let client_config = quinn::ClientConfig::new(Arc::new(crypto));

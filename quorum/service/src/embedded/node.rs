@@ -25,7 +25,8 @@ const INVITATION_MS: u64 = 15 * 60 * 1000;
 /// groups are frozen when its lease expires, and then start elsewhere. Use [`Node::stop`] to hand
 /// them over.
 ///
-/// Requests block for up to a minute. They panic in a Tokio task, so use `spawn_blocking` there.
+/// Requests block for up to a minute. In an async task, that delays the thread's other tasks, so
+/// prefer `spawn_blocking` there.
 #[derive(Debug)]
 #[must_use = "dropping a node ends its service"]
 pub struct Node {
