@@ -101,7 +101,7 @@ fn founding_refuses_a_disk_in_use() {
     let Some(world) = world() else { return };
     let register = ["disk", "pr", "register", &disk(&world, "c"), "--key", "0x1"];
     world.run("c", &register).done();
-    for (verb, words) in [(Some("found"), "is registered"), (None, "NotANode")] {
+    for (verb, words) in [(Some("found"), "is registered"), (None, "NotANode: this")] {
         let mut a = Application::start(&world, "a", verb);
         assert!(!a.finish());
         assert!(a.errors().contains(words), "{}", a.errors());

@@ -9,7 +9,6 @@ use std::fmt;
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why an operation of a node failed. Its text ends with the next step.
-#[derive(Debug)]
 pub struct Error {
     kind: ErrorKind,
     cause: Cause,
@@ -114,6 +113,13 @@ impl fmt::Display for Error {
         // Some of the service's messages include the next step.
         let separator = if self.next.is_empty() { "" } else { "; next: " };
         write!(f, "{}{separator}{}", self.cause, self.next)
+    }
+}
+
+/// Includes the whole text, because this is what a `main` that returns the error prints.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {self}", self.kind)
     }
 }
 
