@@ -200,6 +200,8 @@ fn campaign_outlasts_a_power_loss() {
     assert_eq!(failure(leader.read(|_| ())), ErrorKind::NotLeader);
     disk.power_on().unwrap();
     assert_eq!(ok(add(&ok(again))), 2);
+    let why = block_on(leader.lost()).to_string();
+    assert_eq!(block_on(leader.resign()).unwrap_err().to_string(), why);
 }
 
 #[test]
@@ -257,4 +259,29 @@ fn only_a_blank_disk_or_the_own_log_is_accepted() {
         let opened = disk.election(1).open::<Count>();
         assert_eq!(opened.unwrap_err().kind(), ErrorKind::InUse, "{name}");
     }
+}
+
+#[test]
+fn log_that_has_vanished_is_not_created_again() {
+    let disk = Disk::new().unwrap();
+    let creator = node(&disk, 1);
+    drop(ok(creator.campaign()));
+    wait_until_listed(&disk, 1, &[]);
+    let (latecomer, storage) = (node(&disk, 2), raw(&disk));
+    storage.write_at(0, &vec![0; 4 << 20]).unwrap();
+    for election in [creator, latecomer] {
+        assert_eq!(failure(election.campaign()), ErrorKind::NoLog);
+    }
+}
+
+#[test]
+fn campaign_on_the_nexus_of_another_node_fails() {
+    let disk = Disk::new().unwrap();
+    ok(ok(node(&disk, 1).campaign()).resign());
+    let name = disk.name();
+    let of_second = format!("{}=node2-path0", name.rsplit_once('=').unwrap().0);
+    let mut shared = scsi::SharedDisk::open(&of_second, &scsi::Access::new()).unwrap();
+    let key_of_first = shared.state().unwrap().registrations[0].key;
+    drop(shared.register(key_of_first).unwrap());
+    assert_eq!(failure(node(&disk, 2).campaign()), ErrorKind::InUse);
 }

@@ -16,6 +16,7 @@ use scsi::disk::{Disk, Purpose};
 use scsi::reservation::Key;
 use std::io;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ pub(super) struct Candidate {
     pub(super) settings: Settings,
     pub(super) events: Events,
     pub(super) latest_term: Mutex<Option<Sender<Message>>>,
+    has_seen_log: AtomicBool,
 }
 
 impl Candidate {
@@ -43,6 +45,7 @@ impl Candidate {
             settings: settings.map_err(Error::from_setup)?,
             events: Events::start(&options)?,
             latest_term: Mutex::default(),
+            has_seen_log: AtomicBool::new(false),
             label,
             options,
         };
@@ -63,13 +66,26 @@ impl Candidate {
 
     /// Accepts only this election's log, or a blank disk on which it may be created.
     pub(super) fn check_contents(&self, lun: &Lun) -> Result<Contents, Error> {
+        let had_log = self.has_seen_log.load(Ordering::SeqCst);
         let contents = log_format::inspect(lun, self.expected_log())?;
-        if contents == Contents::Blank && !self.options.creates_log {
+        if contents == Contents::OwnLog {
+            self.remember_log();
+        } else if had_log {
+            let why = format!("{} has lost its log, and is blank", self.options.disk);
+            let advice =
+                "restore the disk, or open the election again to begin with an empty state";
+            return Err(Error::new(ErrorKind::NoLog, why).advise(advice));
+        } else if !self.options.creates_log {
             let why = format!("{} is blank", self.options.disk);
             let advice = "if it is the right disk, use `Builder::create_log_if_blank`";
             return Err(Error::new(ErrorKind::NoLog, why).advise(advice));
         }
         Ok(contents)
+    }
+
+    /// Forbids a new log from now on, because it would repeat states and fencing numbers.
+    pub(super) fn remember_log(&self) {
+        self.has_seen_log.store(true, Ordering::SeqCst);
     }
 
     /// Repeats all checks, because the disk may have changed, and starts to contend.

@@ -25,7 +25,7 @@ pub enum ErrorKind {
     InvalidInput,
     /// The disk is used by something else, or holds other data.
     InUse,
-    /// The disk is blank, and creating a log was not requested.
+    /// The disk is blank, and has either lost its log or may not get one.
     NoLog,
     /// The disk lacks a feature that an election needs.
     Unsupported,
@@ -136,9 +136,12 @@ impl Error {
             Refused::DuplicateNode { .. } => {
                 (ErrorKind::InvalidInput, "give each node its own number")
             }
-            Refused::NoPath(_) | Refused::CannotRegister(_) => {
-                return Self::unavailable(why.to_string());
-            }
+            // Trying again would keep ending the session of a leader with the same initiator name.
+            Refused::CannotRegister(_) => (
+                ErrorKind::InUse,
+                "give each node its own initiator name and keep its number; see `qctl disk show`",
+            ),
+            Refused::NoPath(_) => return Self::unavailable(why.to_string()),
         };
         Self::new(kind, why.to_string()).advise(advice)
     }

@@ -96,7 +96,11 @@ impl<S: State + 'static> Leader<S> {
     /// The term had already ended, or the disk did not respond. This node no longer leads in any
     /// case.
     pub fn resign(self) -> Pending<Result<(), Error>> {
-        let (promise, pending) = pending::pair(Err(Error::not_leader("the term has ended")));
+        let too_late = match self.queue.ended() {
+            Some(why) => Error::not_leader_since(&why),
+            None => Error::not_leader("the term has ended"),
+        };
+        let (promise, pending) = pending::pair(Err(too_late));
         let _dropping_reports_it = self.term.send(Message::Resign(promise));
         pending
     }

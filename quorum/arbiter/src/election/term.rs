@@ -132,6 +132,7 @@ impl<S> Term<'_, S> {
             Message::Input(input) => self.step(input),
             Message::Claimed(Ok(claim)) => {
                 self.claim = claim;
+                self.candidate.remember_log();
                 self.step(Input::LogClaimed);
             }
             Message::Claimed(Err(error)) => {
