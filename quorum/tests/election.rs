@@ -285,3 +285,23 @@ fn campaign_on_the_nexus_of_another_node_fails() {
     drop(shared.register(key_of_first).unwrap());
     assert_eq!(failure(node(&disk, 2).campaign()), ErrorKind::InUse);
 }
+
+#[test]
+fn observers_share_one_connection() {
+    let disk = Disk::new().unwrap();
+    let election = node(&disk, 1);
+    let observers = Vec::from_iter((0..100).map(|_| election.observe(None)));
+    assert_eq!(ok(election.leader()), None);
+    let file = disk
+        .host_files(1)
+        .with_file_name("disk")
+        .canonicalize()
+        .unwrap();
+    let open = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+    let to_disk = open.filter(|fd| fd.path().read_link().is_ok_and(|to| to == file));
+    assert!((1..5).contains(&to_disk.count()));
+    disk.power_off();
+    for observer in observers {
+        assert_eq!(failure(observer), ErrorKind::Unavailable);
+    }
+}

@@ -1,7 +1,7 @@
 //! The settings of one node of an election.
 
 use super::candidate::Candidate;
-use super::{Access, Election, Error, ErrorKind, Event, Profile, State, campaign};
+use super::{Access, Election, Error, ErrorKind, Event, Profile, State, campaign, observer};
 use crate::arbiter::Scheduling;
 use quorum_core::arbitration::Mode;
 use quorum_core::times::{Demand, Times};
@@ -127,6 +127,7 @@ impl Builder {
         let candidate = Arc::new(Candidate::new(self)?);
         let campaigns = campaign::start(Arc::clone(&candidate))?;
         Ok(Election {
+            observer: observer::start(Arc::clone(&candidate))?,
             candidate,
             campaigns,
         })

@@ -1,4 +1,4 @@
-//! A node with validated settings, which opens the disk anew for each term and each observer.
+//! A node with validated settings, which opens the disk anew for each term and to observe.
 
 use super::events::{Events, Level};
 use super::log_format::{self, Contents};
@@ -109,12 +109,12 @@ impl Candidate {
         Ok((arbiter.map_err(Error::from_start)?, lun, contents))
     }
 
-    /// Reads who leads, until `is_done` accepts the result. The leader is the holder of the
+    /// Reads who leads until `is_done`, which also sets the pace. The leader is the holder of the
     /// reservation, from its claim of the log until it parks.
     pub(super) fn poll_leader(
         &self,
-        is_done: impl Fn(Option<u8>) -> bool,
-    ) -> Result<Option<u8>, Error> {
+        mut is_done: impl FnMut(Option<u8>) -> bool,
+    ) -> Result<(), Error> {
         let mut disk = self.reopen(Purpose::Verb)?;
         let reader = lun_of(&mut disk, setup::OPEN_TIMEOUT)?.reader();
         loop {
@@ -129,9 +129,8 @@ impl Candidate {
             let key = holder.filter(|_| holder == claimant);
             let leader = key.and_then(|key| self.node_of(key));
             if is_done(leader) {
-                return Ok(leader);
+                return Ok(());
             }
-            std::thread::sleep(self.times().defend_interval);
         }
     }
 

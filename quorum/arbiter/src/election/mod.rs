@@ -23,6 +23,7 @@ mod error;
 mod events;
 mod leader;
 mod log_format;
+mod observer;
 mod pending;
 mod presence;
 mod queue;
@@ -38,7 +39,6 @@ pub use qlog::{State, StateError};
 pub use quorum_core::times::Profile;
 pub use scsi::Access;
 
-use crate::internal::threads;
 use campaign::Campaign;
 use candidate::Candidate;
 use std::fmt;
@@ -49,6 +49,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub struct Election<S> {
     candidate: Arc<Candidate>,
     campaigns: Sender<Campaign<S>>,
+    observer: Sender<observer::Request>,
 }
 
 impl Election<()> {
@@ -94,7 +95,8 @@ impl<S: State + 'static> Election<S> {
     }
 
     /// Waits until [`Self::leader`] differs from `known`, and returns it. The disk is read once per
-    /// defend interval, until the result is ready or dropped.
+    /// defend interval, until the result is ready or dropped. In a `select!` loop, keep one
+    /// result and poll it by reference.
     ///
     /// # Errors
     /// The disk or its log cannot be read.
@@ -107,11 +109,8 @@ impl<S: State + 'static> Election<S> {
         is_wanted: impl Fn(Option<u8>) -> bool + Send + 'static,
     ) -> Pending<Result<Option<u8>, Error>> {
         let (promise, pending) = pending::pair(Err(Error::thread_failed()));
-        let candidate = Arc::clone(&self.candidate);
-        let _dropping_reports_it = threads::spawn("observer", move || {
-            let found = candidate.poll_leader(|leader| is_wanted(leader) || promise.is_abandoned());
-            promise.fulfil(found);
-        });
+        let is_wanted = Box::new(is_wanted);
+        let _dropping_reports_it = self.observer.send(observer::Request { is_wanted, promise });
         pending
     }
 }
