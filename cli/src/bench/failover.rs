@@ -273,10 +273,10 @@ impl Bench<'_> {
             } else {
                 self.undisturbed.record_run(Ok(()));
             }
-            let _before = self.take_worst_delay()?;
+            let before = self.take_worst_delay()?;
             let fault = pool.inject(owner, cause.fault())?;
             let next = pool.wait_until_ready(Some(owner), fault.survivor_ns)?;
-            let lateness = self.take_worst_delay()?;
+            let lateness = lateness_of_run(before, self.take_worst_delay()?, self.lateness);
             let late = lateness > self.lateness;
             let phases = Phases::of(&pool.records, next, fault.survivor_ns)
                 .ok_or_else(|| missing_events_error(next))?;
@@ -372,4 +372,26 @@ fn missing_events_error(node: u8) -> Failure {
         format!("node {node} became the owner without reporting its takeover events"),
         "report this",
     )
+}
+
+/// Returns the delay by which a run is judged. A stall before the fault counts too, because the owner
+/// may already have lost the disk, which makes the takeover look too short.
+fn lateness_of_run(before: Duration, during: Duration, tolerated: Duration) -> Duration {
+    if before > tolerated {
+        before.max(during)
+    } else {
+        during
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, lateness_of_run};
+
+    #[test]
+    fn stall_before_the_fault_makes_a_run_late() {
+        let ms = Duration::from_millis;
+        assert_eq!(lateness_of_run(ms(1000), ms(2), ms(40)), ms(1000));
+        assert_eq!(lateness_of_run(ms(30), ms(2), ms(40)), ms(2));
+    }
 }

@@ -37,6 +37,7 @@ fn an_owner_with_chap_and_two_portals_is_cut_off() {
 }
 
 #[test]
+#[ignore = "needs several seconds without a stall; `.ci/long` runs it"]
 fn a_target_that_redirects_past_the_proxy_is_reported() {
     retry_if_late(|| {
         let mut disk = Disk::serve_with_qctl(&["--behaviour=redirects", "--listen=127.0.0.2:0"]);
