@@ -265,7 +265,9 @@ fn only_a_blank_disk_or_the_own_log_is_accepted() {
 fn log_that_has_vanished_is_not_created_again() {
     let disk = Disk::new().unwrap();
     let creator = node(&disk, 1);
-    drop(ok(creator.campaign()));
+    let leader = ok(creator.campaign());
+    wait_until_listed(&disk, 1, &["owner"]);
+    drop(leader);
     wait_until_listed(&disk, 1, &[]);
     let (latecomer, storage) = (node(&disk, 2), raw(&disk));
     storage.write_at(0, &vec![0; 4 << 20]).unwrap();
