@@ -149,7 +149,7 @@ impl TestDisk {
                         "{} disk names were given for {count} contenders",
                         several.len()
                     ),
-                    "specify the disk once per contender; --contenders sets their number",
+                    format!("specify the disk once per contender, {count} times in all"),
                 ));
             }
         };
