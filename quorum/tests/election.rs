@@ -21,8 +21,9 @@ struct Count<const SIGN: u8 = b'+'>(u64);
 
 impl<const SIGN: u8> State for Count<SIGN> {
     fn apply(&mut self, record: &[u8]) -> Result<(), StateError> {
-        record.strip_prefix(&[SIGN]).ok_or("unknown record")?;
+        // Counted first, so that a rejection has something to undo.
         self.0 += 1;
+        record.strip_prefix(&[SIGN]).ok_or("unknown record")?;
         Ok(())
     }
 

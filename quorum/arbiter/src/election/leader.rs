@@ -30,8 +30,8 @@ impl<S: State + 'static> Leader<S> {
     /// Commits and reads run in the order of the calls, and concurrent commits share a write. A
     /// failed path only delays them. Dropping the result does not cancel the commit.
     ///
-    /// [`State::apply`] must reject a record before it changes anything. Unlike a `Store`, an
-    /// election does not undo such a change.
+    /// If [`State::apply`] rejects the record, the state is rebuilt from a snapshot in memory. That
+    /// undoes any partial change, and takes time in proportion to the size of the state.
     ///
     /// # Errors
     /// After [`ErrorKind::OutcomeUnknown`] the record may be durable. After any other it is not.

@@ -28,6 +28,7 @@ mod pending;
 mod presence;
 mod queue;
 mod term;
+mod undo;
 mod writer;
 
 pub use builder::Builder;

@@ -16,6 +16,7 @@ use super::events::Level;
 use super::log_format::{self, Contents};
 use super::queue::{Queue, Reply, Task};
 use super::term::Message;
+use super::undo::Undo;
 use super::{Error, ErrorKind, State};
 use crate::arbiter::Ownership;
 use crate::log::{self, ParkError};
@@ -56,6 +57,8 @@ pub(super) struct Writer<S> {
 struct OpenLog<S> {
     log: Log<LunStorage>,
     state: S,
+    /// Created before the first new record is applied.
+    undo: Option<Undo>,
     ownership: Ownership,
 }
 
@@ -149,6 +152,7 @@ impl<S: State> Writer<S> {
         self.open = Some(OpenLog {
             log,
             state,
+            undo: None,
             ownership,
         });
         Ok(claim)
@@ -214,15 +218,21 @@ impl<S: State> Writer<S> {
         }
         let room = room.map_err(rejected);
         for request in (0..count).map_while(|_| self.queue.pop_request()) {
+            let mut undone = Ok(());
             let applied = request.record.map_or(Ok(()), |record| {
                 room.clone()?;
-                let applied = open.state.apply(&record);
-                applied.map_err(|why| rejected(StoreError::Rejected(why)))?;
+                let undo = open.undo.get_or_insert_with(|| Undo::new(&open.state));
+                if let Err(why) = open.state.apply(&record) {
+                    undone = undo.rebuild().map(|state| open.state = state);
+                    return Err(rejected(StoreError::Rejected(why)));
+                }
+                undo.push(&record, &open.state);
                 self.records.push(record);
                 Ok(())
             });
             self.replies
                 .push((request.evaluate)(applied.map(|()| &open.state)));
+            undone.map_err(|why| Error::new(ErrorKind::BadLog, StoreError::BadSnapshot(why)))?;
         }
         let mut last = None;
         for record in &self.records {
@@ -240,6 +250,7 @@ impl<S: State> Writer<S> {
         let Some(request) = self.queue.pop_request() else {
             return Ok(());
         };
+        open.undo = None;
         let applied = request.record.as_ref().map_or(Ok(()), |record| {
             apply_by_checkpoint(&open.log, &mut open.state, record)
         });
