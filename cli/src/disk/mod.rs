@@ -1,7 +1,6 @@
 //! `qctl disk`: operator commands that inspect or change a shared disk.
 //!
 //! * [`opening`], [`session`]: opens a disk by name, applies timeouts and reports attentions.
-//! * [`own`]: identifies this host's registrations.
 //! * [`nexus_lock`]: serialises the use of this host's single iSCSI nexus for changes.
 //! * [`condition`], [`diff`], [`view`], [`json`]: a disk's state and its changes, as text and JSON.
 //! * [`recorded`]: information from a log on the disk.
