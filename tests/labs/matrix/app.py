@@ -24,9 +24,18 @@ def serve(port: int, journal: int | None) -> None:
         has_client = select.select([listener], [], [], tick_s)[0]
         number += 1
         if journal is not None:
-            os.write(journal, f"{node}/{first} {number}\n".rjust(LINE_BYTES).encode())
+            append(journal, f"{node}/{first} {number}\n")
         if has_client:
             respond(listener.accept()[0], f"{node} {number}".ljust(PAGE_BYTES))
+
+
+def append(journal: int, line: str) -> None:
+    try:
+        os.write(journal, line.rjust(LINE_BYTES).encode())
+    except OSError as error:
+        os.write(2, f"{error}\n".encode())
+        # `history` counts from the exit, and Python's own takes over a second under emulation.
+        os._exit(1)
 
 
 def respond(connection: socket.socket, page: str) -> None:
