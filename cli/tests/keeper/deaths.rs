@@ -68,9 +68,9 @@ fn a_monitor_that_hangs_does_not_keep_a_group_running_past_its_deadline() {
         let world = World::new(options);
         let service = world.service();
         service.start_with_short_deadline(|until| world.looping_start_request("web", until));
-        let processes = service.status("web").unwrap().processes;
+        let shell = service.shell("web");
         world.signal(Signal::SIGSTOP);
-        until_frozen(&world, processes[0]);
+        until_frozen(&world, shell);
         world.signal(Signal::SIGCONT);
         service.until("web", |state| state == State::Frozen);
     }
@@ -82,13 +82,13 @@ fn a_keeper_that_hangs_does_not_keep_its_group_running_past_its_deadline() {
         let world = World::new(options);
         let service = world.service();
         service.start_with_short_deadline(|until| world.looping_start_request("web", until));
-        let processes = service.status("web").unwrap().processes;
-        kill(parent(processes[0]), Signal::SIGSTOP).unwrap();
+        let shell = service.shell("web");
+        kill(parent(shell), Signal::SIGSTOP).unwrap();
         service.until("web", |state| state == State::Frozen);
         // The keeper process does not respond, so the monitor kills it together with the group.
         service.client.kill("web").unwrap();
         service.until("web", |state| !state.is_there());
-        until_dead(processes[0]);
+        until_dead(shell);
     }
 }
 

@@ -23,7 +23,7 @@ fn monitor_and_keeper_threads_have_normal_priority() {
     let world = World::new(&[]);
     let service = world.service();
     service.start_group(&world.looping_start_request("web", distant_deadline()));
-    let shell = service.status("web").unwrap().processes[0];
+    let shell = service.shell("web");
     let guards = [world.monitor.id().cast_signed(), parent(shell).as_raw()];
     for guard in guards {
         let policies = scheduling_policies(guard);

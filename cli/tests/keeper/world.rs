@@ -234,6 +234,15 @@ impl Service {
         panic!("a group that never ran in its time");
     }
 
+    /// Returns the group's first process. PIDs wrap around, so it need not have the lowest.
+    pub(crate) fn shell(&self, group: &str) -> i32 {
+        let all = self.status(group).unwrap().processes;
+        // A child that is being reaped has the parent 0.
+        let is_outside = |parent: i32| parent != 0 && !all.contains(&parent);
+        let is_first = |pid: &&i32| parent_if_alive(**pid).is_some_and(is_outside);
+        *all.iter().find(is_first).unwrap()
+    }
+
     pub(crate) fn status(&self, group: &str) -> Option<Status> {
         let groups = self.client.list().unwrap();
         groups.into_iter().find(|status| status.group == group)
@@ -259,9 +268,12 @@ pub(crate) fn until_dead(pid: i32) {
 
 /// Returns the parent of `pid`. A command's parent is its keeper process.
 pub(crate) fn parent(pid: i32) -> Pid {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-    let parent = stat.rsplit_once(") ").unwrap().1.split(' ').nth(1).unwrap();
-    Pid::from_raw(parent.parse().unwrap())
+    Pid::from_raw(parent_if_alive(pid).unwrap())
+}
+
+fn parent_if_alive(pid: i32) -> Option<i32> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
 }
 
 /// Returns the process state from `/proc`.
