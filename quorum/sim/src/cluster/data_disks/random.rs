@@ -93,15 +93,8 @@ pub(in crate::cluster) fn add_data_disks(log: &mut Database, has_short_timeouts:
 /// Stops all groups. Only a machine that has left the cluster needs the operator's word.
 fn check_disks_become_free(world: &mut World) {
     let Some(owner) = world.owner() else { return };
-    let mut gone = world.host_numbers();
-    gone.retain(|host| !world.is_cluster_node(*host));
-    for host in gone {
-        world.kill(host);
-        for group in GROUPS.map(str::to_owned) {
-            let (node, yes) = (node_name(host), true);
-            world.request_change(owner, Verb::ReleaseGroup { group, node, yes });
-        }
-    }
+    let mut remaining = world.host_numbers();
+    confirm_removed_hosts_off(world, owner, &mut remaining);
     for group in GROUPS.map(str::to_owned) {
         world.request_change(owner, Verb::StopGroup { group });
     }
@@ -110,6 +103,8 @@ fn check_disks_become_free(world: &mut World) {
         if world.data_disks.reservations.is_empty() {
             return world.count("all data disks free");
         }
+        // An eviction ends only when the node's last lease has expired.
+        confirm_removed_hosts_off(world, owner, &mut remaining);
         // A node that left before it could report its teardown does so when it returns.
         for host in world.host_numbers() {
             let has_left = world.hosts[&host].node.as_ref().is_none_or(Node::has_left);
@@ -122,4 +117,16 @@ fn check_disks_become_free(world: &mut World) {
     let left = &world.data_disks.reservations;
     let violation = format!("the disks of stopped groups stay reserved: {left:?}");
     world.checkers.record_violation(world.now, violation);
+}
+
+/// Switches off those of `hosts` that are no longer nodes, tells the owner, and drops them.
+fn confirm_removed_hosts_off(world: &mut World, owner: u8, hosts: &mut Vec<u8>) {
+    let removed = Vec::from_iter(hosts.extract_if(.., |host| !world.is_cluster_node(*host)));
+    for host in removed {
+        world.kill(host);
+        for group in GROUPS.map(str::to_owned) {
+            let (node, yes) = (node_name(host), true);
+            world.request_change(owner, Verb::ReleaseGroup { group, node, yes });
+        }
+    }
 }
