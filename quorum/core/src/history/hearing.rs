@@ -7,7 +7,7 @@
 use super::outage::TOLERANCE_MS;
 use super::scene::{Peer, Scene};
 use super::{Millis, millis};
-use crate::ids::NodeNumber;
+use crate::ids::{Incarnation, NodeNumber};
 use crate::times::ClusterTimes;
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,9 @@ pub(super) struct LastSeen {
 
 /// The nodes that an owner does not reach.
 pub(super) type Losses = BTreeMap<NodeNumber, Option<LastSeen>>;
+
+/// The incarnations that the log still names, although an owner already hears their successors.
+pub(super) type Ended = BTreeMap<NodeNumber, Incarnation>;
 
 /// A period in which this node may have missed something.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,6 +86,8 @@ pub(super) struct Hearing {
     last_owner: Option<NodeNumber>,
     /// The last losses that an owner has announced. Version 0.1.3 announces none.
     announced: Option<(NodeNumber, Losses)>,
+    /// The ended incarnations that were announced with those losses.
+    ended: Ended,
 }
 
 impl Hearing {
@@ -100,6 +105,7 @@ impl Hearing {
             owner: None,
             last_owner: None,
             announced: None,
+            ended: Ended::new(),
         }
     }
 
@@ -149,8 +155,8 @@ impl Hearing {
         self.lost.contains(&node) && self.expired.contains(&node)
     }
 
-    pub(super) fn on_losses(&mut self, owner: NodeNumber, losses: Losses) {
-        self.announced = Some((owner, losses));
+    pub(super) fn on_losses(&mut self, owner: NodeNumber, losses: Losses, ended: Ended) {
+        (self.announced, self.ended) = (Some((owner, losses)), ended);
     }
 
     /// Returns the scene with the peers that the owner reaches, where those are known.
@@ -167,7 +173,9 @@ impl Hearing {
                     });
                 }
             }
-            scene.peers.retain(|node, _| !losses.contains_key(node));
+            scene.peers.retain(|node, peer| {
+                !losses.contains_key(node) && self.ended.get(node) != Some(&peer.incarnation)
+            });
         }
         scene.peers.retain(|node, _| !self.stays_lost(*node));
         self.lost = self.losses(&scene).into_keys().collect();

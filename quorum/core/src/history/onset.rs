@@ -152,6 +152,12 @@ impl Onset {
             return Some(outage(Kind::Move, &cause, now).with_precision(Precision::AtLeast));
         }
         let mut found = match sight {
+            // The latest heartbeats are those of the next incarnation. A longer silence before them
+            // would have been noticed as a loss.
+            Sight::Lost if scene.has_restarted(group) => {
+                let heard_at = last_seen().map_or(now, |seen| seen.at);
+                lost(heard_at - self.hearing.slack()).with_precision(Precision::AtMost)
+            }
             Sight::Lost | Sight::Unassigned => match last_seen() {
                 Some(seen) => {
                     let mut lost = lost(seen.at);

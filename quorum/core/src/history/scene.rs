@@ -1,5 +1,6 @@
 //! A node's view of the cluster at one moment, from which each group's availability is derived.
 
+use super::hearing::Ended;
 use super::{Millis, Phase, millis};
 use crate::Instant;
 use crate::database::Database;
@@ -89,6 +90,22 @@ impl<'a> Scene<'a> {
 
     pub(super) fn is_local(&self, group: &Group) -> bool {
         self.host(group) == Some(self.me)
+    }
+
+    /// Returns the incarnations that the log names, of the peers that have restarted since.
+    pub(super) fn ended_incarnations(&self) -> Ended {
+        let nodes = self.database.views().nodes.values();
+        let logged = nodes.filter_map(|node| Some((node.number, node.life?)));
+        let has_ended = |(node, life): &(NodeNumber, Incarnation)| {
+            (self.peers.get(node)).is_some_and(|peer| peer.incarnation != *life)
+        };
+        logged.filter(has_ended).collect()
+    }
+
+    /// Returns whether the group's node is reachable, but has restarted since its last report.
+    pub(super) fn has_restarted(&self, group: &Group) -> bool {
+        let is_reachable = |host| self.peers.contains_key(&host);
+        matches!(self.sight(group), Sight::Lost) && self.host(group).is_some_and(is_reachable)
     }
 
     /// Returns a network in which the group's node has no working interface, or has lost the

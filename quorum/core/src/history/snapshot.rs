@@ -1,6 +1,6 @@
 //! Passes a tracker's knowledge to other nodes, and to the next incarnation of its own node.
 
-use super::hearing::Losses;
+use super::hearing::{Ended, Losses};
 use super::needs::local_dependents;
 use super::onset::{Survey, assignment_of};
 use super::outage::Outage;
@@ -46,6 +46,9 @@ pub struct Snapshot {
     /// The nodes that the author does not reach, if it is the owner.
     #[n(6)]
     losses: Option<Losses>,
+    /// The incarnations that have ended, if the author is the owner.
+    #[n(7)]
+    ended: Option<Ended>,
 }
 
 /// What happened to this machine since it stored a snapshot.
@@ -89,6 +92,7 @@ impl Tracker {
             is_current: scene.is_current() && behind_since.is_none(),
             lag_ms: behind_since.map_or(0, |since| elapsed(since, scene.now())),
             losses: scene.is_owner.then(|| self.onset.hearing.losses(scene)),
+            ended: scene.is_owner.then(|| scene.ended_incarnations()),
         }
     }
 
@@ -142,7 +146,8 @@ impl Tracker {
                 seen.at = snapshot.convert(seen.at, sent_at).clamp(-TIME_MAX_MS, now);
                 seen.is_exact &= sent_at == now;
             }
-            self.onset.hearing.on_losses(from, losses);
+            let ended = snapshot.ended.take().unwrap_or_default();
+            self.onset.hearing.on_losses(from, losses, ended);
         }
         if snapshot.is_current {
             let down = snapshot.outages.iter().map(|(name, outage)| {

@@ -70,6 +70,10 @@ struct Conditions {
 }
 
 impl Conditions {
+    fn incarnations(&self) -> impl Iterator<Item = (NodeNumber, Incarnation)> {
+        (self.peers.iter()).map(|(node, peer)| (*node, peer.incarnation))
+    }
+
     /// Returns whether the groups that were up on `node` under the conditions `before` may be down.
     fn affect(&self, before: &Self, node: NodeNumber) -> bool {
         let peer = self.peers.get(&node);
@@ -353,7 +357,7 @@ impl Tracker {
             // The members take their losses from the owner, and catch up from its snapshots.
             self.should_share |= scene.is_owner
                 && (!before.is_owner
-                    || !before.peers.keys().eq(scene.peers.keys())
+                    || !before.incarnations().eq(conditions.incarnations())
                     || before.attention.is_behind && !conditions.attention.is_behind);
             let peers = scene.peers.iter();
             let returned = peers.filter(|(node, peer)| before.peers.get(node) != Some(peer));
