@@ -38,8 +38,15 @@ fn rare_worlds_are_judged_correctly() {
         5_004_250, // a request to leave is stored by a write that times out
         6_000_114, // a late grant answers a heartbeat that the node has forgotten
         6_000_167, // a node with old data has joined again, and only an asynchronous copy is left
-        7_000_051, // an eviction leaves only nodes that wait for their reboots
     ] {
+        seeds::check(seed..seed + 1, |seed| run_mixed(seed, true));
+    }
+}
+
+/// An eviction leaves two nodes that have run the roll's command, and can spare only one.
+#[test]
+fn nodes_that_wait_for_their_reboots_take_turns() {
+    for seed in [7_000_051, 9_000_011] {
         seeds::check(seed..seed + 1, |seed| run_mixed(seed, true));
     }
 }

@@ -15,6 +15,17 @@ pub(super) fn is_out(node: &Node) -> bool {
     node.is_rolling() || node.roll_stage() == Some(Stage::Return)
 }
 
+/// Returns whether nothing disturbs the node until the roll lets it run the command or reboot.
+fn awaits_execution(node: &Node) -> bool {
+    node.turn.as_ref().is_some_and(|turn| {
+        let has_run = matches!(
+            turn.outcome,
+            Some(Outcome::Succeeded | Outcome::NeedsReboot)
+        );
+        turn.stage == Stage::Drain || turn.stage == Stage::Run && has_run
+    })
+}
+
 impl<'a> Board<'a> {
     /// Returns the faults of the cluster, each with the node whose absence would explain it.
     pub(super) fn present_faults(&self) -> Vec<(Fault, Option<&'a Node>)> {
@@ -361,9 +372,9 @@ impl<'a> Board<'a> {
     }
 
     /// Returns what the cluster would lack without `node` and the nodes selected by `is_absent`.
-    fn faults_without(&self, node: &Node, is_absent: fn(&Node) -> bool) -> Vec<Fault> {
+    fn faults_without(&self, node: &Node, is_absent: impl Fn(&Node) -> bool) -> Vec<Fault> {
         let stays = |name: &&String| {
-            **name != node.name && !self.views.nodes.get(*name).is_none_or(is_absent)
+            **name != node.name && !self.views.nodes.get(*name).is_none_or(&is_absent)
         };
         let blocked = self.groups().filter(|group| {
             let copies = group
@@ -447,10 +458,9 @@ impl<'a> Coordinator<'a> {
             }
         }
         faults.extend(self.unexpected_faults());
-        // Two draining nodes must not wait for each other.
-        faults.extend(board.faults_without(node, |other| {
-            is_out(other) && other.roll_stage() != Some(Stage::Drain)
-        }));
+        // Two nodes that have yet to pass this check must not wait for each other.
+        let is_waiting = |other: &Node| awaits_execution(other) && board.is_working(other);
+        faults.extend(board.faults_without(node, |other| is_out(other) && !is_waiting(other)));
         faults.extend(must_hand_over.then_some(Fault::OwnsDisk));
         faults
     }

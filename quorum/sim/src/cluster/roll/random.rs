@@ -11,7 +11,7 @@ use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::level::Level;
 use quorum_core::placement::roll_progress;
-use quorum_core::roll::{Outcome, Reboot, Spec, Stage, Turn};
+use quorum_core::roll::{Outcome, Reboot, Spec, Stage};
 use quorum_core::views::{Group, Node, Views};
 use std::time::Duration;
 
@@ -153,36 +153,12 @@ impl World {
                     .all(|node| node.roll_stage() == Some(Stage::Drain))
                 && self.counts.contains_key("operator: evict");
         }
-        if let Some(node) = self.node_to_skip_after_eviction() {
-            self.count("roll: skipped after an eviction");
-            self.ask_owner(Verb::SkipInRoll { node, yes: false });
-        }
         if is_blocked {
             self.count("roll: halted after an eviction");
             self.ask_owner(Verb::HaltRoll);
             self.run(FINISH_STEP);
         }
         self.ask_owner(Verb::RetryRoll { yes, at_ms: 0 });
-    }
-
-    /// Returns a node to skip if an eviction has left only nodes that have run the command. None of
-    /// them may reboot, because no other one is in service.
-    fn node_to_skip_after_eviction(&self) -> Option<String> {
-        let nodes = self.truth.database.views().nodes.values();
-        let nodes = Vec::from_iter(nodes.filter(|node| !node.evicted));
-        let has_run = |turn: &Turn| {
-            turn.stage == Stage::Run
-                && matches!(
-                    turn.outcome,
-                    Some(Outcome::Succeeded | Outcome::NeedsReboot)
-                )
-        };
-        let is_blocked = nodes.len() > 1
-            && nodes
-                .iter()
-                .all(|node| node.turn.as_ref().is_some_and(has_run))
-            && self.counts.contains_key("operator: evict");
-        is_blocked.then(|| nodes[0].name.clone())
     }
 
     /// Runs until the roll has ended, and calls `tend` between the steps.
