@@ -7,6 +7,7 @@
 //! * `filled`: the mirror was recreated from the other node's data, and this volume has followed
 //!   that node.
 
+use super::attempts::Attempts;
 use super::device::Device;
 use super::settings::Settings;
 use super::state::{self, LocalDiskState, State};
@@ -55,6 +56,7 @@ pub(in crate::kinds) fn new_standby(
         waits_since: None,
         connected_at: None,
         suspended_since: None,
+        attempts: Attempts::default(),
     }))
 }
 
@@ -81,6 +83,7 @@ struct MirrorCopy {
     waits_since: Option<Instant>,
     connected_at: Option<Instant>,
     suspended_since: Option<Instant>,
+    attempts: Attempts,
 }
 
 impl MirrorCopy {
@@ -208,6 +211,13 @@ impl MirrorCopy {
         if sight.data == Data::Failed {
             sight.flaw = Some("its disk has failed, or DRBD has marked it outdated".into());
         }
+        let should_connect = site.holder.is_some() && site.peers.iter().any(|one| one.is_present);
+        if state.is_connected || !should_connect {
+            self.attempts = Attempts::default();
+        }
+        let own = sight.lineage.as_ref();
+        let refusal = self.attempts.fault(&site.group, &site.me.name, own);
+        sight.faults.extend(refusal);
         if state.is_primary && state.is_in_sync && state.out_of_sync_kib > 0 {
             let (kib, group) = (state.out_of_sync_kib, &site.group);
             let peer = self
@@ -363,6 +373,7 @@ impl Standby for MirrorCopy {
             self.bring_up(site)?;
         }
         let (me, peer) = (self.address(&site.me)?, self.address(source.peer)?);
+        self.attempts.record(source.lineage);
         self.device.connect(me, peer, true, site.has_level_three)
     }
 
@@ -437,6 +448,7 @@ impl Standby for MirrorCopy {
             .is_none_or(|at| at.elapsed() > RECONNECT_DELAY);
         if is_due && !self.device.state()?.has_network {
             self.connected_at = Some(Instant::now());
+            self.attempts.record(None);
             self.device.connect(me, peer, false, site.has_level_three)?;
         }
         Ok(())

@@ -6,6 +6,7 @@
 //! | `state` | what the kernel reports |
 //! | `device` | the calls of `drbdsetup` and `drbdmeta`, and the handlers that the kernel calls |
 //! | `copy` | the standby part |
+//! | `attempts` | when failing connections are a fault |
 //! | `volume` | what is on a volume before a mirror is made there |
 //!
 //! Invariants:
@@ -16,6 +17,7 @@
 //! * `primary --force` is used only for a copy that an operator has chosen;
 //! * every disconnect is forced, because a polite one makes DRBD call a current copy outdated.
 
+mod attempts;
 mod copy;
 mod device;
 mod settings;

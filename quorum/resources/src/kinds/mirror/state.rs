@@ -28,6 +28,8 @@ pub(super) struct State {
     pub(super) disk: LocalDiskState,
     /// The device is connected or connecting.
     pub(super) has_network: bool,
+    /// Both sides have accepted the connection.
+    pub(super) is_connected: bool,
     /// The peer is connected and has every write.
     pub(super) is_in_sync: bool,
     pub(super) is_sync_target: bool,
@@ -103,6 +105,7 @@ fn parse(text: &str, minor: u16) -> Result<Option<State>, Trouble> {
             _ => LocalDiskState::Changing,
         },
         has_network: connection != "StandAlone",
+        is_connected: ["Primary", "Secondary"].contains(&peer_role),
         is_in_sync: ["Connected", "VerifyS", "VerifyT"].contains(&connection)
             && peer_disk == "UpToDate",
         is_sync_target: ["SyncTarget", "PausedSyncT"].contains(&connection),
@@ -146,6 +149,7 @@ srcversion: 0
             (target.disk_progress, waiting.disk_progress),
             (Some(16), None)
         );
+        assert!(target.is_connected && !waiting.is_connected);
         assert!(waiting.is_primary && waiting.is_suspended && waiting.has_network);
         assert!(
             parse("version: 9.3.3 (api:2)\n", 1)
