@@ -38,6 +38,7 @@ fn rare_worlds_are_judged_correctly() {
         5_004_250, // a request to leave is stored by a write that times out
         6_000_114, // a late grant answers a heartbeat that the node has forgotten
         6_000_167, // a node with old data has joined again, and only an asynchronous copy is left
+        9_001_592, // evictions leave one standby, which did not have to confirm every write
     ] {
         seeds::check(seed..seed + 1, |seed| run_mixed(seed, true));
     }

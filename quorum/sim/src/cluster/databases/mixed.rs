@@ -11,6 +11,7 @@ use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::copies::Phase;
 use quorum_core::database::Database;
+use quorum_core::views::Copies;
 use std::time::Duration;
 
 const COPIES_MAX: u8 = 3;
@@ -127,7 +128,7 @@ impl World {
         // An open request may still evict a node.
         self.await_answers();
         let mut records = self.truth.database.views().groups[GROUP].copies.iter();
-        if records.any(|one| !one.current.iter().any(|name| self.remains(name))) {
+        if records.any(|one| !self.has_every_write(one)) {
             self.replace_evicted_copy();
         }
         let group = GROUP.into();
@@ -139,8 +140,15 @@ impl World {
         nodes.get(node).is_some_and(|node| !node.evicted)
     }
 
-    /// Starts the group from a stale copy, because every current one was evicted. If the others
-    /// are empty, the operator has discarded the data, and deletes the group.
+    /// Returns whether one of the copies that were not evicted is known to have every write.
+    fn has_every_write(&self, record: &Copies) -> bool {
+        let remaining = record.current.iter().filter(|name| self.remains(name));
+        let quorum = (record.quorum.as_ref()).filter(|one| !self.remains(&one.primary));
+        remaining.count() > quorum.map_or(0, |one| usize::from(one.misses))
+    }
+
+    /// Starts the group from a copy that may be stale, because the others were evicted. If all
+    /// that remain are empty, the operator has discarded the data, and deletes the group.
     fn replace_evicted_copy(&mut self) {
         // The node of the chosen copy has to be online.
         self.repair_and_rejoin();
