@@ -424,7 +424,7 @@ impl<'a> Coordinator<'a> {
     }
 
     /// Returns the faults that are neither accepted nor caused by the roll.
-    fn unexpected_faults(&self) -> impl Iterator<Item = Fault> {
+    pub(super) fn unexpected_faults(&self) -> impl Iterator<Item = Fault> {
         let faults = self.faults.iter();
         faults
             .filter(|(fault, node)| !node.is_some_and(is_out) && !self.roll.accepts(fault))

@@ -26,6 +26,12 @@ pub(super) fn request_hand_over(edit: &mut Edit<'_>, successor: &Node, since: Po
     edit.set(key(&["cluster", "disk_to_since"]), since.to_string());
 }
 
+/// Returns whether a halt puts the node back in service. A node that is to repeat its command stays
+/// out: it may be half patched.
+fn is_only_drained(turn: &Turn) -> bool {
+    turn.stage == Stage::Drain && turn.incarnation.is_none()
+}
+
 impl Board<'_> {
     /// Returns the roll's next entry, if one is due.
     pub(in crate::placement) fn order_for_roll(&self) -> Option<Order> {
@@ -230,6 +236,7 @@ impl<'a> Coordinator<'a> {
             let own = turn.failure().map(|why| format!("{}: {why}", node.name));
             own.or_else(|| self.loss_during_reboot(node, turn))
                 .or_else(|| self.group_failure_after_return(turn))
+                .or_else(|| self.outage_during_drain(node, turn))
         })?;
         self.halt(&why)
     }
@@ -273,6 +280,23 @@ impl<'a> Coordinator<'a> {
         })
     }
 
+    /// Describes a group that has no node left to try while `node` is drained. The turn would wait
+    /// for the group, which may work only on that node.
+    fn outage_during_drain(&self, node: &Node, turn: &Turn) -> Option<String> {
+        if !is_only_drained(turn) {
+            return None;
+        }
+        self.unexpected_faults().find_map(|fault| {
+            let Fault::GroupDown(name) = fault else {
+                return None;
+            };
+            let group = self.board.views.groups.get(&name)?;
+            let has_failed = group.failed.is_some() && !group.is_released();
+            (has_failed && group.bound_node().is_none())
+                .then(|| format!("{name} has failed while {} was drained", node.name))
+        })
+    }
+
     fn halt(&self, why: &str) -> Option<Order> {
         let why = one_line(why);
         self.order(format!("the roll has halted: {why}"), |edit| {
@@ -281,12 +305,11 @@ impl<'a> Coordinator<'a> {
     }
 
     /// Puts the drained nodes of a halted roll back in service, because a group may work only
-    /// there. A node that is to repeat its command stays out: it may be half patched.
+    /// there.
     fn end_drains(&self) -> Option<Order> {
         self.roll.halted.as_ref()?;
         let turns = self.board.views.turns();
-        let drained =
-            turns.filter(|(_, turn)| turn.stage == Stage::Drain && turn.incarnation.is_none());
+        let drained = turns.filter(|(_, turn)| is_only_drained(turn));
         let nodes = Vec::from_iter(drained.map(|(node, _)| node));
         let names = Vec::from_iter(nodes.iter().map(|node| node.name.as_str())).join(", ");
         let reason = format!("the drain of {names} ends, because the roll has halted");
