@@ -304,6 +304,30 @@ impl Validator<'_> {
         )
     }
 
+    /// Returns a sentence listing the groups that could not start by themselves without `node`,
+    /// because every remaining standby may lack an acknowledged write, or an empty string.
+    pub(super) fn write_quorum_warning(&self, node: &str) -> String {
+        let loses_quorum = |record: &Copies| {
+            let remaining = Vec::from_iter(record.current.iter().filter(|one| *one != node));
+            let is_lost = |quorum: &Quorum| {
+                !remaining.contains(&&quorum.primary)
+                    && (1..=usize::from(quorum.misses)).contains(&remaining.len())
+            };
+            record.is_current_on(node) && record.quorum.as_ref().is_some_and(is_lost)
+        };
+        let groups = self.views().groups.values();
+        let groups = groups.filter(|group| group.copies.as_ref().is_some_and(loses_quorum));
+        let groups = Vec::from_iter(groups.map(|group| &group.name));
+        if groups.is_empty() {
+            return String::new();
+        }
+        format!(
+            "The remaining copies may lack acknowledged writes, so you may have to choose one with \
+             qctl group start --from for: {}. ",
+            format_name_list(groups)
+        )
+    }
+
     /// Refuses effects that would make a record of copies wrong. Returns further effects, which
     /// delete the record of each group that is no longer replicated.
     pub(super) fn validate_copy_records(&self, effects: &[Effect], after: &Views) -> Validated {

@@ -301,7 +301,7 @@ impl Validator<'_> {
                 .groups_on(name)
                 .filter(|one| one.bound_node().is_none());
             let assigned = format_name_list(movable.map(|group| &group.name));
-            let copies = self.last_copies_on(name);
+            let copies = self.last_copies_on(name) + &self.write_quorum_warning(name);
             let power = self.power_off_warning(name);
             let text = format!(
                 "{name} would need a new invitation to rejoin. Groups that would start elsewhere: \

@@ -293,10 +293,11 @@ fn check_most_advanced(
         return Err(StartBlocker::Wait);
     }
     if !are_enough && !replied().any(is_old_primary) {
-        return refuse(
+        return refuse(format!(
             "writes were acknowledged by only some standbys, and too few are online to determine \
-             which one has every write",
-        );
+             which one has every write (to accept a loss: qctl group start {} --from NODE --yes)",
+            duty.group
+        ));
     }
     Ok(())
 }
