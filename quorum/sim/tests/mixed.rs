@@ -39,6 +39,7 @@ fn rare_worlds_are_judged_correctly() {
         6_000_114, // a late grant answers a heartbeat that the node has forgotten
         6_000_167, // a node with old data has joined again, and only an asynchronous copy is left
         9_001_592, // evictions leave one standby, which did not have to confirm every write
+        9_100_352, // the only node is about to leave when the repairs begin
     ] {
         seeds::check(seed..seed + 1, |seed| run_mixed(seed, true));
     }
@@ -50,6 +51,12 @@ fn nodes_that_wait_for_their_reboots_take_turns() {
     for seed in [7_000_051, 9_000_011] {
         seeds::check(seed..seed + 1, |seed| run_mixed(seed, true));
     }
+}
+
+/// The other node refuses to start the database, because the drained node's copy is ahead.
+#[test]
+fn a_database_returns_to_the_drained_node() {
+    seeds::check(9_002_269..9_002_270, |seed| run_mixed(seed, true));
 }
 
 /// The target of a migration reboots, and gets the group before its instance has started.

@@ -8,6 +8,7 @@ use super::checkers::ordering::Starts;
 use super::data_disks::{add_data_disks, inject_data_disk_event, repair_data_disks};
 use super::databases::add_database;
 use super::guests::add_guest;
+use super::initial_log::node_name;
 use super::lasting_faults::LastingFault;
 use super::plan::{build_world_of, clear_failure_records, heal_and_check, pick, recovery_timeout};
 use super::power::require_power_off;
@@ -228,9 +229,14 @@ fn repair(world: &mut World, features: &[Feature]) {
     recovery_runs::cure_all(world);
     world.gateway.repair();
     world.repair_libvirt();
-    // The changes below need an owner, and every node that could be one may have left.
+    // The changes below need an owner, and every node that could be one may be leaving or have left.
     let (bound, step) = (recovery_timeout(&world.times, false), world.times.lease / 4);
-    if run_recovery_phase(world, bound, step, World::owner).is_none() {
+    let staying_owner = |world: &World| {
+        let owner = world.owner()?;
+        let node = world.truth.database.views().nodes.get(&node_name(owner))?;
+        (!node.leaving).then_some(owner)
+    };
+    if run_recovery_phase(world, bound, step, staying_owner).is_none() {
         world.repair_and_rejoin();
     }
     if features.contains(&Feature::Power) {
