@@ -40,6 +40,7 @@ fn rare_worlds_are_judged_correctly() {
         6_000_167, // a node with old data has joined again, and only an asynchronous copy is left
         9_001_592, // evictions leave one standby, which did not have to confirm every write
         9_100_352, // the only node is about to leave when the repairs begin
+        9_200_688, // a write that times out declares a new node known to all
     ] {
         seeds::check(seed..seed + 1, |seed| run_mixed(seed, true));
     }

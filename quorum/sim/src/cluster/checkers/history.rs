@@ -69,7 +69,9 @@ impl History {
     /// Returns whether a log record after `admitted` declared the node known to all nodes.
     pub(super) fn was_declared_known(&self, number: u8, admitted: Position) -> bool {
         let declared = self.deleted.get(&key_of(number, "admitted"));
-        declared.is_some_and(|at| *at > admitted)
+        // A write that has timed out may have stored that record.
+        let mut read = self.read_as_known.range((number, admitted)..);
+        declared.is_some_and(|at| *at > admitted) || read.next().is_some_and(|one| one.0 == number)
     }
 
     /// Returns whether the host has read a log that predates `admitted` and lists the host as known
