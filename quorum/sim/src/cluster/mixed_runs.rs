@@ -229,6 +229,8 @@ fn repair(world: &mut World, features: &[Feature]) {
     recovery_runs::cure_all(world);
     world.gateway.repair();
     world.repair_libvirt();
+    // An open request may still make a node leave.
+    world.await_answers();
     // The changes below need an owner, and every node that could be one may be leaving or have left.
     let (bound, step) = (recovery_timeout(&world.times, false), world.times.lease / 4);
     let staying_owner = |world: &World| {

@@ -1,6 +1,7 @@
 //! The database as one feature of a mixed run. Events of the world drive the servers, so that they
 //! keep working during the faults and repairs of the other features.
 
+use super::server::Disk;
 use super::{DatabaseState, Databases, GROUP, ORDER_DELAY, TICK};
 use super::{create_request, placement_settings};
 use crate::cluster::World;
@@ -10,6 +11,7 @@ use crate::cluster::step::Step;
 use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::copies::Phase;
+use quorum_core::copies::internal::is_recorded;
 use quorum_core::database::Database;
 use quorum_core::views::Copies;
 use std::time::Duration;
@@ -29,6 +31,26 @@ pub(in crate::cluster) fn add_database(log: &mut Database, rng: &mut Rng, nodes:
         settings.push(Setting::new(name, value));
     }
     apply_verb(log, create_request(settings));
+}
+
+impl Databases<'_> {
+    /// Empties each copy that a node created for a first start which was never recorded. Such a
+    /// copy is of another database than the open one, so only an operator may overwrite it.
+    fn empty_abandoned_copies(&mut self) {
+        let open = self.state.servers.values().find(|one| one.is_open());
+        let record = self.group().and_then(|group| group.copies.clone());
+        let Some((identity, record)) = open.and_then(|one| one.disk.identity).zip(record) else {
+            return;
+        };
+        for number in self.numbers() {
+            let disk = &mut self.server(number).disk;
+            let is_foreign = disk.identity.is_some_and(|own| own != identity);
+            if is_foreign && !is_recorded(&record, &node_name(number)) {
+                *disk = Disk::default();
+                self.world.count("operator: empties an abandoned copy");
+            }
+        }
+    }
 }
 
 impl World {
@@ -180,7 +202,10 @@ impl World {
         let end = self.now + recovery_timeout(&self.times, false) + CATCH_UP_MAX;
         while !self.is_broken() && self.truth.database.views().groups.contains_key(GROUP) {
             let mut state = None;
-            self.with_databases(&mut |all| state = (!all.is_healthy()).then(|| all.summary()));
+            self.with_databases(&mut |all| {
+                all.empty_abandoned_copies();
+                state = (!all.is_healthy()).then(|| all.summary());
+            });
             let Some(state) = state else { return };
             if self.now >= end {
                 let text = format!("after everything was healed, {state}");
