@@ -33,7 +33,8 @@ const LOST_AFTER_ROUNDS: u64 = 5;
 /// How long a node must have had replies before it confirms a loss.
 const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// How long a node must be a member before its loss counts. One that returns from a stall still
-/// reports its last rounds before the stall, and needs time to probe again.
+/// reports its last rounds before the stall, and needs time to probe again. After a one-way cut,
+/// the owner has heard the node all along, but has only its report from before.
 const MEMBER_FOR_MIN: Duration = Duration::from_secs(3);
 /// The longest time between two replies that does not interrupt a run of replies. It is shorter
 /// than any outage that causes a loss.
@@ -98,13 +99,19 @@ fn current_states<'a>(
 /// Adds to the planner's input which members get no replies, and which members confirm that.
 pub fn observe(views: &Views, states: &States, seen: &mut Seen) {
     let mut facts = Facts::from(&*seen);
-    add_unanswered(views, states, &mut facts);
+    add_unanswered(views, states, &mut facts, &|_| None);
     let nodes = facts.nodes.into_iter();
     seen.nodes = nodes.map(|(name, node)| (name, node.into())).collect();
 }
 
-/// Like [`observe`], for the planner's typed input.
-pub(crate) fn add_unanswered(views: &Views, states: &States, seen: &mut Facts<'_>) {
+/// Like [`observe`], for the planner's typed input. `granted_for` returns how long the owner has
+/// been granting a node leases, if that is known.
+pub(crate) fn add_unanswered(
+    views: &Views,
+    states: &States,
+    seen: &mut Facts<'_>,
+    granted_for: &dyn Fn(NodeNumber) -> Option<Duration>,
+) {
     for network in probed_networks(views) {
         let mut confirmers: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         let mut unanswered = Vec::new();
@@ -116,15 +123,16 @@ pub(crate) fn add_unanswered(views: &Views, states: &States, seen: &mut Facts<'_
                     }
                 }
                 Some(Reach::Doubtful | Reach::Lost(_)) => {
-                    unanswered.push((&node.name, loss_id(node.number, state, &network.name)));
+                    unanswered.push((node, loss_id(node.number, state, &network.name)));
                 }
                 Some(Reach::Unprobed(_)) | None => {}
             }
         }
-        for (name, loss) in unanswered {
+        for (member, loss) in unanswered {
             let confirmers = loss.and_then(|loss| confirmers.remove(&loss));
-            if let Some(node) = seen.nodes.get_mut(name) {
-                let confirmers = confirmers.filter(|_| node.up_for >= MEMBER_FOR_MIN);
+            if let Some(node) = seen.nodes.get_mut(&member.name) {
+                let member_for = granted_for(member.number).unwrap_or(node.up_for);
+                let confirmers = confirmers.filter(|_| member_for >= MEMBER_FOR_MIN);
                 node.set_unanswered(&network.name, &confirmers.unwrap_or_default());
             }
         }

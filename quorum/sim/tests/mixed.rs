@@ -61,6 +61,12 @@ fn a_database_returns_to_the_drained_node() {
     seeds::check(9_002_269..9_002_270, |seed| run_mixed(seed, true));
 }
 
+/// The gateway fails for all, and returns while one node gets no messages from the owner.
+#[test]
+fn a_loss_from_before_a_one_way_cut_moves_nothing() {
+    seeds::check(9_204_488..9_204_489, |seed| run_mixed(seed, true));
+}
+
 /// The target of a migration reboots, and gets the group before its instance has started.
 #[test]
 fn a_migrated_group_waits_for_its_instance() {

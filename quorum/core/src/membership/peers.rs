@@ -78,6 +78,8 @@ pub(super) struct Peer {
     pub(super) disk_since: Option<DiskSince>,
     /// Whether this node, as the owner, grants the peer a lease.
     granted: bool,
+    /// When `granted` last changed.
+    granted_since: Instant,
     /// When the peer was last a cluster member during this node's current period as the owner.
     pub(super) member_at: Option<ListenTime>,
     /// Whether the peer's last heartbeat had a trailer.
@@ -108,6 +110,7 @@ impl Peer {
             shared_epoch: None,
             disk_since: None,
             granted: false,
+            granted_since: now,
             member_at: None,
             is_in_star: false,
             awaits_grant_since: None,
@@ -207,6 +210,12 @@ impl Membership {
     /// Returns this node's view of one other node.
     pub(crate) fn peer(&self, node: NodeNumber) -> Option<PeerView> {
         Some(self.view_of(node, self.peers.get(&node)?))
+    }
+
+    /// Returns when this node, as the owner, began to grant `node` the leases that it still gets.
+    pub(crate) fn granted_since(&self, node: NodeNumber) -> Option<Instant> {
+        let peer = self.peers.get(&node)?;
+        peer.granted.then_some(peer.granted_since)
     }
 
     fn view_of(&self, node: NodeNumber, peer: &Peer) -> PeerView {
@@ -366,6 +375,9 @@ impl Membership {
         }
         let granted = is_eligible && peer.reachable && peer.says != AnnouncedState::Leaves;
         let has_changed = std::mem::replace(&mut peer.granted, granted) != granted;
+        if has_changed {
+            peer.granted_since = now;
+        }
         if granted {
             peer.member_at = Some(listen_time);
         }

@@ -348,7 +348,8 @@ impl Node {
         self.mark_lagging(now, &mut seen);
         self.mark_silences(&mut seen);
         super::absence::add_disk_gaps(&self.views.views, &mut seen);
-        crate::reach::add_unanswered(&self.views.views, &self.states.all, &mut seen);
+        let granted_for = |node| Some(now.saturating_since(self.membership.granted_since(node)?));
+        crate::reach::add_unanswered(&self.views.views, &self.states.all, &mut seen, &granted_for);
         seen
     }
 
