@@ -42,6 +42,7 @@ fn rare_worlds_are_judged_correctly() {
         9_100_352, // the only node is about to leave when the repairs begin
         9_200_688, // a write that times out declares a new node known to all
         9_202_485, // a node is lost after it has created the database, and another does so again
+        9_207_681, // the primary is evicted and joins again, and no standby must have every write
     ] {
         seeds::check(seed..seed + 1, |seed| run_mixed(seed, true));
     }

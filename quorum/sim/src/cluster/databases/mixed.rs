@@ -165,7 +165,9 @@ impl World {
     /// Returns whether one of the copies that were not evicted is known to have every write.
     fn has_every_write(&self, record: &Copies) -> bool {
         let remaining = record.current.iter().filter(|name| self.remains(name));
-        let quorum = (record.quorum.as_ref()).filter(|one| !self.remains(&one.primary));
+        // An evicted primary may have joined again, as a new node.
+        let has_copy = |name: &str| self.remains(name) && record.is_current_on(name);
+        let quorum = (record.quorum.as_ref()).filter(|one| !has_copy(&one.primary));
         remaining.count() > quorum.map_or(0, |one| usize::from(one.misses))
     }
 
