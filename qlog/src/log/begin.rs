@@ -132,8 +132,8 @@ impl<S: Storage> Recovered<S> {
 
     /// Flushes the recovered data if necessary. The data must be durable before the superblock
     /// refers to it. If the last owner was killed during a write, the data may be only in the
-    /// disk's cache. No flush is needed if a later seal frame, clean close or epoch claim proves
-    /// that the data is durable.
+    /// disk's cache. So may its claim, and an epoch must not be built on one that a power cut can
+    /// undo. No flush is needed if a later seal frame or clean close proves that both are durable.
     fn flush_recovered_data(&self) -> Result<(), ClaimError> {
         if !self.is_last_unproved {
             return Ok(());

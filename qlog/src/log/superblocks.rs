@@ -110,7 +110,7 @@ pub(super) fn verify_copies(
 pub(super) fn newest(found: &[SuperblockPlace]) -> Result<Superblock, String> {
     let newest = roots::choose_newest_superblock(found).map_err(|error| error.to_string())?;
     let newest = newest.ok_or_else(|| "no superblock can be read".to_owned())?;
-    if newest.other.is_some() {
+    if newest.is_tied() {
         return Err(format!(
             "found a conflicting claim of epoch {}",
             newest.superblock.epoch

@@ -30,7 +30,7 @@ pub(crate) struct Chain {
     pub(crate) last: Generation,
     pub(crate) highest: Generation,
     pub(crate) next: Lsn,
-    /// Whether the last frame has records and no later write proves that it was flushed.
+    /// Whether no later write proves that the last records, or a claim without any, were flushed.
     pub(crate) is_last_unproved: bool,
 }
 
@@ -389,8 +389,9 @@ impl<'a, S: Storage> SegmentWalker<'a, S> {
             return Ok((extents, generation));
         }
         let mut first_lsn = superblock.start_lsn;
-        // Each earlier epoch's data was flushed before the following epoch was claimed.
-        (self.before_seal, self.is_last_unproved) = (None, false);
+        // Each earlier epoch's data was flushed before the following epoch was claimed. The last
+        // claim itself is known to be durable only if a frame follows it.
+        (self.before_seal, self.is_last_unproved) = (None, true);
         loop {
             let planned = successor(superblock, &self.heads, generation);
             let reach = expected_end(self.shared, superblock, generation, planned);

@@ -224,7 +224,7 @@ pub struct Recovered<S> {
     pub(crate) highest: Generation,
     pub(crate) next: Lsn,
     pub(crate) checkpoint: Lsn,
-    /// Whether the last record may be only in the disk's cache.
+    /// Whether the last record or the last claim may be only in the disk's cache.
     pub(crate) is_last_unproved: bool,
     pub(crate) notes: Vec<Note>,
 }

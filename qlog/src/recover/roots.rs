@@ -2,8 +2,8 @@
 //!
 //! There are sixteen superblock locations: four slots (epoch mod 4), each with two alternating
 //! banks, each with two copies (one at each end of the region). The superblock with the highest
-//! epoch wins. Within an epoch, the highest sequence number wins. If two different superblocks tie,
-//! the superblock whose owner went on to write wins. If both owners wrote, they wrote at the same
+//! epoch wins. Within an epoch, the highest sequence number wins. If two owners claimed the epoch,
+//! the one that went on to write wins. If both wrote and their numbers tie, they wrote at the same
 //! time, and opening the log fails rather than guessing.
 
 use super::reader::{SegmentReader, second_frame_bound};
@@ -18,6 +18,7 @@ use crate::layout::{
 };
 use crate::storage::Storage;
 use crate::superblock::{ParsedSuperblock, Superblock};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One location that can hold a superblock, with its offset and contents.
@@ -166,23 +167,27 @@ pub(crate) fn occupied_offsets<S: Storage>(storage: &S) -> Vec<u64> {
     found.into_iter().map(|(_, offset)| offset).collect()
 }
 
-/// The superblock with the highest epoch and sequence number, and any conflicting one that ties
-/// with it.
+/// The superblock with the highest epoch and sequence number, and a rival claim of that epoch.
 pub(crate) struct NewestSuperblock {
     pub(crate) superblock: Superblock,
     pub(crate) other: Option<Superblock>,
 }
 
 impl NewestSuperblock {
-    /// Breaks a tie between two claims of one epoch. A tie can arise in two ways. Either two
-    /// successive claims were both interrupted and the second did not see the first, or a claim
-    /// reached the disk after its owner was deposed. At most one of the two owners went on to start
-    /// a segment, and its claim wins.
+    /// Returns whether the rival has the same sequence number.
+    pub(crate) fn is_tied(&self) -> bool {
+        (self.other.as_ref()).is_some_and(|other| other.number == self.superblock.number)
+    }
+
+    /// Decides between two claims of one epoch. Either the first claim was interrupted and the
+    /// second did not see it, or a claim reached the disk after its owner was deposed. At most one
+    /// of the two owners went on to start a segment, and its claim wins.
     pub(crate) fn break_tie<S: Storage>(
         self,
         storage: &S,
         guards: Guards,
     ) -> Result<Superblock, OpenError> {
+        let is_tied = self.is_tied();
         let Some(other) = self.other else {
             return Ok(self.superblock);
         };
@@ -195,13 +200,12 @@ impl NewestSuperblock {
             has_started_first_segment(storage, &one, guards),
             has_started_first_segment(storage, &other, guards),
         ) {
-            (true, true) => Err(OpenError::TwoOwners { epoch }),
+            (true, true) if is_tied => Err(OpenError::TwoOwners { epoch }),
             (false, true) => Ok(other),
-            (true, false) => Ok(one),
             // Neither owner wrote anything after claiming the epoch, so any deterministic choice
             // will do.
-            (false, false) if one.incarnation < other.incarnation => Ok(other),
-            (false, false) => Ok(one),
+            (false, false) if is_tied && one.incarnation < other.incarnation => Ok(other),
+            (true, _) | (false, false) => Ok(one),
         }
     }
 }
@@ -247,35 +251,37 @@ pub(crate) fn choose_newest_superblock(
     places: &[SuperblockPlace],
 ) -> Result<Option<NewestSuperblock>, OpenError> {
     let id = majority_log_id(places)?;
-    let mut newest: Option<NewestSuperblock> = None;
+    let mut valid = Vec::new();
     for place in places {
         match &place.found {
-            ParsedSuperblock::Absent | ParsedSuperblock::Damaged => {}
             ParsedSuperblock::Newer { major, features } => {
                 return Err(OpenError::NewerFormat {
                     major: *major,
                     features: *features,
                 });
             }
-            ParsedSuperblock::Valid(superblock) if Some(superblock.id) != id => {}
-            ParsedSuperblock::Valid(superblock) => {
-                let age = |superblock: &Superblock| (superblock.epoch, superblock.number);
-                match &mut newest {
-                    Some(best) if age(&best.superblock) > age(superblock) => {}
-                    Some(best) if age(&best.superblock) == age(superblock) => {
-                        if best.superblock != **superblock {
-                            best.other = Some((**superblock).clone());
-                        }
-                    }
-                    _ => {
-                        newest = Some(NewestSuperblock {
-                            superblock: (**superblock).clone(),
-                            other: None,
-                        });
-                    }
-                }
-            }
+            ParsedSuperblock::Valid(it) if Some(it.id) == id => valid.push(&**it),
+            ParsedSuperblock::Absent | ParsedSuperblock::Damaged | ParsedSuperblock::Valid(_) => {}
         }
     }
-    Ok(newest)
+    valid.sort_by_key(|superblock| Reverse((superblock.epoch, superblock.number)));
+    Ok(valid.split_first().map(|(newest, older)| NewestSuperblock {
+        superblock: (*newest).clone(),
+        other: (older.iter().copied())
+            .find(|other| is_rival(other, newest))
+            .cloned(),
+    }))
+}
+
+/// Returns whether `other` may be the claim that took effect instead of `newest`.
+///
+/// An interrupted claim is one number ahead of the next claim if it followed a superblock that was
+/// only in the disk's cache. It stays in the other bank, where a torn write can complete it.
+fn is_rival(other: &Superblock, newest: &Superblock) -> bool {
+    other.epoch == newest.epoch
+        && match newest.number - other.number {
+            0 => other != newest,
+            1 => other.incarnation != newest.incarnation && other.format == newest.format,
+            _ => false,
+        }
 }

@@ -73,6 +73,61 @@ fn claim_flushes_recovered_records_before_its_superblock() -> Verdict {
     history.check_recovers()
 }
 
+/// Runs an owner that commits a record. Then a torn write completes what is left of an earlier,
+/// interrupted claim with these writes.
+fn recovers_after_revival(mut history: History, claim: &[(usize, Vec<u8>)]) -> Verdict {
+    let before = history.disk.op_count();
+    let log = history.open_and_claim(4)?;
+    append(&mut history, &log, b"acknowledged later")?;
+    let since = history.disk.writes_since(before);
+    for (offset, bytes) in claim {
+        if history.is_superblock(*offset) && since.iter().all(|(other, _)| other != offset) {
+            history.disk.write_unrecorded(*offset, bytes);
+        }
+    }
+    history.check_recovers()
+}
+
+/// A claim follows a superblock that is only in the disk's cache, and a power cut takes both. The
+/// next claim of that epoch has a lower number, and goes to the other bank.
+#[test]
+fn revived_claim_with_a_higher_number_yields_to_the_one_that_was_used() -> Verdict {
+    let mut history = History::new(ALL_GUARDS_ON);
+    let first = history.open_and_claim(1)?;
+    append(&mut history, &first, b"acknowledged")?;
+    let after_cut = history.fork();
+    (history.put(&first, "object", b"lost")).map_err(|error| error_text(&error))?;
+    let before = history.disk.op_count();
+    let _interrupted = history.open_and_claim(2)?;
+    recovers_after_revival(after_cut, &history.disk.writes_since(before))
+}
+
+/// Two owners in a row die before their claims are flushed. If a power cut could take the first
+/// claim, the second would be an epoch ahead of the next owner.
+#[test]
+fn claim_flushes_an_unused_claim_before_its_superblock() -> Verdict {
+    let mut history = History::new(ALL_GUARDS_ON);
+    let first = history.open_and_claim(1)?;
+    append(&mut history, &first, b"acknowledged")?;
+    let mut before = 0;
+    for node in [2, 3] {
+        let (ends, mut superblock_written) = (history.layout, false);
+        history.disk.set_script(move |op| match op {
+            Op::Write { offset, .. } => {
+                superblock_written |= (*offset as u64) < ends.scratch();
+                ScriptedOutcome::Do
+            }
+            Op::Flush if superblock_written => ScriptedOutcome::Fail,
+            Op::Flush => ScriptedOutcome::Do,
+        });
+        before = history.disk.op_count();
+        assert!(history.open_and_claim(node).is_err(), "it is killed");
+    }
+    let last_claim = history.disk.writes_since(before);
+    history.disk = ScriptedDisk::new(history.disk.power_cut_state().0, 256);
+    recovers_after_revival(history, &last_claim)
+}
+
 /// When a block is rewritten in the segment itself (its home location), the block's last frame may
 /// have started in the previous block.
 #[test]
