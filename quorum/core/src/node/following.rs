@@ -181,6 +181,7 @@ impl Node {
                 };
                 self.handle_request_as_owner(now, requester, &request);
             } else {
+                let ticket = self.mask_ticket(ticket);
                 self.push(Output::Message(
                     vec![owner],
                     Message::Ask { ticket, request },

@@ -390,9 +390,11 @@ impl Node {
                 let requester = Requester { node: from, ticket };
                 self.handle_request_as_owner(now, requester, &request);
             }
-            Message::Answer { ticket, answer } => self.deliver_reply(ticket, answer),
+            Message::Answer { ticket, answer } => {
+                self.deliver_reply(self.mask_ticket(ticket), answer);
+            }
             Message::Everywhere { ticket, position } => {
-                self.report_applied_everywhere(ticket, position);
+                self.report_applied_everywhere(self.mask_ticket(ticket), position);
             }
             Message::HandedOver => self.push(Output::Disk(DiskOrder::LookForMark)),
             Message::Greeting => self.schedule_report(from),

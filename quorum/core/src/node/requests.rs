@@ -228,6 +228,15 @@ impl Node {
         }
     }
 
+    /// Converts a ticket to its form in messages, or back. Every incarnation numbers its requests
+    /// from the start, and the owner may still reply to an earlier incarnation. That reply must not
+    /// match a request of this one.
+    pub(super) const fn mask_ticket(&self, ticket: u64) -> u64 {
+        /// An odd multiplier, which moves incarnations with similar numbers far apart.
+        const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+        ticket ^ self.incarnation.0.wrapping_mul(SPREAD)
+    }
+
     /// Drops the pending request with this ticket.
     pub fn forget(&mut self, ticket: u64) {
         self.requests.forget(ticket);

@@ -110,7 +110,6 @@ impl OpenQuery {
 }
 
 /// The queries that are waiting for replies.
-#[derive(Default)]
 pub(crate) struct PeerQueries {
     last_ticket: u64,
     open: Vec<OpenQuery>,
@@ -119,6 +118,17 @@ pub(crate) struct PeerQueries {
 }
 
 impl PeerQueries {
+    /// Starts the tickets at a random number, because a peer may still reply to a question of the
+    /// previous service.
+    pub(crate) fn new() -> std::io::Result<Self> {
+        Ok(Self {
+            // The highest tickets are reserved.
+            last_ticket: u64::from_be_bytes(quorum_net::random::bytes()?) / 2,
+            open: Vec::new(),
+            own_questions: Vec::new(),
+        })
+    }
+
     pub(crate) const fn is_empty(&self) -> bool {
         self.open.is_empty()
     }

@@ -290,7 +290,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         machine_facts: MachineFacts::new(inputs.wrapping(Input::Facts)),
         watches: Watches::default(),
         seat_sync: SeatSync::new(&places.state),
-        queries: PeerQueries::default(),
+        queries: PeerQueries::new()?,
         stored: StoredReplica {
             writer: store_writer,
             position: replica.position(),

@@ -33,6 +33,8 @@ pub(super) struct Host {
     pub(super) node: Option<Node>,
     /// Number of incarnations of the service so far.
     pub(super) incarnation: u64,
+    /// The operators' ticket for each ticket of the service, which starts at 0 in each incarnation.
+    pub(super) tickets: Vec<u64>,
     /// The node's role at the last check.
     pub(super) standing: NodeRole,
     /// The replica's standing at the last check.
@@ -99,6 +101,7 @@ impl Host {
             clock,
             node: None,
             incarnation: 0,
+            tickets: Vec::new(),
             standing: NodeRole::default(),
             place: Place::default(),
             checked: Position::START,

@@ -87,8 +87,22 @@ impl World {
         }
         self.count("asked");
         self.schedule(RETRY_INTERVAL, Step::RetryRequest(ticket));
-        self.with_node(number, |node, now| node.ask(now, ticket, request));
+        self.pass_request(number, ticket, request);
         Some(ticket)
+    }
+
+    fn pass_request(&mut self, number: u8, ticket: u64, request: Request) {
+        let tickets = &mut self.host(number).tickets;
+        let known = tickets.iter().rposition(|one| *one == ticket);
+        let local = known.unwrap_or(tickets.len()) as u64;
+        tickets.extend(known.is_none().then_some(ticket));
+        self.with_node(number, |node, now| node.ask(now, local, request));
+    }
+
+    /// Returns the operators' ticket for a ticket of the service on host `number`.
+    pub(super) fn operators_ticket(&self, number: u8, local: u64) -> Option<u64> {
+        let tickets = &self.hosts[&number].tickets;
+        tickets.get(usize::try_from(local).ok()?).copied()
     }
 
     pub(super) fn on_request_answered(&mut self, ticket: u64, answer: &Answer) {
@@ -145,10 +159,11 @@ impl World {
         };
         self.count("asked again");
         for host in self.hosts.values_mut() {
-            if let Some(node) = &mut host.node {
-                node.forget(ticket);
+            let local = host.tickets.iter().rposition(|one| *one == ticket);
+            if let Some((node, local)) = host.node.as_mut().zip(local) {
+                node.forget(local as u64);
             }
         }
-        self.with_node(*number, |node, now| node.ask(now, ticket, request));
+        self.pass_request(*number, ticket, request);
     }
 }

@@ -29,7 +29,9 @@ impl World {
                 self.send_monitor_order(number, order);
             }
             NodeOutput::Answer { ticket, answer } => {
-                if !matches!(answer, Answer::Unknown { .. }) {
+                if !matches!(answer, Answer::Unknown { .. })
+                    && let Some(ticket) = self.operators_ticket(number, ticket)
+                {
                     Checkers::check_answer(self, number, ticket, &answer);
                     self.on_request_answered(ticket, &answer);
                 }

@@ -588,6 +588,7 @@ impl World {
             node.on_final_inventory(now, host.monitors.resources_to_report());
         }
         host.node = Some(node);
+        host.tickets.clear();
         (host.wakes_at, host.started_at) = (None, started_at);
         (host.is_visibly_corrupt, host.has_bit_flip) = (false, false);
         if are_busy {
