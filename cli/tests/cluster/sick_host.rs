@@ -70,12 +70,19 @@ fn service_without_free_descriptors_freezes_for_a_hung_monitor() {
     world.create_workload("a", "web").done();
     world.wait_for_active_instance("web");
     let service = world.service("a").unwrap();
+    // A limit applies to descriptor numbers. Below the spares it would make them useless, which no
+    // real shortage does. The spares are the only long run of event descriptors.
+    let is_event = |number: u32| {
+        let target = fs::read_link(format!("/proc/{service}/fd/{number}"));
+        target.is_ok_and(|target| target.ends_with("anon_inode:[eventfd]"))
+    };
+    let above_spares = (4..1024).rfind(|end| (end - 4..*end).all(is_event));
     world.signal_monitors_and_keepers("a", Signal::SIGSTOP);
     world.stop_disk();
     until("the service to freeze the group", || {
         let events = fs::read_to_string(world.file("a/state/events")).unwrap();
         let is_frozen = events.contains("the service froze web.service\"");
-        shortage::exhaust_descriptors(service);
+        shortage::exhaust_descriptors(service, above_spares.unwrap());
         is_frozen.then_some(())
     });
 }

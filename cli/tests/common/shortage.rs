@@ -27,10 +27,10 @@ pub(crate) fn limit_descriptors(pid: Pid, count: u32) {
     assert!(status.unwrap().success());
 }
 
-/// Lowers the process's limit so that it has no free descriptor.
-pub(crate) fn exhaust_descriptors(pid: Pid) {
+/// Lowers the process's limit so that it has no free descriptor from the number `first` on.
+pub(crate) fn exhaust_descriptors(pid: Pid, first: u32) {
     let is_free = |number: &u32| fs::read_link(format!("/proc/{pid}/fd/{number}")).is_err();
-    limit_descriptors(pid, (0..u32::MAX).find(is_free).unwrap());
+    limit_descriptors(pid, (first..u32::MAX).find(is_free).unwrap());
 }
 
 /// Limits the new threads and children of one process until it is dropped.

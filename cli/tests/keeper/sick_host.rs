@@ -72,7 +72,7 @@ fn monitor_without_free_descriptors_freezes_for_a_hung_keeper() {
         let service = world.service();
         let command = start_sleeper(&world, &service, "web", distant_deadline());
         kill(parent(command), Signal::SIGSTOP).unwrap();
-        shortage::exhaust_descriptors(world.monitor_pid());
+        shortage::exhaust_descriptors(world.monitor_pid(), 0);
         service.client.freeze("web").unwrap();
         service.until("web", |state| state == State::Frozen);
         until("the command to freeze", || is_frozen(command).then_some(()));
@@ -90,7 +90,7 @@ fn keeper_without_free_descriptors_freezes_for_a_hung_monitor() {
             // A cgroup is frozen even if the spare descriptors are useless.
             shortage::limit_descriptors(parent(command), 3);
         } else {
-            shortage::exhaust_descriptors(parent(command));
+            shortage::exhaust_descriptors(parent(command), 0);
         }
         until("the command to freeze", || is_frozen(command).then_some(()));
         shortage::limit_descriptors(parent(command), 64);

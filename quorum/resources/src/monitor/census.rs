@@ -45,10 +45,11 @@ impl Census {
             if path
                 .extension()
                 .is_some_and(|extension| extension == "groups")
+                && path.is_dir()
             {
                 monitors.push(MonitorView {
                     socket: path.with_extension(""),
-                    notes: read_group_files(&path),
+                    notes: read_group_files(&path)?,
                     list: OnceCell::new(),
                 });
             }

@@ -17,6 +17,7 @@ use quorum_core::kinds::TypeFacts;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{read, read_dir, read_link};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -37,21 +38,35 @@ pub struct StartedResource {
     family: Family,
 }
 
-/// Lists the resources of the monitor at `socket`.
+/// Lists the resources of the monitor at `socket`. The list is empty if it cannot be read.
 pub fn names(socket: &Path) -> Vec<String> {
     let notes = places::read_group_files(&places::groups_directory(socket));
-    notes.into_iter().map(|(name, _)| name).collect()
+    notes.into_iter().flatten().map(|(name, _)| name).collect()
 }
 
-/// Finds the monitor's resources that have one of these names.
+/// Returns whether the monitor at `socket` is known to have no resources.
+pub(crate) fn has_no_resources(socket: &Path) -> bool {
+    places::read_group_files(&places::groups_directory(socket)).is_ok_and(|notes| notes.is_empty())
+}
+
+/// Finds the monitor's resources that have one of these names. Finds none if the search fails.
 pub fn find(socket: &Path, names: &BTreeSet<String>) -> Vec<StartedResource> {
+    try_find(socket, names).unwrap_or_default()
+}
+
+/// Like [`find`], but a resource that is not in the result does not exist.
+///
+/// # Errors
+/// Fails if the monitor's files or a socket cannot be opened, for example for lack of descriptors.
+#[doc(hidden)]
+pub fn try_find(socket: &Path, names: &BTreeSet<String>) -> io::Result<Vec<StartedResource>> {
     let directory = places::groups_directory(socket);
-    let mut notes = places::read_group_files(&directory);
+    let mut notes = places::read_group_files(&directory)?;
     notes.retain(|(name, _)| names.contains(name));
     if notes.is_empty() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
-    let keepers = listener_pid(socket).map(|monitor| find_keepers(monitor, &directory));
+    let keepers = listener_pid(socket)?.map(|monitor| find_keepers(monitor, &directory));
     let keepers = keepers.unwrap_or_default();
     let cgroups = places::cgroup_parent_candidates(socket);
     let found = notes.into_iter().map(|(name, note)| {
@@ -60,12 +75,12 @@ pub fn find(socket: &Path, names: &BTreeSet<String>) -> Vec<StartedResource> {
         let family = Family::new(keeper, possible.find(|one| one.is_dir()).map(Cgroup::at));
         StartedResource { name, note, family }
     });
-    found.collect()
+    Ok(found.collect())
 }
 
 /// Moves this process into the cgroup of a running resource, under whichever monitor runs it. Does
 /// nothing if the monitors have no cgroups.
-pub(crate) fn enter_cgroup_of(common_socket: &Path, name: &str) -> std::io::Result<()> {
+pub(crate) fn enter_cgroup_of(common_socket: &Path, name: &str) -> io::Result<()> {
     let sockets = super::siblings(common_socket).into_iter();
     let parents = sockets.flat_map(|socket| places::cgroup_parent_candidates(&socket));
     let parents: Vec<PathBuf> = parents.filter(|parent| parent.is_dir()).collect();
@@ -73,7 +88,7 @@ pub(crate) fn enter_cgroup_of(common_socket: &Path, name: &str) -> std::io::Resu
     match cgroups.find(|cgroup| !cgroup.processes().is_empty()) {
         Some(cgroup) => cgroup.enter(),
         None if parents.is_empty() => Ok(()),
-        None => Err(std::io::Error::other("the resource has exited")),
+        None => Err(io::Error::other("the resource has exited")),
     }
 }
 
@@ -85,7 +100,8 @@ pub fn signal_command(common_socket: &Path, name: &str, signal: &str) -> Outcome
     let main = super::siblings(common_socket)
         .into_iter()
         .find_map(|socket| {
-            let keepers = find_keepers(listener_pid(&socket)?, &places::groups_directory(&socket));
+            let monitor = listener_pid(&socket).ok()??;
+            let keepers = find_keepers(monitor, &places::groups_directory(&socket));
             // The keeper's other children are orphans of the command, and so are younger.
             let children = children(*keepers.get(name)?).into_iter();
             children
@@ -160,13 +176,18 @@ impl StartedResource {
 
 /// Returns the PID of the process that listens on this socket. The kernel reports the PID even if
 /// the process hangs.
-fn listener_pid(path: &Path) -> Option<Pid> {
-    let socket = Socket::new(Domain::UNIX, Type::STREAM, None).ok()?;
-    socket.set_nonblocking(true).ok()?;
-    socket.connect(&SockAddr::unix(path).ok()?).ok()?;
-    let pid = getsockopt(&socket, PeerCredentials).ok()?.pid();
+fn listener_pid(path: &Path) -> io::Result<Option<Pid>> {
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    let connected = SockAddr::unix(path).and_then(|address| socket.connect(&address));
+    let peer = connected
+        .ok()
+        .and_then(|()| getsockopt(&socket, PeerCredentials).ok());
     // A process outside this PID namespace has PID 0.
-    (pid > 0).then(|| Pid::from_raw(pid))
+    Ok(peer
+        .map(|peer| peer.pid())
+        .filter(|pid| *pid > 0)
+        .map(Pid::from_raw))
 }
 
 /// Returns the monitor's children that have a file in `directory` open, keyed by file name.

@@ -155,7 +155,7 @@ impl MonitorLocations {
     }
 
     /// Returns the groups that earlier monitors started and did not clean up.
-    pub(super) fn leftovers(&self) -> Vec<(String, Note)> {
+    pub(super) fn leftovers(&self) -> io::Result<Vec<(String, Note)>> {
         read_group_files(&self.groups)
     }
 
@@ -205,17 +205,31 @@ pub(super) fn cgroup_parent_candidates(socket: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the name and contents of each group file in `directory`.
-pub(super) fn read_group_files(directory: &Path) -> Vec<(String, Note)> {
-    let entries = read_dir(directory).into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    let noted = |name: String| {
-        let mut text = Vec::new();
-        let file = File::open(directory.join(&name)).ok()?;
-        let read = file.take(GROUP_FILE_BYTES_MAX).read_to_end(&mut text);
-        let note = read.ok().and_then(|_| serde_json::from_slice(&text).ok());
-        Some((name, note.unwrap_or_default()))
-    };
-    names.filter_map(noted).collect()
+///
+/// # Errors
+/// Fails if the directory or a file exists but cannot be opened, for example for lack of
+/// descriptors. Those groups may be running.
+pub(super) fn read_group_files(directory: &Path) -> io::Result<Vec<(String, Note)>> {
+    let mut notes = Vec::new();
+    for entry in unless_missing(read_dir(directory))?.into_iter().flatten() {
+        let Ok(name) = entry?.file_name().into_string() else {
+            continue;
+        };
+        if let Some(file) = unless_missing(File::open(directory.join(&name)))? {
+            let mut text = Vec::new();
+            let read = file.take(GROUP_FILE_BYTES_MAX).read_to_end(&mut text);
+            let note = read.ok().and_then(|_| serde_json::from_slice(&text).ok());
+            notes.push((name, note.unwrap_or_default()));
+        }
+    }
+    Ok(notes)
+}
+
+fn unless_missing<T>(opened: io::Result<T>) -> io::Result<Option<T>> {
+    match opened {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 /// Returns the socket's path with a suffix.

@@ -169,7 +169,7 @@ impl Monitor {
     /// Adds entries for the groups that an earlier monitor left behind, so that this monitor kills
     /// them.
     fn adopt_leftovers(&mut self) -> io::Result<()> {
-        for (name, note) in self.places.leftovers() {
+        for (name, note) in self.places.leftovers()? {
             self.count += 1;
             let on_hook_done = self.hook_callback(self.count)?;
             let entry = Entry::for_leftover(note, self.count, now(), &self.places, on_hook_done);

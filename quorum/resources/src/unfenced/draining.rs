@@ -164,7 +164,7 @@ impl DrainControl for WholeNode {
     fn has_exited(&self) -> bool {
         siblings(&self.0)
             .iter()
-            .all(|one| outside::names(one).is_empty())
+            .all(|one| outside::has_no_resources(one))
     }
 
     fn may_discard(&self, _: &Record) -> bool {

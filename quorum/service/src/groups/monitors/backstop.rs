@@ -8,6 +8,7 @@
 //! Invariants:
 //! * it acts only after the deadline that the monitor was last given, so it never stops what may
 //!   run;
+//! * a resource stays overdue until a search has either found it or shown that it is gone;
 //! * a restarted service does not know the deadlines that its predecessor gave, and assumes the
 //!   latest possible one until the monitor has reported them;
 //! * the monitor is ordered to freeze whatever was frozen from here. Otherwise it could wake up to
@@ -160,13 +161,11 @@ impl GuardedResources {
         phases.filter_map(|phase| phase.deadline(common)).min()
     }
 
-    /// Finds the resources whose deadline had passed by `at`, marks them as frozen, and returns
-    /// them.
-    fn take_overdue(&mut self, at: Instant, common: Instant) -> BTreeMap<String, BTreeSet<String>> {
+    /// Returns the resources whose deadline had passed by `at`, by monitor.
+    fn overdue(&self, at: Instant, common: Instant) -> BTreeMap<String, BTreeSet<String>> {
         let mut overdue: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for ((monitor, name), phase) in &mut self.0 {
+        for ((monitor, name), phase) in &self.0 {
             if phase.deadline(common).is_some_and(|until| until <= at) {
-                *phase = Phase::Frozen;
                 overdue
                     .entry(monitor.clone())
                     .or_default()
@@ -207,17 +206,23 @@ impl Shared {
     fn freeze_overdue(&self, at: Instant) -> Option<String> {
         let mut unconfirmed = self.lock();
         if !descriptors::make_room() {
-            // Every resource would seem absent. They stay overdue, so the next pass tries again.
             return None;
         }
-        let overdue = unconfirmed.take_overdue(at, self.monitors.common_deadline());
+        let overdue = unconfirmed.overdue(at, self.monitors.common_deadline());
         let (mut resources, mut monitors) = (Vec::new(), Vec::new());
         for (monitor, names) in &overdue {
-            let found = outside::find(&socket_in(&self.dir, monitor), names);
-            // A refused start leaves nothing behind and produces no report.
-            let is_absent = |name: &&String| !found.iter().any(|one| one.name == **name);
-            for name in names.iter().filter(is_absent) {
-                unconfirmed.0.remove(&(monitor.clone(), name.clone()));
+            // Another thread may have taken the free descriptors. The next pass tries again.
+            let Ok(found) = outside::try_find(&socket_in(&self.dir, monitor), names) else {
+                continue;
+            };
+            for name in names {
+                let key = (monitor.clone(), name.clone());
+                if found.iter().any(|one| one.name == *name) {
+                    unconfirmed.0.insert(key, Phase::Frozen);
+                } else {
+                    // A refused start leaves nothing behind and produces no report.
+                    unconfirmed.0.remove(&key);
+                }
             }
             monitors.extend(found.iter().map(|_| monitor));
             resources.extend(found);
@@ -258,29 +263,58 @@ impl Shared {
 
 #[cfg(test)]
 mod tests {
-    use super::{GuardedResources, Phase};
+    use super::{ConnectedMonitors, GuardedResources, Phase, Shared};
     use quorum_core::Instant;
     use std::time::Duration;
 
     #[test]
-    fn resource_is_overdue_once_and_only_after_its_monitors_deadline() {
+    fn resource_is_overdue_only_after_its_monitors_deadline() {
         let at = |ms| Instant::since_zero(Duration::from_millis(ms));
         let phases = [
             ("started", Phase::Leased(Instant::ZERO)),
             ("adopted", Phase::Leased(at(200))),
             ("unreached", Phase::Inherited(at(300))),
+            ("frozen", Phase::Frozen),
         ];
         let phases = phases.map(|(name, phase)| (("monitor".into(), name.into()), phase));
-        let mut unconfirmed = GuardedResources(phases.into());
-        let mut overdue = |now, common| {
-            let overdue = unconfirmed.take_overdue(at(now), at(common));
+        let unconfirmed = GuardedResources(phases.into());
+        let overdue = |now, common| {
+            let overdue = unconfirmed.overdue(at(now), at(common));
             overdue.into_values().flatten().collect::<Vec<_>>()
         };
         assert!(overdue(99, 100).is_empty());
         assert_eq!(overdue(100, 100), ["started"]);
         assert!(overdue(200, 900).is_empty(), "the lease was renewed");
         assert_eq!(overdue(300, 900), ["unreached"], "it got no renewal");
-        assert_eq!(overdue(900, 900), ["adopted"]);
-        assert_eq!(unconfirmed.next_deadline(at(900)), None);
+        assert_eq!(overdue(900, 900), ["adopted", "started", "unreached"]);
+    }
+
+    #[test]
+    fn resource_stays_overdue_until_its_monitors_files_can_be_read() {
+        let dir = std::env::temp_dir().join(format!("qctl-backstop-{}", std::process::id()));
+        let phases = ["gone", "there"].map(|name| {
+            let key = ("monitor".into(), name.into());
+            (key, Phase::Leased(Instant::ZERO))
+        });
+        let shared = Shared {
+            unconfirmed: GuardedResources(phases.into()).into(),
+            monitors: ConnectedMonitors::default(),
+            dir: dir.clone(),
+        };
+        let phases = || shared.lock().0.values().copied().collect::<Vec<_>>();
+        // Unlike missing permissions, a file in place of the directory also stops root.
+        let files = dir.join("monitor.sock.groups");
+        std::fs::create_dir_all(&dir).unwrap();
+        std::fs::write(&files, "").unwrap();
+        assert_eq!(shared.freeze_overdue(Instant::ZERO), None);
+        assert_eq!(phases(), [Phase::Leased(Instant::ZERO); 2]);
+
+        std::fs::remove_file(&files).unwrap();
+        std::fs::create_dir(&files).unwrap();
+        std::fs::write(files.join("there"), "").unwrap();
+        let report = shared.freeze_overdue(Instant::ZERO).unwrap();
+        assert!(report.ends_with("the service froze there"), "{report}");
+        assert_eq!(phases(), [Phase::Frozen]);
+        std::fs::remove_dir_all(dir).unwrap();
     }
 }
