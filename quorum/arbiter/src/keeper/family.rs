@@ -154,7 +154,9 @@ impl Family {
     /// Kills the command and its descendants. If no process was left to kill, removes the cgroup
     /// and returns `true`.
     pub fn destroy(&self) -> bool {
-        let nobody_left = self.kill() == 0;
+        // A scan without descriptors finds no process.
+        let can_scan = make_room();
+        let nobody_left = self.kill() == 0 && can_scan;
         if let Some(cgroup) = self.cgroup.as_ref().filter(|_| nobody_left) {
             // Even if the removal fails, the next user of this name finds the cgroup empty.
             let _gone = cgroup.remove();

@@ -36,6 +36,8 @@ pub struct StartedResource {
     pub name: String,
     note: Note,
     family: Family,
+    /// Whether the keeper or the cgroup was found. Otherwise an empty `family` proves nothing.
+    are_processes_known: bool,
 }
 
 /// Lists the resources of the monitor at `socket`. The list is empty if it cannot be read.
@@ -44,9 +46,13 @@ pub fn names(socket: &Path) -> Vec<String> {
     notes.into_iter().flatten().map(|(name, _)| name).collect()
 }
 
-/// Returns whether the monitor at `socket` is known to have no resources.
-pub(crate) fn has_no_resources(socket: &Path) -> bool {
-    places::read_group_files(&places::groups_directory(socket)).is_ok_and(|notes| notes.is_empty())
+/// Returns whether it is certain that none of the node's monitors has a resource.
+pub(crate) fn is_node_empty(common_socket: &Path) -> bool {
+    let is_empty = |socket: &PathBuf| {
+        let notes = places::read_group_files(&places::groups_directory(socket));
+        notes.is_ok_and(|notes| notes.is_empty())
+    };
+    super::siblings::try_siblings(common_socket).is_ok_and(|sockets| sockets.iter().all(is_empty))
 }
 
 /// Finds the monitor's resources that have one of these names. Finds none if the search fails.
@@ -72,8 +78,13 @@ pub fn try_find(socket: &Path, names: &BTreeSet<String>) -> io::Result<Vec<Start
     let found = notes.into_iter().map(|(name, note)| {
         let keeper = keepers.get(&name).copied();
         let mut possible = cgroups.iter().map(|above| above.join(&name));
-        let family = Family::new(keeper, possible.find(|one| one.is_dir()).map(Cgroup::at));
-        StartedResource { name, note, family }
+        let cgroup = possible.find(|one| one.is_dir()).map(Cgroup::at);
+        StartedResource {
+            are_processes_known: keeper.is_some() || cgroup.is_some(),
+            family: Family::new(keeper, cgroup),
+            name,
+            note,
+        }
     });
     Ok(found.collect())
 }
@@ -148,6 +159,9 @@ pub fn freeze(resources: &[StartedResource]) -> Vec<Outcome> {
     // address.
     threads::map_concurrently(resources, |one| {
         one.silence()?;
+        if !one.are_processes_known {
+            return Err(Trouble("its processes were not found".into()));
+        }
         let is_unfrozen = unfrozen.iter().any(|(other, _)| other.name == one.name);
         if is_unfrozen && !one.family.freeze() {
             return Err(Trouble("some of its processes are still running".into()));

@@ -168,7 +168,11 @@ impl MonitorLocations {
             is_empty &= Family::new(None, Some(cgroup)).destroy();
         }
         let lock = open_locked(&self.groups.join(group));
-        is_empty && !matches!(lock, Err(TryLockError::WouldBlock))
+        match lock {
+            Ok(_) => is_empty,
+            Err(TryLockError::WouldBlock) => false,
+            Err(TryLockError::Error(error)) => is_empty && error.kind() == io::ErrorKind::NotFound,
+        }
     }
 
     /// Removes the file of a group that is completely gone.

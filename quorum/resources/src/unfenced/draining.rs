@@ -10,7 +10,7 @@ use super::gate::Gate;
 use super::mounts::Volume;
 use super::record::Record;
 use super::sockets::{Connection, sending_to};
-use crate::monitor::{outside, siblings};
+use crate::monitor::outside;
 use nix::mount::{MntFlags, umount2};
 use quorum_arbiter::block::mounts::Table;
 use quorum_arbiter::host::now;
@@ -137,8 +137,11 @@ fn exists_in_kernel(volume: &Volume) -> bool {
         libc::major(volume.number),
         libc::minor(volume.number)
     );
-    let volumes = fs::read_to_string("/proc/fs/nfsfs/volumes").unwrap_or_default();
-    volumes.split_whitespace().any(|word| word == number)
+    match fs::read_to_string("/proc/fs/nfsfs/volumes") {
+        Ok(volumes) => volumes.split_whitespace().any(|word| word == number),
+        // The file is missing if the NFS client is not loaded.
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
+    }
 }
 
 /// Destroys the connections of the NFS client, which then reconnects, and those of dead processes.
@@ -162,9 +165,7 @@ struct WholeNode(PathBuf);
 
 impl DrainControl for WholeNode {
     fn has_exited(&self) -> bool {
-        siblings(&self.0)
-            .iter()
-            .all(|one| outside::has_no_resources(one))
+        outside::is_node_empty(&self.0)
     }
 
     fn may_discard(&self, _: &Record) -> bool {

@@ -55,16 +55,30 @@ enum Phase {
     Inherited(Instant),
     /// The resource may run until this time, or until the common deadline if that is later.
     Leased(Instant),
-    /// The backstop has frozen the resource.
+    /// The backstop has frozen the resource in part, and repeats that up to this many times.
+    Unfinished(u32),
+    /// The backstop has frozen the resource as far as it can.
     Frozen,
 }
+
+/// The number of passes that fit into the time that the other nodes allow for a freeze.
+const PASSES: u32 = 4;
 
 impl Phase {
     fn deadline(self, common: Instant) -> Option<Instant> {
         match self {
             Self::Inherited(until) => Some(until),
             Self::Leased(until) => Some(until.max(common)),
+            Self::Unfinished(_) => Some(common),
             Self::Frozen => None,
+        }
+    }
+
+    const fn after_freeze(self, is_complete: bool) -> Self {
+        match (self, is_complete) {
+            (_, true) | (Self::Frozen | Self::Unfinished(..=1), _) => Self::Frozen,
+            (Self::Unfinished(left), _) => Self::Unfinished(left - 1),
+            (Self::Inherited(_) | Self::Leased(_), _) => Self::Unfinished(PASSES - 1),
         }
     }
 }
@@ -87,7 +101,7 @@ impl Backstop {
         let (wake, woken) = sync_channel(1);
         // The other nodes allow `times.freeze` for freezing after the deadline. Keep the grace
         // period short, to leave most of that time for the freeze itself.
-        let (for_thread, grace) = (Arc::clone(&shared), times.freeze / 4);
+        let (for_thread, grace) = (Arc::clone(&shared), times.freeze / PASSES);
         std::thread::Builder::new()
             .name("backstop".into())
             .spawn(move || for_thread.run(&woken, grace, report))?;
@@ -132,7 +146,7 @@ impl Backstop {
         let is_silent = status.is_silent.unwrap_or(status.state == State::Frozen);
         if is_silent || !status.state.is_there() {
             unconfirmed.0.remove(&key);
-        } else if unconfirmed.0.get(&key) == Some(&Phase::Frozen) {
+        } else if let Some(Phase::Frozen | Phase::Unfinished(_)) = unconfirmed.0.get(&key) {
             // Repeat the freeze order. The first order was issued while the monitor was
             // disconnected, or had no effect because it arrived during a thaw.
             self.shared.order_freeze(monitor, &status.group);
@@ -215,14 +229,10 @@ impl Shared {
             let Ok(found) = outside::try_find(&socket_in(&self.dir, monitor), names) else {
                 continue;
             };
-            for name in names {
-                let key = (monitor.clone(), name.clone());
-                if found.iter().any(|one| one.name == *name) {
-                    unconfirmed.0.insert(key, Phase::Frozen);
-                } else {
-                    // A refused start leaves nothing behind and produces no report.
-                    unconfirmed.0.remove(&key);
-                }
+            // A refused start leaves nothing behind and produces no report.
+            let is_absent = |name: &&String| !found.iter().any(|one| one.name == **name);
+            for name in names.iter().filter(is_absent) {
+                unconfirmed.0.remove(&(monitor.clone(), name.clone()));
             }
             monitors.extend(found.iter().map(|_| monitor));
             resources.extend(found);
@@ -236,7 +246,10 @@ impl Shared {
             // Without this record, an armed watchdog would reset the host for its hung monitor.
             let _best_effort = watchdog::Files::new(&self.dir).record_freeze(&one.name, at);
         }
-        for (monitor, one) in monitors.into_iter().zip(&resources) {
+        for ((monitor, one), outcome) in monitors.into_iter().zip(&resources).zip(&outcomes) {
+            if let Some(phase) = unconfirmed.0.get_mut(&(monitor.clone(), one.name.clone())) {
+                *phase = phase.after_freeze(outcome.is_ok());
+            }
             self.order_freeze(monitor, &one.name);
         }
         let titles = resources.iter().zip(outcomes);
@@ -290,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn resource_stays_overdue_until_its_monitors_files_can_be_read() {
+    fn unreadable_files_and_unknown_processes_do_not_count_as_a_freeze() {
         let dir = std::env::temp_dir().join(format!("qctl-backstop-{}", std::process::id()));
         let phases = ["gone", "there"].map(|name| {
             let key = ("monitor".into(), name.into());
@@ -312,8 +325,11 @@ mod tests {
         std::fs::remove_file(&files).unwrap();
         std::fs::create_dir(&files).unwrap();
         std::fs::write(files.join("there"), "").unwrap();
-        let report = shared.freeze_overdue(Instant::ZERO).unwrap();
-        assert!(report.ends_with("the service froze there"), "{report}");
+        for _ in 0..super::PASSES {
+            let report = shared.freeze_overdue(Instant::ZERO).unwrap();
+            let end = "froze there (incomplete: its processes were not found)";
+            assert!(report.ends_with(end), "{report}");
+        }
         assert_eq!(phases(), [Phase::Frozen]);
         std::fs::remove_dir_all(dir).unwrap();
     }
