@@ -37,6 +37,18 @@ fn append_if_there_is_room(history: &mut History, log: &Owner, record: &[u8]) ->
     }
 }
 
+fn fail_flushes_after_a_superblock(history: &History) {
+    let (ends, mut superblock_written) = (history.layout, false);
+    history.disk.set_script(move |op| match op {
+        Op::Write { offset, .. } => {
+            superblock_written |= (*offset as u64) < ends.scratch();
+            ScriptedOutcome::Do
+        }
+        Op::Flush if superblock_written => ScriptedOutcome::Fail,
+        Op::Flush => ScriptedOutcome::Do,
+    });
+}
+
 /// A record is only in the disk's cache, because its owner was killed during the flush. The next
 /// owner reads the record and stores the record's end position in a superblock. Then power fails,
 /// and only the superblock survives.
@@ -51,15 +63,7 @@ fn claim_flushes_recovered_records_before_its_superblock() -> Verdict {
     });
     let unknown = append(&mut history, &killed, b"in the cache");
     assert!(unknown.is_err(), "it was killed");
-    let (ends, mut superblock_written) = (history.layout, false);
-    history.disk.set_script(move |op| match op {
-        Op::Write { offset, .. } => {
-            superblock_written |= (*offset as u64) < ends.scratch();
-            ScriptedOutcome::Do
-        }
-        Op::Flush if superblock_written => ScriptedOutcome::Fail,
-        Op::Flush => ScriptedOutcome::Do,
-    });
+    fail_flushes_after_a_superblock(&history);
     let (found, opened) = history.open()?;
     assert_eq!(found.records.len(), 2, "it is read");
     assert!(opened.claim(claim_of(2, 9)).is_err(), "the power goes");
@@ -111,15 +115,7 @@ fn claim_flushes_an_unused_claim_before_its_superblock() -> Verdict {
     append(&mut history, &first, b"acknowledged")?;
     let mut before = 0;
     for node in [2, 3] {
-        let (ends, mut superblock_written) = (history.layout, false);
-        history.disk.set_script(move |op| match op {
-            Op::Write { offset, .. } => {
-                superblock_written |= (*offset as u64) < ends.scratch();
-                ScriptedOutcome::Do
-            }
-            Op::Flush if superblock_written => ScriptedOutcome::Fail,
-            Op::Flush => ScriptedOutcome::Do,
-        });
+        fail_flushes_after_a_superblock(&history);
         before = history.disk.op_count();
         assert!(history.open_and_claim(node).is_err(), "it is killed");
     }
