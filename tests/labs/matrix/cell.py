@@ -1,16 +1,16 @@
 """Plays one cell: one fault on one node, its repair, and the verdicts."""
 
 import json
-import random
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
 import judge
 from cell_cluster import PATIENCE_S
 from lab import expect, say, until
 from node import Node
-from node_faults import FAULTS, SABOTAGES, Scene
+from node_faults import FAULTS, HALF_DEAD_S, SABOTAGES, Scene
+from operators import Operator
 from polling import Downtime
 from setups import Setup
 from sites import Site
@@ -60,7 +60,8 @@ class Play:
     def __init__(self, cell: Cell, site: Site, seed: int | None) -> None:
         self.cell = cell
         self.fault = SABOTAGES[cell.site] if cell in SABOTAGED else FAULTS[cell.fault]
-        self.random = None if seed is None else random.Random(f"{seed} {cell.name}")
+        self.seed = seed
+        self.operators: dict[Setup, Operator] = {}
         self.site, self.cluster, self.setups = site, site.cluster, site.setups
         self.pace = site.cluster.pace
 
@@ -104,21 +105,29 @@ class Play:
         seen = setup.client.downtime(self.began)
         answered = (one for one in setup.client.attempts[:] if one.node and one.ended > self.began)
         slowest_s = max((one.ended - one.sent for one in answered), default=0)
-        return seen._replace(least=seen.least - setup.unseen_s, most=seen.most + slowest_s)
+        return seen._replace(most=seen.most + slowest_s)
 
     def limit_s(self, setup: Setup) -> float:
         extra_s = setup.extra_s.get(self.cell.fault, setup.extra_s.get("*", 0))
-        return self.fault.limit_s + extra_s + self.pace.extra_s + setup.unseen_s
+        limit_s = self.fault.limit_s + extra_s + self.pace.extra_s
+        if self.cell.role == "standby" and not self.operators:
+            # No group has to stop or start.
+            return min(limit_s, HALF_DEAD_S + self.pace.extra_s)
+        limit_s += self.pace.moving_s
+        # An operator's stop or move may cost as much again.
+        return limit_s + (max(limit_s, self.fault.futile_start_s) if self.operators else 0)
 
-    def notice_s(self, setup: Setup) -> float:
-        return self.fault.notice_s + self.pace.extra_notice_s + setup.unseen_s
+    @property
+    def notice_s(self) -> float:
+        return self.fault.notice_s + self.pace.extra_notice_s
 
     def is_decided(self, setup: Setup) -> bool:
         """Whether its client has been served for a while, or has waited too long."""
         gaps, since = self.long_gaps(setup), time.time() - STEADY_S
         is_served = setup.client.answer(since) and all(gap.end < since for gap in gaps)
         # A long gap continues until a false "healthy" would be evident.
-        too_long_s = max(self.limit_s(setup), self.notice_s(setup)) + STEADY_S
+        too_long_s = max(self.limit_s(setup), self.notice_s) + STEADY_S
+        too_long_s += setup.unseen_s + setup.reconnect_s
         return bool(is_served) or sum(gap.seconds for gap in gaps) > too_long_s
 
     def unhealed(self, setup: Setup) -> str | None:
@@ -138,33 +147,25 @@ class Play:
         document = json.loads(node.sh(f"qctl --json history {setup.group}"))
         return list(document["groups"][0]["entries"])
 
-    def operate(self, node: Node, setup: Setup, choice: random.Random) -> None:
-        """Acts as an operator who does not know of the fault. A command may be refused."""
-        group, file = setup.group, "/dev/shm/alpha.toml"
-        stop = f"qctl group stop {group} --wait 5s"
-        script = choice.choice([
-            f"qctl group move {group} {choice.choice(self.cluster.nodes).name} --wait 5s",
-            f"{stop} || :; until qctl group start {group} --wait 0; do sleep 1; done",
-            f"qctl config export | sed '/^.groups.{group}.$/a moves_max = 9' >{file}; "
-            f"qctl config apply {file} --yes --wait 5s",
-        ])
-        time.sleep(choice.uniform(0, 5))
-        say(f"the operator runs {script}: exit code {node.attempt(script).returncode}")
+    def misplaced_address(self) -> str | None:
+        script = "/sbin/ip -o -4 address show scope global"
+        lines = {node.name: node.sh(script).splitlines() for node in self.cluster.nodes}
+        return judge.one_holder({name: {one.split()[3] for one in lines[name]} for name in lines})
 
     def play(self) -> dict[str, Outcome]:
         victim = self.prepare()
         bystander = self.cluster.other(victim)
         earlier = {one: self.history(one, bystander) for one in self.setups}
-        operators = [
-            threading.Thread(target=self.operate, args=[bystander, setup, random.Random(seed)])
-            for setup in self.setups
-            if self.random and (seed := self.random.random())
-        ]
+        if self.seed is not None:
+            targets = [node for node in self.cluster.nodes if node is not self.active]
+            for setup in self.setups:
+                seed = f"{self.seed} {self.cell.name} {setup.group}"
+                self.operators[setup] = Operator(bystander, setup.group, targets, seed)
         self.began = time.time()
         with self.fault.harm(Scene(self.cluster, self.setups, victim)):
             say(f"{self.fault.title} on {victim.name}")
-            for operator in operators:
-                operator.start()
+            pool = ThreadPoolExecutor()
+            actions = [pool.submit(operator.act) for operator in self.operators.values()]
             time.sleep(max(self.pace.least_s, self.fault.least_s))
             while not (self.fault.is_brief or all(map(self.is_decided, self.setups))):
                 time.sleep(0.5)
@@ -174,8 +175,8 @@ class Play:
         if not victim.is_on:
             victim.boot()
             victim.supervise()
-        for operator in operators:
-            operator.join()
+        for action in actions:
+            action.result()
         end = time.time() + (0 if self.cell in SABOTAGED else HEALING_S)
         time.sleep(STEADY_S)
         while any(map(self.unhealed, self.setups)) and time.time() < end:
@@ -191,21 +192,28 @@ class Play:
     def outcome(
         self, setup: Setup, seen: Observation, node: Node, earlier: list[dict[str, Any]]
     ) -> Outcome:
-        gaps = seen.gaps
-        verdicts = {"healing": seen.unhealed}
+        gaps, operator = seen.gaps, self.operators.get(setup)
+        starts = {entry["start"] for entry in earlier}
+        entries = [one for one in self.history(setup, node) if one["start"] not in starts]
+        unseen_s = setup.unseen_s + (setup.reconnect_s if entries or operator else 0)
+        long_gaps = [gap for gap in gaps if gap.seconds > self.pace.hiccup_s]
+        reports = self.cluster.reports
+        verdicts = {
+            "time": judge.returns_in_time(gaps, self.limit_s(setup) + unseen_s),
+            "status": judge.honest_status(long_gaps, reports, self.notice_s + unseen_s),
+            "healing": seen.unhealed or self.misplaced_address(),
+        }
+        if any(entry["ongoing"] for entry in entries):
+            verdicts["healing"] = "history has an outage that has not ended"
         if not seen.is_down:
             verdicts |= setup.check_data()
-        # An operator's stop is no outage, and a move may wait for the faulty node.
-        if not self.random:
-            starts = {entry["start"] for entry in earlier}
-            entries = [one for one in self.history(setup, node) if one["start"] not in starts]
-            if any(entry["ongoing"] for entry in entries):
-                verdicts["healing"] = "history has an outage that has not ended"
-            verdicts |= {
-                "time": judge.returns_in_time(gaps, self.limit_s(setup)) or self.has_left(setup),
-                "status": judge.honest_status(gaps, self.cluster.reports, self.notice_s(setup)),
-                "history": judge.true_history(entries, seen.downtime, self.pace.hiccup_s),
-            }
+        if operator:
+            # `history` is not compared, because an operator's stop is no outage.
+            verdicts["writes"] = verdicts.get("writes") or operator.lost_change()
+        else:
+            downtime = seen.downtime._replace(least=seen.downtime.least - unseen_s)
+            verdicts["time"] = verdicts["time"] or self.has_left(setup)
+            verdicts["history"] = judge.true_history(entries, downtime, self.pace.hiccup_s)
         say(f"{setup.group}: gaps " + " ".join(
             f"{gap.start - self.began:.1f}+{gap.seconds:.1f}" for gap in gaps[:20]
         ))

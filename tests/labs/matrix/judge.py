@@ -1,7 +1,7 @@
 """The verdicts on what a client saw. Each returns what is wrong, or nothing."""
 
-from collections.abc import Iterable
-from itertools import groupby
+from collections.abc import Iterable, Iterator
+from itertools import combinations, groupby
 from typing import Any, NamedTuple
 
 from polling import Attempt, Downtime, describe, is_true
@@ -75,14 +75,20 @@ def returns_in_time(found: list[Gap], limit_s: float) -> str | None:
     return f"down for {total:.1f} s; the limit is {limit_s:g} s" if total > limit_s else None
 
 
+def healthy_spans(gap: Gap, reports: list[Report]) -> Iterator[float]:
+    during = (one for one in reports if gap.start <= one.time <= gap.end)
+    for is_healthy, run in groupby(during, lambda one: one.is_healthy):
+        times = [one.time for one in run]
+        if is_healthy:
+            yield times[-1] - times[0]
+
+
 def honest_status(found: list[Gap], reports: Reports, notice_s: float) -> str | None:
-    for gap in found:
-        for node, all_reports in reports.items():
-            during = (one for one in all_reports if gap.start <= one.time <= gap.end)
-            for is_healthy, run in groupby(during, lambda one: one.is_healthy):
-                times = [one.time for one in run]
-                if is_healthy and (seconds := times[-1] - times[0]) > notice_s:
-                    return f"{node} said healthy for {seconds:.0f} s while the client failed"
+    """The fault and its repair may each go unnoticed, but a service that flaps may not."""
+    for node, all_reports in reports.items():
+        spans = [span for gap in found for span in healthy_spans(gap, all_reports)]
+        if max(spans, default=0) > notice_s or sum(spans) > 2 * notice_s:
+            return f"{node} said healthy for {sum(spans):.0f} s while the client failed"
     return None
 
 
@@ -90,6 +96,14 @@ def true_history(entries: list[dict[str, Any]], seen: Downtime, hiccup_s: float)
     if is_true(entries, seen) if entries else seen.least <= hiccup_s:
         return None
     return f"the client saw {seen.seconds:.2f} s; history says {describe(entries)}"
+
+
+def one_holder(addresses: dict[str, set[str]]) -> str | None:
+    """Takes the addresses of each node."""
+    for one, other in combinations(addresses, 2):
+        if shared := addresses[one] & addresses[other]:
+            return f"{one} and {other} both have {min(shared)}"
+    return None
 
 
 def heals(reports: Reports, found: list[Gap], since: float) -> str | None:

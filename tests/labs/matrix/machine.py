@@ -11,6 +11,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from subprocess import DEVNULL
@@ -216,11 +217,13 @@ class Machine(Node):
                 self.tell_file_system(FITHAW)
                 time.sleep(0.02)
 
-        thread = threading.Thread(target=stall, daemon=True)
-        thread.start()
-        yield
-        is_over.set()
-        thread.join()
+        with ThreadPoolExecutor() as pool:
+            stalls = pool.submit(stall)
+            try:
+                yield
+            finally:
+                is_over.set()
+            stalls.result()
 
     @contextmanager
     def full_disk(self) -> Iterator[None]:

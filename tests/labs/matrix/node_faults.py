@@ -180,6 +180,8 @@ class Fault(NamedTuple):
     is_brief: bool = False
     least_s: float = 0
     may_move_groups: bool = True
+    # For how long a group that an operator moves to the victim may try to start there.
+    futile_start_s: float = 0
 
 
 ALL_ROLES = "active", "standby", "owner", "active-owner"
@@ -211,7 +213,10 @@ FAULTS = {
     ),
     "memory": Fault("short memory", lambda on: on.victim.short_memory(), HALF_DEAD_S),
     "hung": Fault("hung application", hung_application, SICK_S, ("active", "standby")),
-    "erring": Fault("erring application", erring_application, SICK_S, ("active", "standby")),
+    # docs/operate/health-checks.md: the first pass must come within `start_s`.
+    "erring": Fault(
+        "erring application", erring_application, SICK_S, ("active", "standby"), futile_start_s=180
+    ),
     "missing": Fault("missing program", missing_program, SICK_S, ("active", "standby")),
     "restart": Fault("`qctl` is killed", qctl_restart, LOSS_S),
 }

@@ -41,6 +41,8 @@ class Setup(ABC):
     extra_s: dict[str, float] = {}
     # For how long its client may still fail when the group is online, as the manual says.
     unseen_s: float = 0
+    # The same, but only after an outage that `history` has.
+    reconnect_s: float = 0
     # The faults that the lab does not inflict on it.
     spared_by: set[str] = set()
     # Its file system on a disk that moves with it.

@@ -114,7 +114,7 @@ class Nfs(Journaling):
     title, group, process, program = "NFS", "files", "rpc.mountd", "/usr/sbin/rpc.mountd"
     port, mount, export = 8004, "/srv/files", "/srv/files/office"
     # TCP doubles its wait, so a client can take as long to reconnect as the failover took.
-    unseen_s = 60
+    reconnect_s = 60
     spared_by = {"erring"}
     clerks = 1
 

@@ -1,0 +1,59 @@
+"""An operator who does not know of the fault. A command may be refused, or time out."""
+
+import random
+import threading
+import time
+import tomllib
+
+from lab import expect, say
+from node import Node
+
+INVALID_ARGUMENTS = 1
+# An export describes all groups, so `apply` would undo a change that was made since the export.
+ONE_FILE_AT_A_TIME = threading.Lock()
+
+
+class Operator:
+    """Stops and starts one group, moves it, or changes it with `config apply`."""
+
+    def __init__(self, node: Node, group: str, targets: list[Node], seed: str) -> None:
+        self.node, self.group, self.targets = node, group, targets
+        self.random = random.Random(seed)
+        # The value of `moves_max` that the cluster has acknowledged.
+        self.acknowledged: int | None = None
+
+    def act(self) -> None:
+        action = self.random.choice([self.move, self.restart, self.apply])
+        time.sleep(self.random.uniform(0, 5))
+        action()
+
+    def run(self, script: str) -> bool:
+        done = self.node.attempt(script)
+        say(f"the operator runs {script}: exit code {done.returncode} {done.stderr.strip()}")
+        expect(done.returncode != INVALID_ARGUMENTS, "the operator's command is invalid")
+        return done.returncode == 0
+
+    def move(self) -> None:
+        self.run(f"qctl group move {self.group} {self.random.choice(self.targets).name} --wait 5s")
+
+    def restart(self) -> None:
+        self.run(f"qctl group stop {self.group} --wait 5s")
+        self.run(f"until qctl group start {self.group} --wait 0; do sleep 1; done")
+
+    def apply(self) -> None:
+        table, file = f"/^.groups.{self.group}.$/", "/dev/shm/alpha.toml"
+        value = self.random.randrange(40, 60)
+        edit = f"sed -e '{table},/^$/{{/^moves_max /d}}' -e '{table}a moves_max = {value}'"
+        # Another operator may have stopped a group for a moment.
+        edit += " -e '/^wanted = false/d'"
+        script = f"qctl config export >{file}.old; {edit} {file}.old >{file}"
+        with ONE_FILE_AT_A_TIME:
+            if self.run(f"{script}; qctl config apply {file} --yes --wait 0"):
+                self.acknowledged = value
+
+    def lost_change(self) -> str | None:
+        if self.acknowledged is None:
+            return None
+        group = tomllib.loads(self.node.sh("qctl config export"))["groups"][self.group]
+        is_kept = group.get("moves_max") == self.acknowledged
+        return None if is_kept else "the operator's acknowledged `config apply` is lost"
