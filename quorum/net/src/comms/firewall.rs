@@ -33,7 +33,7 @@ impl Firewall {
             while let Ok((length, from)) = socket.recv_from(&mut packet)
                 && seen.send(()).is_ok()
             {
-                if !filter.lock().unwrap()(&packet) {
+                if !filter.lock().unwrap()(&packet[..length]) {
                     let to = if from == a { b } else { a };
                     let _may_be_lost = socket.send_to(&packet[..length], to);
                 }

@@ -19,6 +19,7 @@
 
 mod acceptor;
 mod dial_queue;
+mod large_packets;
 mod payload;
 mod probe;
 mod reader;
@@ -330,7 +331,9 @@ fn quiet_transport() -> quinn::TransportConfig {
         .initial_rtt(Duration::from_millis(50))
         // The search would cost more than the handshake, on connections that mostly stay idle.
         .mtu_discovery_config(None)
-        .datagram_receive_buffer_size(Some(probe::PROBE_BUFFER_BYTES));
+        .datagram_receive_buffer_size(Some(probe::PROBE_BUFFER_BYTES))
+        // For the padding of `large_packets`.
+        .max_concurrent_uni_streams(quinn::VarInt::from_u32(1));
     transport
 }
 

@@ -1,6 +1,6 @@
 //! Serves incoming connections from members and joiners.
 
-use super::{HELLO, RecordEvent, Records, TaskContext, probe};
+use super::{HELLO, RecordEvent, Records, TaskContext, large_packets, probe};
 use crate::comms::host::{self, CloseReason};
 use crate::comms::{joiner, tls};
 use quorum_core::ids::NodeNumber;
@@ -52,6 +52,7 @@ pub(super) async fn accept_loop(
                     let why = b"another machine with the same key is this node";
                     return connection.close(CloseReason::NotMember.code(), why);
                 }
+                tokio::spawn(large_packets::discard_padding(connection.clone()));
                 let reason = deliver_messages(node, &connection, &context).await;
                 if connection.close_reason() == Some(quinn::ConnectionError::TimedOut) {
                     context.doubt_link(node, &connection);

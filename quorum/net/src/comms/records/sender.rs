@@ -1,8 +1,8 @@
 //! Dials one node and sends its outgoing messages.
 
 use super::{
-    HELLO, OUTBOX_BYTES_MAX, OutboxUsage, Payload, RecordEvent, TaskContext, outbox_cost, probe,
-    quiet_transport, small_cluster_transport,
+    HELLO, OUTBOX_BYTES_MAX, OutboxUsage, Payload, RecordEvent, TaskContext, large_packets,
+    outbox_cost, probe, quiet_transport, small_cluster_transport,
 };
 use crate::comms::host::{self, CloseReason};
 use crate::identity::SERVER_NAME;
@@ -59,7 +59,11 @@ impl Route {
             loop {
                 let connection = outbound.connection.clone();
                 let (queue, fill) = self.context.open_outbox(self.to, connection.clone());
+                let is_small = !self.context.roster.is_large();
                 let (next, why) = tokio::select! {
+                    () = large_packets::until_dropped(&connection), if is_small => {
+                        (None, "large packets are dropped".to_owned())
+                    }
                     () = probe::until_unresponsive(&connection, &self.probe_requests) => {
                         (None, "timed out".to_owned())
                     }

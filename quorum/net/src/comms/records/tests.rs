@@ -1,5 +1,6 @@
 //! Tests of protocol violations by a member, and of network outages.
 
+use super::probe::PROBE_INTERVAL;
 use super::sender::DIAL_TIMEOUT;
 use super::{HELLO, RecordEvent, Records};
 use crate::comms::firewall::{Firewall, OTHER, PATIENCE};
@@ -120,6 +121,21 @@ fn behind_firewall(test: &str) -> ([Records; 2], Receiver<RecordEvent>, Firewall
     ([a, b], seen, firewall)
 }
 
+/// Gives each node its peer's key and a firewall, which opens when both know each other.
+fn connect(nodes: [(&Records, Fingerprint, &Firewall); 2]) {
+    for (records, fingerprint, via) in nodes {
+        via.drop_if(|_| true);
+        let peer = Peer {
+            fingerprint,
+            addresses: vec![via.address],
+        };
+        records.set_peers(Peers::from([(OTHER, peer)])).unwrap();
+    }
+    for (_, _, via) in nodes {
+        via.drop_if(|_| false);
+    }
+}
+
 #[test]
 fn an_idle_connection_goes_down_during_a_short_outage_and_returns() {
     // The outage is shorter than the idle timeout that the accepting end offers.
@@ -136,21 +152,27 @@ fn an_idle_connection_goes_down_during_a_short_outage_and_returns() {
 }
 
 #[test]
+fn an_idle_connection_goes_down_while_large_packets_are_dropped() {
+    let ((key_a, a, seen), (key_b, b, _)) = (start("padding", "a"), start("padding", "b"));
+    let firewall = Firewall::between(a.addresses()[0], b.addresses()[0]);
+    connect([(&a, key_b, &firewall), (&b, key_a, &firewall)]);
+    let next = || seen.recv_timeout(PATIENCE).unwrap();
+    while !matches!(next(), RecordEvent::Up { .. }) {}
+    // The first probe passes, so that it is a later one which finds the fault.
+    std::thread::sleep(PROBE_INTERVAL + Duration::from_secs(1));
+    seen.try_iter().for_each(drop);
+    firewall.drop_if(|packet| packet.len() > 1000);
+    assert!(matches!(next(), RecordEvent::Down { .. }));
+    firewall.drop_if(|_| false);
+    assert!(matches!(next(), RecordEvent::Up { .. }));
+}
+
+#[test]
 fn a_node_that_only_receives_notices_that_large_packets_are_dropped() {
     let ((key_a, a, at_a), (key_b, b, at_b)) = (start("large", "a"), start("large", "b"));
     // Each connection has a firewall of its own.
     let firewalls = [(); 2].map(|()| Firewall::between(a.addresses()[0], b.addresses()[0]));
-    for (records, fingerprint, via) in [(&a, key_b, &firewalls[0]), (&b, key_a, &firewalls[1])] {
-        via.drop_if(|_| true);
-        let peer = Peer {
-            fingerprint,
-            addresses: vec![via.address],
-        };
-        records.set_peers(Peers::from([(OTHER, peer)])).unwrap();
-    }
-    for firewall in &firewalls {
-        firewall.drop_if(|_| false);
-    }
+    connect([(&a, key_b, &firewalls[0]), (&b, key_a, &firewalls[1])]);
     let next = |events: &Receiver<RecordEvent>| events.recv_timeout(PATIENCE).unwrap();
     for events in [&at_a, &at_b] {
         while !matches!(next(events), RecordEvent::Up { .. }) {}
