@@ -54,6 +54,8 @@ class Outcome(NamedTuple):
     down_s: float
     # The verdicts that have failed, by name.
     failures: dict[str, str]
+    # The faulty node is then the group's active node, whatever the cell's role.
+    is_moved_to_victim: bool = False
 
 
 class Play:
@@ -153,7 +155,7 @@ class Play:
         return judge.one_holder({name: {one.split()[3] for one in lines[name]} for name in lines})
 
     def play(self) -> dict[str, Outcome]:
-        victim = self.prepare()
+        self.victim = victim = self.prepare()
         bystander = self.cluster.other(victim)
         earlier = {one: self.history(one, bystander) for one in self.setups}
         if self.seed is not None:
@@ -218,4 +220,5 @@ class Play:
             f"{gap.start - self.began:.1f}+{gap.seconds:.1f}" for gap in gaps[:20]
         ))
         failures = {name: text for name, text in verdicts.items() if text}
-        return Outcome(sum(gap.seconds for gap in gaps), failures)
+        is_moved_to_victim = operator is not None and operator.target is self.victim
+        return Outcome(sum(gap.seconds for gap in gaps), failures, is_moved_to_victim)

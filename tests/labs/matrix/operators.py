@@ -21,6 +21,7 @@ class Operator:
         self.random = random.Random(seed)
         # The value of `moves_max` that the cluster has acknowledged.
         self.acknowledged: int | None = None
+        self.target: Node | None = None
 
     def act(self) -> None:
         action = self.random.choice([self.move, self.restart, self.apply])
@@ -34,7 +35,8 @@ class Operator:
         return done.returncode == 0
 
     def move(self) -> None:
-        self.run(f"qctl group move {self.group} {self.random.choice(self.targets).name} --wait 5s")
+        self.target = self.random.choice(self.targets)
+        self.run(f"qctl group move {self.group} {self.target.name} --wait 5s")
 
     def restart(self) -> None:
         self.run(f"qctl group stop {self.group} --wait 5s")

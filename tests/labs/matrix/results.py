@@ -40,7 +40,9 @@ LIMITS = [
 ]
 
 
-def limit(cell: Cell, group: str, verdict: str) -> Limit | None:
+def limit(cell: Cell, group: str, outcome: Outcome, verdict: str) -> Limit | None:
+    if outcome.is_moved_to_victim:
+        cell = cell._replace(role="active")
     fitting = (one for one in LIMITS if fnmatch(cell.name, one.cells) and verdict in one.verdicts)
     return next((one for one in fitting if fnmatch(group, one.groups)), None)
 
@@ -73,9 +75,9 @@ class Results:
 
     def has_passed(self, cell: Cell) -> bool:
         outcomes = self.load(cell)
-        failures = [(group, verdict) for group, one in outcomes.items() for verdict in one.failures]
+        failures = [(group, one, name) for group, one in outcomes.items() for name in one.failures]
         if cell in SABOTAGED:
-            return {verdict for _, verdict in failures} >= SABOTAGED[cell]
+            return {verdict for _, _, verdict in failures} >= SABOTAGED[cell]
         return bool(outcomes) and all(limit(cell, *failure) for failure in failures)
 
     def has_healed(self, cell: Cell) -> bool:
@@ -92,7 +94,7 @@ class Results:
         lines = [f"{cell.name}: {times}"]
         for group, outcome in outcomes.items():
             for verdict, text in outcome.failures.items():
-                known = limit(cell, group, verdict)
+                known = limit(cell, group, outcome, verdict)
                 word = f"limit {known.note}" if known else "FAILED"
                 lines += [f"    {'detected' if cell in SABOTAGED else word}: {group}: {text}"]
         return "\n".join(lines)
@@ -104,7 +106,7 @@ class Results:
         found = [(cell, self.load(cell)[group]) for cell in cells if group in self.load(cell)]
         if not found:
             return "?"
-        limits = [limit(cell, group, verdict) for cell, one in found for verdict in one.failures]
+        limits = [limit(cell, group, one, name) for cell, one in found for name in one.failures]
         notes = sorted({f"({one.note})" if one else "(failed)" for one in limits})
         seconds = max(one.down_s for _, one in found)
         is_lasting = any("time" in one.failures for _, one in found)
