@@ -56,6 +56,8 @@ class Outcome(NamedTuple):
     failures: dict[str, str]
     # The faulty node is then the group's active node, whatever the cell's role.
     is_moved_to_victim: bool = False
+    # Whether the operator has stopped or moved the group.
+    is_interrupted: bool = False
 
 
 class Play:
@@ -220,5 +222,5 @@ class Play:
             f"{gap.start - self.began:.1f}+{gap.seconds:.1f}" for gap in gaps[:20]
         ))
         failures = {name: text for name, text in verdicts.items() if text}
-        is_moved_to_victim = operator is not None and operator.target is self.victim
-        return Outcome(sum(gap.seconds for gap in gaps), failures, is_moved_to_victim)
+        acts = (operator.target is self.victim, operator.has_interrupted) if operator else ()
+        return Outcome(sum(gap.seconds for gap in gaps), failures, *acts)

@@ -5,10 +5,11 @@ import threading
 import time
 import tomllib
 
-from lab import expect, say
+from lab import expect, say, until
 from node import Node
 
 INVALID_ARGUMENTS = 1
+LONGEST_FAULT_S = 900
 # An export describes all groups, so `apply` would undo a change that was made since the export.
 ONE_FILE_AT_A_TIME = threading.Lock()
 
@@ -22,10 +23,12 @@ class Operator:
         # The value of `moves_max` that the cluster has acknowledged.
         self.acknowledged: int | None = None
         self.target: Node | None = None
+        self.has_interrupted = False
 
     def act(self) -> None:
         action = self.random.choice([self.move, self.restart, self.apply])
         time.sleep(self.random.uniform(0, 5))
+        self.has_interrupted = action != self.apply
         action()
 
     def run(self, script: str) -> bool:
@@ -40,7 +43,8 @@ class Operator:
 
     def restart(self) -> None:
         self.run(f"qctl group stop {self.group} --wait 5s")
-        self.run(f"until qctl group start {self.group} --wait 0; do sleep 1; done")
+        start = f"qctl group start {self.group} --wait 0"
+        until(f"the start of {self.group}", lambda: self.run(start), LONGEST_FAULT_S, 1)
 
     def apply(self) -> None:
         table, file = f"/^.groups.{self.group}.$/", "/dev/shm/alpha.toml"

@@ -19,10 +19,12 @@ class Limit(NamedTuple):
     # A pattern, like that of the cells.
     groups: str
     verdicts: tuple[str, ...]
+    needs_interruption: bool = False
 
 
 LIMITS = [
     Limit(1, "*.large-packets.active.*", "*", ("time", "history")),
+    Limit(1, "*.large-packets.*", "*", ("time",), needs_interruption=True),
     Limit(2, "plain.large-packets.owner.*", "db", ("time", "history")),
     Limit(3, "plain.full-disk.active.*", "db", ("time", "history")),
     Limit(4, "plain.large-packets.standby.*", "db", ("history",)),
@@ -43,7 +45,8 @@ LIMITS = [
 def limit(cell: Cell, group: str, outcome: Outcome, verdict: str) -> Limit | None:
     if outcome.is_moved_to_victim:
         cell = cell._replace(role="active")
-    fitting = (one for one in LIMITS if fnmatch(cell.name, one.cells) and verdict in one.verdicts)
+    limits = (one for one in LIMITS if outcome.is_interrupted or not one.needs_interruption)
+    fitting = (one for one in limits if fnmatch(cell.name, one.cells) and verdict in one.verdicts)
     return next((one for one in fitting if fnmatch(group, one.groups)), None)
 
 
