@@ -13,7 +13,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// The number by which each of a test's two nodes knows the other.
 pub(super) const OTHER: NodeNumber = NodeNumber(1);
 
-type Filter = fn(&[u8]) -> bool;
+/// Takes a packet and its sender.
+type Filter = Box<dyn Fn(&[u8], SocketAddr) -> bool + Send>;
 
 /// Relays packets between two addresses.
 pub(super) struct Firewall {
@@ -26,14 +27,14 @@ impl Firewall {
     pub(super) fn between(a: SocketAddr, b: SocketAddr) -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
-        let drops = Arc::new(Mutex::<Filter>::new(|_| false));
+        let drops = Arc::new(Mutex::<Filter>::new(Box::new(|_, _| false)));
         let (filter, (seen, packets)) = (drops.clone(), channel());
         std::thread::spawn(move || {
             let mut packet = vec![0; 1 << 16];
             while let Ok((length, from)) = socket.recv_from(&mut packet)
                 && seen.send(()).is_ok()
             {
-                if !filter.lock().unwrap()(&packet[..length]) {
+                if !filter.lock().unwrap()(&packet[..length], from) {
                     let to = if from == a { b } else { a };
                     let _may_be_lost = socket.send_to(&packet[..length], to);
                 }
@@ -46,8 +47,13 @@ impl Firewall {
         }
     }
 
-    pub(super) fn drop_if(&self, filter: Filter) {
-        *self.drops.lock().unwrap() = filter;
+    pub(super) fn drop_if(&self, filter: fn(&[u8]) -> bool) {
+        *self.drops.lock().unwrap() = Box::new(move |packet, _| filter(packet));
+    }
+
+    pub(super) fn drop_large_from(&self, sender: SocketAddr) {
+        let filter = move |packet: &[u8], from| from == sender && packet.len() > 1000;
+        *self.drops.lock().unwrap() = Box::new(filter);
     }
 
     /// Waits until no packet has arrived for `span`.

@@ -88,6 +88,8 @@ pub(super) enum CloseReason {
     NotMember,
     /// The peer violated the protocol.
     ProtocolViolation,
+    /// The large packets of the closing end do not arrive.
+    LargePacketsDropped,
 }
 
 impl CloseReason {
@@ -97,6 +99,7 @@ impl CloseReason {
             Self::Replaced => 1,
             Self::NotMember => 2,
             Self::ProtocolViolation => 3,
+            Self::LargePacketsDropped => 4,
         })
     }
 }

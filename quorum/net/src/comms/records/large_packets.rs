@@ -5,6 +5,7 @@
 //! earlier version allows no such stream, so it is not checked.
 
 use super::probe::PROBE_INTERVAL;
+use crate::comms::host::CloseReason;
 use std::time::Duration;
 
 /// As large as the packets of a handshake, which therefore fails on the same paths.
@@ -13,13 +14,13 @@ const PADDING: [u8; 1200] = [0; 1200];
 /// How long the padding may stay unacknowledged, in seconds.
 const TIMEOUT_SECONDS: u32 = 5;
 
-/// Returns when the connection has stopped carrying large packets, but not when it closes.
-pub(super) async fn until_dropped(connection: &quinn::Connection) {
+/// Closes the connection when it stops carrying large packets. Returns only then.
+pub(super) async fn close_when_dropped(connection: &quinn::Connection) {
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
         match is_padding_acknowledged(connection).await {
             Some(true) => {}
-            Some(false) => return,
+            Some(false) => return connection.close(CloseReason::LargePacketsDropped.code(), b""),
             None => std::future::pending().await,
         }
     }
@@ -37,6 +38,12 @@ async fn is_padding_acknowledged(connection: &quinn::Connection) -> Option<bool>
         }
     }
     Some(false)
+}
+
+/// Returns whether the peer has closed the connection because its padding did not arrive.
+pub(super) fn were_dropped(why: &quinn::ConnectionError) -> bool {
+    let code = CloseReason::LargePacketsDropped.code();
+    matches!(why, quinn::ConnectionError::ApplicationClosed(close) if close.error_code == code)
 }
 
 /// Reads the peer's padding until the connection closes.

@@ -425,12 +425,12 @@ impl TaskContext {
         (queue, fill)
     }
 
-    /// Ends the connection to a node whose latest connection to this one has timed out, so that the
+    /// Ends the connection to a node whose latest connection to this one has failed, so that the
     /// link is up only after a new handshake. That needs large packets, while keep-alives would
     /// keep the old connection open on a path that drops them.
-    fn doubt_link(&self, node: NodeNumber, timed_out: &quinn::Connection) {
+    fn doubt_link(&self, node: NodeNumber, failed: &quinn::Connection) {
         let latest = self.inbound_connections().get(&node).cloned();
-        if latest.is_some_and(|latest| latest.stable_id() == timed_out.stable_id())
+        if latest.is_some_and(|latest| latest.stable_id() == failed.stable_id())
             && let Some(outbox) = self.outboxes().get(&node)
         {
             let reason = host::CloseReason::Replaced;

@@ -54,7 +54,10 @@ pub(super) async fn accept_loop(
                 }
                 tokio::spawn(large_packets::discard_padding(connection.clone()));
                 let reason = deliver_messages(node, &connection, &context).await;
-                if connection.close_reason() == Some(quinn::ConnectionError::TimedOut) {
+                if let Some(why) = connection.close_reason()
+                    && (why == quinn::ConnectionError::TimedOut
+                        || large_packets::were_dropped(&why))
+                {
                     context.doubt_link(node, &connection);
                 }
                 connection.close(reason.code(), b"no message of this protocol");

@@ -61,7 +61,7 @@ impl Route {
                 let (queue, fill) = self.context.open_outbox(self.to, connection.clone());
                 let is_small = !self.context.roster.is_large();
                 let (next, why) = tokio::select! {
-                    () = large_packets::until_dropped(&connection), if is_small => {
+                    () = large_packets::close_when_dropped(&connection), if is_small => {
                         (None, "large packets are dropped".to_owned())
                     }
                     () = probe::until_unresponsive(&connection, &self.probe_requests) => {

@@ -152,7 +152,7 @@ fn an_idle_connection_goes_down_during_a_short_outage_and_returns() {
 }
 
 #[test]
-fn an_idle_connection_goes_down_while_large_packets_are_dropped() {
+fn an_idle_link_goes_down_while_the_peers_large_packets_are_dropped() {
     let ((key_a, a, seen), (key_b, b, _)) = (start("padding", "a"), start("padding", "b"));
     let firewall = Firewall::between(a.addresses()[0], b.addresses()[0]);
     connect([(&a, key_b, &firewall), (&b, key_a, &firewall)]);
@@ -161,7 +161,7 @@ fn an_idle_connection_goes_down_while_large_packets_are_dropped() {
     // The first probe passes, so that it is a later one which finds the fault.
     std::thread::sleep(PROBE_INTERVAL + Duration::from_secs(1));
     seen.try_iter().for_each(drop);
-    firewall.drop_if(|packet| packet.len() > 1000);
+    firewall.drop_large_from(b.addresses()[0]);
     assert!(matches!(next(), RecordEvent::Down { .. }));
     firewall.drop_if(|_| false);
     assert!(matches!(next(), RecordEvent::Up { .. }));
