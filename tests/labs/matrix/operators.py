@@ -8,7 +8,7 @@ import tomllib
 from lab import expect, say, until
 from node import Node
 
-INVALID_ARGUMENTS = 1
+INVALID_ARGUMENTS, REFUSED = 1, 107
 LONGEST_FAULT_S = 900
 # An export describes all groups, so `apply` would undo a change that was made since the export.
 ONE_FILE_AT_A_TIME = threading.Lock()
@@ -28,23 +28,23 @@ class Operator:
     def act(self) -> None:
         action = self.random.choice([self.move, self.restart, self.apply])
         time.sleep(self.random.uniform(0, 5))
-        self.has_interrupted = action != self.apply
         action()
 
-    def run(self, script: str) -> bool:
+    def run(self, script: str) -> int:
         done = self.node.attempt(script)
         say(f"the operator runs {script}: exit code {done.returncode} {done.stderr.strip()}")
         expect(done.returncode != INVALID_ARGUMENTS, "the operator's command is invalid")
-        return done.returncode == 0
+        return done.returncode
 
     def move(self) -> None:
-        self.target = self.random.choice(self.targets)
-        self.run(f"qctl group move {self.group} {self.target.name} --wait 5s")
+        target = self.random.choice(self.targets)
+        if self.run(f"qctl group move {self.group} {target.name} --wait 5s") != REFUSED:
+            self.target, self.has_interrupted = target, True
 
     def restart(self) -> None:
-        self.run(f"qctl group stop {self.group} --wait 5s")
+        self.has_interrupted = self.run(f"qctl group stop {self.group} --wait 5s") != REFUSED
         start = f"qctl group start {self.group} --wait 0"
-        until(f"the start of {self.group}", lambda: self.run(start), LONGEST_FAULT_S, 1)
+        until(f"the start of {self.group}", lambda: self.run(start) == 0, LONGEST_FAULT_S, 1)
 
     def apply(self) -> None:
         table, file = f"/^.groups.{self.group}.$/", "/dev/shm/alpha.toml"
@@ -54,7 +54,7 @@ class Operator:
         edit += " -e '/^wanted = false/d'"
         script = f"qctl config export >{file}.old; {edit} {file}.old >{file}"
         with ONE_FILE_AT_A_TIME:
-            if self.run(f"{script}; qctl config apply {file} --yes --wait 0"):
+            if self.run(f"{script}; qctl config apply {file} --yes --wait 0") == 0:
                 self.acknowledged = value
 
     def lost_change(self) -> str | None:
