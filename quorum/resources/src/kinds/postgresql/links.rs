@@ -16,7 +16,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The log records a lost standby within this time, even if that needs a new owner.
+/// The log records a lost standby within this time, even if that needs a new owner, unless the
+/// profile is slow or the disk does not respond.
 const LOSS_RECORDED_WITHIN: Duration = Duration::from_secs(4);
 /// Commits begin to wait for a standby when it is at most this many bytes behind.
 const LAG_MAX: u64 = 16 << 20;
@@ -158,6 +159,10 @@ pub(super) struct Links {
     pub(super) settled: u64,
     /// The end position of a WAL record that was not yet flushed at the last check.
     pending: u64,
+    /// For each standby that commits do not wait for, the flush position at the first check that
+    /// found it streaming. A WAL sender streams as soon as its socket has taken the backlog, so
+    /// only reaching this position shows that the standby receives anything.
+    targets: BTreeMap<u8, u64>,
     /// Since when commits have waited for a standby that is lost.
     lost_since: Option<Instant>,
 }
@@ -242,6 +247,10 @@ impl Links {
         } else {
             self.first = Some(found.senders.clone());
         }
+        let senders = found.senders.iter();
+        let joining = senders.filter(|(node, one)| one.is_streaming && !awaited.contains(node));
+        let target = |node| self.targets.get(node).copied().unwrap_or(found.flushed);
+        self.targets = joining.map(|(node, _)| (*node, target(node))).collect();
         let nodes = awaited.iter().chain(found.senders.keys());
         let standing = |node: &u8| {
             let sender = found.senders.get(node);
@@ -249,7 +258,10 @@ impl Links {
                 let has = |(flushed, settled)| one.flushed >= flushed && one.replayed >= settled;
                 one.is_sync && self.mark.is_some_and(has)
             };
-            let is_near = |one: &WalSender| one.replayed + LAG_MAX >= found.flushed;
+            let is_near = |one: &WalSender| {
+                let receives = self.targets.get(node).is_some_and(|at| one.flushed >= *at);
+                receives && one.replayed + LAG_MAX >= found.flushed
+            };
             let link = match (
                 sender.filter(|one| one.is_streaming),
                 awaited.contains(node),
@@ -389,6 +401,19 @@ mod tests {
             [Lost]
         );
         assert_eq!(evaluate(links, &[2], false, &[NEW_SETTING_ROW]), [Lost]);
+    }
+
+    #[test]
+    fn a_standby_that_reconnects_is_ready_only_once_it_receives_wal() {
+        let links = &mut Links::default();
+        let mut check = |primary: u64, standby: u64| {
+            let head = format!("|{primary}|{primary}");
+            let row = format!("qctl_2|streaming|async|{standby}|{standby}|x");
+            evaluate(links, &[], false, &[&head, &row])
+        };
+        assert_eq!(check(900, 800), [Apart]);
+        assert_eq!(check(950, 800), [Apart]);
+        assert_eq!(check(990, 900), [Ready]);
     }
 
     #[test]
