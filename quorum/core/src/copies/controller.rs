@@ -54,6 +54,13 @@ impl Entry {
         let others = self.current.iter().filter(|node| *node != me);
         others.cloned().collect()
     }
+
+    /// Returns whether this entry would take a chance of a failover from a standby in `record`.
+    fn restricts_failover(&self, record: &Copies, me: &str) -> bool {
+        let misses = |quorum: Option<&Quorum>| quorum.map(|one| one.misses);
+        !Self::of(record).copies_except(me).is_subset(&self.current)
+            || misses(self.quorum.as_ref()) > misses(record.quorum.as_ref())
+    }
 }
 
 pub(super) enum Plan {
@@ -102,6 +109,14 @@ impl ReplicaController {
                 (entry, actions, Some(self.new_start(index, duty, copies)))
             }
         };
+        // The other side of a partition would win the quorum disk, and have no current copy.
+        if copies
+            .iter()
+            .any(|one| one.circumstances.may_lose_partition)
+            && (duty.record.iter()).any(|record| entry.restricts_failover(record, &duty.me))
+        {
+            return None;
+        }
         let question = Question {
             assignment: mine.at,
             read,

@@ -1,6 +1,7 @@
 //! Further inputs of the replica controller. Not part of the supported API.
 
 pub use super::content::{Comparison, Content, LastRun, LogHistory};
+pub use crate::node::yielding::may_lose_partition;
 
 use super::Inspection;
 use crate::ids::Position;
@@ -17,6 +18,8 @@ pub struct Circumstances {
     /// On a primary that acknowledges nothing alone: the synchronous copies whose nodes are away,
     /// or have not reported that they detached. A detached copy must be stale to follow again.
     pub absent_under_strict: BTreeSet<String>,
+    /// The result of [`may_lose_partition`] for this node.
+    pub may_lose_partition: bool,
 }
 
 /// Returns the circumstances of a copy.

@@ -127,6 +127,12 @@ impl Peer {
         self.last
     }
 
+    /// Returns when a heartbeat or a roster last showed that the peer is alive.
+    pub(super) fn last_seen_at(&self) -> ListenTime {
+        let listed_at = self.listing.map(|listing| listing.at);
+        listed_at.map_or(self.heard_at, |at| at.max(self.heard_at))
+    }
+
     pub(super) const fn knows_this_incarnation(&self) -> bool {
         self.acknowledged.is_some()
     }

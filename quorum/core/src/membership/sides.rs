@@ -9,6 +9,7 @@
 //! to carry the result.
 
 use super::{AnnouncedState, Membership, NodeStanding};
+use crate::Instant;
 use crate::ids::{Mode, NodeNumber};
 
 impl Membership {
@@ -32,6 +33,27 @@ impl Membership {
     pub(crate) fn has_majority(&self) -> bool {
         let all = self.nodes.keys().filter(|node| self.is_counted(**node));
         self.uses_sides && self.nodes_on_own_side().count() * 2 > all.count()
+    }
+
+    /// Whether the peers that may be on another side are more than half of all nodes.
+    pub(crate) fn is_majority_silent(&self, now: Instant) -> bool {
+        let all = self.nodes.keys().filter(|node| self.is_counted(**node));
+        self.uses_sides && self.silent_peers_since(now).count() * 2 > all.count()
+    }
+
+    /// For each peer that is silent without having left, the time at which it was suspected. That
+    /// is `now` for one that is only late, because with long heartbeat intervals other connections
+    /// time out first.
+    pub(crate) fn silent_peers_since(&self, now: Instant) -> impl Iterator<Item = Instant> {
+        let counted = (self.peers.iter()).filter(|(node, _)| self.is_counted(**node));
+        let peers = counted.filter(|(_, peer)| peer.says != AnnouncedState::Leaves);
+        peers.filter_map(move |(_, peer)| {
+            let silence = self.listen_clock.time().since(peer.last_seen_at());
+            match peer.is_heard {
+                true => (silence > 2 * self.times.heartbeat).then_some(now),
+                false => Some(peer.since),
+            }
+        })
     }
 
     fn is_counted(&self, node: NodeNumber) -> bool {

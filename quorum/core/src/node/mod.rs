@@ -53,7 +53,7 @@ mod steps;
 pub(crate) mod storage;
 mod trust;
 mod unstable;
-mod yielding;
+pub(crate) mod yielding;
 
 #[doc(hidden)]
 pub use guards::Guards;

@@ -213,3 +213,13 @@ impl Node {
         })
     }
 }
+
+/// Returns whether nodes that have just fallen silent may be a better side of a partition. Such a
+/// side gets the quorum disk before its leases expire, so this lasts for about one lease.
+#[must_use]
+pub fn may_lose_partition(node: &Node, now: Instant) -> bool {
+    let membership = &node.membership;
+    let mut silences = membership.silent_peers_since(now);
+    silences.any(|since| now < since + node.times.lease)
+        && (node.is_cut_off() || membership.is_majority_silent(now))
+}

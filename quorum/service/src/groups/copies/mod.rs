@@ -28,7 +28,7 @@ use crate::groups::guests::Guests;
 use contents::{Contents, ReportedContent};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
-use quorum_core::copies::internal::first_entry;
+use quorum_core::copies::internal::{first_entry, may_lose_partition};
 use quorum_core::copies::{Proposal, RemoteDataPresence, ReplicationContext};
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
 use quorum_core::kinds::TypeFacts;
@@ -350,6 +350,7 @@ impl Replication {
             query: asked.filter(|asked| asked.split(' ').next() == assignment.as_deref()),
             answers: peers.iter().filter_map(answer).collect(),
             is_held: group.held,
+            may_lose_partition: is_assigned_here && may_lose_partition(&cx.node, at),
             places: group.replicated().map(place).collect(),
             site: Site {
                 group: name.to_owned(),

@@ -124,6 +124,7 @@ impl ResourceCopy {
             }),
             is_held: input.is_held && !is_running,
             absent_under_strict: absent.map(|peer| peer.name.clone()).collect(),
+            may_lose_partition: input.may_lose_partition,
         }
     }
 

@@ -15,6 +15,8 @@ pub(super) struct WorkerInput {
     pub(super) site: Site,
     /// Whether an operator has put the group on hold.
     pub(super) is_held: bool,
+    /// Whether this node runs the group, and its side of a partition may be about to lose.
+    pub(super) may_lose_partition: bool,
     /// The replicated resources.
     pub(super) places: Vec<Place>,
     /// The replication passwords of the primaries that are open to clients, on the node that runs

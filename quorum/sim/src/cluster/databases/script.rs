@@ -5,6 +5,10 @@
 //! run [SECONDS]             advances time; prints the controllers' decisions and the result
 //! write N                   a client writes to N
 //! off N… | on N…            powers nodes off or on
+//! apart N M…                cuts the links between N and these nodes; the disk stays reachable
+//! out N                     unplugs N's network links, which its kernel reports
+//! silent N…                 the quorum disk stops responding to these nodes
+//! owner                     prints the owner of the quorum disk
 //! crash N                   N's server crashes
 //! by-hand N                 an operator restarts N's primary manually, and a client writes
 //! fails N start|open|never  N's starts fail before the server runs, or after their log entry
@@ -112,6 +116,22 @@ fn execute(
                     _ => all.world.start_again(number(name)?),
                 }
             }
+        }
+        "apart" => {
+            for other in words.plain.iter().skip(1) {
+                all.world.network.cut_between(&[node()?], &[number(other)?]);
+            }
+            all.world.schedule_all_link_updates();
+        }
+        "out" => all.world.unplug(node()?),
+        "silent" => {
+            for name in &words.plain {
+                all.world.silent.insert(number(name)?);
+            }
+        }
+        "owner" => {
+            let owner = all.world.owner().ok_or("there is no owner")?;
+            return Ok(Some(format!("{} is the owner", node_name(owner))));
         }
         "roll" => {
             let text = World::run_roll_command(all, |all| all.world, Databases::run, words)?;

@@ -6,7 +6,8 @@ use super::{Databases, GROUP, RESOURCE};
 use crate::cluster::initial_log::node_name;
 use quorum_core::Instant;
 use quorum_core::copies::internal::{
-    Circumstances, Comparison, Content, first_entry, is_recorded, set_circumstances,
+    Circumstances, Comparison, Content, first_entry, is_recorded, may_lose_partition,
+    set_circumstances,
 };
 use quorum_core::copies::{
     Action, Data, Inspection, Lineage, Link, LocalCopyState, Phase, Question, RemoteDataPresence,
@@ -135,10 +136,11 @@ impl Databases<'_> {
         let mut record = duty.record.iter();
         let is_decided =
             record.any(|one| is_recorded(one, &duty.me) || first_entry(one) == server.joined);
-        let own = server.disk.content();
+        let (own, now) = (server.disk.content(), self.world.local_time(number));
         Circumstances {
             is_held: group.held && server.run == RunState::Off,
             absent_under_strict: others.keys().filter(is_absent).cloned().collect(),
+            may_lose_partition: node.iter().any(|node| may_lose_partition(node, now)),
             comparison: (!is_decided).then_some(Comparison { own, others }),
         }
     }
