@@ -39,6 +39,7 @@ LIMITS = [
     Limit(6, "san.large-packets.*", "db", ("time", "history")),
     Limit(7, "san.hung.active.*", "guest", ("time", "history")),
     Limit(8, "san.*-data.*", "files", ("errors",)),
+    Limit(8, "san.full-data.*", "files", ("history",)),
 ]
 
 
