@@ -10,6 +10,7 @@ use std::io::{self, Write};
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The environment variable that identifies a machine's processes: its service, its monitor and the
 /// monitor's children.
@@ -181,13 +182,19 @@ impl Machine {
     }
 }
 
-/// Returns the first of two consecutive ports that are currently free.
+/// Returns the first of two consecutive ports that are currently free. They are below Linux's
+/// ephemeral ports, where any outgoing socket could take them before the service starts.
 fn two_free_ports() -> u16 {
+    const FIRST_PORT: u32 = 10_000;
+    const PAIRS: u32 = 11_000;
+    // Processes that start together begin at different pairs.
+    const PAIRS_PER_PROCESS: u32 = 4;
+    static TRIED: AtomicU32 = AtomicU32::new(0);
     let first_of_two = || {
-        let one = UdpSocket::bind("127.0.0.1:0").ok()?;
-        let port = one.local_addr().ok()?.port();
-        let next = UdpSocket::bind(("127.0.0.1", port.checked_add(1)?));
-        next.is_ok().then_some(port)
+        let pair = std::process::id() * PAIRS_PER_PROCESS + TRIED.fetch_add(1, Ordering::Relaxed);
+        let port = u16::try_from(FIRST_PORT + pair % PAIRS * 2).ok()?;
+        let is_free = |port| UdpSocket::bind(("127.0.0.1", port)).is_ok();
+        (is_free(port) && is_free(port + 1)).then_some(port)
     };
     let mut tries = std::iter::repeat_with(first_of_two).take(100);
     tries.find_map(|port| port).unwrap_or(3343)
