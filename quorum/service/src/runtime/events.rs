@@ -239,10 +239,7 @@ impl Service {
 
     fn on_notification(&mut self, from: NodeNumber, notification: Notification) {
         match notification {
-            Notification::Copies(one) => {
-                self.copies
-                    .on_copy_reports(&mut self.cx, from, one.reports, one.wants_yours);
-            }
+            Notification::Copies(one) => self.copies.on_copy_reports(&mut self.cx, from, one),
             Notification::Secrets(one) => self.secrets.on_message(&mut self.cx, from, one.message),
             Notification::Version(one) => self.versions.receive(from, one.report),
         }

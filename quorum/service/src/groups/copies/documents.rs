@@ -46,7 +46,7 @@ impl Replication {
         let is_reachable =
             |other: quorum_core::membership::PeerView| other.node == node.number && other.heard;
         let is_reachable = node.number == cx.me || cx.node.others().any(is_reachable);
-        let report = self.report(node.number, &group.name);
+        let report = self.current_report(cx, node.number, &group.name);
         let report = report.filter(|_| is_reachable).cloned().unwrap_or_default();
         let record = group.copies.as_ref();
         let is_doubted =
@@ -69,7 +69,7 @@ impl Replication {
         let holder = group
             .node()
             .and_then(|name| cx.node.views().nodes.get(name));
-        let leader = holder.and_then(|holder| self.report(holder.number, &group.name));
+        let leader = holder.and_then(|holder| self.current_report(cx, holder.number, &group.name));
         let mut warnings = report.warnings;
         if holder.is_some_and(|holder| holder.number == node.number) && report.leads.is_some() {
             warnings.extend(missing_protection(cx, group));
@@ -77,8 +77,12 @@ impl Replication {
         let trouble = report.trouble.as_ref().filter(|_| is_named);
         let mut faults: Vec<String> = trouble.into_iter().cloned().chain(report.faults).collect();
         let is_standby = report.leads.is_none() && leader.is_some_and(|one| one.leads.is_some());
-        if report.is_unchecked && is_standby && state == CopyState::Current {
-            faults.push("is still checking whether it can serve".to_owned());
+        if state == CopyState::Current {
+            if is_reachable && !report.has_looked && faults.is_empty() {
+                faults.push("has not reported its state to this node".to_owned());
+            } else if report.is_unchecked && is_standby {
+                faults.push("is still checking whether it can serve".to_owned());
+            }
         }
         let word = match state {
             CopyState::Current => "current",

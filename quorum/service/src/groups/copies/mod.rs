@@ -13,6 +13,7 @@
 
 mod contents;
 mod documents;
+mod exchange;
 mod fitness;
 mod refusals;
 mod replica;
@@ -20,7 +21,7 @@ mod report;
 mod resource_copy;
 mod worker_input;
 
-pub(crate) use report::Reports;
+pub(crate) use exchange::Notification;
 
 use crate::base::client::Ask;
 use crate::base::{Context, EventSender, clock, event_text};
@@ -38,7 +39,7 @@ use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
 use quorum_resources::kinds::Place;
 use quorum_resources::kinds::standby::{Peer, Site};
-use report::Report;
+use report::{Report, Reports};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::mpsc::Sender;
@@ -54,12 +55,6 @@ const FIRST_TICKET: u64 = 1 << 62;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a node may be unreachable before it is removed from the record of current copies.
 const NODE_ABSENCE_TIMEOUT: Duration = Duration::from_millis(250);
-/// Interval at which a node resends the reports about its copies, in case a connection lost a
-/// report.
-const REPORT_EVERY: Duration = Duration::from_secs(2);
-/// The initial delay between report requests to a member that has never reported. The delay
-/// quadruples each time, because version 0.1.1 never replies and logs every request as an error.
-const FIRST_REQUEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// A message from a group's thread to the service.
 #[derive(Debug)]
@@ -79,14 +74,6 @@ struct WorkerHandle {
     pending: Option<(u64, u64)>,
 }
 
-/// The state of the sender's copies.
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(tag = "question", rename = "copies")]
-pub(crate) struct Notification {
-    pub(crate) reports: Reports,
-    pub(crate) wants_yours: bool,
-}
-
 pub(crate) struct Replication {
     inbox: EventSender<(String, CopyEvent)>,
     places: Places,
@@ -98,6 +85,9 @@ pub(crate) struct Replication {
     /// The latest reports of each node, including this one. A node with an entry supports
     /// replication.
     reports: BTreeMap<NodeNumber, Reports>,
+    /// The known incarnation of each other node when its reports arrived. Reports that overtake the
+    /// first heartbeat look outdated, and are requested again.
+    senders: BTreeMap<NodeNumber, Option<Incarnation>>,
     /// Change requests that are waiting for a newer report about a copy, each with its arrival
     /// time.
     pub(crate) deferred: Vec<(Ask, Instant)>,
@@ -106,7 +96,7 @@ pub(crate) struct Replication {
     reported_at: Instant,
     /// The members that were sent the current reports on their current connection.
     informed: BTreeSet<NodeNumber>,
-    /// The retry state for each member that has never reported on its copies: the incarnation last
+    /// The retry state for each member whose reports are missing or outdated: the incarnation last
     /// asked, the time of the next request, and the delay after that request.
     report_requests: BTreeMap<NodeNumber, (Option<Incarnation>, Instant, Duration)>,
 }
@@ -121,6 +111,7 @@ impl Replication {
             readers: BTreeMap::new(),
             workers: BTreeMap::new(),
             reports: BTreeMap::new(),
+            senders: BTreeMap::new(),
             deferred: Vec::new(),
             next_ticket: FIRST_TICKET,
             last_poll: (Position::START, Instant::ZERO),
@@ -144,13 +135,6 @@ impl Replication {
                 let _has_ended = worker.sender.send(WorkerMessage::Reply(number, entry));
             }
         }
-    }
-
-    /// Resets the backoff for requesting reports from `node`. The previous connection may have lost
-    /// the last request.
-    pub(crate) fn on_reconnected(&mut self, node: NodeNumber) {
-        self.report_requests.remove(&node);
-        self.informed.remove(&node);
     }
 
     /// Returns whether this node keeps a copy of any group.
@@ -192,40 +176,7 @@ impl Replication {
             cx.unfit_for_copies = unfit;
             guests.republish_unfit(cx);
         }
-        let since = at.saturating_since(self.reported_at);
-        if since >= REPORT_EVERY && !self.workers.is_empty() {
-            self.repeat_reports(cx);
-        }
-        self.request_missing_reports(cx, at);
-    }
-
-    /// Requests reports from the members that have never sent any.
-    fn request_missing_reports(&mut self, cx: &mut Context, at: Instant) {
-        let Self {
-            reports,
-            report_requests,
-            ..
-        } = self;
-        let unknown = cx.node.others();
-        let unknown = unknown.filter(|other| other.member && !reports.contains_key(&other.node));
-        let mut due = Vec::new();
-        for other in unknown {
-            let first = (other.life, at, FIRST_REQUEST_PAUSE);
-            let known = report_requests
-                .get(&other.node)
-                .filter(|one| one.0 == other.life);
-            let (incarnation, due_at, pause) = known.copied().unwrap_or(first);
-            if at >= due_at {
-                report_requests.insert(
-                    other.node,
-                    (incarnation, at + pause, pause.saturating_mul(4)),
-                );
-                due.push(other.node);
-            }
-        }
-        for node in due {
-            self.send_reports_to(cx, node);
-        }
+        self.exchange_reports(cx, at);
     }
 
     fn update_copy_worker(&mut self, cx: &mut Context, name: &str, at: Instant) {
@@ -448,53 +399,6 @@ impl Replication {
         let verb = proposal.into_verb(group, clock().clock.wall_ms);
         let request = cx.new_request(verb, AUTHOR.into(), reason, false, None);
         cx.node.ask(clock(), ticket, request);
-    }
-
-    fn send_reports(&mut self, cx: &mut Context) {
-        self.informed.clear();
-        self.repeat_reports(cx);
-    }
-
-    /// Sends the reports to the nodes that share a group with this one, and to the members that may
-    /// have missed them.
-    fn repeat_reports(&mut self, cx: &mut Context) {
-        self.reported_at = now();
-        for partner in self.workers.values().flat_map(|one| &one.input.site.peers) {
-            self.informed.remove(&NodeNumber(partner.number));
-        }
-        let members = cx.members();
-        for node in members.difference(&self.informed) {
-            self.send_reports_to(cx, *node);
-        }
-        self.informed = members;
-    }
-
-    fn send_reports_to(&self, cx: &mut Context, node: NodeNumber) {
-        let own = self.reports.get(&cx.me);
-        let reports = Notification {
-            reports: own.cloned().unwrap_or_default(),
-            wants_yours: !self.reports.contains_key(&node),
-        };
-        cx.notify(&[node], &reports);
-    }
-
-    /// Handles another node's reports about its copies.
-    pub(crate) fn on_copy_reports(
-        &mut self,
-        cx: &mut Context,
-        node: NodeNumber,
-        reports: Reports,
-        wants_ours: bool,
-    ) {
-        let before = self.reports.insert(node, reports);
-        if before.as_ref() != self.reports.get(&node) {
-            // Poll immediately, because a group that is starting on the sender may be waiting for
-            // this node.
-            self.last_poll.1 = Instant::ZERO;
-        }
-        if wants_ours {
-            self.send_reports_to(cx, node);
-        }
     }
 }
 
