@@ -65,6 +65,8 @@ class Iscsi(Transport):
         """,
         "bin/attach": f"""#!/bin/sh
             echo InitiatorName=iqn.2026-01.test:$host >/etc/iscsi/initiatorname.iscsi
+            # A loss of power soon after a boot leaves empty records, which iscsiadm cannot replace.
+            rm -rf /etc/iscsi/nodes/*
             /lib/systemd/systemd-udevd --daemon
             multipathd -d >>/var/log/multipathd 2>&1 &
             iscsid
