@@ -140,6 +140,17 @@ class Play:
             return "the client gets no answer"
         return judge.heals(self.cluster.reports, self.long_gaps(setup), since)
 
+    def healing_s(self) -> float:
+        """While a node backs off, `status` gets more time, but an unserved client does not."""
+        if self.cell in SABOTAGED:
+            return 0
+        reports = [one for node in self.cluster.reports.values() for one in node]
+        said = (text for one in reports if one.time > self.began for text in one.problems)
+        gave_way = any("and has given way" in text for text in said)
+        is_served = all(one.client.answer(time.time() - HEALING_S) for one in self.setups)
+        back_off_s = self.pace.back_off_s + 2 * STEADY_S
+        return max(HEALING_S, back_off_s) if gave_way and is_served else HEALING_S
+
     def has_left(self, setup: Setup) -> str | None:
         """A needless failover could otherwise hide within the time limit."""
         may_move = self.fault.may_move_groups and self.cell.role != "standby"
@@ -181,9 +192,9 @@ class Play:
             victim.supervise()
         for action in actions:
             action.result()
-        end = time.time() + (0 if self.cell in SABOTAGED else HEALING_S)
+        repaired_at = time.time()
         time.sleep(STEADY_S)
-        while any(map(self.unhealed, self.setups)) and time.time() < end:
+        while any(map(self.unhealed, self.setups)) and time.time() < repaired_at + self.healing_s():
             time.sleep(0.5)
         # To read the data and the history loads the nodes, which is no part of the fault.
         seen = {one: self.observe(one) for one in self.setups}

@@ -20,11 +20,13 @@ class Pace(NamedTuple):
     extra_notice_s: float = 0
     # What is added if the groups may have to stop and start.
     moving_s: float = 0
+    # docs/internals/protocol.md: an owner that gave way reports its failed writes for 25 leases.
+    back_off_s: float = 60
 
 
 NATIVE = Pace(0.02, 0.5, connect_s=0.2, timeout_s=1, hiccup_s=1.5, least_s=20)
 # The profile `classic` takes 24 s longer to replace a node, and 7 s longer to suspect it. One
 # emulated processor needs up to a minute to stop or start five groups.
 EMULATED = Pace(1, 2, connect_s=1, timeout_s=3, hiccup_s=7, least_s=30)._replace(
-    extra_s=24, extra_notice_s=7, moving_s=60
+    extra_s=24, extra_notice_s=7, moving_s=60, back_off_s=615
 )
