@@ -41,6 +41,8 @@ class Site:
             return
         for node in self.cluster.nodes:
             node.api.request(f"/nodes/{node.name}/clear", {})
+        # A node on which a group failed in an earlier cell would not be fit for it for an hour.
+        self.cluster.nodes[0].sh("; ".join(f"qctl group start {one.group}" for one in self.setups))
         # To hand the quorum over is much faster than to move the groups.
         owner = self.cluster.owner()
         if (self.cluster.node_of(self.setups[0].group) is owner) != is_active_owner:
