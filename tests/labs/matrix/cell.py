@@ -118,8 +118,12 @@ class Play:
             # No group has to stop or start.
             return min(limit_s, HALF_DEAD_S + self.pace.extra_s)
         limit_s += self.pace.moving_s
+        if not (operator := self.operators.get(setup)):
+            return limit_s
+        # docs/operate/failures.md: a failed move returns at once, but a start gets its restart.
+        starts = 2 if operator.has_interrupted and operator.target is None else 1
         # An operator's stop or move may cost as much again.
-        return limit_s + (max(limit_s, self.fault.futile_start_s) if self.operators else 0)
+        return limit_s + max(limit_s, starts * self.fault.futile_start_s)
 
     @property
     def notice_s(self) -> float:
