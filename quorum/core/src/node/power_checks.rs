@@ -1,5 +1,6 @@
 //! Chooses the power devices that this node checks, and reports wrong ones to the owner.
 
+use super::requests::Origin;
 use super::{Node, Now, Request};
 use crate::change::{Change, Verb};
 use crate::ids::{Incarnation, NodeNumber, RequestId};
@@ -96,6 +97,7 @@ impl Node {
             change: Change::from(verb).to_bytes(),
             everywhere: false,
         };
-        self.requests.add(REPORT_TICKET, request, false);
+        self.requests
+            .add(REPORT_TICKET, request, false, Origin::Service);
     }
 }

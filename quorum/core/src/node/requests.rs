@@ -21,6 +21,19 @@ struct PendingRequest {
     sent: Option<(NodeNumber, Instant)>,
     /// Whether the request has its reply and is waiting for the change to be applied everywhere.
     answered: bool,
+    origin: Origin,
+}
+
+/// Who made a local request, which determines whether it may overtake earlier ones.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Origin {
+    /// The service itself. Its requests never wait, because failovers depend on them.
+    Service,
+    /// A client that is waiting for the reply.
+    Client,
+    /// A client that has timed out, and was told that its change is queued. It may undo the change
+    /// with its next request, so all later requests of clients wait for the reply to this one.
+    LateClient,
 }
 
 /// The origin of a request to the owner.
@@ -60,12 +73,13 @@ impl Requests {
         self.pending.len() >= Self::PENDING_MAX
     }
 
-    pub(super) fn add(&mut self, ticket: u64, request: Request, id_is_fixed: bool) {
+    pub(super) fn add(&mut self, ticket: u64, request: Request, id_is_fixed: bool, origin: Origin) {
         let pending = PendingRequest {
             request,
             id_is_fixed,
             sent: None,
             answered: false,
+            origin,
         };
         self.pending.insert(ticket, pending);
     }
@@ -88,11 +102,8 @@ impl Requests {
             change: Change::from(verb).to_bytes(),
             everywhere: false,
         };
-        self.add(
-            FIRST_OWN_TICKET + self.reports % REPORTS_MAX,
-            request,
-            false,
-        );
+        let ticket = FIRST_OWN_TICKET + self.reports % REPORTS_MAX;
+        self.add(ticket, request, false, Origin::Service);
     }
 
     pub(super) fn forget(&mut self, ticket: u64) {
@@ -110,7 +121,14 @@ impl Requests {
         known: Option<Position>,
     ) -> Vec<(u64, Request)> {
         let mut due = Vec::new();
+        let mut follows_late_request = false;
         for (ticket, pending) in &mut self.pending {
+            // Sending them in order is not enough: an owner may defer one and accept the next.
+            if follows_late_request && pending.origin != Origin::Service {
+                pending.sent = None;
+                continue;
+            }
+            follows_late_request |= pending.origin == Origin::LateClient && !pending.answered;
             if !pending.id_is_fixed {
                 let Some(known) = known else { continue };
                 pending.request.id.known = known;
@@ -199,18 +217,34 @@ impl Requests {
 impl Node {
     /// Submits a local change request, which may be a retry. The reply carries `ticket`.
     pub fn ask(&mut self, now: Now, ticket: u64, request: Request) {
-        self.take_requests(vec![(ticket, request)], true);
+        self.take_requests(vec![(ticket, request)], true, Origin::Service);
         self.propagate_outputs(now);
     }
 
     /// Submits a batch of new requests, each with its ticket. When a request is first sent, its id
     /// is stamped with the replica's current position.
     pub fn ask_all(&mut self, now: Now, asked: Vec<(u64, Request)>) {
-        self.take_requests(asked, false);
+        self.take_requests(asked, false, Origin::Service);
         self.propagate_outputs(now);
     }
 
-    fn take_requests(&mut self, asked: Vec<(u64, Request)>, id_is_fixed: bool) {
+    /// Like [`Self::ask_all`], for requests that must not overtake one whose client has timed out.
+    /// Later requests must have higher tickets.
+    #[doc(hidden)]
+    pub fn ask_for_clients(&mut self, now: Now, asked: Vec<(u64, Request)>) {
+        self.take_requests(asked, false, Origin::Client);
+        self.propagate_outputs(now);
+    }
+
+    /// Records that the client with this ticket has timed out, and that its request stays queued.
+    #[doc(hidden)]
+    pub fn on_client_timed_out(&mut self, ticket: u64) {
+        if let Some(pending) = self.requests.pending.get_mut(&ticket) {
+            pending.origin = Origin::LateClient;
+        }
+    }
+
+    fn take_requests(&mut self, asked: Vec<(u64, Request)>, id_is_fixed: bool, origin: Origin) {
         for (ticket, request) in asked {
             if self.requests.is_full() {
                 let answer = Answer::Refused {
@@ -223,7 +257,7 @@ impl Node {
                 };
                 self.push(Output::Answer { ticket, answer });
             } else {
-                self.requests.add(ticket, request, id_is_fixed);
+                self.requests.add(ticket, request, id_is_fixed, origin);
             }
         }
     }

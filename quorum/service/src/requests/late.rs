@@ -3,7 +3,7 @@
 //! This happens when the quorum disk does not respond or this machine is cut off. The client has
 //! been informed, and expects the change to be applied later. This node therefore keeps retrying,
 //! and logs the outcome in the journal. All retries use the same request id, and an id is answered
-//! only once.
+//! only once. Later changes of this node's clients wait for that answer.
 
 use crate::base::{Context, event_text};
 use crate::requests::pending::PendingRequests;

@@ -276,12 +276,18 @@ impl PendingRequests {
 
     /// Submits the queued changes to the node, unless further requests are expected.
     pub(crate) fn submit_batch(&mut self, cx: &mut Context) {
-        if self.batch.is_empty() || !self.batch_delay().is_zero() {
+        if self.batch_delay().is_zero() {
+            self.flush_batch(cx);
+        }
+    }
+
+    fn flush_batch(&mut self, cx: &mut Context) {
+        if self.batch.is_empty() {
             return;
         }
         self.batcher.on_flush();
         let asked = std::mem::take(&mut self.batch);
-        cx.node.ask_all(clock(), asked);
+        cx.node.ask_for_clients(clock(), asked);
     }
 
     /// Queues the changes that the parts of the service have finished preparing.
@@ -388,6 +394,14 @@ impl PendingRequests {
                 goal: one.goal.as_ref(),
             };
             let decision = one.completion.poll(at, &observer);
+            if matches!(
+                decision,
+                Decision::TimedOut(_, AbandonedChangeOutcome::Late)
+            ) {
+                // After a very short timeout, the request may still be in the batch.
+                self.flush_batch(cx);
+                cx.node.on_client_timed_out(ticket);
+            }
             let kept =
                 one.execute_decision(cx, hosting, decision, &mut envelope, &mut self.deferred);
             let still_waits =

@@ -62,18 +62,37 @@ impl World {
                 self.disks[disk].wanted_alone_until = self.now + RETRY_INTERVAL + self.times.lease;
             }
         }
+        let request = self.new_request(number, verb)?;
+        self.submit_request(number, request)
+    }
+
+    /// Requests a change for a client that times out at once, and leaves the retries to host
+    /// `number`. Returns the ticket.
+    pub(super) fn request_late_change(&mut self, number: u8, verb: Verb) -> Option<u64> {
+        let request = self.new_request(number, verb)?;
+        self.operators.tickets += 1;
+        let ticket = self.operators.tickets;
+        let local = self.local_ticket(number, ticket);
+        self.with_node(number, |node, now| {
+            node.ask_for_clients(now, vec![(local, request)]);
+            node.on_client_timed_out(local);
+        });
+        Some(ticket)
+    }
+
+    /// Returns the request for the next ticket.
+    fn new_request(&self, number: u8, verb: Verb) -> Option<Request> {
         let node = self.hosts[&number].node.as_ref()?;
         let known = node.copy().position();
         let mut random = [0; 16];
         random[..8].copy_from_slice(&(self.operators.tickets + 1).to_be_bytes());
-        let request = Request {
+        Some(Request {
             id: RequestId { known, random },
             who: "sim".into(),
             reason: String::new(),
             change: Change::from(verb).to_bytes(),
             everywhere: true,
-        };
-        self.submit_request(number, request)
+        })
     }
 
     /// Submits a new or repeated request on host `number`, and returns its ticket.
@@ -92,11 +111,18 @@ impl World {
     }
 
     fn pass_request(&mut self, number: u8, ticket: u64, request: Request) {
+        let local = self.local_ticket(number, ticket);
+        self.with_node(number, |node, now| node.ask(now, local, request));
+    }
+
+    /// Returns the ticket of the service on host `number` for an operators' ticket, and allocates
+    /// one if necessary.
+    fn local_ticket(&mut self, number: u8, ticket: u64) -> u64 {
         let tickets = &mut self.host(number).tickets;
         let known = tickets.iter().rposition(|one| *one == ticket);
         let local = known.unwrap_or(tickets.len()) as u64;
         tickets.extend(known.is_none().then_some(ticket));
-        self.with_node(number, |node, now| node.ask(now, local, request));
+        local
     }
 
     /// Returns the operators' ticket for a ticket of the service on host `number`.

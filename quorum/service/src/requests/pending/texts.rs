@@ -39,7 +39,7 @@ pub(super) fn timeout_error(stage: &Stage, fate: AbandonedChangeOutcome) -> Prob
             format!(
                 "timed out waiting for {waits_for}; the change is queued and will be applied when that happens"
             ),
-            "qctl events   (reports the result); to undo the change, request the opposite change",
+            "qctl events   (reports the result); to undo the change, request the opposite change on the same node",
         ),
         AbandonedChangeOutcome::Abandoned | _ => (
             Outcome::Unknown,

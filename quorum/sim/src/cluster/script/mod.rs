@@ -79,6 +79,7 @@
 //!
 //! ```text
 //! ask NOUN VERB …      sends a request without waiting
+//! late NOUN VERB …     the same, for a client that times out at once; its request stays queued
 //! again [--first] [NOUN VERB …]   sends the same request ID again
 //! fill N BYTES [KEYS [PREFIX]]    sends N requests at once, spread over KEYS keys
 //! heard                prints the replies to requests that were sent without waiting

@@ -68,9 +68,13 @@ impl Script {
             "writes" => world.write_delay = Some(span(0)?),
             "reads" => world.read_delay = span(0)?,
             "monitors" => world.host(place(0)?).monitors.order_delay = Some(span(1)?),
-            "ask" => {
-                let on = on()?;
-                let ticket = world.request_change(on, typed::verb(words)?);
+            "ask" | "late" => {
+                let (on, verb) = (on()?, typed::verb(words)?);
+                let ticket = if name == "late" {
+                    world.request_late_change(on, verb)
+                } else {
+                    world.request_change(on, verb)
+                };
                 memory
                     .asked
                     .push(ticket.ok_or("nobody is there to be asked")?);
