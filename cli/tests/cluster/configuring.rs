@@ -36,6 +36,24 @@ fn workload_toml(world: &World, group: &str, settings: &str) -> String {
 }
 
 #[test]
+fn apply_undoes_a_change_that_timed_out_and_is_still_queued() {
+    let mut world = World::cluster(&["a"]);
+    world.create_workload("a", "web").done();
+    let (before, file) = (export(&world, "a"), world.file("alpha.toml"));
+    std::fs::write(&file, &before).unwrap();
+    let address = world.stop_disk();
+    let set = world.run("a", &["group", "set", "web", "moves_max=3", "--wait", "1s"]);
+    assert_eq!(set.code, 33, "{:#}", set.document);
+
+    let _undo = world.watch("a", &["config", "apply", file.to_str().unwrap(), "--yes"]);
+    // Give the command time to be planned against a replica that lacks the queued change.
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    world.restart_disk(&address);
+    world.wait_for_event("a", "config apply");
+    assert_eq!(export(&world, "a"), before);
+}
+
+#[test]
 fn apply_shows_its_plan_and_stops_only_what_differs() {
     let world = World::cluster(&["a"]);
     let groups = ["kept", "changed", "old"].map(|group| workload_toml(&world, group, ""));

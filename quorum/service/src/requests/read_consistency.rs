@@ -7,10 +7,11 @@
 //! A read with `latest` first sends an empty change to the owner, as a barrier. The owner replies
 //! with a log position that includes every previously acknowledged change. The read is linearizable
 //! once the replica reaches that position. An owner with a valid proof of ownership writes nothing,
-//! but an older version writes the barrier to the log.
+//! but an older version writes the barrier to the log. A barrier also waits for this node's
+//! [late changes](super::late).
 
 use crate::base::Context;
-use crate::base::client::Ask;
+use crate::base::client::{Ask, Verb as Method};
 use crate::membership::leaving;
 use crate::requests::pending::PendingRequests;
 use quorum_api::admin::Problem;
@@ -52,19 +53,31 @@ impl PendingRequests {
                 return Some(ask);
             }
             Ok(true) if cx.node.has_left() => ask.reply.fail(leaving::has_left_error(cx)),
-            Ok(true) => {
-                let verb = Verb::SetConfig {
-                    entries: Vec::new(),
-                };
-                let reason = "a read of the latest state".to_owned();
-                let request = cx.new_request(verb, ask.who.name.clone(), reason, false, None);
-                let ticket = cx.changes.allocate_ticket();
-                self.barriers.0.insert(ticket, (ask, None));
-                self.batch.push((ticket, request));
-            }
+            Ok(true) => self.add_barrier(cx, ask),
             Err(problem) => ask.reply.fail(problem),
         }
         None
+    }
+
+    /// Returns the request if no late change is queued. Otherwise, it waits until the replica shows
+    /// the outcome of those changes.
+    pub(crate) fn admit_after_late_changes(&mut self, cx: &mut Context, ask: Ask) -> Option<Ask> {
+        if self.late_commands().next().is_none() || cx.node.has_left() {
+            return Some(ask);
+        }
+        self.add_barrier(cx, ask);
+        None
+    }
+
+    fn add_barrier(&mut self, cx: &mut Context, ask: Ask) {
+        let verb = Verb::SetConfig {
+            entries: Vec::new(),
+        };
+        let reason = "a read of the latest state".to_owned();
+        let request = cx.new_request(verb, ask.who.name.clone(), reason, false, None);
+        let ticket = cx.changes.allocate_ticket();
+        self.barriers.0.insert(ticket, (ask, None));
+        self.batch.push((ticket, request));
     }
 
     /// Returns the reads whose read barriers have completed. Fails the reads that cannot wait any
@@ -87,12 +100,22 @@ impl PendingRequests {
             if reached == Reached::Yes {
                 ask.reply.record_freshness(cx.node.copy().position(), false);
                 ready.push(ask);
+            } else if ask.verb == Method::Post {
+                ask.reply.fail(held_request_error());
             } else {
                 ask.reply.fail(unconfirmed_read_error(answer));
             }
         }
         ready
     }
+}
+
+fn held_request_error() -> Problem {
+    Problem::new(
+        Exit::TimedOut.code(),
+        "timed out waiting for an earlier change that is queued on this node; nothing was changed",
+        "qctl events   (reports the result of that change); then repeat the command",
+    )
 }
 
 fn unconfirmed_read_error(answer: Option<Answer>) -> Problem {

@@ -231,6 +231,9 @@ impl Service {
         }
         let ready = match ask.verb {
             Method::Get => self.pending.admit_read(&mut self.cx, ask),
+            Method::Post if ask.may_change() && builds_on_replica(&ask) => {
+                self.pending.admit_after_late_changes(&mut self.cx, ask)
+            }
             Method::Post => Some(ask),
         };
         if let Some(ask) = ready {
@@ -317,9 +320,28 @@ impl Service {
 
     pub(crate) fn retry_deferred_changes(&mut self) {
         for (ask, since) in std::mem::take(&mut self.copies.deferred) {
-            self.handle_change(ask, since);
+            // A client that has given up may already have requested the opposite.
+            if ask.reply.is_wanted() {
+                self.handle_change(ask, since);
+            }
         }
     }
+}
+
+/// Returns whether this node derives a change from its replica, or refuses it on that basis, before
+/// the owner sees it.
+fn builds_on_replica(ask: &Ask) -> bool {
+    matches!(
+        Kind::of(true, &ask.path),
+        Some(
+            Kind::PlanConfig
+                | Kind::SetSecret
+                | Kind::RemoveSecret
+                | Kind::OpenAccess
+                | Kind::GrantAccess
+                | Kind::RevokeAccess
+        )
+    )
 }
 
 fn unknown_path_error(what: String) -> Problem {

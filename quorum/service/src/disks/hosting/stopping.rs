@@ -80,6 +80,8 @@ impl Hosting {
     }
 
     pub(super) fn poll_pending_stops(&mut self, cx: &mut Context) {
+        // A client that has given up may already have requested the opposite.
+        self.stops.retain(|stop| stop.ask.reply.is_wanted());
         for stop in std::mem::take(&mut self.stops) {
             let hosts = self.hosts(cx);
             let decides = hosts.sole_voter().filter(|disk| disk.host == stop.node);
