@@ -75,6 +75,7 @@ pub mod internal {
     pub use crate::compat::reasons::{ADMISSION_REASON, is_admission};
     pub use crate::compat::remarks::*;
     pub use crate::conditions::*;
+    pub use crate::node::requests::ClientRequests;
     pub use crate::placement::retries::{Retry, next_retries};
     pub use crate::placement::tolerance_advice::*;
 }

@@ -40,7 +40,7 @@ mod planning;
 mod power;
 mod power_checks;
 mod recovery;
-mod requests;
+pub(crate) mod requests;
 mod scrub;
 mod silences;
 mod snapshot;

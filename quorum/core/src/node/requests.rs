@@ -214,6 +214,28 @@ impl Requests {
     }
 }
 
+/// The requests of a node's clients, which must not overtake one whose client has timed out.
+pub trait ClientRequests {
+    /// Like [`Node::ask_all`]. Later requests must have higher tickets.
+    fn ask_for_clients(&mut self, now: Now, asked: Vec<(u64, Request)>);
+
+    /// Records that the client with this ticket has timed out, and that its request stays queued.
+    fn on_client_timed_out(&mut self, ticket: u64);
+}
+
+impl ClientRequests for Node {
+    fn ask_for_clients(&mut self, now: Now, asked: Vec<(u64, Request)>) {
+        self.take_requests(asked, false, Origin::Client);
+        self.propagate_outputs(now);
+    }
+
+    fn on_client_timed_out(&mut self, ticket: u64) {
+        if let Some(pending) = self.requests.pending.get_mut(&ticket) {
+            pending.origin = Origin::LateClient;
+        }
+    }
+}
+
 impl Node {
     /// Submits a local change request, which may be a retry. The reply carries `ticket`.
     pub fn ask(&mut self, now: Now, ticket: u64, request: Request) {
@@ -226,22 +248,6 @@ impl Node {
     pub fn ask_all(&mut self, now: Now, asked: Vec<(u64, Request)>) {
         self.take_requests(asked, false, Origin::Service);
         self.propagate_outputs(now);
-    }
-
-    /// Like [`Self::ask_all`], for requests that must not overtake one whose client has timed out.
-    /// Later requests must have higher tickets.
-    #[doc(hidden)]
-    pub fn ask_for_clients(&mut self, now: Now, asked: Vec<(u64, Request)>) {
-        self.take_requests(asked, false, Origin::Client);
-        self.propagate_outputs(now);
-    }
-
-    /// Records that the client with this ticket has timed out, and that its request stays queued.
-    #[doc(hidden)]
-    pub fn on_client_timed_out(&mut self, ticket: u64) {
-        if let Some(pending) = self.requests.pending.get_mut(&ticket) {
-            pending.origin = Origin::LateClient;
-        }
     }
 
     fn take_requests(&mut self, asked: Vec<(u64, Request)>, id_is_fixed: bool, origin: Origin) {

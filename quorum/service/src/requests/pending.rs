@@ -26,6 +26,7 @@ use quorum_core::Instant;
 use quorum_core::change::{Change, Verb, code};
 use quorum_core::completion::{AbandonedChangeOutcome, Completion, Decision, Stage, Until};
 use quorum_core::ids::Position;
+use quorum_core::internal::ClientRequests;
 use quorum_core::internal::outputs::CompletionStep;
 use quorum_core::node::{Answer, Request};
 use quorum_net::comms::InvitedJoiner;

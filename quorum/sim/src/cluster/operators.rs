@@ -7,6 +7,7 @@ use super::step::Step;
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::Value;
 use quorum_core::ids::RequestId;
+use quorum_core::internal::ClientRequests;
 use quorum_core::node::{Answer, Request};
 use quorum_core::update::DatabaseReplica;
 use std::collections::BTreeMap;
