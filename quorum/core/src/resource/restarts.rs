@@ -45,6 +45,8 @@ pub(super) struct Restarts {
     /// The earliest time of the next restart.
     restart_at: Option<Instant>,
     online_since: Option<Instant>,
+    /// When the resource last failed after it had come online.
+    online_until: Instant,
     has_run: bool,
     /// The number of failures since the resource was last stable.
     streak: u32,
@@ -96,6 +98,9 @@ impl Restarts {
         self.streak = self.streak(now).saturating_add(1);
         self.has_failed_check = self.follows_failed_check(now) || is_of_check;
         let online_since = self.online_since.take();
+        if online_since.is_some() {
+            self.online_until = now;
+        }
         self.has_run |=
             online_since.is_some_and(|since| now.saturating_since(since) >= COUNTED_RUN_TIME_MIN);
     }
@@ -125,7 +130,8 @@ impl Restarts {
 
     /// Schedules a restart that counts. Returns its delay, or `None` if no restarts are left.
     pub(super) fn count(&mut self, now: Instant, policy: Restart) -> Option<Duration> {
-        let is_old = |at: &Instant| now.saturating_since(*at) >= policy.within;
+        // Restarts do not age during starts that fail. A few long ones would outlast the period.
+        let is_old = |at: &Instant| self.online_until.saturating_since(*at) >= policy.within;
         while self.at.front().is_some_and(is_old) {
             self.at.pop_front();
         }
