@@ -37,16 +37,26 @@ const COUNTED_RUN_TIME_MIN: Duration = Duration::from_secs(1);
 /// How long a failure counts as recent, and how long a resource must be online to count as stable.
 pub(super) const STABLE_AFTER: Duration = Duration::from_mins(1);
 
+/// A restart that counts towards the limit.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+struct Counted {
+    at: Instant,
+    /// How long this restart and the later ones have spent starting.
+    starting: Duration,
+}
+
 /// The failures of one resource on this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Restarts {
-    /// The times of the restarts within the policy's period.
-    at: VecDeque<Instant>,
+    /// The restarts within the policy's period.
+    counted: VecDeque<Counted>,
     /// The earliest time of the next restart.
     restart_at: Option<Instant>,
+    /// When the present start began.
+    starting_since: Option<Instant>,
+    /// How long the last start took to succeed or fail.
+    last_start: Duration,
     online_since: Option<Instant>,
-    /// When the resource last failed after it had come online.
-    online_until: Instant,
     has_run: bool,
     /// The number of failures since the resource was last stable.
     streak: u32,
@@ -73,8 +83,19 @@ impl Restarts {
         };
     }
 
-    pub(super) const fn record_online(&mut self, now: Instant) {
+    pub(super) const fn record_start(&mut self, now: Instant) {
+        self.starting_since = Some(now);
+    }
+
+    pub(super) fn record_online(&mut self, now: Instant) {
+        self.end_start(now);
         self.online_since = Some(now);
+    }
+
+    fn end_start(&mut self, now: Instant) {
+        if let Some(since) = self.starting_since.take() {
+            self.last_start = now.saturating_since(since);
+        }
     }
 
     /// Returns whether the resource has been online long enough to show that it can run here.
@@ -95,12 +116,10 @@ impl Restarts {
 
     /// Records a failure. If a restart follows, either `count` or `excuse` must schedule it.
     pub(super) fn record_failure(&mut self, now: Instant, is_of_check: bool) {
+        self.end_start(now);
         self.streak = self.streak(now).saturating_add(1);
         self.has_failed_check = self.follows_failed_check(now) || is_of_check;
         let online_since = self.online_since.take();
-        if online_since.is_some() {
-            self.online_until = now;
-        }
         self.has_run |=
             online_since.is_some_and(|since| now.saturating_since(since) >= COUNTED_RUN_TIME_MIN);
     }
@@ -115,10 +134,10 @@ impl Restarts {
 
     /// Excuses the recent failures, because a resource often notices an outage before the cluster.
     pub(super) fn excuse_recent(&mut self, now: Instant) {
-        let counted = self.at.len();
-        self.at
-            .retain(|at| now.saturating_since(*at) >= STABLE_AFTER);
-        (self.excused, self.has_failed_check) = (counted - self.at.len(), false);
+        let before = self.counted.len();
+        self.counted
+            .retain(|one| now.saturating_since(one.at) >= STABLE_AFTER);
+        (self.excused, self.has_failed_check) = (before - self.counted.len(), false);
     }
 
     /// Ends the delay after an excused failure.
@@ -130,24 +149,30 @@ impl Restarts {
 
     /// Schedules a restart that counts. Returns its delay, or `None` if no restarts are left.
     pub(super) fn count(&mut self, now: Instant, policy: Restart) -> Option<Duration> {
-        // Restarts do not age during starts that fail. A few long ones would outlast the period.
-        let is_old = |at: &Instant| self.online_until.saturating_since(*at) >= policy.within;
-        while self.at.front().is_some_and(is_old) {
-            self.at.pop_front();
+        // Starts and restart delays do not count as failure-free time. Otherwise long ones would
+        // outlast the period over which restarts are counted, and the group would never move.
+        let last_start = std::mem::take(&mut self.last_start);
+        for one in &mut self.counted {
+            one.starting += last_start;
         }
-        if self.at.len() >= policy.times as usize {
+        let is_old = |one: &Counted| now.saturating_since(one.at + one.starting) >= policy.within;
+        while self.counted.front().is_some_and(is_old) {
+            self.counted.pop_front();
+        }
+        if self.counted.len() >= policy.times as usize {
             return None;
         }
-        let recent = self.at.iter();
-        let recent = recent.filter(|at| now.saturating_since(**at) < STABLE_AFTER);
+        let recent = self.counted.iter();
+        let recent = recent.filter(|one| now.saturating_since(one.at) < STABLE_AFTER);
         let delays = if self.has_run { DELAYS } else { INITIAL_DELAYS };
         let delay = delays[recent.count().min(delays.len() - 1)];
-        // The restart delay does not count as failure-free time. Otherwise a long delay would
-        // outlast the period over which restarts are counted, and the group would never move.
-        for at in &mut self.at {
-            *at = *at + delay;
+        for one in &mut self.counted {
+            one.at = one.at + delay;
         }
-        self.at.push_back(now + delay);
+        self.counted.push_back(Counted {
+            at: now + delay,
+            starting: Duration::ZERO,
+        });
         self.restart_at = Some(now + delay).filter(|until| *until > now);
         Some(delay)
     }

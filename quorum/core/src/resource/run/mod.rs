@@ -471,6 +471,7 @@ impl GroupRun {
         match part.state {
             State::Starting => {
                 (part.starting_since, part.has_reported_progress) = (now, false);
+                part.restarts.record_start(now);
                 Some(Order::Start(unit, Box::new(part.spec.clone())))
             }
             State::Stopping => {
