@@ -112,7 +112,7 @@ impl PendingRequests {
 
 fn held_request_error() -> Problem {
     Problem::new(
-        Exit::TimedOut.code(),
+        EXIT_NOT_READY,
         "timed out waiting for an earlier change that is queued on this node; nothing was changed",
         "qctl events   (reports the result of that change); then repeat the command",
     )

@@ -13,8 +13,8 @@ use crate::status::metrics;
 use crate::watchdog::requests as watchdog;
 use crate::{power, roll, secrets};
 use quorum_api::admin::Problem;
-use quorum_api::requests::GetConfig;
 use quorum_api::requests::internal::Kind;
+use quorum_api::requests::{GetConfig, PlanConfig};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
@@ -231,7 +231,8 @@ impl Service {
         }
         let ready = match ask.verb {
             Method::Get => self.pending.admit_read(&mut self.cx, ask),
-            Method::Post if ask.may_change() && builds_on_replica(&ask) => {
+            // A plan that ignored a queued change could find nothing to do, and then be undone.
+            Method::Post if ask.is::<PlanConfig>() && ask.may_change() => {
                 self.pending.admit_after_late_changes(&mut self.cx, ask)
             }
             Method::Post => Some(ask),
@@ -326,22 +327,6 @@ impl Service {
             }
         }
     }
-}
-
-/// Returns whether this node derives a change from its replica, or refuses it on that basis, before
-/// the owner sees it.
-fn builds_on_replica(ask: &Ask) -> bool {
-    matches!(
-        Kind::of(true, &ask.path),
-        Some(
-            Kind::PlanConfig
-                | Kind::SetSecret
-                | Kind::RemoveSecret
-                | Kind::OpenAccess
-                | Kind::GrantAccess
-                | Kind::RevokeAccess
-        )
-    )
 }
 
 fn unknown_path_error(what: String) -> Problem {
