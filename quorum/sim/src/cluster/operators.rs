@@ -7,6 +7,7 @@ use super::step::Step;
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::Value;
 use quorum_core::ids::RequestId;
+#[cfg(feature = "script")]
 use quorum_core::internal::ClientRequests;
 use quorum_core::node::{Answer, Request};
 use quorum_core::update::DatabaseReplica;
@@ -69,6 +70,7 @@ impl World {
 
     /// Requests a change for a client that times out at once, and leaves the retries to host
     /// `number`. Returns the ticket.
+    #[cfg(feature = "script")]
     pub(super) fn request_late_change(&mut self, number: u8, verb: Verb) -> Option<u64> {
         let request = self.new_request(number, verb)?;
         self.operators.tickets += 1;
