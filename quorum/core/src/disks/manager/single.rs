@@ -135,8 +135,9 @@ impl SingleDisk {
         let from_replica = || KnownSet::from_views(cx.node.views(), cx.node.copy().position());
         let remembered = self.remembered.take();
         let remembered = remembered.filter(|set| !set.is_behind(cx.node.copy().database()));
-        let known_set = self.set_in_log.take().or_else(from_replica);
-        let known_set = known_set.or_else(|| remembered.map(KnownSet::from))?;
+        let remembered = remembered.map(KnownSet::from);
+        let known_set = self.set_in_log.take().or(remembered);
+        let known_set = known_set.or_else(from_replica)?;
         cx.queue_log_job(self.slot, LogJob::Close);
         let named = |hold: &Hold| {
             hold.wwid
