@@ -105,6 +105,10 @@ impl KeyMarks {
     const PARTITION_AWARE_BIT: u8 = 8;
     /// Set if the cluster has more nodes than may challenge at once. Not stored in the key either.
     const LARGE_CLUSTER_BIT: u8 = 16;
+    /// Set if nodes that this one cannot see may be contending too. Not stored in the key either.
+    const UNSEEN_RIVALS_BIT: u8 = 32;
+    const LOCAL_MARKS_MASK: u8 =
+        Self::PARTITION_AWARE_BIT | Self::LARGE_CLUSTER_BIT | Self::UNSEEN_RIVALS_BIT;
 
     /// Creates the flags for a node below protocol level 2.
     #[must_use]
@@ -160,6 +164,16 @@ impl KeyMarks {
         self.0 & Self::LARGE_CLUSTER_BIT != 0 && !self.has_majority()
     }
 
+    /// Adds the flag for a node that may share a parked disk with challengers that it cannot see.
+    pub(crate) const fn with_unseen_rivals(self, may_have: bool) -> Self {
+        Self(self.0 | if may_have { Self::UNSEEN_RIVALS_BIT } else { 0 })
+    }
+
+    /// Returns whether a node with these flags gives a majority time to register after a hand-over.
+    pub(super) const fn awaits_majority(self) -> bool {
+        self.0 & Self::UNSEEN_RIVALS_BIT != 0 && self.defers_to_majority()
+    }
+
     /// Returns whether a key with these flags claims everything that a key with `other` does.
     pub(super) const fn includes(self, other: Self) -> bool {
         other.0 & Self::SERIAL_MARKS_MASK & !self.0 == 0
@@ -174,7 +188,7 @@ impl KeyMarks {
     /// The inverse of [`Self::to_bits`]. Unknown bits are dropped.
     #[must_use]
     pub const fn from_bits(bits: u8) -> Self {
-        Self(bits & (Self::SERIAL_MARKS_MASK | Self::PARTITION_AWARE_BIT | Self::LARGE_CLUSTER_BIT))
+        Self(bits & (Self::SERIAL_MARKS_MASK | Self::LOCAL_MARKS_MASK))
     }
 }
 

@@ -35,6 +35,13 @@ impl Membership {
         self.uses_sides && self.nodes_on_own_side().count() * 2 > all.count()
     }
 
+    /// Whether the owner has fallen silent, and the other nodes are enough to form a better side
+    /// than this node's.
+    pub(crate) fn may_have_unseen_rivals(&self) -> bool {
+        let all = self.nodes.keys().filter(|node| self.is_counted(**node));
+        self.succession.is_owner_silent() && all.count() > 2
+    }
+
     /// Whether the peers that may be on another side are more than half of all nodes.
     pub(crate) fn is_majority_silent(&self, now: Instant) -> bool {
         let all = self.nodes.keys().filter(|node| self.is_counted(**node));

@@ -81,6 +81,7 @@ impl Node {
         marks
             .with_side(can_work, can_work && self.membership.has_majority())
             .with_large_cluster(self.membership.is_star())
+            .with_unseen_rivals(self.membership.may_have_unseen_rivals())
     }
 
     /// Handles an event from the arbiter of any quorum disk.

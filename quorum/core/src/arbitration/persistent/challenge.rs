@@ -29,7 +29,7 @@
 //! can overlap with the owner's last writes. A hint proves nothing, and replaces at most one key per
 //! challenge wait, so that the owner's rounds still end.
 //!
-//! Three rules let the better side of a partition win before its leases expire. None shortens a
+//! Four rules let the better side of a partition win before its leases expire. None shortens a
 //! wait.
 //! * A challenger with a majority peeks at the keys while it waits. If the owner has removed its
 //!   key, it registers again immediately, so the owner sees the majority mark in each of its next
@@ -38,6 +38,8 @@
 //!   that key's own wait is over.
 //! * A challenger whose side cannot run any group applies the same delay before it takes a parked
 //!   disk. The owner has removed all keys by then, so the intended successor's key may be absent.
+//! * For the same reason, a challenger without a majority that has lost contact with the owner
+//!   leaves a parked disk alone until a majority has had time to register again.
 
 use super::super::guards::Guard;
 use super::super::{CommandId, Input, KeyMarks, KeyParts, ParkedMark};
@@ -224,6 +226,19 @@ impl Persistent {
             let is_rival = Some(key) != holder && matches!(self.owner_of(key), KeyOwner::Peer(_));
             is_rival && KeyParts::decode(key).is_some_and(|parts| parts.marks().has_majority())
         })
+    }
+
+    /// Returns how long this node leaves a disk that it could take to better challengers.
+    fn deferral(&self) -> Duration {
+        let (marks, times) = (self.serials.marks(), &self.dispatch.config.times);
+        let is_parked = self.noted_holder_has_parked();
+        if self.is_outnumbered() || is_parked && marks.defers_to_work() {
+            times.challenge_wait + times.defend_interval
+        } else if is_parked && marks.awaits_majority() {
+            times.defend_interval / PEEKS_PER_INTERVAL * 2
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Starts the challenge once all paths are registered.
@@ -534,15 +549,14 @@ impl Persistent {
     fn take_disk(&mut self) {
         let kind = self.wanted_kind();
         let abort = self.uses_abort();
-        let is_idle = self.serials.marks().defers_to_work();
-        let defers = self.is_outnumbered() || is_idle && self.noted_holder_has_parked();
+        let deferral = self.deferral();
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
-        if defers {
+        if !deferral.is_zero() {
             let (now, times) = (self.dispatch.now, &self.dispatch.config.times);
             let since = *challenge.defers_since.get_or_insert(now);
-            if now < since + times.challenge_wait + times.defend_interval {
+            if now < since + deferral {
                 challenge.stage = Stage::Waiting;
                 challenge.ready_until = Some(now + times.defend_interval / PEEKS_PER_INTERVAL);
                 return;
