@@ -168,10 +168,11 @@ impl Membership {
     }
 
     /// Records that this node is about to yield the disk to a better side of a partition. That side
-    /// needs at most one turn of contention to take it.
-    pub(crate) fn yield_for_one_turn(&mut self) {
+    /// needs at most one turn of contention to take it. This node's members stand back meanwhile,
+    /// unless the successor may still be one of them.
+    pub(crate) fn yield_for_one_turn(&mut self, is_for_a_member: bool) {
         self.succession.gives_way = Some(self.times.turn());
-        self.succession.for_another_side = true;
+        self.succession.for_another_side = !is_for_a_member;
     }
 
     /// Cancels a hand-over because the log was closed before the hand-over marker was written.

@@ -153,9 +153,13 @@ impl Node {
         if self.membership.unmarks_before_yield(now.at, Some(to)) {
             return;
         }
+        // A member that only missed a few grants may have rejoined since it registered. This side
+        // must then contend at once. If it is cut off, the others can run no group and defer to it.
+        let is_for_a_member = matches!(event, Event::GivesWayToWork { .. })
+            && self.membership.nodes_on_own_side().any(|node| node == to);
         self.yielding.yielded_in = Some(self.views.position.epoch);
         self.push(Output::Event(event));
-        self.membership.yield_for_one_turn();
+        self.membership.yield_for_one_turn(is_for_a_member);
         self.start_hand_over();
         self.propagate_outputs(now);
     }

@@ -32,6 +32,8 @@ pub(super) struct SingleDisk {
     slot: Slot,
     intent: Intent,
     hold: Option<Hold>,
+    /// Whether the running arbiter has held the disk at any time.
+    has_held: bool,
     is_settled: bool,
     /// When disk ownership was last confirmed, as reported to the node.
     proof: Option<Instant>,
@@ -74,6 +76,7 @@ impl SingleDisk {
             slot,
             intent: Intent::Nothing,
             hold: None,
+            has_held: false,
             is_settled: false,
             proof: None,
             ticket: None,
@@ -118,6 +121,7 @@ impl SingleDisk {
         self.drive_selection(cx, Input::Over);
         self.on_disk_order(cx, DiskOrder::Park);
         (self.hold, self.proof, self.abandoned) = (None, None, Some(self.slot));
+        self.has_held = false;
     }
 
     /// Restores the intent that the node had before the switch to single-disk mode.
@@ -240,7 +244,7 @@ impl SingleDisk {
         let is_scsi2 = cx.node.times().mode == Mode::Spc2;
         match input {
             SlotEvent::Held(hold) => {
-                (self.hold, self.is_settled) = (Some(hold), false);
+                (self.hold, self.is_settled, self.has_held) = (Some(hold), false, true);
                 if !is_scsi2 {
                     self.drive_selection(cx, Input::Held);
                 }
@@ -260,8 +264,14 @@ impl SingleDisk {
                     Ended::Lost(why) => (DiskStatusUpdate::Lost, why),
                     Ended::GivenAway(why) => (DiskStatusUpdate::Parked, why),
                 };
-                cx.report(Report::TermOver(why));
-                self.end_term(cx, input);
+                // A node that withdrew, and contends again by now, has handed nothing over. It must
+                // not wait for another owner.
+                let has_held = std::mem::take(&mut self.has_held) || self.hold.is_some();
+                let is_parked = matches!(input, DiskStatusUpdate::Parked);
+                if has_held || !is_parked || self.intent != Intent::Contend {
+                    cx.report(Report::TermOver(why));
+                    self.end_term(cx, input);
+                }
             }
             SlotEvent::CannotContend(why) => cx.report(Report::CannotContend(why)),
             SlotEvent::Event(event) => {
@@ -583,6 +593,7 @@ impl SingleDisk {
         let before = std::mem::replace(&mut self.slot, slot);
         cx.send_arbiter_order(before, ArbiterOrder::Leave);
         (self.hold, self.proof, self.ticket) = (None, None, None);
+        self.has_held = false;
     }
 
     // ------------------------------------------------------ without a disk
