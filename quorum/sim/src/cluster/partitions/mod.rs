@@ -11,13 +11,18 @@
 //! * the disk changes hands once, or twice if links break at random, and then stays.
 //!
 //! Packet loss may delay the side that should win the disk. With packet loss, the test therefore
-//! requires a side to win only if it is a majority.
+//! requires a side to win only if it is a majority. Packet loss can also split a side for a moment,
+//! at any time. If that separates the owner from the only node on its side that may run groups, the
+//! owner yields by the first rule. The disk must then stay on that side. If links break at random,
+//! the sides are unknown, so any owner that may run no group can yield in this way. A lost
+//! heartbeat can then also complete a majority, which takes the disk late, but only once.
 
 use super::World;
 use super::initial_log::{GROUPS, node_name};
 use super::plan::{Report, pick, run_until_recovered};
 use crate::clock::Clock;
 use crate::rng::Rng;
+use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
 use quorum_core::level::Level;
@@ -28,6 +33,9 @@ use std::time::Duration;
 /// The duration of a partition, in lease periods. The owner must not change during the second half
 /// of the partition.
 const PARTITION_LEASES: u32 = 12;
+/// How many hand-overs packet loss may cause during one partition. Each needs its own run of lost
+/// heartbeats.
+const LOSS_HAND_OVERS_MAX: usize = 3;
 /// How long an owner waits for nodes that are probably behind a silent switch.
 const TOLERANCE: Duration = Duration::from_secs(10);
 /// A node's link must have worked for five seconds before an owner trusts it.
@@ -72,11 +80,23 @@ struct Partition {
     is_lossy: bool,
 }
 
+/// A change of the disk's owner.
+#[derive(Clone, Copy, Debug)]
+struct HandOver {
+    from: u8,
+    to: u8,
+    /// Whether it happened after the first half of [`PARTITION_LEASES`].
+    is_late: bool,
+}
+
 /// The result of a partition.
-#[derive(Default)]
 struct Outcome {
-    /// Each owner except the first, paired with the lease period in which it took over.
-    owners: Vec<(u8, u32)>,
+    began: Instant,
+    /// The node that owned the disk most recently.
+    owner: u8,
+    /// When the disk last had an owner.
+    owned_at: Instant,
+    hand_overs: Vec<HandOver>,
     /// The nodes whose lease expired at some point.
     lapsed: Nodes,
 }
@@ -91,13 +111,12 @@ pub(super) fn simulate(seed: u64, nodes: Option<u8>, level: Level, with_timeline
             let partition = Partition::draw(&mut world, &mut rng, owner, workers);
             let winners = partition.acceptable_owners(&world);
             partition.apply(&mut world, &mut rng);
-            let outcome = observe_partition(&mut world, owner);
-            partition.outlast_tolerance(&mut world);
+            let outcome = partition.observe(&mut world);
             if let Err(why) = partition.check_outcome(&world, winners.as_ref(), &outcome) {
                 let violation = format!("{why}: {partition:?}");
                 world.checkers.record_violation(world.now, violation);
             }
-            if !outcome.owners.is_empty() {
+            if !outcome.hand_overs.is_empty() {
                 world.count("partition: another owner");
             }
         }
@@ -249,16 +268,52 @@ impl Partition {
         world.inject_fault("fault: lasting partition", World::schedule_all_link_updates);
     }
 
-    /// Runs for as long as an owner that has lost most nodes may wait before it takes their groups.
-    fn outlast_tolerance(&self, world: &mut World) {
+    fn observe(&self, world: &mut World) -> Outcome {
+        let mut outcome = Outcome::new(world, self.owner);
+        let lease = world.times.lease;
+        outcome.watch(world, lease * PARTITION_LEASES);
+        outcome.watch(world, self.remaining_tolerance(world));
+        let (from, is_late) = (outcome.owner, true);
+        let may_be_heir = |&to: &u8| self.loss_explains(HandOver { from, to, is_late });
+        let had_owner = world.now < outcome.owned_at + lease;
+        if world.owner().is_none() && had_owner && self.workers.iter().any(may_be_heir) {
+            // A hand-over that packet loss has caused may be under way.
+            outcome.watch(world, lease);
+        }
+        outcome
+    }
+
+    /// Returns how much longer an owner that has lost most nodes may wait before it takes their
+    /// groups.
+    fn remaining_tolerance(&self, world: &World) -> Duration {
         let views = world.truth.database.views();
         // Behind a dead switch, a successor is as alone as the first owner.
         let is_on_smaller_side = self.cut == Cut::DeadSwitch || world.owner() == Some(self.owner);
         let has_lost_most = self.far.len() > self.near.len() && is_on_smaller_side;
         if has_lost_most && views.cluster.has_level(Level::FOUR) {
             let observed = world.times.lease * PARTITION_LEASES;
-            world.run((TOLERANCE + world.times.lease * 2).saturating_sub(observed));
+            (TOLERANCE + world.times.lease * 2).saturating_sub(observed)
+        } else {
+            Duration::ZERO
         }
+    }
+
+    /// Returns whether packet loss can cause this hand-over. While a member misses heartbeats, the
+    /// owner cannot tell it from a node that stays cut off.
+    fn loss_explains(&self, hand_over: HandOver) -> bool {
+        let HandOver { from, to, is_late } = hand_over;
+        let is_idle = !self.workers.contains(&from);
+        let is_within = |side: &Nodes| {
+            side.contains(&from) && side.contains(&to) && (side & &self.workers).len() == 1
+        };
+        let is_possible = match self.cut {
+            Cut::DeadSwitch => false,
+            Cut::Random => is_idle || is_late,
+            Cut::BothWays | Cut::Deaf | Cut::Mute => {
+                is_idle && (is_within(&self.near) || is_within(&self.far))
+            }
+        };
+        self.is_lossy && is_possible
     }
 
     fn can_work(&self, side: &Nodes) -> bool {
@@ -292,27 +347,41 @@ impl Partition {
         }
     }
 
+    /// Checks that the disk comes to rest with one of `winners`.
+    fn check_hand_overs(&self, winners: Option<&Nodes>, all: &[HandOver]) -> Result<(), String> {
+        let (by_loss, by_cut): (Vec<&HandOver>, Vec<_>) =
+            all.iter().partition(|one| self.loss_explains(**one));
+        let changes_max = if self.cut == Cut::Random { 2 } else { 1 };
+        let from_workers = by_loss
+            .iter()
+            .filter(|one| self.workers.contains(&one.from));
+        if by_loss.len() > LOSS_HAND_OVERS_MAX
+            || from_workers.count() > 1
+            || by_cut.len() > changes_max
+            || by_cut.iter().any(|one| one.is_late)
+        {
+            return Err(format!("the disk does not come to rest: {all:?}"));
+        }
+        let owner = by_cut.last().map_or(self.owner, |one| one.to);
+        match winners {
+            Some(winners) if !winners.contains(&owner) => {
+                Err(format!("{owner} won the disk, and not one of {winners:?}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn check_outcome(
         &self,
         world: &World,
         winners: Option<&Nodes>,
         seen: &Outcome,
     ) -> Result<(), String> {
-        let Outcome { owners, lapsed } = seen;
-        let changes_max = if self.cut == Cut::Random { 2 } else { 1 };
-        if owners.len() > changes_max
-            || owners
-                .iter()
-                .any(|(_, lease)| *lease >= PARTITION_LEASES / 2)
-        {
-            return Err(format!("the disk does not come to rest: {owners:?}"));
-        }
+        let lapsed = &seen.lapsed;
         let owner = world.owner().ok_or("there is no owner")?;
-        let Some(winners) = winners else {
+        self.check_hand_overs(winners, &seen.hand_overs)?;
+        if winners.is_none() {
             return Ok(());
-        };
-        if !winners.contains(&owner) {
-            return Err(format!("{owner} is the owner, and not one of {winners:?}"));
         }
         let side = match self.cut {
             Cut::DeadSwitch => &[owner].into(),
@@ -334,95 +403,40 @@ impl Partition {
     }
 }
 
-fn observe_partition(world: &mut World, first_owner: u8) -> Outcome {
-    let mut outcome = Outcome::default();
-    let mut last = first_owner;
-    for lease in 0..PARTITION_LEASES {
-        let end = world.now + world.times.lease;
+impl Outcome {
+    const fn new(world: &World, owner: u8) -> Self {
+        Self {
+            began: world.now,
+            owner,
+            owned_at: world.now,
+            hand_overs: Vec::new(),
+            lapsed: Nodes::new(),
+        }
+    }
+
+    /// Runs the world for `duration`, and records new owners and expired leases.
+    fn watch(&mut self, world: &mut World, duration: Duration) {
+        let end = world.now + duration;
+        let half_time = self.began + world.times.lease * (PARTITION_LEASES / 2);
         while world.now < end && !world.is_broken() {
             world.run(world.times.heartbeat / 4);
-            if let Some(owner) = world.owner().filter(|owner| *owner != last) {
-                outcome.owners.push((owner, lease));
-                last = owner;
+            if world.owner().is_some() {
+                self.owned_at = world.now;
+            }
+            if let Some(to) = world.owner().filter(|owner| *owner != self.owner) {
+                let from = std::mem::replace(&mut self.owner, to);
+                let is_late = world.now > half_time;
+                self.hand_overs.push(HandOver { from, to, is_late });
             }
             for (number, host) in &world.hosts {
                 let lease = host.node.as_ref().map(|node| node.lease());
                 if !lease.is_some_and(|lease| lease.runs(world.local_time(*number))) {
-                    outcome.lapsed.insert(*number);
+                    self.lapsed.insert(*number);
                 }
             }
         }
     }
-    outcome
 }
 
 #[cfg(test)]
-mod tests {
-    use super::{Duration, GROUPS, Level, Rng, World, build_cluster, simulate};
-    use crate::phases::run_recovery_phase;
-
-    /// Returns the simulated time from the owner's death until all groups run again, in heartbeats.
-    fn measure_failover(seed: u64, level: Level) -> Option<f64> {
-        let mut rng = Rng(seed);
-        let mut world = build_cluster(&mut rng, None, level, false);
-        let (lease, heartbeat) = (world.times.lease, world.times.heartbeat);
-        // If only some hosts had the cgroup freezer, the failover time would depend on which
-        // surviving node takes the disk.
-        for number in world.host_numbers() {
-            world.host(number).by_signals = false;
-            world.with_node(number, |node, now| node.set_has_freezer(now, true));
-        }
-        world.run(lease * 2 + heartbeat.mul_f64((seed as f64 + 0.5) * 0.37 % 3.0));
-        let runs = |world: &World, group| world.hosts.values().any(|one| one.monitors.runs(group));
-        world.kill(world.owner()?);
-        let began = world.now;
-        let all_run = |world: &World| GROUPS.iter().all(|one| runs(world, one)).then_some(());
-        run_recovery_phase(&mut world, lease * 4, Duration::from_millis(2), all_run)?;
-        let took = world.now.saturating_since(began);
-        Some(took.div_duration_f64(heartbeat))
-    }
-
-    #[test]
-    fn the_marks_do_not_delay_an_ordinary_failover() {
-        let [without, with] = [Level::ONE, Level::TWO].map(|level| {
-            let times =
-                (0..16).map(|seed| measure_failover(seed, level).expect("the groups fail over"));
-            times.sum::<f64>() / 16.0
-        });
-        assert!(
-            with <= without + 0.5,
-            "{with} heartbeats, and {without} at level 1"
-        );
-    }
-
-    /// Set `SEED` and `SEEDS` to test other partitions.
-    #[test]
-    fn the_better_side_wins_and_keeps_the_disk() {
-        let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-        let (first, seeds) = (number("SEED").unwrap_or(0), number("SEEDS").unwrap_or(60));
-        let mut changes = 0;
-        for seed in first..first + seeds {
-            let report = simulate(seed, None, Level::TWO, false);
-            if !report.violations.is_empty() {
-                let timeline = simulate(seed, None, Level::TWO, true).timeline.join("\n");
-                panic!("{timeline}\nseed {seed}: {:?}", report.violations);
-            }
-            changes += report.counts.get("partition: another owner").unwrap_or(&0);
-        }
-        assert!(changes * 5 >= seeds, "{changes} in {seeds} partitions");
-    }
-
-    #[test]
-    fn a_successor_behind_a_dead_switch_takes_the_groups_after_the_tolerance() {
-        let report = simulate(7125, Some(8), Level::NEWEST, false);
-        assert!(report.violations.is_empty(), "{:?}", report.violations);
-        assert!(report.counts.contains_key("partition: another owner"));
-    }
-
-    #[test]
-    fn below_level_two_a_cut_off_owner_defeats_the_majority() {
-        let mut violations =
-            (0..20).flat_map(|seed| simulate(seed, None, Level::ONE, false).violations);
-        assert!(violations.any(|text| text.contains("is the owner, and not one of")));
-    }
-}
+mod tests;
