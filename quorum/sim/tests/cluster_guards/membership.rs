@@ -146,8 +146,8 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
             Script("after_a_power_cut_leases_are_counted_from_the_boot"),
             "b: owner\nc: down\na: down\nb: owner",
         ),
-        // All nodes contend at once.
-        Guard::TwoAtATime => availability(Script("contenders_take_turns"), "b c d e"),
+        // All nodes contend in every turn, and not only while two turns overlap.
+        Guard::TwoAtATime => availability(Script("contenders_take_turns"), "b c d e\nb c d e"),
         // d and e never get a turn.
         Guard::TurnsMoveOn => availability(Script("contenders_take_turns"), "b c\nb c"),
         Guard::HeirGoesFirst => availability(
