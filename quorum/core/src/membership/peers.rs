@@ -386,6 +386,7 @@ impl Membership {
         }
         if granted {
             peer.member_at = Some(listen_time);
+            self.succession.on_member_granted(node);
         }
         if owns && has_changed {
             self.emit(if granted {

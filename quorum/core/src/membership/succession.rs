@@ -60,6 +60,8 @@ pub(super) struct Succession {
     gives_way: Option<Duration>,
     /// Whether this node is handing, or has handed, the disk to the other side of a partition.
     pub(super) for_another_side: bool,
+    /// The challenger to which this node yields because its own side can run no group.
+    awaited_worker: Option<NodeNumber>,
     /// The designated next owner.
     successor: Option<NodeNumber>,
     /// Whether this node has had no network link since boot. Discovery starts once it has one.
@@ -86,6 +88,7 @@ impl Succession {
             parked: false,
             gives_way: None,
             for_another_side: false,
+            awaited_worker: None,
             successor: None,
             waits_for_link: false,
             lags: false,
@@ -104,6 +107,12 @@ impl Succession {
     /// Cancels the intention to yield the disk.
     const fn cancel_yield(&mut self) {
         (self.gives_way, self.for_another_side) = (None, false);
+        self.awaited_worker = None;
+    }
+
+    /// Turns a yield to `node` into an ordinary hand-over. As a member, it would stand back.
+    pub(super) fn on_member_granted(&mut self, node: NodeNumber) {
+        self.for_another_side &= self.awaited_worker != Some(node);
     }
 
     pub(super) const fn is_owner_silent(&self) -> bool {
@@ -168,11 +177,12 @@ impl Membership {
     }
 
     /// Records that this node is about to yield the disk to a better side of a partition. That side
-    /// needs at most one turn of contention to take it. This node's members stand back meanwhile,
-    /// unless the successor may still be one of them.
-    pub(crate) fn yield_for_one_turn(&mut self, is_for_a_member: bool) {
+    /// needs at most one turn of contention to take it, and this node's members stand back
+    /// meanwhile. `worker` names the challenger if its side is better only at running groups.
+    pub(crate) fn yield_for_one_turn(&mut self, worker: Option<NodeNumber>) {
+        self.succession.awaited_worker = worker;
         self.succession.gives_way = Some(self.times.turn());
-        self.succession.for_another_side = !is_for_a_member;
+        self.succession.for_another_side = true;
     }
 
     /// Cancels a hand-over because the log was closed before the hand-over marker was written.

@@ -645,6 +645,7 @@ impl Node {
             self.run_planner_if_due(now);
             self.drive_absences(now);
             self.leave_if_drained(now);
+            self.review_challengers(now);
             self.drive_power(now);
             // Write new client requests and placement decisions now, instead of at the next
             // heartbeat.

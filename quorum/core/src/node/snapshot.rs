@@ -55,6 +55,7 @@ impl Node {
             power: self.power.clone(),
             silences: self.silences.clone(),
             failing_writes: self.failing_writes.clone(),
+            yielding: self.yielding.clone(),
             ..*self
         })
     }

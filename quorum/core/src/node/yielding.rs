@@ -16,6 +16,10 @@
 //! having a majority. A side claims an advantage only if it also has the earlier ones. If a single
 //! switch fails, no key claims a majority. If an owner yields and no node takes the disk, the owner
 //! ignores the last two rows for ten minutes.
+//!
+//! A member challenges as soon as it misses a few grants, but stays on the owner's side a little
+//! longer. The owner never yields to it for the second row meanwhile, because it may rejoin. It
+//! remembers the challenge instead, and judges it again whenever its side loses a node.
 
 use super::{Event, Node, Now, Output};
 use crate::Instant;
@@ -23,7 +27,7 @@ use crate::arbitration::{self, KeyMarks, KeyParts};
 use crate::ids::{Epoch, NodeNumber};
 use crate::placement;
 use crate::views::Group;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a network must work before it is considered stable. A switch may still be restarting.
@@ -42,7 +46,7 @@ pub(super) struct Connectivity {
 
 /// The state of this node's side of a network partition, and of the node's attempts to yield the
 /// quorum disk.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct YieldState {
     /// Whether this node's side of a partition can run any group, and when that was checked. Used
     /// while the node is contending.
@@ -50,6 +54,10 @@ pub(super) struct YieldState {
     /// The epoch in which this node last handed the disk to a better side of a partition.
     yielded_in: Option<Epoch>,
     ignores_marks_until: Instant,
+    /// The recent challengers whose side can run a group, and when each is forgotten.
+    workers: BTreeMap<NodeNumber, Instant>,
+    /// The number of nodes on this node's side when `workers` were last considered.
+    side_size: usize,
 }
 
 impl Node {
@@ -126,42 +134,68 @@ impl Node {
     /// Called after the owner has removed a challenger's key. Yields the disk if the challenger is
     /// on the better side of the partition.
     pub(crate) fn yield_to_better_side(&mut self, now: Now, key: KeyParts) {
+        let (marks, to) = (key.marks(), key.node);
+        if !self.heeds_challenger(now, to) {
+            return;
+        }
+        let can_work = marks.can_work() && (marks.is_reached() || marks.has_majority());
+        if can_work {
+            // A member that is still in contact now cannot leave this side any sooner.
+            let memory = self.times.member_loss_timeout() + self.times.arbitration.defend_interval;
+            self.yielding.workers.insert(to, now.at + memory);
+            self.yielding.side_size = self.membership.nodes_on_own_side().count();
+        }
+        if marks.has_majority() && !self.membership.has_majority() {
+            self.start_yield(now, to, Event::GivesWayToMajority { to });
+        } else if can_work {
+            self.yield_if_idle(now, to);
+        }
+        self.propagate_outputs(now);
+    }
+
+    /// Considers the recent challengers again if this node's side has lost a node.
+    pub(super) fn review_challengers(&mut self, now: Now) {
+        self.yielding.workers.retain(|_, until| now.at < *until);
+        if self.yielding.workers.is_empty() {
+            return;
+        }
+        let side_size = self.membership.nodes_on_own_side().count();
+        if side_size < std::mem::replace(&mut self.yielding.side_size, side_size) {
+            for to in Vec::from_iter(self.yielding.workers.keys().copied()) {
+                if self.heeds_challenger(now, to) {
+                    self.yield_if_idle(now, to);
+                }
+            }
+        }
+    }
+
+    fn heeds_challenger(&self, now: Now, node: NodeNumber) -> bool {
         let heeds_marks = now.at >= self.yielding.ignores_marks_until;
         // An owner that is still reading the log may have an outdated database.
         let decides = self.may_yield() && self.is_ordering();
-        if !self.membership.uses_partition_rules() || !heeds_marks || !decides {
-            return;
-        }
-        let (marks, to) = (key.marks(), key.node);
         // A fenced node that can reach this one would only hand the disk back.
-        if self.membership.is_fenced(to) && self.is_reachable(to) {
-            return;
+        let would_return_it = self.membership.is_fenced(node) && self.is_reachable(node);
+        self.membership.uses_partition_rules() && heeds_marks && decides && !would_return_it
+    }
+
+    /// Yields to `to`, whose side can run a group, if it is not on this side and this side cannot.
+    fn yield_if_idle(&mut self, now: Now, to: NodeNumber) {
+        let side: BTreeSet<_> = self.membership.nodes_on_own_side().collect();
+        if !side.contains(&to) && !self.side_can_run_groups(now, side) {
+            self.start_yield(now, to, Event::GivesWayToWork { to });
         }
-        let has_link = marks.is_reached() || marks.has_majority();
-        let side = || {
-            self.membership
-                .nodes_on_own_side()
-                .filter(|node| *node != to)
-        };
-        let event = if marks.has_majority() && !self.membership.has_majority() {
-            Event::GivesWayToMajority { to }
-        } else if marks.can_work() && has_link && !self.side_can_run_groups(now, side().collect()) {
-            Event::GivesWayToWork { to }
-        } else {
-            return;
-        };
+    }
+
+    fn start_yield(&mut self, now: Now, to: NodeNumber, event: Event) {
         if self.membership.unmarks_before_yield(now.at, Some(to)) {
             return;
         }
-        // A member that only missed a few grants may have rejoined since it registered. This side
-        // must then contend at once. If it is cut off, the others can run no group and defer to it.
-        let is_for_a_member = matches!(event, Event::GivesWayToWork { .. })
-            && self.membership.nodes_on_own_side().any(|node| node == to);
+        let worker = matches!(event, Event::GivesWayToWork { .. }).then_some(to);
+        self.yielding.workers.clear();
         self.yielding.yielded_in = Some(self.views.position.epoch);
         self.push(Output::Event(event));
-        self.membership.yield_for_one_turn(is_for_a_member);
+        self.membership.yield_for_one_turn(worker);
         self.start_hand_over();
-        self.propagate_outputs(now);
     }
 
     fn may_yield(&self) -> bool {
