@@ -11,11 +11,8 @@
 //! * the disk changes hands once, or twice if links break at random, and then stays.
 //!
 //! Packet loss may delay the side that should win the disk. With packet loss, the test therefore
-//! requires a side to win only if it is a majority. Packet loss can also split a side for a moment,
-//! at any time. If that separates the owner from the only node on its side that may run groups, the
-//! owner yields by the first rule. The disk must then stay on that side. If links break at random,
-//! the sides are unknown, so any owner that may run no group can yield in this way. A lost
-//! heartbeat can then also complete a majority, which takes the disk late, but only once.
+//! requires a side to win only if it is a majority. If links break at random, a lost heartbeat can
+//! also complete a majority, which takes the disk late, but only once.
 
 use super::World;
 use super::initial_log::{GROUPS, node_name};
@@ -33,9 +30,6 @@ use std::time::Duration;
 /// The duration of a partition, in lease periods. The owner must not change during the second half
 /// of the partition.
 const PARTITION_LEASES: u32 = 12;
-/// How many hand-overs packet loss may cause during one partition. Each needs its own run of lost
-/// heartbeats.
-const LOSS_HAND_OVERS_MAX: usize = 3;
 /// How long an owner waits for nodes that are probably behind a silent switch.
 const TOLERANCE: Duration = Duration::from_secs(10);
 /// A node's link must have worked for five seconds before an owner trusts it.
@@ -83,7 +77,6 @@ struct Partition {
 /// A change of the disk's owner.
 #[derive(Clone, Copy, Debug)]
 struct HandOver {
-    from: u8,
     to: u8,
     /// Whether it happened after the first half of [`PARTITION_LEASES`].
     is_late: bool,
@@ -273,10 +266,8 @@ impl Partition {
         let lease = world.times.lease;
         outcome.watch(world, lease * PARTITION_LEASES);
         outcome.watch(world, self.remaining_tolerance(world));
-        let (from, is_late) = (outcome.owner, true);
-        let may_be_heir = |&to: &u8| self.loss_explains(HandOver { from, to, is_late });
         let had_owner = world.now < outcome.owned_at + lease;
-        if world.owner().is_none() && had_owner && self.workers.iter().any(may_be_heir) {
+        if world.owner().is_none() && had_owner && self.allows_late_hand_over() {
             // A hand-over that packet loss has caused may be under way.
             outcome.watch(world, lease);
         }
@@ -298,22 +289,9 @@ impl Partition {
         }
     }
 
-    /// Returns whether packet loss can cause this hand-over. While a member misses heartbeats, the
-    /// owner cannot tell it from a node that stays cut off.
-    fn loss_explains(&self, hand_over: HandOver) -> bool {
-        let HandOver { from, to, is_late } = hand_over;
-        let is_idle = !self.workers.contains(&from);
-        let is_within = |side: &Nodes| {
-            side.contains(&from) && side.contains(&to) && (side & &self.workers).len() == 1
-        };
-        let is_possible = match self.cut {
-            Cut::DeadSwitch => false,
-            Cut::Random => is_idle || is_late,
-            Cut::BothWays | Cut::Deaf | Cut::Mute => {
-                is_idle && (is_within(&self.near) || is_within(&self.far))
-            }
-        };
-        self.is_lossy && is_possible
+    /// Returns whether packet loss can complete a majority at any time.
+    fn allows_late_hand_over(&self) -> bool {
+        self.is_lossy && self.cut == Cut::Random
     }
 
     fn can_work(&self, side: &Nodes) -> bool {
@@ -349,20 +327,12 @@ impl Partition {
 
     /// Checks that the disk comes to rest with one of `winners`.
     fn check_hand_overs(&self, winners: Option<&Nodes>, all: &[HandOver]) -> Result<(), String> {
-        let (by_loss, by_cut): (Vec<&HandOver>, Vec<_>) =
-            all.iter().partition(|one| self.loss_explains(**one));
-        let changes_max = if self.cut == Cut::Random { 2 } else { 1 };
-        let from_workers = by_loss
-            .iter()
-            .filter(|one| self.workers.contains(&one.from));
-        if by_loss.len() > LOSS_HAND_OVERS_MAX
-            || from_workers.count() > 1
-            || by_cut.len() > changes_max
-            || by_cut.iter().any(|one| one.is_late)
-        {
+        let late = all.iter().filter(|one| one.is_late).count();
+        let early_max = if self.cut == Cut::Random { 2 } else { 1 };
+        if all.len() - late > early_max || late > usize::from(self.allows_late_hand_over()) {
             return Err(format!("the disk does not come to rest: {all:?}"));
         }
-        let owner = by_cut.last().map_or(self.owner, |one| one.to);
+        let owner = all.last().map_or(self.owner, |one| one.to);
         match winners {
             Some(winners) if !winners.contains(&owner) => {
                 Err(format!("{owner} won the disk, and not one of {winners:?}"))
@@ -424,9 +394,9 @@ impl Outcome {
                 self.owned_at = world.now;
             }
             if let Some(to) = world.owner().filter(|owner| *owner != self.owner) {
-                let from = std::mem::replace(&mut self.owner, to);
+                self.owner = to;
                 let is_late = world.now > half_time;
-                self.hand_overs.push(HandOver { from, to, is_late });
+                self.hand_overs.push(HandOver { to, is_late });
             }
             for (number, host) in &world.hosts {
                 let lease = host.node.as_ref().map(|node| node.lease());

@@ -64,12 +64,16 @@ fn a_successor_behind_a_dead_switch_takes_the_groups_after_the_tolerance() {
 }
 
 #[test]
-fn packet_loss_can_hand_the_disk_to_the_only_worker_on_the_owners_side() {
-    for seed in [7992, 20376] {
-        let report = simulate(seed, None, Level::NEWEST, true);
+fn an_idle_owner_keeps_the_disk_while_its_only_worker_misses_heartbeats() {
+    let (newest, two) = (Level::NEWEST, Level::TWO);
+    for (seed, level) in [
+        (7992, newest),
+        (20376, newest),
+        (200_345, two),
+        (201_396, two),
+    ] {
+        let report = simulate(seed, None, level, false);
         assert!(report.violations.is_empty(), "{:?}", report.violations);
-        let yields = |line: &String| line.contains("GivesWayToWork");
-        assert!(report.timeline.iter().any(yields), "seed {seed}");
     }
 }
 
@@ -81,49 +85,38 @@ fn packet_loss_can_complete_a_majority_among_broken_links() {
 
 #[test]
 fn packet_loss_excuses_no_other_hand_over() {
-    let passes_in = |cut, is_lossy, workers: &[u8], winners: &[u8], owners: &[(u8, bool)]| {
+    let passes = |cut, is_lossy, winners: &[u8], owners: &[(u8, bool)]| {
         let partition = Partition {
             cut,
             spares_streams: false,
             owner: 1,
             near: [1, 2, 3].into(),
             far: [4, 5].into(),
-            workers: workers.iter().copied().collect(),
+            workers: [2].into(),
             is_lossy,
         };
-        let mut last = partition.owner;
-        let hand_overs = owners.iter().map(|&(to, is_late)| {
-            let from = std::mem::replace(&mut last, to);
-            HandOver { from, to, is_late }
-        });
-        let hand_overs: Vec<_> = hand_overs.collect();
+        let hand_overs = owners.iter().map(|&(to, is_late)| HandOver { to, is_late });
         let winners = winners.iter().copied().collect();
-        let verdict = partition.check_hand_overs(Some(&winners), &hand_overs);
+        let verdict = partition.check_hand_overs(Some(&winners), &Vec::from_iter(hand_overs));
         verdict.is_ok()
     };
-    let passes = |is_lossy, workers: &[u8], winners: &[u8], owners: &[(u8, bool)]| {
-        passes_in(Cut::BothWays, is_lossy, workers, winners, owners)
-    };
     let (early, late) = (false, true);
-    assert!(passes(true, &[2], &[1], &[(2, late)]));
-    assert!(passes(true, &[5], &[4, 5], &[(4, early), (5, late)]));
-    // No packets are lost.
-    assert!(!passes(false, &[2], &[1], &[(2, early)]));
-    // The owner, or another of its members, may run groups.
-    assert!(!passes(true, &[1, 2], &[1], &[(2, early)]));
-    assert!(!passes(true, &[2, 3], &[1], &[(2, early)]));
-    // The successor is on the other side.
-    assert!(!passes(true, &[2, 4], &[1], &[(4, early)]));
-    // The disk leaves the worker again, or never rests.
-    assert!(!passes(true, &[2], &[1], &[(2, early), (1, late)]));
-    let restless = [(3, early), (1, early)].repeat(2);
-    assert!(!passes(true, &[2], &[1], &restless));
-    // Among broken links, workers pass the disk late more than once.
-    assert!(passes_in(Cut::Random, true, &[1, 2], &[1], &[(2, late)]));
-    let twice = [(2, late), (1, late)];
-    assert!(!passes_in(Cut::Random, true, &[1, 2], &[1], &twice));
-    // The wrong side keeps the disk.
-    assert!(!passes(true, &[2], &[4, 5], &[(2, early)]));
+    assert!(passes(Cut::Random, true, &[2], &[(2, late)]));
+    assert!(passes(Cut::BothWays, true, &[4, 5], &[(4, early)]));
+    // No packets are lost, or the partition has two sides.
+    assert!(!passes(Cut::Random, false, &[2], &[(2, late)]));
+    assert!(!passes(Cut::BothWays, true, &[2], &[(2, late)]));
+    // The disk does not come to rest.
+    assert!(!passes(Cut::Random, true, &[1], &[(2, late), (1, late)]));
+    assert!(!passes(
+        Cut::BothWays,
+        true,
+        &[5],
+        &[(4, early), (5, early)]
+    ));
+    // The wrong node keeps the disk.
+    assert!(!passes(Cut::BothWays, true, &[1], &[(2, early)]));
+    assert!(!passes(Cut::BothWays, true, &[4, 5], &[]));
 }
 
 #[test]
