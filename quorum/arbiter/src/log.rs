@@ -9,7 +9,7 @@
 
 use crate::arbiter::{Fenced, Ownership, Stage};
 use qlog::{Claim, ClaimError, Fencing, Log, OpenError, Owner, Proof, Recovered, Replay, Storage};
-use quorum_core::times::Times;
+use quorum_protocol::times::Times;
 use std::io;
 use std::sync::Arc;
 

@@ -4,8 +4,8 @@
 //! no privileges, and uses only a temporary directory.
 
 use crate::election::{Builder, Election};
-use quorum_core::arbitration::Mode;
-use quorum_core::times::{Profile, Times};
+use quorum_protocol::arbitration::Mode;
+use quorum_protocol::times::{Profile, Times};
 use scsi::device::{Completion, Data, Device, DeviceError, ResetError};
 use scsi::disk::{OpenError, Options};
 use scsi::reservation::ResetScope;

@@ -17,7 +17,6 @@
 
 #[doc(hidden)]
 pub mod alarms;
-pub mod arbitration;
 pub mod change;
 mod compat;
 #[doc(hidden)]
@@ -33,18 +32,15 @@ pub mod disks;
 pub mod fencing;
 mod followed;
 mod foreign_guests;
-mod guards;
 pub mod guest;
 #[doc(hidden)]
 pub mod health_check;
 #[doc(hidden)]
 pub mod history;
 pub mod ids;
-mod instant;
 #[doc(hidden)]
 pub mod kinds;
 pub mod level;
-mod machine;
 pub mod membership;
 pub mod migration;
 mod nfs;
@@ -62,7 +58,6 @@ pub mod secret;
 mod shared;
 mod strays;
 pub mod tenancy;
-pub mod times;
 pub mod update;
 pub mod views;
 #[doc(hidden)]
@@ -80,6 +75,6 @@ pub mod internal {
     pub use crate::placement::tolerance_advice::*;
 }
 
-pub use instant::Instant;
-pub use machine::Machine;
+#[doc(inline)]
+pub use quorum_protocol::{Instant, Machine, arbitration, times};
 pub use shared::SharedMap;

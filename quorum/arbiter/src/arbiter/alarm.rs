@@ -12,7 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn wait_returns_for_past_and_near_deadlines() {
         let alarm = Alarm::new().unwrap();
-        alarm.wait(Some(quorum_core::Instant::ZERO));
+        alarm.wait(Some(quorum_protocol::Instant::ZERO));
         let until = now() + Duration::from_millis(5);
         while now() < until {
             alarm.wait(Some(until));

@@ -31,12 +31,12 @@ use super::serials::Block;
 use super::stall::StallWatch;
 use super::watchdog_feeder::{NotArmed, WatchdogFeeder};
 use crate::host::now;
-use quorum_core::arbitration::internal::{PathReport, add_path, report_path, writable_paths};
-use quorum_core::arbitration::{
+use quorum_protocol::arbitration::internal::{PathReport, add_path, report_path, writable_paths};
+use quorum_protocol::arbitration::{
     Arbitration, Event, Input, KeyMarks, Output, PathId, Status, Stopped,
 };
-use quorum_core::times::Times;
-use quorum_core::{Instant, Machine as _};
+use quorum_protocol::times::Times;
+use quorum_protocol::{Instant, Machine as _};
 use scsi::device::Companion;
 use scsi::reservation::Key;
 use std::collections::VecDeque;

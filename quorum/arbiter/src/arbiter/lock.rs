@@ -11,7 +11,7 @@
 
 use super::names::file_name;
 use crate::host::now;
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};

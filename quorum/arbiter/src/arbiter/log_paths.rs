@@ -7,8 +7,8 @@
 
 use super::alarm::Alarm;
 use super::lost_write_file::LostWriteFile;
-use quorum_core::arbitration::PathId;
-use quorum_core::arbitration::internal::PathReport;
+use quorum_protocol::arbitration::PathId;
+use quorum_protocol::arbitration::internal::PathReport;
 use scsi::reservations::Reservations;
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};

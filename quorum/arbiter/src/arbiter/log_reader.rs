@@ -11,7 +11,7 @@
 use super::alarm::Alarm;
 use qlog::internal::MarkWatch;
 use qlog::{Parked, Root};
-use quorum_core::arbitration::{CommandId, Input, ParkedMark};
+use quorum_protocol::arbitration::{CommandId, Input, ParkedMark};
 use scsi::reservation::Key;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};

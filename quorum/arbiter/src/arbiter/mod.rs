@@ -10,7 +10,7 @@
 //!                    └──────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! [`quorum_core::arbitration`] makes the decisions. This module adds a clock (CLOCK_BOOTTIME),
+//! [`quorum_protocol::arbitration`] makes the decisions. This module adds a clock (CLOCK_BOOTTIME),
 //! threads, serials that survive a crash, and a lock that keeps a second arbiter off the nexus.
 //!
 //! Invariants:
@@ -82,8 +82,8 @@ use driver::{Driver, Inbox, Requests, State};
 use lock::NexusLocks;
 use log_reader::{ClaimedIncarnation, LogReader};
 use path::Path;
-use quorum_core::arbitration::internal::{PathTraits, check_times, set_path_traits};
-use quorum_core::arbitration::{Arbitration, Config, KeyMarks, PathId, Stopped};
+use quorum_protocol::arbitration::internal::{PathTraits, check_times, set_path_traits};
+use quorum_protocol::arbitration::{Arbitration, Config, KeyMarks, PathId, Stopped};
 use scsi::disk::Disk;
 use scsi::reservations::{Companion, Reservations};
 use self_stop::SharedTerm;
@@ -445,7 +445,7 @@ impl Arbiter {
         self.alarm.ring();
     }
 
-    /// Allows an arbiter that [is ready](quorum_core::arbitration::Event::is_ready) to take the
+    /// Allows an arbiter that [is ready](quorum_protocol::arbitration::Event::is_ready) to take the
     /// disk. Never blocks.
     pub fn permit(&self) {
         self.requests.permit.store(true, Ordering::Release);

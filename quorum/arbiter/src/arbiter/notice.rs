@@ -8,8 +8,8 @@
 use super::serials::SerialNotice;
 use super::stall::Stall;
 use crate::host::now;
-use quorum_core::Instant;
-use quorum_core::arbitration::{Event, PathId};
+use quorum_protocol::Instant;
+use quorum_protocol::arbitration::{Event, PathId};
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};

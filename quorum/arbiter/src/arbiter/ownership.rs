@@ -14,9 +14,9 @@
 //! * A fenced ownership never becomes valid again. The next term gets a new value.
 
 use crate::host::now;
-use quorum_core::Instant;
-use quorum_core::arbitration::Succession;
-use quorum_core::tenancy::DiskAccessRight;
+use quorum_protocol::Instant;
+use quorum_protocol::arbitration::Succession;
+use quorum_protocol::tenancy::DiskAccessRight;
 use scsi::reservation::Key;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -447,7 +447,7 @@ impl Ownership {
 mod tests {
     use super::{ExtendOutcome, Fenced, Ownership, Stage};
     use crate::host::now;
-    use quorum_core::Instant;
+    use quorum_protocol::Instant;
     use scsi::reservation::Key;
     use std::sync::mpsc::{Receiver, TryRecvError, channel};
     use std::time::Duration;

@@ -5,7 +5,7 @@ use super::log_paths::{LogPaths, PathUpdate};
 use crate::host::now;
 use crate::host::realtime::STACK_BYTES;
 use crate::lun::Lun;
-use quorum_core::arbitration::PathId;
+use quorum_protocol::arbitration::PathId;
 use scsi::device::Companion;
 use scsi::disk::internal::NewPaths;
 use scsi::disk::{Options, Path, Purpose};

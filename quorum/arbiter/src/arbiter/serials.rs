@@ -20,7 +20,7 @@ use super::names::file_name;
 use crate::host::random::random_u32;
 use crate::internal::files::{self, DEFAULT_MODE};
 use nix::fcntl::{Flock, FlockArg};
-use quorum_core::arbitration::{ClusterTag, NodeNumber};
+use quorum_protocol::arbitration::{ClusterTag, NodeNumber};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -282,7 +282,7 @@ fn random_serial() -> Result<u32, SaveError> {
 mod tests {
     use super::{SERIAL_MAX, SERIALS_PER_BLOCK, SerialNotice, Serials, mark_text, parse_mark};
     use crate::arbiter::test_dir::TestDir;
-    use quorum_core::arbitration::{ClusterTag, NodeNumber};
+    use quorum_protocol::arbitration::{ClusterTag, NodeNumber};
 
     fn serials_in(dir: &TestDir) -> Serials {
         Serials::new(

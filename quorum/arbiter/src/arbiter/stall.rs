@@ -13,7 +13,7 @@
 
 use crate::host::now;
 use nix::time::ClockId;
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::time::Duration;
 
 /// Smallest difference between the clocks that counts as a suspend. Smaller differences arise
@@ -121,7 +121,7 @@ fn stalls_between(
 #[cfg(test)]
 mod tests {
     use super::{Clocks, Stall, StallWatch, stalls_between};
-    use quorum_core::Instant;
+    use quorum_protocol::Instant;
     use std::time::Duration;
 
     const LATENESS: Duration = Duration::from_millis(50);

@@ -3,8 +3,8 @@
 use super::candidate::Candidate;
 use super::{Access, Election, Error, ErrorKind, Event, Profile, State, campaign, observer};
 use crate::arbiter::Scheduling;
-use quorum_core::arbitration::Mode;
-use quorum_core::times::{Demand, Times};
+use quorum_protocol::arbitration::Mode;
+use quorum_protocol::times::{Demand, Times};
 use scsi::disk::internal::open_promptly;
 use scsi::disk::{Disk, OpenError, Options};
 use std::fmt;

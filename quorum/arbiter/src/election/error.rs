@@ -4,7 +4,7 @@ use crate::arbiter::{LockError, StartError};
 use crate::internal::setup::SetupError;
 use crate::log::LogError;
 use qlog::{ClaimError, OpenError};
-use quorum_core::arbitration::{Refused, Stopped};
+use quorum_protocol::arbitration::{Refused, Stopped};
 use std::error::Error as StdError;
 use std::fmt;
 use std::sync::Arc;

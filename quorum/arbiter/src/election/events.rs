@@ -4,7 +4,7 @@
 use super::{Builder, Error};
 use crate::arbiter::{ArbiterEvent, SerialNotice};
 use crate::internal::threads;
-use quorum_core::arbitration::{self, BarrierKind};
+use quorum_protocol::arbitration::{self, BarrierKind};
 use std::fmt;
 use std::sync::mpsc::{SyncSender, sync_channel};
 

@@ -5,7 +5,7 @@ use super::queue::{Queue, Request};
 use super::term::Message;
 use super::{Error, ErrorKind, State, lock};
 use crate::arbiter::{Ownership, now};
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::fmt;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};

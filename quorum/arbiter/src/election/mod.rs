@@ -37,7 +37,7 @@ pub use events::Event;
 pub use leader::Leader;
 pub use pending::Pending;
 pub use qlog::{State, StateError};
-pub use quorum_core::times::Profile;
+pub use quorum_protocol::times::Profile;
 pub use scsi::Access;
 
 use campaign::Campaign;

@@ -3,8 +3,8 @@
 use super::candidate::Candidate;
 use super::lock;
 use crate::internal::presence::{CHALLENGER_EXPIRY, Presence, PresenceFile, Program};
-use quorum_core::Instant;
-use quorum_core::arbitration::Event;
+use quorum_protocol::Instant;
+use quorum_protocol::arbitration::Event;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

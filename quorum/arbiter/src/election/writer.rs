@@ -23,7 +23,7 @@ use crate::log::{self, ParkError};
 use crate::lun::{Lun, LunStorage};
 use qlog::internal::{StateReplay, apply_by_checkpoint, make_room};
 use qlog::{Cluster, Log, Lsn, StoreError};
-use quorum_core::tenancy::Input;
+use quorum_protocol::tenancy::Input;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;

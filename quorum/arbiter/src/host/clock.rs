@@ -5,7 +5,7 @@
 //! along with the guest. In that case only the disk's reservation fences the old owner.
 
 use nix::time::ClockId;
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::time::Duration;
 
 /// Returns the current time on CLOCK_BOOTTIME, the clock of [`crate::arbiter::Ownership`] and of

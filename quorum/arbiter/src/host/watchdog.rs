@@ -19,8 +19,8 @@ pub mod calls;
 mod ipmi;
 
 use nix::errno::Errno;
-use quorum_core::Instant;
-use quorum_core::times::Times;
+use quorum_protocol::Instant;
+use quorum_protocol::times::Times;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::fd::AsRawFd;
@@ -315,7 +315,7 @@ mod tests {
         require_magic_close, time_from_pet_to_stop, timeout_fits, timeout_seconds,
     };
     use crate::host::now;
-    use quorum_core::times::Times;
+    use quorum_protocol::times::Times;
     use std::fs::File;
     use std::time::Duration;
 

@@ -9,7 +9,7 @@
 //! The value is stored twice, the second time with all bits inverted, so a reader can detect a torn
 //! read and retry.
 
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::fs::File;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
@@ -95,7 +95,7 @@ impl From<OwnedFd> for Deadline {
 #[cfg(test)]
 mod tests {
     use super::Deadline;
-    use quorum_core::Instant;
+    use quorum_protocol::Instant;
     use std::os::unix::fs::FileExt;
     use std::time::Duration;
 

@@ -12,7 +12,7 @@ use super::template::fork_keeper;
 use crate::arbiter::Ownership;
 use crate::internal::threads::{self, ReservedThread};
 use nix::unistd::Pid;
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::{AsRawFd, OwnedFd};

@@ -13,7 +13,7 @@ use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::fs::File;
 use std::io::{self, Read};
 use std::net::Shutdown;

@@ -3,7 +3,7 @@
 
 use super::Lun;
 use super::paths::LunPaths;
-use quorum_core::arbitration::PathId;
+use quorum_protocol::arbitration::PathId;
 use scsi::disk::Disk;
 use std::io;
 use std::time::Duration;

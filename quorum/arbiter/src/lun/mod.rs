@@ -45,7 +45,7 @@ use crate::arbiter::Ownership;
 use failure::{Cause, Failure};
 use pace::TransferSizer;
 use paths::LunPaths;
-use quorum_core::arbitration::PathId;
+use quorum_protocol::arbitration::PathId;
 use scsi::device::{Companion, Data, Device};
 use scsi::disk::Disk;
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity16};

@@ -6,8 +6,8 @@
 use super::failure::{Cause, Failure};
 use super::{ATTENTIONS_MAX, lock};
 use crate::arbiter::LogPaths;
-use quorum_core::arbitration::PathId;
-use quorum_core::arbitration::internal::PathReport;
+use quorum_protocol::arbitration::PathId;
+use quorum_protocol::arbitration::internal::PathReport;
 use scsi::device::{Companion, Completion, Data, Device, DeviceError};
 use scsi::wire::cdb::{Cdb, Command};
 use scsi::wire::status::Status;

@@ -6,7 +6,7 @@ use super::{Lun, READ_PAUSE, lock};
 use crate::arbiter::{Fenced, Ownership};
 use crate::host::now;
 use qlog::Storage;
-use quorum_core::tenancy::DiskAccessRight;
+use quorum_protocol::tenancy::DiskAccessRight;
 use scsi::device::Data;
 use scsi::wire::cdb::{Access, BlockRange, Command};
 use std::io;

@@ -1,7 +1,7 @@
 //! The method names of version 0.1.2.
 
 use super::forward::forward;
-use crate::arbitration::{Arbitration, Event};
+use crate::arbitration::Event;
 use crate::change::Change;
 use crate::database::{Database, Effect, Key, Refusal, RequestIdentity, Transaction};
 use crate::disks::hosted::Choice;
@@ -14,8 +14,7 @@ use crate::membership::{Datagram, DiskStatusUpdate, LeaseTable, Membership, Node
 use crate::node::{NodeSnapshot, Now, Request};
 use crate::placement::{Order, Seen};
 use crate::resource::{Found, LocalAssignments, News, Report, Runner};
-use crate::tenancy::{DiskAccessRight, Tenancy, TermHistory, TermLogIndex};
-use crate::times::{ClusterTimes, Measured, Times};
+use crate::tenancy::TermLogIndex;
 use crate::update::{
     Claimed, DatabaseReplica, LeaseExpiries, Opened, Opening, Ordering, Record, SetAsideReplica,
 };
@@ -23,14 +22,8 @@ use crate::views::{Cluster, Copies, DiskPlace, DiskSet, Group, Views};
 use crate::{Instant, SharedMap, node, views};
 use qlog::{Recovered, Storage};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 forward! {
-    impl Arbitration {
-        fn may_take(&mut self, now: Instant) = allow_contending;
-        const fn is_reached(&mut self, is_reached: bool) = set_reachable;
-        fn fed(&mut self, at: Instant) = record_client_alive;
-    }
     impl Change {
         fn is_an_applications(&self) -> bool = is_application_change;
         fn goes_by(&self, views: &Views) -> BTreeSet<String> = groups_to_observe;
@@ -118,19 +111,6 @@ forward! {
         fn unfit(&mut self, now: Instant, groups: BTreeMap<String, String>) = set_unfit_groups;
         fn news(&mut self, now: Instant, event: News) = on_monitor_event;
         fn bring_up(&mut self, reports: &mut SharedMap<String, Report>) -> bool = refresh_reports;
-    }
-    impl Tenancy {
-        const fn sees(&mut self, right: DiskAccessRight) = set_access_right;
-        const fn past(&self) -> &TermHistory = term_history;
-    }
-    impl ClusterTimes {
-        fn missed(&self) -> Duration = member_loss_timeout;
-        fn old_proof(&self) -> Duration = suspect_proof_age;
-        fn elsewhere(&self, span: Duration) -> Duration = with_drift_margin;
-    }
-    impl Times {
-        fn longest_patience(&self) -> Duration = longest_backoff;
-        fn on(&self, measured: &Measured) -> Self = with_measurements;
     }
     impl Ordering {
         fn replayed(&mut self, log: &Database) = on_log_replayed;

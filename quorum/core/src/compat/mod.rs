@@ -85,10 +85,6 @@ macro_rules! aliases {
             DiskAccessRight as Right, TermHistory as Past, TermLogIndex as Written,
         };
     };
-    (times) => {
-        #[doc(hidden)]
-        pub use check_measurements as admit;
-    };
     (update) => {
         #[doc(hidden)]
         pub use {

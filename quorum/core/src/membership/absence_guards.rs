@@ -1,6 +1,6 @@
 //! The safety conditions of absence marks. A simulator script fails without each of them.
 
-crate::guards::guards! {
+quorum_protocol::guards! {
     /// An owner excuses only nodes that are marked in the log.
     MarkComesFirst,
     /// A mark is not used while it may still be in the disk's volatile cache.

@@ -1,6 +1,6 @@
 //! The named safety guards of membership.
 
-crate::guards::guards! {
+quorum_protocol::guards! {
     // Validity of grants.
     /// A lease grant is valid only for the node incarnation to which it was issued.
     GrantNamesLife,

@@ -11,6 +11,7 @@ use crate::times::ClusterTimes;
 use crate::views::{Size, Views};
 use crate::{Instant, SharedMap};
 use minicbor::{Decode, Encode};
+use quorum_protocol::internal::min_local_span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -227,7 +228,7 @@ pub(super) fn build_planner_input<'a>(
         };
         if let Some(book) = membership.lease_table().filter(|_| one.end_is_over) {
             let frozen_at = book.last_grant_expiry(other.node) + stop_delay;
-            one.faults.expired_for = Some(times.min_local_span(now.saturating_since(frozen_at)));
+            one.faults.expired_for = Some(min_local_span(&times, now.saturating_since(frozen_at)));
         }
         seen.nodes.insert((*name).clone(), one);
     }

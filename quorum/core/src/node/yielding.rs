@@ -23,6 +23,7 @@
 
 use super::{Event, Node, Now, Output};
 use crate::Instant;
+use crate::arbitration::internal::{Rivals, with_rivals};
 use crate::arbitration::{self, KeyMarks, KeyParts};
 use crate::ids::{Epoch, NodeNumber};
 use crate::placement;
@@ -86,10 +87,12 @@ impl Node {
             return marks;
         }
         let can_work = self.yielding.side_can_work.is_some_and(|(can, _)| can);
-        marks
-            .with_side(can_work, can_work && self.membership.has_majority())
-            .with_large_cluster(self.membership.is_star())
-            .with_unseen_rivals(self.membership.may_have_unseen_rivals())
+        let marks = marks.with_side(can_work, can_work && self.membership.has_majority());
+        let rivals = Rivals {
+            are_many: self.membership.is_star(),
+            may_be_unseen: self.membership.may_have_unseen_rivals(),
+        };
+        with_rivals(marks, rivals)
     }
 
     /// Handles an event from the arbiter of any quorum disk.

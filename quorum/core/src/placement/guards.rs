@@ -1,6 +1,6 @@
 //! The named guards of placement.
 
-crate::guards::guards! {
+quorum_protocol::guards! {
     // A group runs on one node at a time.
     /// A group that has not been released is reassigned only when its node is no longer a member.
     /// In addition, the node's last lease must have expired, and the node must have had time to

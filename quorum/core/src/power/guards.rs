@@ -1,6 +1,6 @@
 //! The safety conditions of power fencing. A simulator script fails without each of them.
 
-crate::guards::guards! {
+quorum_protocol::guards! {
     /// No `off` is sent before the fencing request is durable.
     RequestIsDurableFirst,
     /// A node gets no lease while a request against it is open.

@@ -3,7 +3,7 @@
 //! Each guard was shown to be necessary by running a model without it. For each guard, the history
 //! that then fails is kept as a separate test.
 
-crate::guards::guards! {
+quorum_protocol::guards! {
     // Visibility.
     /// Replies, reads, records and snapshots use only state that the log has acknowledged.
     OnlyDurableIsSeen,

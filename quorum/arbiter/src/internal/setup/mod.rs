@@ -7,7 +7,7 @@ pub use drain::sync_block_devices;
 use super::threads;
 use crate::arbiter::{Settings, runtime_dir, state_dir};
 use crate::block::in_use;
-use quorum_core::arbitration::Config;
+use quorum_protocol::arbitration::Config;
 use scsi::disk::{AccessMethod, Disk, Usage};
 use scsi::linux::{Roots, claimable_nodes};
 use std::path::{Path, PathBuf};

@@ -7,7 +7,7 @@
 
 use super::io::{ArbiterOrder, Ended};
 use crate::Instant;
-use crate::arbitration::{Event, Stopped};
+use crate::arbitration::{Event, Refused, Stopped};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -192,10 +192,30 @@ impl Contention {
     }
 }
 
+/// Describes the refusal for the journal.
+fn refusal_reason(refused: &Refused) -> String {
+    match refused {
+        Refused::Foreign { .. } => {
+            "the disk has keys from another cluster, or from a node with a different timing profile"
+                .to_owned()
+        }
+        Refused::NoAptpl => "the disk would lose its reservation in a power loss".to_owned(),
+        Refused::Unsupported(feature) => format!("the disk lacks a required feature ({feature})"),
+        Refused::OtherProtocol => {
+            "the disk has the other kind of reservation (SCSI-2 versus persistent)".to_owned()
+        }
+        Refused::NoPath(why) => format!("no path to the disk works ({why})"),
+        Refused::CannotRegister(why) => format!("cannot register with the disk ({why})"),
+        Refused::DuplicateNode { key } => {
+            format!("another host uses this node's number, with the key {key}")
+        }
+    }
+}
+
 fn end_reason(why: &Stopped) -> Ended {
     match why {
         Stopped::NotTaken { .. } => Ended::Lost("another node holds the disk".into()),
-        Stopped::Refused(refused) => Ended::Lost(format!("refused: {}", refused.reason())),
+        Stopped::Refused(refused) => Ended::Lost(format!("refused: {}", refusal_reason(refused))),
         Stopped::Deposed { .. } => Ended::Lost("another node has taken the disk".into()),
         Stopped::SelfStop { age } => {
             Ended::Silent(format!("the disk has not responded for {age:.1?}"))

@@ -1,7 +1,7 @@
 //! The named guards for a set of quorum disks. For each guard, `quorum/sim/tests/cluster_guards/`
 //! names a simulation and the damage that it suffers without the guard.
 
-crate::guards::guards! {
+quorum_protocol::guards! {
     /// An owner uses the oldest proof of ownership among a majority of its disks. The newest proof
     /// from a single disk is not enough.
     ProofOfAMajority,

@@ -26,6 +26,7 @@ mod last_set;
 mod several;
 mod single;
 mod term_log;
+pub(crate) mod term_log_index;
 mod write_test;
 
 pub use contention::{Contention, SlotTransition, Step};

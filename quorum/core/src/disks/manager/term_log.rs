@@ -5,9 +5,9 @@
 //! error the handle accepts no more jobs.
 
 use super::io::{LogClaim, LogJob, LogState, LogUpdate};
+use super::term_log_index::TermLogIndex;
 use crate::database::{Database, Transaction};
 use crate::ids::{Epoch, Position};
-use crate::tenancy::TermLogIndex;
 use crate::update::Record;
 use qlog::{Entry, Log, Lsn, OpenError, Recovered, Replay, Storage, WriteError};
 use std::collections::VecDeque;

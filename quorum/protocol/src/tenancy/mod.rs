@@ -13,7 +13,6 @@
 //! | `command` | the command's lifecycle, and what happens to the disk when it exits |
 //! | `shutdown` | release, hand-over by a mark in the log, loss, and giving up after a hang |
 //! | `internal` | failed writes: claiming the log again, or stepping down |
-//! | [`TermLogIndex`] | what may be appended next to the log of a term |
 //!
 //! Only the [arbiter's machine](crate::arbitration) decides which node owns the disk. Before each
 //! input, the caller passes in [the right](Tenancy::sees) to use the disk, as reported by the
@@ -32,17 +31,13 @@ pub mod internal;
 mod io;
 mod shutdown;
 mod startup;
-mod written;
 
 pub use io::{DiskAccessRight, Input, LogPlace, Output, Phase, Plan, TermHistory};
-pub use written::TermLogIndex;
 
 use crate::arbitration::Stopped;
 use crate::{Instant, Machine};
 use std::collections::VecDeque;
 use std::time::Duration;
-
-crate::compat::aliases!(tenancy);
 
 /// How long to wait for the keeper process to report, once it should have sent KILL. After this
 /// timeout, the keeper is assumed to be suspended or broken.

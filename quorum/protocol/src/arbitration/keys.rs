@@ -155,7 +155,7 @@ impl KeyMarks {
     }
 
     /// Adds the flag for a cluster that has more nodes than may challenge at once.
-    pub(crate) const fn with_large_cluster(self, is_large: bool) -> Self {
+    pub(super) const fn with_large_cluster(self, is_large: bool) -> Self {
         Self(self.0 | if is_large { Self::LARGE_CLUSTER_BIT } else { 0 })
     }
 
@@ -165,7 +165,7 @@ impl KeyMarks {
     }
 
     /// Adds the flag for a node that may share a parked disk with challengers that it cannot see.
-    pub(crate) const fn with_unseen_rivals(self, may_have: bool) -> Self {
+    pub(super) const fn with_unseen_rivals(self, may_have: bool) -> Self {
         Self(self.0 | if may_have { Self::UNSEEN_RIVALS_BIT } else { 0 })
     }
 

@@ -1,4 +1,4 @@
-//! The trait shared by this crate's I/O-free state machines.
+//! The trait shared by the I/O-free state machines.
 
 use crate::Instant;
 use crate::arbitration::{self, Arbitration};

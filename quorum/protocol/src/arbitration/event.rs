@@ -34,23 +34,6 @@ pub enum Refused {
     },
 }
 
-impl Refused {
-    /// Describes the refusal for the journal.
-    pub(crate) fn reason(&self) -> String {
-        match self {
-            Self::Foreign { .. } => "the disk has keys from another cluster, or from a node with a different timing profile".to_owned(),
-            Self::NoAptpl => "the disk would lose its reservation in a power loss".to_owned(),
-            Self::Unsupported(feature) => format!("the disk lacks a required feature ({feature})"),
-            Self::OtherProtocol => "the disk has the other kind of reservation (SCSI-2 versus persistent)".to_owned(),
-            Self::NoPath(why) => format!("no path to the disk works ({why})"),
-            Self::CannotRegister(why) => format!("cannot register with the disk ({why})"),
-            Self::DuplicateNode { key } => {
-                format!("another host uses this node's number, with the key {key}")
-            }
-        }
-    }
-}
-
 /// Why the machine has stopped permanently.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Stopped {

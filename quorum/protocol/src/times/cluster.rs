@@ -137,14 +137,6 @@ impl ClusterTimes {
         nanos((span.as_nanos() * (1_000_000 + rho)).div_ceil(1_000_000 - rho))
     }
 
-    /// Returns the least time that elapses on the local clock while `span` elapses on another
-    /// node's clock. This is `span` times (1 - rho)/(1 + rho), rounded down, where rho is the clock
-    /// drift.
-    pub(crate) fn min_local_span(&self, span: Duration) -> Duration {
-        let rho = u128::from(self.arbitration.drift_ppm.min(999_999));
-        nanos(span.as_nanos() * (1_000_000 - rho) / (1_000_000 + rho))
-    }
-
     /// Returns the time on the local clock from the expiry of a node's lease until its groups are
     /// certainly frozen.
     #[must_use]
@@ -186,7 +178,7 @@ impl ClusterTimes {
         };
         let take = a.challenge_wait + l * 9 + a.reset_recovery;
         let succession = noticed + h + d + take + j * 5 + n * 3;
-        let lease = self.min_local_span(self.lease);
+        let lease = min_local_span(self, self.lease);
         let rule = |name, formula, protects, left, right| Inequality {
             name,
             formula,
@@ -262,6 +254,15 @@ impl ClusterTimes {
     }
 }
 
+/// Returns the least time that elapses on the local clock while `span` elapses on another
+/// node's clock. This is `span` times (1 - rho)/(1 + rho), rounded down, where rho is the clock
+/// drift.
+#[must_use]
+pub fn min_local_span(times: &ClusterTimes, span: Duration) -> Duration {
+    let rho = u128::from(times.arbitration.drift_ppm.min(999_999));
+    nanos(span.as_nanos() * (1_000_000 - rho) / (1_000_000 + rho))
+}
+
 fn nanos(count: u128) -> Duration {
     Duration::from_nanos(u64::try_from(count).unwrap_or(u64::MAX))
 }
@@ -291,6 +292,6 @@ mod tests {
         let fastest_here = slowest_there * (1.0 + rho);
         assert!(times.with_drift_margin(span).as_secs_f64() >= fastest_here);
         assert!(times.with_drift_margin(span) < span + ms(1));
-        assert!(times.min_local_span(times.with_drift_margin(span)) <= span);
+        assert!(min_local_span(&times, times.with_drift_margin(span)) <= span);
     }
 }

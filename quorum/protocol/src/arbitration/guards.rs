@@ -4,7 +4,7 @@
 //! place, so that a test can disable it alone and require a failure. A guard whose removal goes
 //! unnoticed is either untested or unnecessary. All guards are enabled in production.
 
-crate::guards::guards! {
+crate::guards! {
     // Guards that apply before the disk is changed.
     /// A disk with foreign registrations is refused at the first read.
     ForeignRefusedAtFirstLook,

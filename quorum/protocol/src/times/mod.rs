@@ -24,7 +24,7 @@
 //! The model assumes that a node's clock runs whenever the node can act. No timeout covers a
 //! hypervisor pause that also stops the clock. In that case only the disk fences the node.
 
-mod cluster;
+pub(crate) mod cluster;
 mod profile;
 mod solve;
 mod tag_origin;

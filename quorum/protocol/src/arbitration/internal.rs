@@ -1,11 +1,11 @@
-//! The interface between an arbitration machine and the block layer below its log. It is not part
-//! of the supported API.
+//! The interface between an arbitration machine and this project's other crates, mainly the block
+//! layer below its log. It is not part of the supported API.
 //!
 //! A SCSI-2 reservation belongs to one nexus, so in that mode there is never another path to use.
 
 pub use super::config::check_times;
 
-use super::{Arbitration, Machine, PathId};
+use super::{Arbitration, KeyMarks, Machine, PathId};
 use crate::Instant;
 
 /// What the block layer has learnt about a path.
@@ -71,4 +71,21 @@ pub const fn use_long_hand_over(machine: &mut Arbitration) {
         Machine::Persistent(machine) => machine.use_long_hand_over(),
         Machine::Spc2(_) => {}
     }
+}
+
+/// What a cluster node knows about the other challengers.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Rivals {
+    /// Whether the cluster has more nodes than may challenge at once.
+    pub are_many: bool,
+    /// Whether the node may share a parked disk with challengers that it cannot see.
+    pub may_be_unseen: bool,
+}
+
+/// Adds the flags for a node's rivals to its marks.
+#[must_use]
+pub const fn with_rivals(marks: KeyMarks, rivals: Rivals) -> KeyMarks {
+    marks
+        .with_large_cluster(rivals.are_many)
+        .with_unseen_rivals(rivals.may_be_unseen)
 }

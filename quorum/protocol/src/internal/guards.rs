@@ -5,6 +5,8 @@
 //! enabled in production.
 
 /// Defines a machine's `Guard` enum and its `Guards` set of enabled guards.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! guards {
     ($($(#[doc = $doc:literal])* $name:ident,)*) => {
         /// One guard.
@@ -61,4 +63,3 @@ macro_rules! guards {
         }
     };
 }
-pub(crate) use guards;
