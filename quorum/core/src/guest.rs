@@ -17,6 +17,7 @@ pub mod internal {
 use crate::fencing::FencingMethod;
 use crate::kinds::TypeFacts;
 use crate::wire;
+use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 
 type Parameters = BTreeMap<String, String>;
@@ -110,13 +111,16 @@ pub fn restarts(kind: &str, before: &Parameters, after: &Parameters) -> bool {
 }
 
 /// A node's finding about a group's guest.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum Notice {
     /// The guest runs or is paused on this node, and the cluster has not started it.
+    #[n(0)]
     Foreign,
     /// Data is at risk, so the cluster is not healthy.
+    #[n(1)]
     Fault,
     /// A condition that the operator should know about.
+    #[n(2)]
     Warning,
 }

@@ -11,6 +11,7 @@
 //!   replication modes; changing a guest's definition without a restart; fencing waits.
 //! * Level 4 (since 0.1.4): an owner that cannot write its log gives way; quorum disks without
 //!   APTPL; early moves, retries and `tolerate_s`.
+//! * Level 5 (since 0.1.5): nodes send each fact of their reports in a field of its own.
 //!
 //! Invariants:
 //! * the cluster's level never decreases;
@@ -46,8 +47,10 @@ impl Level {
     pub const THREE: Self = Self(3);
     /// The level of version 0.1.4.
     pub const FOUR: Self = Self(4);
+    /// The level of version 0.1.5.
+    pub const FIVE: Self = Self(5);
     /// The level of this program, at which a new cluster starts.
-    pub const NEWEST: Self = Self::FOUR;
+    pub const NEWEST: Self = Self::FIVE;
 
     /// The level with this number. Zero counts as level 1.
     #[must_use]

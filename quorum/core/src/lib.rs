@@ -68,11 +68,15 @@ pub mod wire;
 pub mod internal {
     pub use crate::compat::outputs;
     pub use crate::compat::reasons::{ADMISSION_REASON, is_admission};
-    pub use crate::compat::remarks::*;
     pub use crate::conditions::*;
     pub use crate::node::requests::ClientRequests;
-    pub use crate::placement::retries::{Retry, next_retries};
+    pub use crate::placement::retries::Retry;
     pub use crate::placement::tolerance_advice::*;
+
+    /// Conversions for the released documents of other crates.
+    pub mod compat {
+        pub use crate::compat::remarks::released_text;
+    }
 }
 
 #[doc(inline)]

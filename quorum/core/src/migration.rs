@@ -22,8 +22,9 @@
 //! * a verdict is valid only for the migration that it names.
 
 use crate::ids::Position;
+use minicbor::{Decode, Encode};
 
-pub use crate::compat::reports::{group_of_side, source_side, target_side};
+pub use crate::compat::pseudo_groups::{group_of_side, source_side, target_side};
 
 crate::compat::aliases!(migration);
 
@@ -157,20 +158,26 @@ impl Step {
     }
 }
 
-/// The result of a step, reported as its resource's status text.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+/// The result of a step.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub enum Verdict {
     /// The migration's checks passed.
+    #[n(0)]
     Ready,
     /// The guest cannot move, for this reason.
-    Refused(String),
+    #[n(1)]
+    Refused(#[n(0)] String),
     /// libvirt ended the migration for this reason, and the guest is running on the source.
-    Runs(String),
+    #[n(2)]
+    Runs(#[n(0)] String),
     /// libvirt ended the migration for this reason, and the guest is paused on the source.
-    Stands(String),
+    #[n(3)]
+    Stands(#[n(0)] String),
     /// libvirt has reported success, and the guest is gone from the source.
+    #[n(4)]
     Left,
     /// The guest is gone from the source, but is not known to have migrated.
+    #[n(5)]
     Lost,
 }
 

@@ -164,6 +164,22 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
         }
     }
 
+    /// Sets or removes the value for `key`. Returns whether that is a change. An equal value is
+    /// left in place, so that it stays shared.
+    pub(crate) fn update(&mut self, key: K, value: Option<V>) -> bool
+    where
+        V: Eq,
+    {
+        if self.get(&key) == value.as_ref() {
+            return false;
+        }
+        match value {
+            Some(value) => self.insert(key, value),
+            None => self.remove(&key),
+        };
+        true
+    }
+
     /// Removes `key`, and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<Arc<V>>
     where

@@ -23,17 +23,21 @@
 use goldenscript::{Command, Context, Runner};
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Effect, Value};
-use quorum_core::history::internal::{parent_ledger, set_expired_leases, set_owner};
+use quorum_core::history::internal::{
+    Scene, Tracker, parent_ledger, set_expired_leases, set_owner,
+};
 use quorum_core::history::{
-    BYTES_MAX, Downtime, Entry, Kind, Latencies, LatencyLog, Ledger, Peer, Phase, Precision, Scene,
-    Snapshot, Tracker, Update,
+    BYTES_MAX, Downtime, Entry, Kind, Latencies, LatencyLog, Ledger, Peer, Phase, Precision,
+    Snapshot, Update,
 };
 use quorum_core::ids::{Incarnation, Mode, NodeNumber, Position};
 use quorum_core::membership::Lease;
-use quorum_core::node::NodeState;
+use quorum_core::node::internal::NodeReport;
 use quorum_core::placement::Seen;
-use quorum_core::resource::internal::{self as disks, Disk, HeldDisk, Holdings, NodeId, Reach};
-use quorum_core::resource::{GroupStage, Report, State, Unit};
+use quorum_core::resource::internal::{
+    self as disks, Disk, GroupReport, HeldDisk, Holdings, NodeId, Reach,
+};
+use quorum_core::resource::{GroupStage, State, Unit};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::{Instant, SharedMap};
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,7 +101,7 @@ struct Machine {
     uptime: Instant,
     wall_ms: u64,
     lease: Lease,
-    states: BTreeMap<NodeNumber, NodeState>,
+    states: BTreeMap<NodeNumber, NodeReport>,
     /// The number of heartbeats that it has missed from each node.
     missed: [u32; 3],
     /// The heartbeats and snapshots that wait for it, while it is stunned.
@@ -339,23 +343,16 @@ impl World {
         let mut groups = last.map_or_else(SharedMap::default, |last| last.groups.clone());
         groups.remove(group);
         if let Some(stage) = stage {
-            let report = Report {
-                assignment,
-                stage,
-                why: None,
+            let report = GroupReport {
                 resources,
-                said: BTreeMap::new(),
-                lacks: None,
+                ..GroupReport::new(assignment, stage)
             };
             groups.insert(group.to_owned(), report);
         }
-        let state = NodeState {
-            life: machine.incarnation,
-            number: last.map_or(0, |state| state.number + 1),
+        let number = last.map_or(0, |state| state.number + 1);
+        let state = NodeReport {
             groups,
-            has_freezer: true,
-            networks: BTreeMap::new(),
-            size: None,
+            ..NodeReport::new(machine.incarnation, number)
         };
         machine.states.insert(NODES[node], state);
     }

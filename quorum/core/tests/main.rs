@@ -11,6 +11,7 @@ mod limits;
 mod locations;
 mod membership;
 mod placement;
+mod reports;
 mod requirements;
 mod reservation_model;
 mod resource;

@@ -55,7 +55,7 @@ pub use verb::{NewResource, Setting, Verb};
 
 use crate::database::{Database, Effect, Key, Refusal, Transaction};
 use crate::ids::Position;
-use crate::placement::{Facts, Seen, needed_for};
+use crate::placement::{Facts, needed_for};
 use crate::views::{Subset, Views};
 use crate::wire;
 use minicbor::{Decode, Encode};
@@ -104,6 +104,22 @@ pub enum DecodeChangeError {
     /// The input is corrupt or was written by another version.
     #[error("this node cannot parse the request ({0}); if it runs an older qctl, upgrade it")]
     Form(String),
+}
+
+impl Facts<'_> {
+    /// Validates a change that would be logged at `position`, and returns its effects on the newest
+    /// database.
+    ///
+    /// # Errors
+    /// A refusal, which is a normal reply to the requester.
+    pub fn validate(
+        &self,
+        change: &Change,
+        newest: &Database,
+        position: Position,
+    ) -> Result<Vec<Effect>, Refusal> {
+        change.validate_against(newest, self, position, crate::views::NODES_MAX)
+    }
 }
 
 impl Change {
@@ -189,33 +205,6 @@ impl Change {
         let away = groups.filter(|group| group.was_moved_from(node));
         away.flat_map(|group| needed_for(views, &group.name))
             .collect()
-    }
-
-    /// Validates the change and returns its effects on the newest database. There are no effects if
-    /// nothing needs to change. `position` is where the transaction would go in the log. The owner
-    /// checks for free space in the database later, when it writes the transaction.
-    ///
-    /// # Errors
-    /// A refusal, which is a normal reply to the requester.
-    pub fn validate(
-        &self,
-        newest: &Database,
-        seen: &Seen,
-        position: Position,
-    ) -> Result<Vec<Effect>, Refusal> {
-        self.validate_with_node_limit(newest, seen, position, crate::views::NODES_MAX)
-    }
-
-    /// Like [`Self::validate`], with another maximum number of nodes. For the simulator.
-    #[doc(hidden)]
-    pub fn validate_with_node_limit(
-        &self,
-        newest: &Database,
-        seen: &Seen,
-        position: Position,
-        node_limit: usize,
-    ) -> Result<Vec<Effect>, Refusal> {
-        self.validate_against(newest, &seen.into(), position, node_limit)
     }
 
     pub(crate) fn validate_against(

@@ -6,13 +6,19 @@
 
 #[path = "../../../../scsi/src/compat/forward.rs"]
 mod forward;
+pub(crate) mod history;
 mod methods;
 mod network_map;
+mod node;
 pub mod outputs;
+pub(crate) mod planner;
+pub(crate) mod pseudo_groups;
+pub(crate) mod reach;
 pub(crate) mod reasons;
 pub(crate) mod remarks;
 pub(crate) mod reports;
-mod seen;
+pub(crate) mod seen;
+pub(crate) mod states;
 
 /// Declares the hidden aliases of one module: the names that its items had in version 0.1.2.
 macro_rules! aliases {

@@ -1,11 +1,47 @@
-//! Gaps and reports about references, as entries of [`NodeState::networks`].
+//! A node's [`Findings`], as entries of [`NodeState::networks`].
 
+use crate::node::internal::{Findings, NOT_SERVED};
 use crate::node::{Interface, NodeState};
 use crate::placement::{Gap, ObservedNode};
 use crate::reach::Reach;
 use std::collections::BTreeMap;
 
 pub(super) const REACH_PREFIX: &str = "(reference) ";
+
+pub(super) fn encode(findings: &Findings) -> BTreeMap<String, Interface> {
+    let mut entries = findings.networks.clone();
+    entries.extend(
+        findings
+            .gaps
+            .iter()
+            .map(|(gap, why)| gap.entry(why.clone())),
+    );
+    entries.extend(
+        findings
+            .references
+            .iter()
+            .map(|(name, one)| one.entry(name)),
+    );
+    entries
+}
+
+/// Decodes the entries. One that is not recognised stays a network, so an owner still forwards it.
+pub(super) fn decode(entries: &BTreeMap<String, Interface>) -> Findings {
+    let mut findings = Findings::default();
+    for (key, entry) in entries {
+        if let Some((gap, why)) = Gap::from_key(key).zip(entry.fault.as_ref()) {
+            findings.is_https_down |= gap == Gap::Certificate && why.starts_with(NOT_SERVED);
+            findings.gaps.insert(gap, why.clone());
+        } else if let Some(network) = key.strip_prefix(REACH_PREFIX)
+            && let Some(reach) = Reach::from_entry(entry)
+        {
+            findings.references.insert(network.to_owned(), reach);
+        } else {
+            findings.networks.insert(key.clone(), entry.clone());
+        }
+    }
+    findings
+}
 
 impl Gap {
     /// Encodes the connectivity gap as an entry in a node's network map. The entry's name cannot
@@ -18,11 +54,6 @@ impl Gap {
             ..Interface::default()
         };
         (self.key(), interface)
-    }
-
-    /// Returns whether a node's network map reports this gap.
-    pub(crate) fn is_in(&self, networks: &BTreeMap<String, Interface>) -> bool {
-        networks.contains_key(&self.key())
     }
 
     pub(super) fn key(&self) -> String {
@@ -69,7 +100,10 @@ impl Reach {
     /// Returns a node's report for `network`, if it has one.
     #[must_use]
     pub fn of(state: &NodeState, network: &str) -> Option<Self> {
-        let entry = state.networks.get(&reach_key(network))?;
+        Self::from_entry(state.networks.get(&reach_key(network))?)
+    }
+
+    fn from_entry(entry: &Interface) -> Option<Self> {
         let detail = entry.address.as_deref()?;
         Some(match entry.name.as_deref()? {
             "reached" => Self::Reached(detail.split_whitespace().map(str::to_owned).collect()),
@@ -81,7 +115,7 @@ impl Reach {
     }
 
     /// Encodes the report as an entry of [`NodeState::networks`], like a [`Gap`].
-    pub(crate) fn entry(&self, network: &str) -> (String, Interface) {
+    pub(super) fn entry(&self, network: &str) -> (String, Interface) {
         let (name, detail) = match self {
             Self::Reached(losses) => ("reached", losses.join(" ")),
             Self::Doubtful => ("doubtful", String::new()),

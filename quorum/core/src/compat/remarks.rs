@@ -1,56 +1,93 @@
-//! Decodes the facts that the released reports of a node carry only as the start of a sentence.
+//! Converts between a [`Remark`] and the plain text that released reports, status documents and a
+//! monitor's updates have in its place.
 
+use super::pseudo_groups::group_of_side;
 use crate::health_check::{FAILING_PREFIX, WAITING_PREFIX};
-use crate::placement::Seen;
-use crate::resource::{GroupStage, Report, State};
+use crate::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX, TypeFacts};
+use crate::migration::Verdict;
+use crate::resource::internal::{Job, Remark};
+use crate::resource::{JOB_RUNNING, Spec, State};
+use std::fmt;
 
-/// The beginning of a node's report about a storage gate that it cannot open.
-pub const DISCARD_FAILED: &str = "old writes to its unfenced storage cannot be discarded";
-
-/// The beginning of a node's report about its certificate, if it cannot listen for HTTPS.
-pub const NOT_SERVED: &str = "cannot be served";
-
-/// The end of a timer's message while its job is running.
-pub const JOB_RUNNING: &str = "its job is running";
-
-/// Returns whether the job of one of the group's timers is running.
-pub(crate) fn has_running_job(report: &Report) -> bool {
-    report.stage == GroupStage::Online
-        && report.said.values().any(|text| text.ends_with(JOB_RUNNING))
+/// Interprets a monitor's update. Only the workers of timers and of migration steps state facts, so
+/// no text of a user's program is ever parsed.
+pub(crate) fn from_worker(group: &str, spec: &Spec, state: &State, text: &str) -> Remark {
+    let is_timer = TypeFacts::of(&spec.kind).is_timer();
+    let fact = verdict(group, Some(state), text).or_else(|| is_timer.then(|| job(text))?);
+    fact.unwrap_or_else(|| Remark::Text(text.to_owned()))
 }
 
-/// Returns the first resource that waits for its health check to pass, and its message.
+/// Interprets the text in a released report, which does not say who wrote it.
+pub(super) fn from_report(group: &str, state: Option<&State>, text: &str) -> Remark {
+    let fact = verdict(group, state, text).or_else(|| check_or_job(text));
+    fact.unwrap_or_else(|| Remark::Text(text.to_owned()))
+}
+
+/// Returns the text for a released report or status document. A message that their readers would
+/// mistake for a fact is put in quotation marks.
 #[must_use]
-pub fn awaited_check(report: &Report) -> Option<(&String, &String)> {
-    report
-        .said
-        .iter()
-        .find(|(_, text)| text.starts_with(WAITING_PREFIX))
+pub fn released_text(remark: &Remark) -> String {
+    // Version 0.1.4 recognises a running job by the end of any text.
+    let misleads = |text: &str| text.ends_with(JOB_RUNNING) || check_or_job(text).is_some();
+    if matches!(remark, Remark::Text(text) if misleads(text)) {
+        format!("\"{remark}\"")
+    } else {
+        remark.to_string()
+    }
 }
 
-/// Returns whether a group is online with the condition `resource-failed` or `check-failing`.
-pub(crate) fn is_failing(report: &Report) -> bool {
-    let has_failed = |state: &State| matches!(state, State::Failed(_) | State::Leftover(_));
-    let fails_check = |(name, text): (&String, &String)| {
-        text.starts_with(FAILING_PREFIX) && report.resources.get(name) == Some(&State::Online)
-    };
-    report.stage == GroupStage::Online
-        && (report.resources.values().any(has_failed) || report.said.iter().any(fails_check))
+fn check_or_job(text: &str) -> Option<Remark> {
+    let after = |prefix| text.strip_prefix(prefix).map(str::to_owned);
+    after(WAITING_PREFIX)
+        .map(Remark::CheckAwaited)
+        .or_else(|| after(FAILING_PREFIX).map(Remark::CheckFailing))
+        .or_else(|| job(text))
 }
 
-/// Returns the group, the node and the message for each storage gate that stays closed.
-pub fn closed_gates(seen: &Seen) -> impl Iterator<Item = (&String, &String, &String)> {
-    seen.groups.iter().flat_map(|(name, group)| {
-        let closed = group
-            .unable
-            .iter()
-            .filter(|(_, why)| why.starts_with(DISCARD_FAILED));
-        closed.map(move |(node, why)| (name, node, why))
-    })
+fn job(text: &str) -> Option<Remark> {
+    let before = text.strip_suffix(JOB_RUNNING);
+    let is_running = before.is_some();
+    let why = before.map_or(text, |rest| rest.strip_suffix("; ").unwrap_or(rest));
+    let has_failed = why.starts_with(RUN_FAILED_PREFIX) || why.starts_with(NO_RUN_PREFIX);
+    let failure = has_failed.then(|| why.to_owned());
+    (has_failed || text == JOB_RUNNING).then_some(Remark::Job(Job {
+        is_running,
+        failure,
+    }))
 }
 
-/// Returns whether a certificate's fault is that the node cannot listen.
-#[must_use]
-pub fn is_not_served(fault: &str) -> bool {
-    fault.starts_with(NOT_SERVED)
+fn verdict(group: &str, state: Option<&State>, text: &str) -> Option<Remark> {
+    let is_done = group_of_side(group).is_some() && state == Some(&State::Online);
+    is_done.then(|| Verdict::of(text))?.map(Remark::Verdict)
+}
+
+impl Verdict {
+    /// Parses a status text. Returns `None` for a progress message.
+    #[must_use]
+    pub fn of(text: &str) -> Option<Self> {
+        let (word, why) = text.split_once(':').unwrap_or((text, ""));
+        let why = why.trim().to_owned();
+        Some(match word {
+            "ready" => Self::Ready,
+            "refused" => Self::Refused(why),
+            "runs" => Self::Runs(why),
+            "stands" => Self::Stands(why),
+            "left" => Self::Left,
+            "lost" => Self::Lost,
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ready => f.write_str("ready"),
+            Self::Refused(why) => write!(f, "refused: {why}"),
+            Self::Runs(why) => write!(f, "runs: {why}"),
+            Self::Stands(why) => write!(f, "stands: {why}"),
+            Self::Left => f.write_str("left"),
+            Self::Lost => f.write_str("lost"),
+        }
+    }
 }

@@ -1,126 +1,130 @@
-//! The facts that travel in the names and texts of a node's group reports.
-//!
-//! * A [`Notice`] is the reason why the node cannot run a pseudo-group named [`Notice::key`].
-//! * A migration endpoint is a pseudo-group, and each [`Verdict`] is the text of a resource in it.
-//! * The reason of a failed group begins with the resource that has failed.
-//!
-//! No real group can have the name of a pseudo-group, so a version that does not know one ignores
-//! its report.
+//! [`Report`], the released form of a [`GroupReport`], and the runner's released methods.
 
-use crate::guest::Notice;
-use crate::migration::Verdict;
-use crate::placement::{Facts, Seen};
-use crate::resource::Report;
-use std::fmt;
+use super::remarks::{from_report, released_text};
+use crate::ids::Position;
+use crate::resource::internal::{CachedWrites, DISCARD_FAILED, GroupReport};
+use crate::resource::{GroupStage, Runner, State};
+use crate::{Instant, SharedMap};
+use minicbor::{Decode, Encode};
+use std::collections::BTreeMap;
 
-impl Notice {
-    const fn suffix(self) -> &'static str {
-        match self {
-            Self::Foreign => "+foreign",
-            Self::Fault => "+fault",
-            Self::Warning => "+warning",
-        }
-    }
-
-    /// Returns the name under which this notice is reported for `group`.
-    #[must_use]
-    pub fn key(self, group: &str) -> String {
-        format!("{group}{}", self.suffix())
-    }
-
-    /// Returns the group that `key` refers to, if it is a key of this kind of notice.
-    #[must_use]
-    pub fn group_of(self, key: &str) -> Option<&str> {
-        key.strip_suffix(self.suffix())
-    }
+/// The status of a group on this node, as reported to the owner and to clients.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub struct Report {
+    /// The assignment that the report refers to.
+    #[n(0)]
+    pub assignment: Position,
+    /// The overall state of the group.
+    #[n(1)]
+    pub stage: GroupStage,
+    /// Why the group cannot stay on this node, or a description of its leftovers.
+    #[n(2)]
+    pub why: Option<String>,
+    /// The state of each resource.
+    #[n(3)]
+    pub resources: BTreeMap<String, State>,
+    /// The latest status message of each resource.
+    #[cbor(n(4), default)]
+    pub said: BTreeMap<String, String>,
+    /// The group's prerequisite that is missing on this node, if the group has failed or stopped
+    /// here. A missing prerequisite does not count as a failure of the group.
+    #[cbor(n(5), default)]
+    pub lacks: Option<String>,
 }
 
-impl Seen {
-    /// Returns the nodes that report `notice` for the group's guest, each with its text. Lost nodes
-    /// are excluded.
-    #[must_use]
-    pub fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
-        let seen = self.groups.get(&notice.key(group)).into_iter();
-        let all = seen.flat_map(|seen| &seen.unable);
-        let all = all.filter(|(node, _)| !self.is_certainly_stopped(node));
-        all.map(|(node, text)| (node.as_str(), text.as_str()))
-            .collect()
-    }
-}
-
-impl Facts<'_> {
-    /// Like [`Seen::notices`]. Notices are decoded on demand, because finding all of them would
-    /// mean reading every group's report.
-    pub(crate) fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
-        let report = self.groups.get(&notice.key(group)).into_iter();
-        let all = report.flat_map(|report| &report.unable);
-        all.filter(|(node, _)| !self.is_certainly_stopped(node))
-            .map(|(node, text)| (node.as_str(), text.as_str()))
-            .collect()
-    }
-}
-
-const SOURCE_SUFFIX: &str = "+out";
-const TARGET_SUFFIX: &str = "+in";
-
-/// Returns the name of a group's migration endpoint on the source. No real group can have such a
-/// name.
-#[must_use]
-pub fn source_side(group: &str) -> String {
-    format!("{group}{SOURCE_SUFFIX}")
-}
-
-/// Returns the name of a group's migration endpoint on the target.
-#[must_use]
-pub fn target_side(group: &str) -> String {
-    format!("{group}{TARGET_SUFFIX}")
-}
-
-/// If `name` is a migration endpoint, returns the group that it belongs to.
-#[must_use]
-pub fn group_of_side(name: &str) -> Option<&str> {
-    name.strip_suffix(SOURCE_SUFFIX)
-        .or_else(|| name.strip_suffix(TARGET_SUFFIX))
-}
-
-impl Verdict {
-    /// Parses a status text. Returns `None` for a progress message.
-    #[must_use]
-    pub fn of(text: &str) -> Option<Self> {
-        let (word, why) = text.split_once(':').unwrap_or((text, ""));
-        let why = why.trim().to_owned();
-        Some(match word {
-            "ready" => Self::Ready,
-            "refused" => Self::Refused(why),
-            "runs" => Self::Runs(why),
-            "stands" => Self::Stands(why),
-            "left" => Self::Left,
-            "lost" => Self::Lost,
-            _ => return None,
-        })
-    }
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ready => f.write_str("ready"),
-            Self::Refused(why) => write!(f, "refused: {why}"),
-            Self::Runs(why) => write!(f, "runs: {why}"),
-            Self::Stands(why) => write!(f, "stands: {why}"),
-            Self::Left => f.write_str("left"),
-            Self::Lost => f.write_str("lost"),
+impl From<&GroupReport> for Report {
+    fn from(report: &GroupReport) -> Self {
+        let remarks = report.remarks.iter();
+        Self {
+            assignment: report.assignment,
+            stage: report.stage,
+            why: report.why.clone(),
+            resources: report.resources.clone(),
+            said: remarks
+                .map(|(name, one)| (name.clone(), released_text(one)))
+                .collect(),
+            lacks: report.lacks.clone(),
         }
     }
 }
 
 impl Report {
-    /// Returns the resource that a failed group's reason names.
-    pub(crate) fn failed_resource(&self) -> Option<&String> {
-        let why = self.why.as_deref()?;
-        self.resources.keys().find(|name| {
+    /// Converts the report about `group`. Its reason begins with the resource that has failed, or
+    /// with the words for a closed gate.
+    pub(super) fn to_typed(&self, group: &str) -> GroupReport {
+        let why = self.why.as_deref().unwrap_or_default();
+        let failed_resource = self.resources.keys().find(|name| {
             let rest = why.strip_prefix(name.as_str());
-            rest.is_some_and(|rest| rest.starts_with(": "))
-        })
+            self.stage == GroupStage::Failed && rest.is_some_and(|rest| rest.starts_with(": "))
+        });
+        let remarks = self.said.iter().map(|(name, text)| {
+            (
+                name.clone(),
+                from_report(group, self.resources.get(name), text),
+            )
+        });
+        GroupReport {
+            assignment: self.assignment,
+            stage: self.stage,
+            why: self.why.clone(),
+            resources: self.resources.clone(),
+            remarks: remarks.collect(),
+            lacks: self.lacks.clone(),
+            failed_resource: failed_resource.cloned(),
+            is_gate_closed: self.stage == GroupStage::Unable && why.starts_with(DISCARD_FAILED),
+        }
+    }
+}
+
+/// The state of unfenced storage for which a group may have cached writes.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Undrained {
+    /// Whether all those writes are behind a gate that will never open for them.
+    pub is_held_back: bool,
+    /// Why the drain has failed or is overdue.
+    pub problem: Option<String>,
+}
+
+impl From<Undrained> for CachedWrites {
+    fn from(state: Undrained) -> Self {
+        let problem = state.problem.as_ref();
+        Self {
+            is_held_back: state.is_held_back,
+            is_gate_closed: problem.is_some_and(|why| why.starts_with(DISCARD_FAILED)),
+            problem: state.problem,
+        }
+    }
+}
+
+impl Runner {
+    /// Returns a report for every group that involves this node. The map is empty until the
+    /// monitors have replied.
+    #[must_use]
+    pub fn reports(&self) -> BTreeMap<String, Report> {
+        if self.is_awaiting_inventory() {
+            return BTreeMap::new();
+        }
+        let groups = self.known_groups().into_iter();
+        groups
+            .filter_map(|group| Some((group.clone(), Report::from(&self.report_of(group)?))))
+            .collect()
+    }
+
+    /// Updates `reports`, which must hold the previous value of [`Self::reports`]. Returns whether
+    /// any report has changed.
+    pub fn refresh_reports(&mut self, reports: &mut SharedMap<String, Report>) -> bool {
+        let mut has_changed = false;
+        for group in self.take_changed_groups() {
+            let report = self.report_of(&group).as_ref().map(Report::from);
+            has_changed |= reports.update(group, report);
+        }
+        has_changed
+    }
+
+    /// Sets the state of a group's unfenced storage. `None` means that it is drained.
+    #[doc(hidden)]
+    pub fn set_undrained(&mut self, now: Instant, group: &str, state: Option<Undrained>) {
+        self.set_cached_writes(now, group, state.map(Into::into));
     }
 }

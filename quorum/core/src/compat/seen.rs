@@ -1,11 +1,13 @@
-//! Converts between [`Facts`] and the released forms: [`Seen`], and the states that nodes report.
+//! [`Seen`], the released form of the planner's input, and its conversions.
 //!
-//! Those forms have only a map of network faults, so they store other faults under names that no
-//! network can have. The planner's rules never see these names.
+//! It has only a map of network faults, so it stores other faults under names that no network can
+//! have. The planner's rules never see these names.
 
 use super::network_map::{REACH_PREFIX, reach_key};
-use crate::node::NodeState;
-use crate::placement::{Facts, Faults, Gap, NodeFacts, ObservedNode, Seen};
+use super::pseudo_groups::notice_named;
+use crate::ids::Incarnation;
+use crate::placement::{Facts, Faults, Gap, NodeFacts, ObservedGroup};
+use crate::views::Size;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,22 +24,90 @@ const FAILING_KEY: &str = "(failing)";
 /// The entry's text is a list of groups.
 const JOBS_KEY: &str = "(jobs)";
 
+/// The cluster state as observed by the owner. It is never logged, so each new owner collects it
+/// again.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Seen {
+    /// The name of the node that owns the quorum disk.
+    pub owner: String,
+    /// The nodes by name, including the owner. A node without an entry is unreachable and may still
+    /// run its groups.
+    pub nodes: BTreeMap<String, ObservedNode>,
+    /// The groups by name. A group has no entry if nothing has been reported about it.
+    pub groups: BTreeMap<String, ObservedGroup>,
+    /// Whether the whole cluster has just started, so that groups still wait for their preferred
+    /// nodes.
+    pub cold: bool,
+}
+
+/// The state of one node as observed by the owner.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct ObservedNode {
+    /// The most recently seen incarnation of the node's service.
+    pub life: Option<Incarnation>,
+    /// Whether the node is a member.
+    pub member: bool,
+    /// How long the node has been a member without interruption.
+    pub up_for: Duration,
+    /// Whether every lease that the node could hold has expired, and its monitors have had time to
+    /// stop everything that they run.
+    pub end_is_over: bool,
+    /// The networks on which the node is unreachable, each with a reason such as a missing link.
+    pub faults: BTreeMap<String, String>,
+    /// The memory and processors that the node has available for groups.
+    pub size: Size,
+    /// Whether the node's version is too old to support guests and sizes.
+    pub predates_guests: bool,
+}
+
+impl Seen {
+    /// Returns whether `node` is a member.
+    #[must_use]
+    pub fn is_member(&self, node: &str) -> bool {
+        self.nodes.get(node).is_some_and(|seen| seen.member)
+    }
+
+    /// Returns whether `node` is a member and reports that the group has left something behind
+    /// there. Such a node has seen the group's release and will not start the group again. Other
+    /// members give no such guarantee.
+    #[must_use]
+    pub fn is_stuck(&self, group: &str, node: &str) -> bool {
+        let seen = self.groups.get(group);
+        self.is_member(node) && seen.is_some_and(|seen| seen.unable.contains_key(node))
+    }
+
+    /// Returns whether `node` is guaranteed not to be running anything any more.
+    #[must_use]
+    pub fn is_certainly_stopped(&self, node: &str) -> bool {
+        let over = |seen: &ObservedNode| !seen.member && seen.end_is_over;
+        self.nodes.get(node).is_some_and(over)
+    }
+}
+
 impl<'a> From<&'a Seen> for Facts<'a> {
     fn from(seen: &'a Seen) -> Self {
         let nodes = seen.nodes.iter();
+        let notices = seen
+            .groups
+            .iter()
+            .filter_map(|(name, group)| Some((notice_named(name)?, group.unable.clone())));
         Self {
             owner: seen.owner.clone(),
             nodes: nodes
                 .map(|(name, node)| (name.clone(), node.into()))
                 .collect(),
             groups: Cow::Borrowed(&seen.groups),
+            notices: notices.collect(),
             cold: seen.cold,
         }
     }
 }
 
 impl From<Facts<'_>> for Seen {
-    fn from(facts: Facts<'_>) -> Self {
+    fn from(mut facts: Facts<'_>) -> Self {
+        for ((group, notice), nodes) in std::mem::take(&mut facts.notices) {
+            facts.report_mut(notice.key(&group)).unable = nodes;
+        }
         let nodes = facts.nodes.into_iter();
         Self {
             owner: facts.owner,
@@ -65,6 +135,8 @@ impl From<&ObservedNode> for NodeFacts {
             faults,
             failing_groups,
             groups_with_jobs,
+            // No released function reads the other facts.
+            ..Self::default()
         }
     }
 }
@@ -93,21 +165,6 @@ impl From<NodeFacts> for ObservedNode {
 }
 
 impl Faults {
-    /// Adds the entries of a node's own report, which can name only networks and gaps.
-    pub(crate) fn add_reported(&mut self, state: &NodeState) {
-        let entries = state.networks.iter();
-        self.add_entries(entries.filter_map(|(key, one)| Some((key.clone(), one.fault.clone()?))));
-    }
-
-    fn add_entries(&mut self, entries: impl IntoIterator<Item = (String, String)>) {
-        for (key, why) in entries {
-            match Gap::from_key(&key) {
-                Some(gap) => self.gaps.insert(gap, why),
-                None => self.networks.insert(key, why),
-            };
-        }
-    }
-
     fn decode(entries: &BTreeMap<String, String>) -> Self {
         let mut faults = Self::default();
         for (key, text) in entries {
@@ -131,8 +188,10 @@ impl Faults {
             } else if let Some(network) = key.strip_prefix(REACH_PREFIX) {
                 let confirmers = text.split_whitespace().map(str::to_owned).collect();
                 faults.unanswered.insert(network.to_owned(), confirmers);
+            } else if let Some(gap) = Gap::from_key(key) {
+                faults.gaps.insert(gap, text.clone());
             } else {
-                faults.add_entries([(key.clone(), text.clone())]);
+                faults.networks.insert(key.clone(), text.clone());
             }
         }
         faults
@@ -215,12 +274,5 @@ mod tests {
         let faults = Faults::decode(&released);
         assert_eq!(faults.expired_for, None);
         assert_eq!(faults.encode(), released);
-    }
-
-    #[test]
-    fn a_nodes_own_report_cannot_end_its_fencing_wait() {
-        let mut faults = Faults::default();
-        faults.add_entries(entries(&[("(expired)", "99000"), ("(off)", "")]));
-        assert_eq!((faults.expired_for, faults.is_assumed_off), (None, false));
     }
 }

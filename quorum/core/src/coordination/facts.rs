@@ -1,10 +1,10 @@
 //! The part of a node's state on which the protocols depend.
 
 use crate::Instant;
-use crate::ids::{NodeNumber, Position};
+use crate::ids::NodeNumber;
 use crate::membership::Role;
 use crate::node::Node;
-use crate::resource::GroupStage;
+use crate::node::internal::{NodeReport, Reporting};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a node knows about itself and its cluster at one instant.
@@ -81,11 +81,8 @@ impl Facts {
         let unreachable = node.others().filter(|other| !other.heard);
         let is_checked = node.has_checked_unreachable_peers();
         let held = views.groups.values().find(|group| group.held);
-        let own = node.states().get(&self.me);
-        let mut groups = own.into_iter().flat_map(|state| &state.groups);
-        let running = groups.find(|(_, report)| {
-            report.stage != GroupStage::Stopped && report.assignment != Position::START
-        });
+        let own = node.reports().get(&self.me);
+        let running = own.and_then(NodeReport::any_running_group);
         Self {
             nodes: nodes.map(|one| (one.name.clone(), one.number)).collect(),
             evicted: evicted.map(|one| one.name.clone()).collect(),
@@ -99,7 +96,7 @@ impl Facts {
             is_stopped: views.cluster.stopped,
             is_held: views.cluster.held_until_ms.is_some(),
             held_group: held.map(|group| views.name_to_unhold(group).to_owned()),
-            running_group: running.map(|(group, _)| group.clone()),
+            running_group: running.cloned(),
             ..self
         }
     }

@@ -1,9 +1,13 @@
 //! Connects a [`Tracker`] to a [`Node`], for the service and the simulator.
 
-use super::{Ledger, Peer, Scene, Tracker};
+pub use super::scene::Scene;
+pub use super::tracker::Tracker;
+
+use super::{Ledger, Peer};
 use crate::Instant;
 use crate::ids::NodeNumber;
 use crate::membership::Role;
+use crate::node::internal::Reporting;
 use crate::node::{Node, Now};
 use std::collections::BTreeSet;
 
@@ -25,7 +29,7 @@ pub fn scene(me: NodeNumber, node: &Node, now: Now) -> Scene<'_> {
         is_owner: matches!(node.role(now.at), Role::Owner { .. }),
         lease: node.lease(),
         database: node.copy().database(),
-        states: node.states(),
+        states: node.reports(),
         peers: peers.collect(),
     }
 }

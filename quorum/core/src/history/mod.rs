@@ -30,12 +30,12 @@ mod scene;
 mod snapshot;
 mod tracker;
 
+pub use crate::compat::history::{Scene, Tracker};
 pub use entry::{Entry, Kind, Phase, Precision, Update};
 pub use latency::{Latencies, LatencyLog};
 pub use ledger::{Ledger, Totals};
-pub use scene::{Peer, Scene};
+pub use scene::Peer;
 pub use snapshot::{Downtime, Snapshot};
-pub use tracker::Tracker;
 
 use crate::database::{Key, is_at_or_below};
 use std::time::Duration;

@@ -7,7 +7,7 @@ use super::scene::{Scene, Sight, is_released, is_wanted};
 use super::{Kind, Millis, Precision, millis};
 use crate::data_disks::{Reach, records_of};
 use crate::ids::Position;
-use crate::resource::{GroupStage, Report, State};
+use crate::resource::{GroupReport, GroupStage, State};
 use crate::times::ClusterTimes;
 use crate::views::{Group, Node, Views};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ pub(super) struct Serving {
 }
 
 impl Serving {
-    pub(super) fn new(group: &Group, report: &Report, since: Millis) -> Self {
+    pub(super) fn new(group: &Group, report: &GroupReport, since: Millis) -> Self {
         let online = report.resources.iter();
         let online = online.filter(|(_, state)| **state == State::Online);
         let watched = online.filter(|_| !stops_deliberately(group, report));
@@ -38,7 +38,7 @@ impl Serving {
 }
 
 /// Returns whether some resources are stopping for an operator, or ahead of a live migration.
-fn stops_deliberately(group: &Group, report: &Report) -> bool {
+fn stops_deliberately(group: &Group, report: &GroupReport) -> bool {
     group.migration.is_some() || !report.resources.keys().all(|name| is_wanted(group, name))
 }
 

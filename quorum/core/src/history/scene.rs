@@ -6,13 +6,13 @@ use crate::Instant;
 use crate::database::Database;
 use crate::ids::{Incarnation, NodeNumber};
 use crate::membership::Lease;
-use crate::node::NodeState;
+use crate::node::internal::NodeReport;
 use crate::reach::Reach;
-use crate::resource::{GroupStage, Report, State};
+use crate::resource::{GroupReport, GroupStage, State};
 use crate::views::Group;
 use std::collections::BTreeMap;
 
-/// The input of a [`Tracker`](super::Tracker).
+/// The input of a [`Tracker`](super::tracker::Tracker).
 #[derive(Clone, Debug)]
 pub struct Scene<'a> {
     /// The monotonic time.
@@ -28,7 +28,7 @@ pub struct Scene<'a> {
     /// The node's replica.
     pub database: &'a Database,
     /// The last reported state of each node.
-    pub states: &'a BTreeMap<NodeNumber, NodeState>,
+    pub states: &'a BTreeMap<NodeNumber, NodeReport>,
     /// The nodes whose heartbeats are arriving.
     pub peers: BTreeMap<NodeNumber, Peer>,
 }
@@ -53,7 +53,7 @@ pub(super) enum Sight<'a> {
     Unknown,
     /// The node does not run the group yet.
     Absent,
-    Reported(&'a Report),
+    Reported(&'a GroupReport),
 }
 
 impl<'a> Scene<'a> {
@@ -113,14 +113,14 @@ impl<'a> Scene<'a> {
     pub(super) fn failed_network(&self, group: &Group) -> Option<&'a String> {
         let networks = &self.database.views().networks;
         let state = self.states.get(&self.host(group)?)?;
-        let mut interfaces = state.networks.iter();
+        let mut interfaces = state.findings.networks.iter();
         let failed =
             interfaces.find(|(name, one)| one.fault.is_some() && networks.contains_key(*name));
         failed.map(|(name, _)| name).or_else(|| {
             let mut needed = group
                 .networks_to_reach(self.database.views())
                 .map(|network| &network.name);
-            needed.find(|name| matches!(Reach::of(state, name), Some(Reach::Lost(_))))
+            needed.find(|name| matches!(state.reach(name), Some(Reach::Lost(_))))
         })
     }
 
@@ -187,7 +187,11 @@ pub(super) fn is_wanted(group: &Group, resource: &str) -> bool {
 
 /// Returns whether a group serves again after `resource` went down. A group whose resources may not
 /// move it is reported as online even if they have failed.
-pub(super) fn has_recovered(group: &Group, report: &Report, resource: Option<&String>) -> bool {
+pub(super) fn has_recovered(
+    group: &Group,
+    report: &GroupReport,
+    resource: Option<&String>,
+) -> bool {
     let has_failed = |name: &String| matches!(report.resources.get(name), Some(State::Failed(_)));
     let serves = group
         .main_resources()

@@ -8,7 +8,7 @@ use super::scene::{Peer, Scene, Sight, has_recovered};
 use super::{Entry, Kind, Millis, Precision, ROOT, Update, elapsed, millis};
 use crate::ids::{Incarnation, NodeNumber, Position};
 use crate::level::Level;
-use crate::resource::{GroupStage, Report, Unit};
+use crate::resource::{GroupReport, GroupStage, Unit};
 use crate::times::ClusterTimes;
 use crate::views::Group;
 use crate::{Instant, SharedMap};
@@ -98,7 +98,7 @@ pub struct Tracker {
     conditions: Option<Conditions>,
     position: Position,
     groups: SharedMap<String, Group>,
-    reports: BTreeMap<NodeNumber, SharedMap<String, Report>>,
+    reports: BTreeMap<NodeNumber, SharedMap<String, GroupReport>>,
     updates: Vec<(String, Update)>,
     freezes: Vec<(String, bool)>,
     pub(super) should_save: bool,
@@ -440,7 +440,13 @@ impl Tracker {
             })
     }
 
-    fn up(&mut self, scene: &Scene<'_>, group: &Group, report: &Report, since: Millis) -> Track {
+    fn up(
+        &mut self,
+        scene: &Scene<'_>,
+        group: &Group,
+        report: &GroupReport,
+        since: Millis,
+    ) -> Track {
         let key = || format!("{ROOT}/{}", group.name);
         if scene.is_local(group) && scene.database.get(&key()).is_none() {
             self.emit(scene, group, Update::Begin(scene.wall_ms));

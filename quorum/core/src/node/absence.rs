@@ -3,6 +3,7 @@
 //! `membership/absence.rs` has the rules.
 
 use super::planning::next_position;
+use super::reporting::Reporting;
 use super::{Node, Now};
 use crate::Instant;
 use crate::database::Database;

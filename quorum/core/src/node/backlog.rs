@@ -67,7 +67,7 @@ impl Node {
     /// Returns whether this member's own probes reach enough quorum disks for a takeover.
     fn reaches_disks(&self) -> bool {
         let cluster = &self.views().cluster;
-        cluster.forms_quorum(|wwid| !placement::Gap::Disk(wwid.into()).is_in(&self.networks))
+        cluster.forms_quorum(|wwid| self.findings.reaches_disk(wwid))
     }
 
     /// Probes the members that may take over the lost node's groups, to check that they still

@@ -19,7 +19,6 @@ use crate::disks::internal::{WriteFailure, WriteFailureStage as Stage};
 use crate::ids::NodeNumber;
 use crate::level::Level;
 use crate::membership::Role;
-use crate::placement::Gap;
 use crate::views::{self, Group, Subset, Views};
 use std::time::Duration;
 
@@ -173,7 +172,7 @@ impl Node {
     /// Returns `false` if `peer` has reported that it reaches too few disks for a takeover.
     fn peer_reaches_disks(&self, peer: NodeNumber) -> bool {
         self.states.all.get(&peer).is_none_or(|state| {
-            let reaches = |wwid: &str| !Gap::Disk(wwid.into()).is_in(&state.networks);
+            let reaches = |wwid: &str| state.findings.reaches_disk(wwid);
             self.views().cluster.forms_quorum(reaches)
         })
     }

@@ -1,7 +1,6 @@
 //! The messages that nodes exchange over their reliable connections.
 
-use super::state::NodeState;
-use super::state_delta::{StateDelta, StateVersion};
+use super::{NodeState, Reports, StateDelta, StateVersion};
 use crate::database::{Refusal, RequestIdentity};
 use crate::ids::{NodeNumber, Position, RequestId};
 use crate::update::{Bytes, ReplicationMessage, Snapshot};
@@ -179,12 +178,16 @@ pub enum Message {
     /// From the owner: what has changed on each node since the last such message.
     #[n(341)]
     StateDeltas(#[n(0)] BTreeMap<NodeNumber, StateDelta>),
-    /// From the owner: requests a [`Message::State`].
+    /// From the owner: requests the recipient's complete state.
     #[n(342)]
     WantState,
     /// To the owner: lists the states that the sender has, and requests the others.
     #[n(343)]
     WantStates(#[n(0)] BTreeMap<NodeNumber, StateVersion>),
+    /// The runtime state of nodes. From protocol level 5 on, this replaces [`Message::State`],
+    /// [`Message::States`] and their deltas.
+    #[n(344)]
+    Reports(#[n(0)] Reports),
 }
 
 /// A change request.

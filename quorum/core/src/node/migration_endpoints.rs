@@ -1,11 +1,11 @@
-//! The two endpoints of a migration, modelled as groups that a node runs and reports.
+//! The two endpoints of a migration, which a node runs like groups.
 
 use super::assignments::spec;
 use crate::SharedMap;
 use crate::guest::NETWORK;
 use crate::kinds::TypeFacts;
-use crate::migration::{self, GUEST, ObservedStep, Stage, Step, Verdict};
-use crate::resource::{Assigned, Checks, Report, Restart, Spec, State};
+use crate::migration::{self, GUEST, ObservedStep, Stage, Step};
+use crate::resource::{Assigned, Checks, GroupReport, Remark, Restart, Spec};
 use crate::views::{Group, Node, Resource, Views};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -120,17 +120,18 @@ pub(super) fn adjust_group_assignment(group: &Group, assigned: &mut Assigned) {
 /// reports that arrived together with that report.
 pub(super) fn extract_verdicts<'a>(
     group: &str,
-    endpoint: &'a Report,
-    all: &SharedMap<String, Report>,
+    endpoint: &'a GroupReport,
+    all: &SharedMap<String, GroupReport>,
 ) -> impl Iterator<Item = ObservedStep> + use<'a> {
     let is_alone = all.get(group).is_none_or(|own| own.resources.len() <= 1);
-    let done = endpoint.resources.iter();
-    let done = done.filter(|(_, state)| **state == State::Online);
-    done.filter_map(move |(name, _)| {
+    endpoint.resources.keys().filter_map(move |name| {
+        let Remark::Verdict(verdict) = endpoint.remark_if_online(name)? else {
+            return None;
+        };
         Some(ObservedStep {
             migration: endpoint.assignment,
             step: Step::of(name)?,
-            verdict: Verdict::of(endpoint.said.get(name)?)?,
+            verdict: verdict.clone(),
             is_alone,
         })
     })

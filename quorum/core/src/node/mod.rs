@@ -30,16 +30,20 @@ mod foreign;
 mod giving_way;
 mod guards;
 mod health_checks;
+pub mod internal;
 mod levels;
 mod local_replica;
 mod message;
 mod migration_endpoints;
 mod output;
 mod owning;
+mod planner_input;
 mod planning;
 mod power;
 mod power_checks;
 mod recovery;
+mod report;
+mod reporting;
 pub(crate) mod requests;
 mod scrub;
 mod silences;
@@ -47,7 +51,7 @@ mod snapshot;
 mod start_order;
 mod start_times;
 mod state;
-mod state_delta;
+pub(crate) mod state_delta;
 mod state_exchange;
 mod steps;
 pub(crate) mod storage;
@@ -55,15 +59,18 @@ mod trust;
 mod unstable;
 pub(crate) mod yielding;
 
+pub use crate::compat::states::{NodeState, StateDelta};
 #[doc(hidden)]
 pub use guards::Guards;
 pub use message::{Answer, DecodeMessageError, Message, Request};
 pub use output::{DiskOrder, Event, LogOrder, Output};
+pub use report::Interface;
 pub use snapshot::NodeSnapshot;
-pub use state::{Interface, NodeState};
-pub use state_delta::{StateDelta, StateVersion};
+pub use state_delta::StateVersion;
+pub(crate) use state_exchange::Exchanged;
+pub use state_exchange::Reports;
 
-use crate::Instant;
+use crate::guest::Notice;
 use crate::ids::{ClusterId, Epoch, Incarnation, NodeNumber, Position};
 use crate::level::Level;
 use crate::membership::{self, Datagram, Lease, Membership, NodeStanding, Role};
@@ -72,6 +79,7 @@ use crate::resource::{Found, News, Runner};
 use crate::times::ClusterTimes;
 use crate::update::{Contradiction, DatabaseReplica};
 use crate::views::{Size, Views};
+use crate::{Instant, SharedMap};
 use boot::Boot;
 use catch_up::PollSchedule;
 use local_replica::LocalReplica;
@@ -129,8 +137,9 @@ pub struct Node {
     by_signals: bool,
     /// This machine's capacity for groups.
     size: Size,
-    /// This node's interface state in each network.
-    networks: BTreeMap<String, Interface>,
+    findings: report::Findings,
+    /// This node's findings about guests, by group and kind.
+    notices: SharedMap<(String, Notice), String>,
     /// This node's network connectivity, or `None` before the first check.
     reach: Option<Connectivity>,
     yielding: YieldState,
@@ -262,7 +271,8 @@ impl Node {
             times,
             by_signals,
             size: Size::default(),
-            networks: BTreeMap::new(),
+            findings: report::Findings::default(),
+            notices: SharedMap::default(),
             reach: None,
             yielding: YieldState::default(),
             boot: Boot::default(),
@@ -380,10 +390,11 @@ impl Node {
         self.unanswered.remove(&from);
         match message {
             Message::Parcel(parcel) => self.on_replication_message(now, from, parcel),
-            Message::State(state) => self.states.update(now.at, from, state),
-            Message::States(states) => self.on_states(now, from, states),
-            Message::StateDelta(delta) => self.on_state_delta(now, from, delta),
-            Message::StateDeltas(deltas) => self.on_state_deltas(now, from, deltas),
+            Message::Reports(reports) => self.on_reports(now, from, *reports.0),
+            Message::State(older) => self.on_reports(now, from, older.into()),
+            Message::States(older) => self.on_reports(now, from, older.into()),
+            Message::StateDelta(older) => self.on_reports(now, from, older.into()),
+            Message::StateDeltas(older) => self.on_reports(now, from, older.into()),
             Message::WantState => self.on_want_state(from),
             Message::WantStates(known) => self.on_want_states(from, &known),
             Message::Ask { ticket, request } => {
@@ -448,24 +459,6 @@ impl Node {
         self.boot.found_running |= !found.is_empty();
         self.runner.on_final_inventory(now.at, found);
         self.propagate_outputs(now);
-    }
-
-    /// Sets the groups that cannot run here because something is missing, each with the reason.
-    pub fn set_unfit_groups(&mut self, now: Now, groups: BTreeMap<String, String>) {
-        let all = &self.views().groups;
-        let is_reader = |name: &&String| all.get(*name).is_some_and(|one| one.standby_of.is_some());
-        let readers = groups.keys().filter(is_reader).cloned().collect();
-        self.runner.unfit_readers = readers;
-        self.runner.set_unfit_groups(now.at, groups);
-        self.propagate_outputs(now);
-    }
-
-    /// Sets this node's interface state in each network.
-    pub fn networks(&mut self, now: Now, networks: BTreeMap<String, Interface>) {
-        if self.networks != networks {
-            self.networks = networks;
-            self.propagate_outputs(now);
-        }
     }
 
     /// Terminates all groups after other nodes report that this machine was removed. Its frozen
@@ -595,7 +588,7 @@ impl Node {
     /// Returns the last reported state of each node.
     #[must_use]
     pub const fn states(&self) -> &BTreeMap<NodeNumber, NodeState> {
-        &self.states.all
+        self.states.released.all()
     }
 
     /// Returns the minimum interval between passes over all groups, so that a thousand groups
@@ -741,25 +734,6 @@ impl Node {
             self.push(Output::Monitor(order));
         }
         self.report_failures(now);
-        let has_freezer = !self.by_signals;
-        let own = self.states.all.get(&self.me);
-        let is_reported =
-            own.is_some_and(|own| own.has_freezer == has_freezer && own.networks == self.networks);
-        if self.runner.is_awaiting_inventory() {
-            return;
-        }
-        let mut groups = own.map(|own| own.groups.clone()).unwrap_or_default();
-        if self.runner.refresh_reports(&mut groups) || !is_reported {
-            self.state_number += 1;
-            let state = NodeState {
-                life: self.incarnation,
-                number: self.state_number,
-                groups,
-                has_freezer,
-                networks: self.networks.clone(),
-                size: Some(self.size),
-            };
-            self.states.update(now.at, self.me, state);
-        }
+        self.update_own_report(now);
     }
 }

@@ -1,13 +1,14 @@
 //! The owner's automatic changes: placing groups and completing the admission of nodes.
 
 use super::local_replica::LocalReplica;
+use super::reporting::Reporting;
 use super::unstable::UnstableGroups;
-use super::{Node, Now, assignments, state};
+use super::{Node, Now, assignments, planner_input};
 use crate::Instant;
 use crate::database::Database;
 use crate::ids::{NodeNumber, Position};
 use crate::membership;
-use crate::placement::{self, Facts, Guards, Order, Seen, Standing, State};
+use crate::placement::{self, Facts, Guards, Order, Standing, State};
 use crate::views::{Group, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -264,42 +265,12 @@ impl Node {
         }
     }
 
-    /// Returns the planner's current input. The owner builds it from its lease table, and other
-    /// nodes build it from heartbeats.
-    #[must_use]
-    pub fn seen(&self, now: Instant) -> Seen {
-        self.planner_input_for(now, None).into()
-    }
-
-    /// Like `seen`, but without groups, so that the cost does not depend on their number.
-    #[must_use]
-    pub fn seen_nodes(&self, now: Instant) -> Seen {
-        self.node_facts(now).into()
-    }
-
-    /// Returns the planner's input without groups.
-    pub(super) fn node_facts(&self, now: Instant) -> Facts<'static> {
-        self.planner_input_for(now, Some(&BTreeSet::new()))
-    }
-
     /// Returns a group's state, examining only the groups that affect it.
     #[must_use]
     pub fn state_of(&self, now: Now, group: &str) -> Option<State> {
         let database = self.copy().database();
         let seen = self.group_facts(now.at, group);
         seen.state_of(database, now.clock, group)
-    }
-
-    /// Like `seen`, but with only the reports that affect a group or its instances.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn seen_for(&self, now: Instant, group: &str) -> Seen {
-        self.group_facts(now, group).into()
-    }
-
-    fn group_facts(&self, now: Instant, group: &str) -> Facts<'static> {
-        let groups = placement::needed_for(self.copy().database().views(), group);
-        self.planner_input_for(now, Some(&groups))
     }
 
     /// Returns a group's state and the nodes that could take it.
@@ -333,18 +304,18 @@ impl Node {
         let cold = self.term.is_some_and(|term| {
             term.cold && now.saturating_since(term.since) < self.times.cold_start
         });
-        let myself = state::LocalNode {
+        let myself = planner_input::LocalNode {
             me: self.me,
             since: self.started,
             times: self.times,
             cold,
         };
-        let known = state::Sources {
+        let known = planner_input::Sources {
             views: &self.views.views,
             membership: &self.membership,
             states: &self.states,
         };
-        let mut seen = state::build_planner_input(now, &myself, &known, groups);
+        let mut seen = planner_input::build_planner_input(now, &myself, &known, groups);
         self.mark_lagging(now, &mut seen);
         self.mark_silences(&mut seen);
         super::absence::add_disk_gaps(&self.views.views, &mut seen);

@@ -1,6 +1,7 @@
 //! Connects [power fencing](crate::power) to membership, the log and the driver.
 
 use super::planning::next_position;
+use super::reporting::Reporting;
 use super::{Node, Now, Output};
 use crate::Instant;
 use crate::change::{Verb, code};

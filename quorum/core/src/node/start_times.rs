@@ -15,7 +15,7 @@ use crate::database::Effect;
 use crate::ids::NodeNumber;
 use crate::level::Level;
 use crate::placement::Order;
-use crate::resource::{GroupStage, Report, State};
+use crate::resource::{GroupReport, GroupStage, State};
 use crate::views::{Group, Measurement, key};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,8 +34,8 @@ impl StartTimes {
         &mut self,
         now: Instant,
         (node, group): (NodeNumber, &str),
-        old: Option<&Report>,
-        new: Option<&Report>,
+        old: Option<&GroupReport>,
+        new: Option<&GroupReport>,
     ) {
         let place = (node, group.to_owned());
         let mut before = self.began.remove(&place).unwrap_or_default();
@@ -50,7 +50,8 @@ impl StartTimes {
         let is_untried = |name: &String| {
             old.is_none_or(|old| {
                 let state = old.resources.get(name);
-                state.is_none_or(|state| *state == State::Waiting) && !old.said.contains_key(name)
+                state.is_none_or(|state| *state == State::Waiting)
+                    && !old.remarks.contains_key(name)
             })
         };
         let mut starting = BTreeMap::new();

@@ -1,7 +1,8 @@
 //! The difference between two states of one node.
 
-use super::state::NodeState;
+use super::report::{Endpoint, NodeReport};
 use crate::SharedMap;
+use crate::guest::Notice;
 use crate::ids::Incarnation;
 use minicbor::{Decode, Encode};
 
@@ -19,7 +20,7 @@ pub struct StateVersion {
 }
 
 impl StateVersion {
-    pub(super) const fn of(state: &NodeState) -> Self {
+    pub(super) const fn of(state: &NodeReport) -> Self {
         Self {
             incarnation: state.life,
             number: state.number,
@@ -27,40 +28,45 @@ impl StateVersion {
     }
 
     /// Returns whether this is the version of `state`, or a later one of the same incarnation.
-    pub(super) fn covers(self, state: &NodeState) -> bool {
+    pub(super) fn covers(self, state: &NodeReport) -> bool {
         self.incarnation == state.life && self.number >= state.number
     }
 }
 
-/// The changes that turn one state of a node into a later one.
+/// The changes that turn one report of a node into a later one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-pub struct StateDelta {
-    /// The state to which the changes apply, or `None` if `changed` is complete.
+pub(crate) struct ReportDelta {
+    /// The report to which the changes apply, or `None` if `changed` is complete.
     #[n(0)]
-    base: Option<StateVersion>,
-    /// The new state, without the reports that are unchanged.
+    pub(crate) base: Option<StateVersion>,
+    /// The new report, without the groups, endpoints and notices that are unchanged.
     #[n(1)]
-    changed: NodeState,
-    /// The groups that are no longer reported.
+    pub(crate) changed: NodeReport,
     #[n(2)]
-    removed: Vec<String>,
+    pub(crate) removed: Removed,
 }
 
-impl StateDelta {
+/// The entries that are no longer reported.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
+pub(crate) struct Removed {
+    #[n(0)]
+    pub(crate) groups: Vec<String>,
+    #[n(1)]
+    pub(crate) endpoints: Vec<Endpoint>,
+    #[n(2)]
+    pub(crate) notices: Vec<(String, Notice)>,
+}
+
+impl ReportDelta {
     /// Returns the changes from `base` to `state`.
-    pub(super) fn between(base: Option<&NodeState>, state: &NodeState) -> Self {
+    pub(crate) fn between(base: Option<&NodeReport>, state: &NodeReport) -> Self {
         let base = base.filter(|base| base.life == state.life);
-        let (mut changed, mut removed) = (state.clone(), Vec::new());
-        if let Some(base) = base {
-            changed.groups = SharedMap::default();
-            for group in state.groups.changed_since(&base.groups) {
-                match state.groups.get(group) {
-                    None => removed.push(group.clone()),
-                    Some(report) if base.groups.get(group) == Some(report) => {}
-                    Some(report) => drop(changed.groups.insert(group.clone(), report.clone())),
-                }
-            }
-        }
+        let mut changed = state.clone();
+        let removed = base.map_or_else(Removed::default, |base| Removed {
+            groups: keep_changed(&mut changed.groups, &base.groups),
+            endpoints: keep_changed(&mut changed.endpoints, &base.endpoints),
+            notices: keep_changed(&mut changed.notices, &base.notices),
+        });
         Self {
             base: base.map(StateVersion::of),
             changed,
@@ -69,7 +75,7 @@ impl StateDelta {
     }
 
     /// Brings `known` up to date. Returns `None` if the complete state is needed for that.
-    pub(super) fn apply_to(self, known: Option<&NodeState>) -> Option<NodeState> {
+    pub(super) fn apply_to(self, known: Option<&NodeReport>) -> Option<NodeReport> {
         let mut state = self.changed;
         if known.is_some_and(|known| StateVersion::of(known).covers(&state)) {
             return known.cloned();
@@ -78,13 +84,41 @@ impl StateDelta {
             return Some(state);
         };
         let known = known.filter(|known| StateVersion::of(known) == base)?;
-        for (group, report) in std::mem::replace(&mut state.groups, known.groups.clone()) {
-            state.groups.insert(group, report);
+        let removed = self.removed;
+        add_unchanged(&mut state.groups, &known.groups, &removed.groups);
+        add_unchanged(&mut state.endpoints, &known.endpoints, &removed.endpoints);
+        add_unchanged(&mut state.notices, &known.notices, &removed.notices);
+        let entries = state.groups.len() + state.endpoints.len() + state.notices.len();
+        (entries <= REPORTS_MAX).then_some(state)
+    }
+}
+
+/// Reduces `map` to the entries that differ from `base`. Returns the keys that only `base` has.
+fn keep_changed<K: Ord + Clone, V: Eq + Clone>(
+    map: &mut SharedMap<K, V>,
+    base: &SharedMap<K, V>,
+) -> Vec<K> {
+    let (all, mut removed) = (std::mem::take(map), Vec::new());
+    for key in all.differing_keys(base) {
+        match all.get(key) {
+            Some(value) => drop(map.insert(key.clone(), value.clone())),
+            None => removed.push(key.clone()),
         }
-        for group in &self.removed {
-            state.groups.remove(group);
-        }
-        (state.groups.len() <= REPORTS_MAX).then_some(state)
+    }
+    removed
+}
+
+/// Reverses [`keep_changed`].
+pub(crate) fn add_unchanged<K: Ord + Clone, V: Clone>(
+    map: &mut SharedMap<K, V>,
+    base: &SharedMap<K, V>,
+    removed: &[K],
+) {
+    for (key, value) in std::mem::replace(map, base.clone()) {
+        map.insert(key, value);
+    }
+    for key in removed {
+        map.remove(key);
     }
 }
 
@@ -92,48 +126,33 @@ impl StateDelta {
 mod tests {
     use super::*;
     use crate::ids::Position;
-    use crate::node::Message;
-    use crate::resource::{GroupStage, Report};
+    use crate::node::{Exchanged, Message, Reports};
+    use crate::resource::{GroupReport, GroupStage};
     use GroupStage::{Online, Pending};
-    use std::collections::BTreeMap;
 
-    fn state(incarnation: u64, number: u64, stages: &[(&str, GroupStage)]) -> NodeState {
-        let mut groups = SharedMap::default();
+    fn state(incarnation: u64, number: u64, stages: &[(&str, GroupStage)]) -> NodeReport {
+        let mut state = NodeReport::new(Incarnation(incarnation), number);
         for (group, stage) in stages {
-            let report = Report {
-                assignment: Position::START,
-                stage: *stage,
-                why: None,
-                resources: BTreeMap::new(),
-                said: BTreeMap::new(),
-                lacks: None,
-            };
-            groups.insert((*group).to_owned(), report);
+            let report = GroupReport::new(Position::START, *stage);
+            state.groups.insert((*group).to_owned(), report);
         }
-        NodeState {
-            life: Incarnation(incarnation),
-            number,
-            groups,
-            has_freezer: true,
-            networks: BTreeMap::new(),
-            size: None,
-        }
+        state
     }
 
     #[test]
     fn a_delta_holds_only_what_changed() {
         let old = state(1, 1, &[("a", Online), ("b", Pending), ("c", Online)]);
         let new = state(1, 4, &[("a", Online), ("b", Online), ("d", Pending)]);
-        let delta = StateDelta::between(Some(&old), &new);
+        let delta = ReportDelta::between(Some(&old), &new);
         assert_eq!(Vec::from_iter(delta.changed.groups.keys()), ["b", "d"]);
-        let message = Message::StateDelta(delta.clone());
+        let message = Message::Reports(Reports(Exchanged::OwnDelta(delta.clone()).into()));
         assert_eq!(Message::from_bytes(&message.to_bytes()), Ok(message));
         assert_eq!(delta.apply_to(Some(&old)), Some(new));
     }
 
     #[test]
     fn a_delta_applies_only_to_its_base() {
-        let delta = StateDelta::between(Some(&state(1, 2, &[])), &state(1, 4, &[]));
+        let delta = ReportDelta::between(Some(&state(1, 2, &[])), &state(1, 4, &[]));
         for (incarnation, number) in [(1, 1), (1, 3), (2, 2), (2, 9)] {
             let known = state(incarnation, number, &[("a", Online)]);
             assert_eq!(delta.clone().apply_to(Some(&known)), None);
@@ -146,7 +165,7 @@ mod tests {
     #[test]
     fn a_new_incarnation_needs_no_base() {
         let (old, new) = (state(1, 7, &[("a", Online)]), state(2, 1, &[("a", Online)]));
-        let delta = StateDelta::between(Some(&old), &new);
+        let delta = ReportDelta::between(Some(&old), &new);
         assert_eq!(delta.apply_to(None), Some(new));
     }
 }

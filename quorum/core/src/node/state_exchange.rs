@@ -5,24 +5,28 @@
 //!
 //! ```text
 //!   member                         owner
-//!     ── StateDelta ────────────────►    after a change, and to each new owner or connection
+//!     ── OwnDelta ──────────────────►    after a change, and to each new owner or connection
 //!     ◄───────────────── WantState ──    if the owner lacks the delta's base
-//!     ── State ─────────────────────►
+//!     ── Own ───────────────────────►
 //!
-//!     ◄─────────────── StateDeltas ──    after changes; one message for all members
+//!     ◄───────────────── AllDeltas ──    after changes; one message for all members
 //!     ── WantStates ────────────────►    if a base is missing, and to each new owner or connection
-//!     ◄──────────────────── States ──    only the states that the member lacks
+//!     ◄─────────────────────── All ──    only the states that the member lacks
 //! ```
 //!
 //! The owner keeps no record of what each member has. Messages are lost only together with their
 //! connection, and the next connection starts by comparing versions. Every node handles both forms,
-//! so nodes need not switch between them at the same moment.
+//! so nodes need not switch between them at the same moment. The same holds for the encoding, which
+//! changes at level 5.
 
-use super::state_delta::{StateDelta, StateVersion};
-use super::{Message, Node, NodeState, Now, Output};
+use super::report::NodeReport;
+use super::state_delta::{ReportDelta, StateVersion};
+use super::{Message, Node, Now, Output};
 use crate::Instant;
+use crate::compat::states::to_older_message;
 use crate::ids::NodeNumber;
 use crate::level::Level;
+use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -34,14 +38,45 @@ const SMALL_GROUPS_MAX: usize = 63;
 /// in a failover, forwarding each report separately would take a quadratic number of messages.
 const FORWARD_INTERVAL_PER_NODE: Duration = Duration::from_millis(2);
 
+/// The content of a [`Message::Reports`], which a driver passes on unread.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+#[cbor(transparent)]
+pub struct Reports(#[n(0)] pub(super) Box<Exchanged>);
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub(crate) enum Exchanged {
+    /// To the owner: the sender's report.
+    #[n(0)]
+    Own(#[n(0)] NodeReport),
+    /// To the owner: what has changed on the sender since its last report.
+    #[n(1)]
+    OwnDelta(#[n(0)] ReportDelta),
+    /// From the owner: the reports of all nodes, or of those that the recipient asked about.
+    #[n(2)]
+    All(#[n(0)] BTreeMap<NodeNumber, NodeReport>),
+    /// From the owner: what has changed on each node since the last such message.
+    #[n(3)]
+    AllDeltas(#[n(0)] BTreeMap<NodeNumber, ReportDelta>),
+}
+
+/// Returns the nodes that a message from `sender` is about.
+#[must_use]
+pub fn reported_nodes(reports: &Reports, sender: NodeNumber) -> Vec<NodeNumber> {
+    match &*reports.0 {
+        Exchanged::Own(_) | Exchanged::OwnDelta(_) => vec![sender],
+        Exchanged::All(all) => all.keys().copied().collect(),
+        Exchanged::AllDeltas(all) => all.keys().copied().collect(),
+    }
+}
+
 /// What this node has sent so far.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct StateExchange {
     uses_deltas: bool,
     /// This node's last report to an owner, and the base of its next one.
-    reported: Option<NodeState>,
+    reported: Option<NodeReport>,
     /// The states that this owner last forwarded, and the bases of its next deltas.
-    forwarded: BTreeMap<NodeNumber, NodeState>,
+    forwarded: BTreeMap<NodeNumber, NodeReport>,
     /// Whether changes are waiting to be forwarded.
     is_pending: bool,
     /// The earliest time for the next batch of deltas.
@@ -56,7 +91,7 @@ impl StateExchange {
     /// Starts a term on the assumption that the members know the same states as this node. Those
     /// that do not will ask, unless the cluster sends complete states. They may then have missed a
     /// change that this node has reported to a deposed owner.
-    pub(super) fn begin_term(&mut self, states: &BTreeMap<NodeNumber, NodeState>) {
+    pub(super) fn begin_term(&mut self, states: &BTreeMap<NodeNumber, NodeReport>) {
         self.forwarded.clone_from(states);
         self.is_pending |= !self.uses_deltas;
     }
@@ -126,11 +161,11 @@ impl Node {
         };
         let base = self.exchange.reported.replace(state.clone());
         let message = if self.exchange.uses_deltas {
-            Message::StateDelta(StateDelta::between(base.as_ref(), state))
+            Exchanged::OwnDelta(ReportDelta::between(base.as_ref(), state))
         } else {
-            Message::State(state.clone())
+            Exchanged::Own(state.clone())
         };
-        self.push(Output::Message(vec![owner], message));
+        self.send_reports(vec![owner], message);
     }
 
     fn request_states(&mut self, owner: NodeNumber) {
@@ -149,30 +184,48 @@ impl Node {
             }
             let recipients = u32::try_from(to.len()).unwrap_or(u32::MAX);
             self.exchange.next_batch_at = now.at + FORWARD_INTERVAL_PER_NODE * recipients;
-            Message::StateDeltas(deltas)
+            Exchanged::AllDeltas(deltas)
         } else {
             self.exchange.forwarded.clone_from(&self.states.all);
-            Message::States(self.states.all.clone())
+            Exchanged::All(self.states.all.clone())
         };
         if !to.is_empty() {
-            self.push(Output::Message(to, message));
+            self.send_reports(to, message);
         }
     }
 
     /// Returns the changes since the last batch, and marks them as forwarded.
-    fn take_deltas(&mut self) -> BTreeMap<NodeNumber, StateDelta> {
+    fn take_deltas(&mut self) -> BTreeMap<NodeNumber, ReportDelta> {
         let mut deltas = BTreeMap::new();
         for (node, state) in &self.states.all {
             let base = self.exchange.forwarded.get(node);
             if base.map(StateVersion::of) != Some(StateVersion::of(state)) {
-                deltas.insert(*node, StateDelta::between(base, state));
+                deltas.insert(*node, ReportDelta::between(base, state));
                 self.exchange.forwarded.insert(*node, state.clone());
             }
         }
         deltas
     }
 
-    pub(super) fn on_state_delta(&mut self, now: Now, from: NodeNumber, delta: StateDelta) {
+    fn send_reports(&mut self, to: Vec<NodeNumber>, reports: Exchanged) {
+        let message = if self.views().cluster.has_level(Level::FIVE) {
+            Message::Reports(Reports(Box::new(reports)))
+        } else {
+            to_older_message(&reports)
+        };
+        self.push(Output::Message(to, message));
+    }
+
+    pub(super) fn on_reports(&mut self, now: Now, from: NodeNumber, reports: Exchanged) {
+        match reports {
+            Exchanged::Own(state) => self.states.update(now.at, from, state),
+            Exchanged::OwnDelta(delta) => self.on_state_delta(now, from, delta),
+            Exchanged::All(states) => self.on_states(now, from, states),
+            Exchanged::AllDeltas(deltas) => self.on_state_deltas(now, from, deltas),
+        }
+    }
+
+    fn on_state_delta(&mut self, now: Now, from: NodeNumber, delta: ReportDelta) {
         match delta.apply_to(self.states.all.get(&from)) {
             Some(state) => self.states.update(now.at, from, state),
             None => self.push(Output::Message(vec![from], Message::WantState)),
@@ -181,15 +234,15 @@ impl Node {
 
     pub(super) fn on_want_state(&mut self, from: NodeNumber) {
         if let Some(state) = self.exchange.reported.clone() {
-            self.push(Output::Message(vec![from], Message::State(state)));
+            self.send_reports(vec![from], Exchanged::Own(state));
         }
     }
 
-    pub(super) fn on_state_deltas(
+    fn on_state_deltas(
         &mut self,
         now: Now,
         from: NodeNumber,
-        mut deltas: BTreeMap<NodeNumber, StateDelta>,
+        mut deltas: BTreeMap<NodeNumber, ReportDelta>,
     ) {
         if self.state_source() != Some(from) {
             return;
@@ -223,14 +276,14 @@ impl Node {
             .filter(|(node, state)| !known.get(node).is_some_and(|known| known.covers(state)))
             .map(|(node, state)| (*node, state.clone()))
             .collect();
-        self.push(Output::Message(vec![from], Message::States(missing)));
+        self.send_reports(vec![from], Exchanged::All(missing));
     }
 
-    pub(super) fn on_states(
+    fn on_states(
         &mut self,
         now: Now,
         from: NodeNumber,
-        mut states: BTreeMap<NodeNumber, NodeState>,
+        mut states: BTreeMap<NodeNumber, NodeReport>,
     ) {
         if self.exchange.uses_deltas && self.state_source() != Some(from) {
             return;

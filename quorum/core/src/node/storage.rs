@@ -4,8 +4,8 @@ use super::{Node, Now};
 use crate::Instant;
 use crate::followed::Tracker;
 use crate::ids::Position;
-use crate::resource::internal::set_overdue_teardowns;
-use crate::resource::{State, StorageAccess, Undrained};
+use crate::resource::internal::{CachedWrites, set_overdue_teardowns};
+use crate::resource::{State, StorageAccess};
 use std::collections::BTreeSet;
 
 #[doc(hidden)]
@@ -16,18 +16,18 @@ impl Node {
         self.runner.storage_access(now, group, assignment)
     }
 
-    /// Sets the state of a group's unfenced storage. `None` means that it is drained.
-    pub fn set_undrained(&mut self, now: Now, group: &str, state: Option<Undrained>) {
-        self.runner.set_undrained(now.at, group, state);
-        self.propagate_outputs(now);
-    }
-
     /// Terminates a group whose cached writes are being discarded. Returns whether it was running.
     pub fn on_writes_lost(&mut self, now: Now, group: &str) -> bool {
         let was_running = self.runner.on_writes_lost(group);
         self.propagate_outputs(now);
         was_running
     }
+}
+
+/// Sets the state of a group's unfenced storage. `None` means that it is drained.
+pub fn set_cached_writes(node: &mut Node, now: Now, group: &str, state: Option<CachedWrites>) {
+    node.runner.set_cached_writes(now.at, group, state);
+    node.propagate_outputs(now);
 }
 
 /// Returns whether this node may be running or cleaning up the group, under any assignment.

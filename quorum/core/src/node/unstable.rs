@@ -3,11 +3,11 @@
 //! A roll advances only while every group is stable. A stable group stays so until its entry or one
 //! of its reports changes, so the owner examines it again only then.
 
-use super::NodeState;
+use super::report::NodeReport;
 use crate::SharedMap;
 use crate::ids::NodeNumber;
 use crate::placement::{Facts, is_stable, longest_wait_for_group};
-use crate::resource::Report;
+use crate::resource::GroupReport;
 use crate::views::{Group, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) struct UnstableGroups {
     /// The groups at the last update.
     groups: SharedMap<String, Group>,
     /// The reports of each node's current incarnation at the last update.
-    reports: BTreeMap<NodeNumber, SharedMap<String, Report>>,
+    reports: BTreeMap<NodeNumber, SharedMap<String, GroupReport>>,
 }
 
 impl UnstableGroups {
@@ -31,7 +31,7 @@ impl UnstableGroups {
         &mut self,
         views: &'a Views,
         seen: &Facts<'_>,
-        states: &BTreeMap<NodeNumber, NodeState>,
+        states: &BTreeMap<NodeNumber, NodeReport>,
     ) -> Vec<&'a Group> {
         let period = longest_wait_for_group(views);
         if period != self.period {

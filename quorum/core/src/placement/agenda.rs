@@ -10,7 +10,6 @@
 
 use super::{Facts, needed_for};
 use crate::fencing::FencingMethod;
-use crate::migration::{source_side, target_side};
 use crate::views::{Failback, Group, Subset, Views};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -140,9 +139,6 @@ pub(crate) fn reports_needed(views: &Views, groups: &[&Group]) -> BTreeSet<Strin
     for group in groups {
         names.insert(group.name.clone());
         names.extend(group.with.first().cloned());
-        if group.migration.is_some() {
-            names.extend([source_side(&group.name), target_side(&group.name)]);
-        }
     }
     names
 }

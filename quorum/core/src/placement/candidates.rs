@@ -1,7 +1,7 @@
 //! Which nodes may run a group, and which of them is the best.
 
 use super::board::{Board, FAILURE_PERIOD, MOVES_PERIOD};
-use super::{Clock, Facts, Gap, Guard, Guards, Seen};
+use super::{Clock, Facts, Gap, Guard, Guards};
 use crate::database::Database;
 use crate::fencing::FencingMethod;
 use crate::kinds::TypeFacts;
@@ -111,16 +111,17 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// Returns the nodes that are quarantined because they recently dropped out of the cluster several
-/// times. A quarantined node gets a group only if no other node can run it.
-#[must_use]
-pub fn quarantined_nodes(database: &Database, seen: &Seen, clock: Clock) -> Vec<String> {
-    let seen = &Facts::from(seen);
-    let next = database.position();
-    let board = Board::new(database, seen, next, clock, Guards::ALL_ON);
-    let nodes = board.views.nodes.values();
-    let nodes = nodes.filter(|node| board.is_quarantined(node));
-    nodes.map(|node| node.name.clone()).collect()
+impl Facts<'_> {
+    /// Returns the nodes that are quarantined because they recently dropped out of the cluster several
+    /// times. A quarantined node gets a group only if no other node can run it.
+    #[must_use]
+    pub fn quarantined_nodes(&self, database: &Database, clock: Clock) -> Vec<String> {
+        let next = database.position();
+        let board = Board::new(database, self, next, clock, Guards::ALL_ON);
+        let nodes = board.views.nodes.values();
+        let nodes = nodes.filter(|node| board.is_quarantined(node));
+        nodes.map(|node| node.name.clone()).collect()
+    }
 }
 
 /// Returns whether `node` could run the group if it owned the quorum disk and its instances were

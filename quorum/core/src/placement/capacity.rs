@@ -2,22 +2,18 @@
 //! capacity on both its source and its target.
 
 use super::board::Board;
-use super::{Facts, Obstacle, Seen};
+use super::{Facts, Obstacle};
 use crate::views::{Group, Node, Size, Views, memory_text};
 
-/// Returns the node's capacity for groups, as set by an operator or else as reported by the node.
-#[must_use]
-pub fn capacity(seen: &Seen, node: &Node) -> Size {
-    capacity_given(seen.nodes.get(&node.name).map(|seen| seen.size), node)
-}
-
 impl Facts<'_> {
-    pub(super) fn capacity(&self, node: &Node) -> Size {
+    /// Returns the node's capacity for groups, as set by an operator or else as reported by it.
+    #[must_use]
+    pub fn capacity(&self, node: &Node) -> Size {
         capacity_given(self.nodes.get(&node.name).map(|one| one.size), node)
     }
 }
 
-fn capacity_given(reported: Option<Size>, node: &Node) -> Size {
+pub(crate) fn capacity_given(reported: Option<Size>, node: &Node) -> Size {
     let reported = reported.unwrap_or_default();
     let or = |set: u64, reported| if set == 0 { reported } else { set };
     Size {

@@ -1,7 +1,7 @@
 //! Explains a group's state and placement, for `qctl why` and `qctl status`.
 
 use super::board::Board;
-use super::{Clock, Facts, Guards, Obstacle, Seen};
+use super::{Clock, Facts, Guards, Obstacle};
 use crate::database::Database;
 use crate::fencing::FencingMethod;
 use crate::views::Group;
@@ -97,46 +97,19 @@ pub struct Standing {
     pub obstacles: Vec<(String, Obstacle)>,
 }
 
-/// Returns the group's state and placement options, or `None` if the group does not exist or has an
-/// invalid value.
-#[must_use]
-pub fn standing(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<Standing> {
-    Facts::from(seen).standing(database, clock, group)
-}
-
-/// Returns every group with its state, and with the nodes that cannot run it.
-pub fn states_and_obstacles<'a>(
-    database: &'a Database,
-    seen: &'a Seen,
-    clock: Clock,
-) -> impl Iterator<Item = (&'a Group, State, Vec<(String, Obstacle)>)> {
-    // The iterator cannot hold both the facts and a board that borrows them.
-    const GROUPS_PER_BOARD: usize = 256;
-    let facts = Facts::from(seen);
-    let mut groups = database.views().groups.values();
-    let batches = std::iter::from_fn(move || {
-        let board = Board::new(database, &facts, database.position(), clock, Guards::ALL_ON);
-        let batch = groups.by_ref().take(GROUPS_PER_BOARD);
-        let batch = batch.map(|group| (group, board.state(group), board.obstacles(group)));
-        Some(Vec::from_iter(batch)).filter(|batch| !batch.is_empty())
-    });
-    batches.flatten()
-}
-
-/// Like `standing`, but returns only the state. Intended for callers that poll.
-#[must_use]
-pub fn state_of(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<State> {
-    Facts::from(seen).state_of(database, clock, group)
-}
-
-/// Returns whether an assigned group is stopping on its node, or is about to.
-#[must_use]
-pub fn is_leaving_node(database: &Database, seen: &Seen, clock: Clock, group: &Group) -> bool {
-    Facts::from(seen).is_leaving_node(database, clock, group)
-}
-
 impl Facts<'_> {
-    /// Implements [`standing`].
+    /// Returns every group with its state, and with the nodes that cannot run it.
+    pub fn states_and_obstacles<'a: 'b, 'b>(
+        &'b self,
+        database: &'a Database,
+        clock: Clock,
+    ) -> impl Iterator<Item = (&'a Group, State, Vec<(String, Obstacle)>)> + use<'a, 'b> {
+        let board = Board::new(database, self, database.position(), clock, Guards::ALL_ON);
+        let groups = database.views().groups.values();
+        groups.map(move |group| (group, board.state(group), board.obstacles(group)))
+    }
+
+    /// Returns the group's state and placement options.
     pub(crate) fn standing(
         &self,
         database: &Database,
@@ -154,14 +127,15 @@ impl Facts<'_> {
         })
     }
 
-    /// Implements [`state_of`].
-    pub(crate) fn state_of(&self, database: &Database, clock: Clock, group: &str) -> Option<State> {
+    /// Returns the group's state.
+    #[must_use]
+    pub fn state_of(&self, database: &Database, clock: Clock, group: &str) -> Option<State> {
         let board = Board::new(database, self, database.position(), clock, Guards::ALL_ON);
         let group = board.views.groups.get(group)?;
         Some(board.state(group))
     }
 
-    /// Implements [`is_leaving_node`].
+    /// Returns whether an assigned group is stopping on its node, or is about to.
     pub(crate) fn is_leaving_node(&self, database: &Database, clock: Clock, group: &Group) -> bool {
         let mut next = database.position();
         next.place += 1;

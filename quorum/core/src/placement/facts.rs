@@ -4,68 +4,78 @@
 //! cannot gain fields, and `compat` converts it. A new fact is a new field here.
 
 use super::{Gap, ObservedGroup};
-use crate::ids::Incarnation;
-use crate::views::Size;
+use crate::guest::Notice;
+use crate::ids::{Incarnation, NodeNumber};
+use crate::node::internal::NodeReport;
+use crate::views::{Node, Size, Views};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The cluster state as observed by the owner.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Facts<'a> {
+pub struct Facts<'a> {
     /// The name of the node that owns the quorum disk.
-    pub(crate) owner: String,
+    pub owner: String,
     /// The nodes by name. A node without an entry is unreachable and may still run its groups.
-    pub(crate) nodes: BTreeMap<String, NodeFacts>,
-    /// The reports by group. A conversion borrows them, so its cost is independent of their number.
-    pub(crate) groups: Cow<'a, BTreeMap<String, ObservedGroup>>,
+    pub nodes: BTreeMap<String, NodeFacts>,
+    /// The reports by group. A conversion borrows them.
+    pub groups: Cow<'a, BTreeMap<String, ObservedGroup>>,
+    /// The findings about guests, by group and kind, and then by node.
+    pub notices: BTreeMap<(String, Notice), BTreeMap<String, String>>,
     /// Whether the whole cluster has just started.
-    pub(crate) cold: bool,
+    pub cold: bool,
 }
 
 /// The state of one node as observed by the owner.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct NodeFacts {
+pub struct NodeFacts {
     /// The most recently seen incarnation of the node's service.
-    pub(crate) life: Option<Incarnation>,
-    pub(crate) member: bool,
+    pub life: Option<Incarnation>,
+    /// Whether the node is a member.
+    pub member: bool,
     /// The time since the node last became reachable or unreachable.
-    pub(crate) up_for: Duration,
+    pub up_for: Duration,
     /// Whether every lease of the node has expired, and its monitors have had time to stop.
-    pub(crate) end_is_over: bool,
+    pub end_is_over: bool,
     /// The memory and processors that the node has available for groups.
-    pub(crate) size: Size,
+    pub size: Size,
     /// Whether the node's version is too old to support guests and sizes.
-    pub(crate) predates_guests: bool,
-    pub(crate) faults: Faults,
+    pub predates_guests: bool,
+    /// What is wrong with the node.
+    pub faults: Faults,
     /// The groups that are online on the node with a failed resource or a failing health check.
-    pub(crate) failing_groups: BTreeSet<String>,
+    pub failing_groups: BTreeSet<String>,
     /// The groups in which a timer's job is running on the node.
-    pub(crate) groups_with_jobs: BTreeSet<String>,
+    pub groups_with_jobs: BTreeSet<String>,
+    /// The groups whose storage gate stays closed on the node, each with the reason.
+    pub closed_gates: BTreeMap<String, String>,
+    /// Whether the cause of [`Gap::Certificate`] is that the node cannot listen.
+    pub is_https_down: bool,
 }
 
 /// What is wrong with a node. The planner takes shortcuts for nodes that have the default value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Faults {
+pub struct Faults {
     /// The networks on which the node is unreachable, each with the reason.
-    pub(crate) networks: BTreeMap<String, String>,
+    pub networks: BTreeMap<String, String>,
     /// What else the node cannot reach or use, each with the reason.
-    pub(crate) gaps: BTreeMap<Gap, String>,
+    pub gaps: BTreeMap<Gap, String>,
     /// The networks whose references do not reply to the node, each with the nodes that confirm
     /// that the fault is its own.
-    pub(crate) unanswered: BTreeMap<String, Vec<String>>,
+    pub unanswered: BTreeMap<String, Vec<String>>,
     /// Whether the node answers heartbeats but receives no changes.
-    pub(crate) is_lagging: bool,
+    pub is_lagging: bool,
     /// How long ago the node's last lease and its time to freeze ran out. A forecast assumes
     /// [`Duration::MAX`].
-    pub(crate) expired_for: Option<Duration>,
+    pub expired_for: Option<Duration>,
     /// Whether a forecast assumes that the node has been switched off.
-    pub(crate) is_assumed_off: bool,
+    pub is_assumed_off: bool,
     /// How long the node has been unreachable at least. A forecast assumes that no wait for its
     /// return is left, and has `None`.
-    pub(crate) silent_for: Option<Duration>,
+    pub silent_for: Option<Duration>,
     /// Whether the node vanished together with most others, of which one then asked for the disk.
-    pub(crate) is_partitioned: bool,
+    pub is_partitioned: bool,
 }
 
 impl Faults {
@@ -92,7 +102,9 @@ impl Faults {
 }
 
 impl Facts<'_> {
-    pub(crate) fn is_member(&self, node: &str) -> bool {
+    /// Returns whether `node` is a member.
+    #[must_use]
+    pub fn is_member(&self, node: &str) -> bool {
         self.nodes.get(node).is_some_and(|one| one.member)
     }
 
@@ -112,6 +124,39 @@ impl Facts<'_> {
     pub(crate) fn is_certainly_stopped(&self, node: &str) -> bool {
         let node = self.nodes.get(node);
         node.is_some_and(|node| !node.member && node.end_is_over)
+    }
+
+    /// Returns the reports of the members' current incarnations.
+    #[must_use]
+    pub fn member_reports<'a>(
+        &self,
+        views: &'a Views,
+        reports: &'a BTreeMap<NodeNumber, NodeReport>,
+    ) -> Vec<(&'a Node, &'a NodeReport)> {
+        let current = views.nodes.values().filter_map(|node| {
+            let report = reports.get(&node.number)?;
+            (self.nodes.get(&node.name)?.life == Some(report.life)).then_some((node, report))
+        });
+        current.collect()
+    }
+
+    /// Returns the nodes that report `notice` for the group's guest, each with its text. Lost nodes
+    /// are excluded.
+    #[must_use]
+    pub fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
+        let all = self
+            .notices
+            .get(&(group.to_owned(), notice))
+            .into_iter()
+            .flatten();
+        all.filter(|(node, _)| !self.is_certainly_stopped(node))
+            .map(|(node, text)| (node.as_str(), text.as_str()))
+            .collect()
+    }
+
+    pub(crate) fn add_notice(&mut self, key: (String, Notice), node: &str, text: &str) {
+        let nodes = self.notices.entry(key).or_default();
+        nodes.insert(node.to_owned(), text.to_owned());
     }
 
     /// Returns a group's report, which is added if it is missing.

@@ -1,7 +1,7 @@
 //! Decides when the fencing wait of a group on a lost node is over: see [`crate::fencing`].
 
 use super::board::{Board, OrderBuilder};
-use super::{Clock, Facts, Gap, Guards, NodeFacts, Obstacle, Seen, Wait};
+use super::{Clock, Facts, Gap, Guards, NodeFacts, Obstacle, Wait};
 use crate::database::Database;
 use crate::fencing::{FencingWait, UnfencedStorage, capabilities};
 use crate::power::internal::TestResult;
@@ -27,13 +27,6 @@ pub(super) fn assume_fenced(views: &Views, seen: &mut Facts<'_>, name: &str) {
     node.faults.is_assumed_off |= goes_off;
 }
 
-/// Returns why the other members may be unable to switch `name` off if it is lost. Any of them can
-/// be the owner by then, so each one needs a method whose check has not failed there.
-#[must_use]
-pub fn power_off_obstacle(views: &Views, seen: &Seen, name: &str) -> Option<String> {
-    Facts::from(seen).power_off_obstacle(views, name)
-}
-
 /// Returns what a group on a lost node still waits for, in addition to the node's lease.
 pub(crate) fn pending_fencing(views: &Views, seen: &Facts<'_>, group: &Group) -> Option<Wait> {
     let (wait, present) = group.fencing_wait.zip(group.assignment.as_ref())?;
@@ -56,20 +49,11 @@ pub(crate) fn pending_fencing(views: &Views, seen: &Facts<'_>, group: &Group) ->
     })
 }
 
-/// Returns the groups that another node could start now, if the lost `node` were powered off.
-#[must_use]
-pub fn groups_awaiting_power_off(
-    database: &Database,
-    seen: &Seen,
-    clock: Clock,
-    node: &str,
-) -> Vec<String> {
-    Facts::from(seen).groups_awaiting_power_off(database, clock, node)
-}
-
 impl Facts<'_> {
-    /// Implements [`power_off_obstacle`].
-    pub(crate) fn power_off_obstacle(&self, views: &Views, name: &str) -> Option<String> {
+    /// Returns why the other members may be unable to switch `name` off if it is lost. Any of them
+    /// can be the owner by then, so each one needs a method whose check has not failed there.
+    #[must_use]
+    pub fn power_off_obstacle(&self, views: &Views, name: &str) -> Option<String> {
         let node = views.nodes.get(name);
         let Some(node) = node.filter(|node| capabilities::can_power_off(views, node)) else {
             return Some(format!("{name} has no usable power device"));
@@ -97,7 +81,7 @@ impl Facts<'_> {
         Some(format!("no power method of {name} works from {from}"))
     }
 
-    /// Implements [`groups_awaiting_power_off`].
+    /// Returns the groups that another node could start now, if the lost `node` were powered off.
     pub(crate) fn groups_awaiting_power_off(
         &self,
         database: &Database,

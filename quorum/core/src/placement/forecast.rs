@@ -5,7 +5,7 @@ use super::board::Board;
 use super::what_if::{
     groups_stopped_by_disk_loss, simulate_network_failure, simulate_node_failure,
 };
-use super::{Clock, Facts, Guards, NoQuorum, Order, Seen, State, Votes, Wait};
+use super::{Clock, Facts, Guards, NoQuorum, Order, State, Votes, Wait};
 use crate::database::{Database, Effect};
 use crate::fencing::FencingMethod;
 use crate::migration::{Migration, ObservedStep, Stage, Step, Verdict};
@@ -77,13 +77,6 @@ const ROUNDS_PER_GUEST: usize = 5;
 const ROUNDS_PER_UPDATE: usize = 4;
 /// Extra rounds per link in a chain of groups: reserved, victim released, victim gone, assigned.
 const ROUNDS_PER_LINK: usize = 4;
-
-/// Predicts the result of `what`, assuming that the cluster keeps its quorum. Use
-/// [`Votes::forecast`] to check the quorum as well.
-#[must_use]
-pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -> Forecast {
-    Votes::default().forecast(database, seen, clock, what)
-}
 
 /// Predicts the result of `what`. `scope` must include every group that may get an order.
 pub(super) fn outcome(
@@ -322,19 +315,6 @@ fn forecast_disk_failure(
     }
 }
 
-/// Returns where each running group would go if its node failed, or `None` if it has nowhere to go.
-///
-/// This takes one planning round per node, which is cheap enough for every status request.
-#[must_use]
-pub fn failover_forecast(
-    database: &Database,
-    seen: &Seen,
-    clock: Clock,
-) -> BTreeMap<String, Option<String>> {
-    let all = failovers(database, seen, clock).into_iter();
-    all.map(|(group, failover)| (group, failover.to)).collect()
-}
-
 /// What would happen to a running group if its node failed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -345,39 +325,40 @@ pub struct Failover {
     pub displaces: Vec<String>,
 }
 
-/// Like [`failover_forecast`], but also names the groups that each failover would displace.
-#[must_use]
-pub fn failovers(database: &Database, seen: &Seen, clock: Clock) -> BTreeMap<String, Failover> {
-    let seen = &Facts::from(seen);
-    let views = database.views();
-    let mut on: BTreeMap<&str, Vec<&Group>> = BTreeMap::new();
-    for group in views.groups.values() {
-        if let Some(node) = runs_on(group, seen) {
-            on.entry(node).or_default().push(group);
+impl Facts<'_> {
+    /// Returns where each running group would go if its node failed, and what it would displace.
+    #[must_use]
+    pub fn failovers(&self, database: &Database, clock: Clock) -> BTreeMap<String, Failover> {
+        let views = database.views();
+        let mut on: BTreeMap<&str, Vec<&Group>> = BTreeMap::new();
+        for group in views.groups.values() {
+            if let Some(node) = runs_on(group, self) {
+                on.entry(node).or_default().push(group);
+            }
         }
-    }
-    let mut found = BTreeMap::new();
-    let (actual, mut seen) = (seen, seen.clone());
-    for (node, groups) in on {
-        // A simulated failure leaves the groups' reports as they are.
-        seen.nodes.clone_from(&actual.nodes);
-        seen.owner.clone_from(&actual.owner);
-        let mut next = database.position();
-        simulate_node_failure(views, &mut seen, &mut next, &[node]);
-        let mut board = Board::new(database, &seen, next, clock, Guards::ALL_ON);
-        let groups = views.priorities.sorted(groups);
-        let targets = Vec::from_iter(
-            groups
-                .iter()
-                .map(|group| board.target_after_node_loss(group)),
-        );
-        for (group, to) in groups.into_iter().zip(targets) {
-            let victims = to.iter().flat_map(|_| board.mark_victims(group));
-            let displaces = victims.map(|victim| victim.name.clone()).collect();
-            found.insert(group.name.clone(), Failover { to, displaces });
+        let mut found = BTreeMap::new();
+        let mut seen = self.clone();
+        for (node, groups) in on {
+            // A simulated failure leaves the groups' reports as they are.
+            seen.nodes.clone_from(&self.nodes);
+            seen.owner.clone_from(&self.owner);
+            let mut next = database.position();
+            simulate_node_failure(views, &mut seen, &mut next, &[node]);
+            let mut board = Board::new(database, &seen, next, clock, Guards::ALL_ON);
+            let groups = views.priorities.sorted(groups);
+            let targets = Vec::from_iter(
+                groups
+                    .iter()
+                    .map(|group| board.target_after_node_loss(group)),
+            );
+            for (group, to) in groups.into_iter().zip(targets) {
+                let victims = to.iter().flat_map(|_| board.mark_victims(group));
+                let displaces = victims.map(|victim| victim.name.clone()).collect();
+                found.insert(group.name.clone(), Failover { to, displaces });
+            }
         }
+        found
     }
-    found
 }
 
 /// Returns the running groups, each with its node.

@@ -7,31 +7,42 @@
 
 use super::{Facts, NodeFacts};
 use crate::views::Views;
+use minicbor::{Decode, Encode};
 
 /// Something that a member cannot reach or use.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum Gap {
     /// A quorum disk, by its world-wide name.
-    Disk(String),
+    #[n(0)]
+    Disk(#[n(0)] String),
     /// Another member, by its name.
-    Node(String),
+    #[n(1)]
+    Node(#[n(0)] String),
     /// A power device whose check has failed, by its id.
-    PowerDevice(String),
+    #[n(2)]
+    PowerDevice(#[n(0)] String),
     /// A node that the owner cannot switch off, by its name.
-    Fencing(String),
+    #[n(3)]
+    Fencing(#[n(0)] String),
     /// A declared path of unfenced storage at which no shared file system is mounted.
-    Mount(String),
+    #[n(4)]
+    Mount(#[n(0)] String),
     /// The node's own state directory, to which it cannot write.
+    #[n(5)]
     StateDirectory,
     /// The node's HTTPS certificate, which is invalid or about to expire.
+    #[n(6)]
     Certificate,
     /// A group whose prerequisites the node cannot check, by its name.
-    UncheckedGroup(String),
+    #[n(7)]
+    UncheckedGroup(#[n(0)] String),
     /// A resource type whose prerequisites the node cannot check, by its name.
-    UncheckedType(String),
+    #[n(8)]
+    UncheckedType(#[n(0)] String),
     /// A failed group of which something may still be on the node, by its name.
-    Remains(String),
+    #[n(9)]
+    Remains(#[n(0)] String),
 }
 
 impl NodeFacts {

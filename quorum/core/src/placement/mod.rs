@@ -56,29 +56,36 @@ mod votes;
 mod waits;
 mod what_if;
 
-pub(crate) use agenda::{agenda, is_stable, reports_needed};
-pub use candidates::{Obstacle, quarantined_nodes};
-pub(crate) use candidates::{may_run, side_can_run_groups};
-pub use capacity::{capacity, used_capacity};
+pub use crate::compat::planner::{
+    capacity, failover_forecast, forecast, is_leaving_node, next_disk_owner, next_disk_owner_with,
+    plan, plan_with, quarantined_nodes, standing, state_of,
+};
 #[doc(hidden)]
-pub use explain::states_and_obstacles;
-pub use explain::{Standing, State, Wait, is_leaving_node, standing, state_of};
+pub use crate::compat::planner::{
+    failovers, forecast_roll, groups_awaiting_power_off, power_off_obstacle, roll_progress,
+    states_and_obstacles,
+};
+pub use crate::compat::seen::{ObservedNode, Seen};
+pub(crate) use agenda::{agenda, is_stable, reports_needed};
+pub use candidates::Obstacle;
+pub(crate) use candidates::{may_run, side_can_run_groups};
+pub(crate) use capacity::capacity_given;
+pub use capacity::used_capacity;
+pub use explain::{Standing, State, Wait};
 pub(crate) use facts::{Facts, Faults, NodeFacts};
 pub(crate) use fencing::pending_fencing;
 #[doc(hidden)]
-pub use fencing::{groups_awaiting_power_off, power_off_obstacle};
-#[doc(hidden)]
-pub use forecast::{Failover, failovers};
-pub use forecast::{Forecast, GroupForecast, WhatIf, failover_forecast, forecast};
+pub use forecast::Failover;
+pub use forecast::{Forecast, GroupForecast, WhatIf};
 pub use gaps::Gap;
 pub(crate) use gaps::can_own;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
-pub use observed::{Clock, ObservedFailure, ObservedGroup, ObservedNode, Seen, needed_for};
+pub use observed::{Clock, ObservedFailure, ObservedGroup, needed_for};
 pub(crate) use prospects::{Prospects, prospects};
 pub(crate) use reservations::reserve_for_moves;
 #[doc(hidden)]
-pub use roll::{RollForecast, RollMove, TurnProgress, forecast_roll, roll_progress};
+pub use roll::{RollForecast, RollMove, TurnProgress};
 pub(crate) use roll::{faults_to_accept, longest_wait_for_group, roll_agenda};
 pub(crate) use tolerance::tolerance_left;
 pub use votes::{NoQuorum, Votes};
@@ -90,6 +97,11 @@ use agenda::Scope;
 use board::Board;
 
 crate::compat::aliases!(placement);
+
+/// Items for this project's own crates. They may change in any release.
+pub mod internal {
+    pub use super::facts::{Facts, Faults, NodeFacts};
+}
 
 /// A change that the cluster makes automatically, written as one log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -121,32 +133,6 @@ impl Order {
     pub fn assigned_node(&self) -> Option<&str> {
         self.text_written_to("node")
     }
-}
-
-/// Returns the decisions that are due now. They must be written consecutively, starting at position
-/// `next`.
-///
-/// `database` must include every entry written so far, and `seen` must be current at the time of
-/// the call. An outdated `seen` could show a node as stopped because its leases expired, although
-/// the node has since received a new lease.
-///
-/// Call this again whenever `database` or `seen` changes. Also call it periodically, for decisions
-/// that become due over time. Once a second is enough.
-#[must_use]
-pub fn plan(database: &Database, seen: &Seen, next: Position, clock: Clock) -> Vec<Order> {
-    plan_with(Guards::ALL_ON, database, seen, next, clock)
-}
-
-/// Like `plan`, but with the given guards. Used to test that disabling any guard is detected.
-#[must_use]
-pub fn plan_with(
-    guards: Guards,
-    database: &Database,
-    seen: &Seen,
-    next: Position,
-    clock: Clock,
-) -> Vec<Order> {
-    Facts::from(seen).plan_with(guards, database, next, clock)
 }
 
 /// Returns the roll's next entry, if one is due, and the orders of one round.
@@ -190,28 +176,8 @@ pub(crate) fn plan_agenda(
     plan_on(board.with_scope(Scope::Agenda(groups)))
 }
 
-/// Returns the node to which the quorum disk should be handed now. A hand-over is due when a group
-/// on the disk has been moved and nothing runs on the disk any more. `next` is the position of the
-/// next log entry.
-#[must_use]
-pub fn next_disk_owner(database: &Database, seen: &Seen, next: Position) -> Option<String> {
-    next_disk_owner_with(Guards::ALL_ON, database, seen, next)
-}
-
-/// Like `next_disk_owner`, but with the given guards. Used to test that disabling any guard is
-/// detected.
-#[must_use]
-pub fn next_disk_owner_with(
-    guards: Guards,
-    database: &Database,
-    seen: &Seen,
-    next: Position,
-) -> Option<String> {
-    Facts::from(seen).next_disk_owner_with(guards, database, next)
-}
-
 impl Facts<'_> {
-    /// Implements [`plan_with`].
+    /// Returns the decisions that are due now. They must be written consecutively from `next` on.
     pub(crate) fn plan_with(
         &self,
         guards: Guards,
@@ -222,7 +188,7 @@ impl Facts<'_> {
         plan_on(Board::new(database, self, next, clock, guards))
     }
 
-    /// Implements [`next_disk_owner_with`].
+    /// Returns the node to which the quorum disk should be handed now.
     pub(crate) fn next_disk_owner_with(
         &self,
         guards: Guards,

@@ -1,46 +1,10 @@
-//! The planner's inputs other than the database: the owner's lease table and the nodes' reports.
+//! The planner's input about a group, and its clock.
 
-use crate::ids::{Incarnation, Position};
+use crate::ids::Position;
 use crate::migration::ObservedStep;
-use crate::views::{Size, Views};
+use crate::views::Views;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// The cluster state as observed by the owner. It is never logged, so each new owner collects it
-/// again.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Seen {
-    /// The name of the node that owns the quorum disk.
-    pub owner: String,
-    /// The nodes by name, including the owner. A node without an entry is unreachable and may still
-    /// run its groups.
-    pub nodes: BTreeMap<String, ObservedNode>,
-    /// The groups by name. A group has no entry if nothing has been reported about it.
-    pub groups: BTreeMap<String, ObservedGroup>,
-    /// Whether the whole cluster has just started, so that groups still wait for their preferred
-    /// nodes.
-    pub cold: bool,
-}
-
-/// The state of one node as observed by the owner.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct ObservedNode {
-    /// The most recently seen incarnation of the node's service.
-    pub life: Option<Incarnation>,
-    /// Whether the node is a member.
-    pub member: bool,
-    /// How long the node has been a member without interruption.
-    pub up_for: Duration,
-    /// Whether every lease that the node could hold has expired, and its monitors have had time to
-    /// stop everything that they run.
-    pub end_is_over: bool,
-    /// The networks on which the node is unreachable, each with a reason such as a missing link.
-    pub faults: BTreeMap<String, String>,
-    /// The memory and processors that the node has available for groups.
-    pub size: Size,
-    /// Whether the node's version is too old to support guests and sizes.
-    pub predates_guests: bool,
-}
 
 /// The reported state of one group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -120,28 +84,4 @@ pub fn needed_for(views: &Views, group: &str) -> BTreeSet<String> {
         }
     }
     needed
-}
-
-impl Seen {
-    /// Returns whether `node` is a member.
-    #[must_use]
-    pub fn is_member(&self, node: &str) -> bool {
-        self.nodes.get(node).is_some_and(|seen| seen.member)
-    }
-
-    /// Returns whether `node` is a member and reports that the group has left something behind
-    /// there. Such a node has seen the group's release and will not start the group again. Other
-    /// members give no such guarantee.
-    #[must_use]
-    pub fn is_stuck(&self, group: &str, node: &str) -> bool {
-        let seen = self.groups.get(group);
-        self.is_member(node) && seen.is_some_and(|seen| seen.unable.contains_key(node))
-    }
-
-    /// Returns whether `node` is guaranteed not to be running anything any more.
-    #[must_use]
-    pub fn is_certainly_stopped(&self, node: &str) -> bool {
-        let over = |seen: &ObservedNode| !seen.member && seen.end_is_over;
-        self.nodes.get(node).is_some_and(over)
-    }
 }

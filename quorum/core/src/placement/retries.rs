@@ -10,7 +10,7 @@
 //! towards `moves_max`, or a long outage would leave the group without failovers.
 
 use super::board::{Board, OrderBuilder};
-use super::{Clock, Facts, Gap, Guards, Order, Seen, Wait};
+use super::{Clock, Facts, Gap, Guards, Order, Wait};
 use crate::database::Database;
 use crate::kinds::TypeFacts;
 use crate::level::Level;
@@ -70,20 +70,21 @@ impl fmt::Display for Retry {
     }
 }
 
-/// Returns what becomes of each failed group, except those whose failure is of a kind that the
-/// cluster does not retry.
-#[must_use]
-pub fn next_retries(database: &Database, seen: &Seen, clock: Clock) -> BTreeMap<String, Retry> {
-    let seen = &Facts::from(seen);
-    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
-    let groups = board.views.groups_in(Subset::WithFailures);
-    let failed = groups.filter(|one| one.failed.is_some() && board.active_node(one).is_some());
-    let retries = failed.filter_map(|group| {
-        let left = board.time_until_retry(group)?;
-        let retry = board.retry_target(group).err();
-        Some((group.name.clone(), retry.unwrap_or(Retry::After(left))))
-    });
-    retries.collect()
+impl Facts<'_> {
+    /// Returns what becomes of each failed group, except those whose failure is of a kind that the
+    /// cluster does not retry.
+    #[must_use]
+    pub fn next_retries(&self, database: &Database, clock: Clock) -> BTreeMap<String, Retry> {
+        let board = Board::new(database, self, database.position(), clock, Guards::ALL_ON);
+        let groups = board.views.groups_in(Subset::WithFailures);
+        let failed = groups.filter(|one| one.failed.is_some() && board.active_node(one).is_some());
+        let retries = failed.filter_map(|group| {
+            let left = board.time_until_retry(group)?;
+            let retry = board.retry_target(group).err();
+            Some((group.name.clone(), retry.unwrap_or(Retry::After(left))))
+        });
+        retries.collect()
+    }
 }
 
 impl<'a> Board<'a> {

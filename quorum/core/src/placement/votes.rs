@@ -7,7 +7,7 @@
 use super::agenda::Scope;
 use super::forecast::{groups_at_stake, outcome};
 use super::split::Split;
-use super::{Clock, Facts, Forecast, GroupForecast, NodeFacts, Seen, WhatIf};
+use super::{Clock, Facts, Forecast, GroupForecast, NodeFacts, WhatIf};
 use crate::database::Database;
 use crate::views::{DiskSet, Node};
 use std::collections::BTreeMap;
@@ -75,13 +75,6 @@ impl Votes {
             set,
             ..Self::default()
         }
-    }
-
-    /// Records the members, and which disks each of them does not reach.
-    pub fn record_members(&mut self, seen: &Seen) {
-        let members = seen.nodes.iter().filter(|(_, node)| node.member);
-        let members = members.map(|(name, node)| (name.clone(), node.into()));
-        self.members = members.collect();
     }
 
     /// Returns the disk's display name, if the disk belongs to the set and responds to this node.
@@ -194,29 +187,36 @@ impl Votes {
                 && reported.is_none_or(|node| node.reaches_disk(wwid))
         })
     }
+}
+
+impl Facts<'_> {
+    /// Records the members in `votes`, and which disks each of them does not reach.
+    pub fn record_members(&self, votes: &mut Votes) {
+        votes.members.clone_from(&self.nodes);
+        votes.members.retain(|_, node| node.member);
+    }
 
     /// Forecasts the outcome of a scenario: either the loss of the quorum, or what the planner
     /// would do.
     #[must_use]
     pub fn forecast(
         &self,
+        votes: &Votes,
         database: &Database,
-        seen: &Seen,
         clock: Clock,
         what: &WhatIf,
     ) -> Forecast {
-        let seen = &Facts::from(seen);
-        let no_quorum = match outcome(self, database, seen, clock, what, Scope::All) {
+        let no_quorum = match outcome(votes, database, self, clock, what, Scope::All) {
             Ok(forecast) => return forecast,
             Err(no_quorum) => no_quorum,
         };
-        let advice = if no_quorum.voters == 1 && !self.hosts.is_empty() {
+        let advice = if no_quorum.voters == 1 && !votes.hosts.is_empty() {
             "; a witness would prevent that (qctl witness --help)"
         } else {
             ""
         };
         let failed = what.failed_nodes(database.views());
-        let fates = groups_at_stake(database, seen, clock)
+        let fates = groups_at_stake(database, self, clock)
             .into_iter()
             .map(|(group, node)| GroupForecast {
                 is_lost: failed.contains(&node),
@@ -236,9 +236,9 @@ impl Votes {
 
 #[cfg(test)]
 mod tests {
-    use super::{DiskSet, Seen, Votes};
+    use super::{DiskSet, Votes};
     use crate::placement::Gap;
-    use crate::placement::ObservedNode;
+    use crate::placement::{ObservedNode, Seen};
     use crate::views::DiskPlace;
 
     /// Builds three members and three shared disks. `gaps` lists the disks that each node cannot

@@ -3,29 +3,27 @@
 
 use super::fencing::assume_fenced;
 use super::split::Split;
-use super::{Facts, NoQuorum, NodeFacts, ObservedFailure, Seen, Votes, WhatIf, can_own};
+use super::{Facts, NoQuorum, NodeFacts, ObservedFailure, Votes, WhatIf, can_own};
 use crate::database::Database;
 use crate::ids::Position;
 use crate::views::{Group, Network, Views};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-impl WhatIf {
+impl Facts<'_> {
     /// Returns how much longer failovers would take because the next owner is marked absent.
-    #[doc(hidden)]
     #[must_use]
-    pub fn takeover_delay(&self, views: &Views, seen: &Seen) -> Option<Duration> {
-        let seen = &Facts::from(seen);
-        let failed = self.failed_nodes(views);
-        if !failed.contains(&seen.owner) {
+    pub fn takeover_delay(&self, views: &Views, what: &WhatIf) -> Option<Duration> {
+        let failed = what.failed_nodes(views);
+        if !failed.contains(&self.owner) {
             return None;
         }
         let nodes = views.nodes.values().filter(|node| node.has_disk);
         nodes
-            .filter(|node| seen.is_member(&node.name) && !failed.contains(&node.name))
+            .filter(|node| self.is_member(&node.name) && !failed.contains(&node.name))
             .min_by_key(|node| {
                 (
-                    !can_own(views, seen, &node.name),
+                    !can_own(views, self, &node.name),
                     node.absence.is_some(),
                     node.number,
                 )
@@ -33,6 +31,8 @@ impl WhatIf {
             .takeover_delay()
     }
 }
+
+impl WhatIf {}
 
 /// Marks the nodes as unreachable, with all their leases expired.
 pub(super) fn simulate_node_failure(

@@ -9,11 +9,9 @@
 //!   instances get a mistyped check at once.
 
 use super::run::FailureCause;
-use super::{Runner, State, Unit};
+use super::{Remark, Runner, State, Unit};
 use crate::Instant;
-use crate::health_check::{
-    CheckOutput, FAILING_PREFIX, HealthCheck, Readiness, Verdict, WAITING_PREFIX, Watch,
-};
+use crate::health_check::{CheckOutput, HealthCheck, Readiness, Verdict, Watch};
 use crate::views::split_instance_name;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -87,16 +85,16 @@ impl HealthChecks {
         self.outbox.push_back(output);
     }
 
-    /// Returns a status message for each resource of the group whose check fails.
-    pub(super) fn status_texts(&self, group: &str) -> impl Iterator<Item = (String, String)> {
+    /// Returns a remark for each resource of the group whose check fails.
+    pub(super) fn remarks(&self, group: &str) -> impl Iterator<Item = (String, Remark)> {
         let checked = self.checked.get(group).into_iter().flatten();
         checked.filter_map(|(name, checked)| {
-            let prefix = match checked.readiness {
-                Readiness::Awaited => WAITING_PREFIX,
-                Readiness::Unproven | Readiness::Passed(_) => FAILING_PREFIX,
+            let why = checked.failure.clone()?;
+            let remark = match checked.readiness {
+                Readiness::Awaited => Remark::CheckAwaited(why),
+                Readiness::Unproven | Readiness::Passed(_) => Remark::CheckFailing(why),
             };
-            let why = checked.failure.as_ref()?;
-            Some((name.clone(), format!("{prefix}{why}")))
+            Some((name.clone(), remark))
         })
     }
 

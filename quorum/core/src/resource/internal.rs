@@ -11,7 +11,9 @@ pub mod followed {
 pub mod nfs {
     pub use crate::nfs::*;
 }
+pub use super::remark::{Job, Remark};
+pub use super::reports::GroupReport;
 pub use super::steps::{RELEASE_WAIT, Step, StepAnswer, StepId, StepOutput, Stepping};
-pub use super::storage::set_overdue_teardowns;
-pub use crate::node::storage::may_be_running;
+pub use super::storage::{CachedWrites, DISCARD_FAILED, set_overdue_teardowns};
+pub use crate::node::storage::{may_be_running, set_cached_writes};
 pub use crate::strays::{ProbeAction, ProbeTarget, Prober, Sighting, Stray};

@@ -26,6 +26,7 @@ mod files;
 mod health_checks;
 mod instances;
 pub mod internal;
+mod remark;
 mod reports;
 mod restarts;
 mod run;
@@ -35,11 +36,14 @@ mod storage;
 mod unit;
 mod withheld;
 
-pub use reports::{GroupStage, Report};
+pub use crate::compat::reports::{Report, Undrained};
+pub(crate) use remark::{JOB_RUNNING, Remark};
+pub(crate) use reports::GroupReport;
+pub use reports::GroupStage;
 pub(crate) use run::{Setback, Situation};
 #[doc(hidden)]
 pub(crate) use storage::CLEANING_UP;
-pub use storage::{StorageAccess, Undrained};
+pub use storage::StorageAccess;
 pub use unit::{Checks, Found, News, Order, Restart, Spec, State, Unit};
 
 use crate::Instant;
@@ -105,7 +109,7 @@ pub struct Runner {
     /// leftovers are gone.
     leftovers: BTreeMap<(String, Position), Leftover>,
     /// The groups that may have cached writes for unfenced storage on this host.
-    undrained: BTreeMap<String, Undrained>,
+    undrained: BTreeMap<String, storage::CachedWrites>,
     /// The groups whose stop is not reported yet, because the driver has disks to give back.
     reserving: BTreeSet<String>,
     /// The groups whose volumes the driver has not managed to remove in time.

@@ -1,15 +1,14 @@
 //! Status reports on the groups that involve this node, for the owner and for clients.
 
 use super::run::GroupRun;
-use super::{Assigned, Leftover, Runner, State};
-use crate::SharedMap;
+use super::{Assigned, Leftover, Remark, Runner, State};
 use crate::ids::Position;
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The status of a group on this node, as reported to the owner and to clients.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-pub struct Report {
+pub struct GroupReport {
     /// The assignment that the report refers to.
     #[n(0)]
     pub assignment: Position,
@@ -22,13 +21,19 @@ pub struct Report {
     /// The state of each resource.
     #[n(3)]
     pub resources: BTreeMap<String, State>,
-    /// The latest status message of each resource.
-    #[cbor(n(4), default)]
-    pub said: BTreeMap<String, String>,
+    /// The latest message of each resource.
+    #[n(4)]
+    pub remarks: BTreeMap<String, Remark>,
     /// The group's prerequisite that is missing on this node, if the group has failed or stopped
     /// here. A missing prerequisite does not count as a failure of the group.
-    #[cbor(n(5), default)]
+    #[n(5)]
     pub lacks: Option<String>,
+    /// The resource for which the group has [failed](GroupStage::Failed).
+    #[n(6)]
+    pub failed_resource: Option<String>,
+    /// Whether the group is [unable](GroupStage::Unable) because its storage gate stays closed.
+    #[n(7)]
+    pub is_gate_closed: bool,
 }
 
 /// The overall state of a group on one node.
@@ -58,29 +63,16 @@ pub enum GroupStage {
 }
 
 impl Runner {
-    /// Updates `reports`, which must hold the previous value of [`Self::reports`]. Returns whether
-    /// any report has changed.
-    pub fn refresh_reports(&mut self, reports: &mut SharedMap<String, Report>) -> bool {
+    /// Returns the groups whose reports may have changed since the last call.
+    pub(crate) fn take_changed_groups(&mut self) -> BTreeSet<String> {
         if self.is_awaiting_inventory() {
-            return false;
+            return BTreeSet::new();
         }
-        let mut changed = false;
-        for group in std::mem::take(&mut self.dirty) {
-            let report = self.report_of(&group);
-            if reports.get(&group) == report.as_ref() {
-                continue;
-            }
-            changed = true;
-            match report {
-                Some(report) => reports.insert(group, report),
-                None => reports.remove(&group),
-            };
-        }
-        changed
+        std::mem::take(&mut self.dirty)
     }
 
     /// Returns the groups in which a resource has failed since the last call. Call this before
-    /// [`Self::refresh_reports`].
+    /// [`Self::take_changed_groups`].
     pub(crate) fn take_failed_groups(&mut self) -> Vec<String> {
         let failed = self.dirty.iter().filter(|group| {
             let run = self.runs.get_mut(*group);
@@ -89,20 +81,8 @@ impl Runner {
         failed.cloned().collect()
     }
 
-    /// Returns a report for every group that involves this node. The map is empty until the
-    /// monitors have replied.
-    #[must_use]
-    pub fn reports(&self) -> BTreeMap<String, Report> {
-        if self.is_awaiting_inventory() {
-            return BTreeMap::new();
-        }
-        let reports = self.known_groups().into_iter();
-        let reports = reports.filter_map(|group| Some((group.clone(), self.report_of(group)?)));
-        reports.collect()
-    }
-
     /// Returns the groups that involve this node.
-    pub(super) fn known_groups(&self) -> BTreeSet<&String> {
+    pub(crate) fn known_groups(&self) -> BTreeSet<&String> {
         let leftovers = self.leftovers.keys().map(|(group, _)| group);
         let known = self.runs.keys().chain(self.named.groups.keys());
         let known = known
@@ -111,7 +91,7 @@ impl Runner {
         known.chain(leftovers).chain(self.unfit.keys()).collect()
     }
 
-    fn report_of(&self, group: &str) -> Option<Report> {
+    pub(crate) fn report_of(&self, group: &str) -> Option<GroupReport> {
         let named = || self.report_without_run(group, self.named.groups.get(group)?);
         let present = match self.runs.get(group) {
             Some(run) if run.assignment <= self.named.applied => Some(self.report(run)),
@@ -122,13 +102,13 @@ impl Runner {
         let leftovers = || {
             let mut leftovers = self.leftovers.iter().filter(|((name, _), _)| name == group);
             let ((_, assignment), left) = leftovers.next()?;
-            Some(Report::for_unrunnable_group(
+            Some(GroupReport::for_unrunnable_group(
                 *assignment,
                 leftover_message(&left.what),
             ))
         };
         let unfit = || {
-            Some(Report::for_unrunnable_group(
+            Some(GroupReport::for_unrunnable_group(
                 Position::START,
                 self.unfit.get(group)?.clone(),
             ))
@@ -143,7 +123,7 @@ impl Runner {
 
     /// Builds the report for a group that is not running on this node. The report either confirms a
     /// requested stop or explains why the group does not start.
-    fn report_without_run(&self, group: &str, named: &Assigned) -> Option<Report> {
+    fn report_without_run(&self, group: &str, named: &Assigned) -> Option<GroupReport> {
         if let Some(report) = self.draining_report(group, named) {
             return Some(report);
         }
@@ -163,11 +143,10 @@ impl Runner {
             None => return None,
         };
         let lacks = self.unfit.get(group);
-        Some(Report {
-            stage,
+        Some(GroupReport {
             why,
             lacks: lacks.filter(|_| stage == GroupStage::Stopped).cloned(),
-            ..Report::for_unrunnable_group(named.assignment, String::new())
+            ..GroupReport::new(named.assignment, stage)
         })
     }
 
@@ -189,7 +168,7 @@ impl Runner {
         )
     }
 
-    fn report(&self, run: &GroupRun) -> Report {
+    fn report(&self, run: &GroupRun) -> GroupReport {
         let is_left = run.is_stopping() && run.is_down() && !run.ending;
         let blocked = run.leftover().filter(|_| is_left);
         let blocked = blocked.map(|what| self.blocked_message(&run.group, what));
@@ -221,22 +200,79 @@ impl Runner {
         let resources = run
             .states()
             .map(|(name, state)| (name.clone(), state.clone()));
-        Report {
+        let failed = run.failed.as_ref();
+        let culprit = failed.filter(|(name, _)| {
+            stage == GroupStage::Failed && run.states().any(|(other, _)| other == name)
+        });
+        GroupReport {
             assignment: run.assignment,
             stage,
             lacks: lacks.cloned().or(instance),
-            why: blocked.or_else(|| run.failed.clone()),
+            why: blocked.or_else(|| failed.map(|(name, why)| format!("{name}: {why}"))),
             resources: resources.collect(),
-            said: run
-                .status_texts()
-                .map(|(name, text)| (name.clone(), text.clone()))
-                .chain(self.health.status_texts(&run.group))
+            remarks: run
+                .remarks()
+                .chain(self.health.remarks(&run.group))
                 .collect(),
+            failed_resource: culprit.map(|(name, _)| name.clone()),
+            is_gate_closed: false,
         }
     }
 }
 
-impl Report {
+impl GroupReport {
+    /// Creates a report without resources or reasons.
+    #[must_use]
+    pub const fn new(assignment: Position, stage: GroupStage) -> Self {
+        Self {
+            assignment,
+            stage,
+            why: None,
+            resources: BTreeMap::new(),
+            remarks: BTreeMap::new(),
+            lacks: None,
+            failed_resource: None,
+            is_gate_closed: false,
+        }
+    }
+
+    /// Returns the first resource that waits for its health check to pass, and its message.
+    #[must_use]
+    pub fn awaited_check(&self) -> Option<(&String, &Remark)> {
+        let mut remarks = self.remarks.iter();
+        remarks.find(|(_, remark)| matches!(remark, Remark::CheckAwaited(_)))
+    }
+
+    /// Returns why the health check of a resource is failing, while the resource is still online.
+    #[must_use]
+    pub fn check_failure(&self, resource: &str) -> Option<&str> {
+        let Remark::CheckFailing(why) = self.remark_if_online(resource)? else {
+            return None;
+        };
+        Some(why)
+    }
+
+    /// Returns the message of a resource that is online.
+    #[must_use]
+    pub fn remark_if_online(&self, resource: &str) -> Option<&Remark> {
+        let is_online = self.resources.get(resource) == Some(&State::Online);
+        self.remarks.get(resource).filter(|_| is_online)
+    }
+
+    /// Returns whether the group is online with a failed resource or a failing health check.
+    pub(crate) fn is_failing(&self) -> bool {
+        let has_failed = |state: &State| matches!(state, State::Failed(_) | State::Leftover(_));
+        let fails_check = |name: &String| self.check_failure(name).is_some();
+        self.stage == GroupStage::Online
+            && (self.resources.values().any(has_failed) || self.remarks.keys().any(fails_check))
+    }
+
+    /// Returns whether the job of one of the group's timers is running.
+    pub(crate) fn has_running_job(&self) -> bool {
+        let is_running = |remark: &Remark| matches!(remark, Remark::Job(job) if job.is_running);
+        self.stage == GroupStage::Online && self.remarks.values().any(is_running)
+    }
+
     /// Returns whether a stop of the group has left something behind on the node.
     pub(crate) fn has_leftovers(&self) -> bool {
         let is_left = |state: &State| matches!(state, State::Leftover(_));
@@ -246,14 +282,10 @@ impl Report {
     }
 
     /// Builds the report for a group that is not running here and cannot run here.
-    pub(super) const fn for_unrunnable_group(assignment: Position, why: String) -> Self {
+    pub(crate) fn for_unrunnable_group(assignment: Position, why: String) -> Self {
         Self {
-            assignment,
-            stage: GroupStage::Unable,
             why: Some(why),
-            resources: BTreeMap::new(),
-            said: BTreeMap::new(),
-            lacks: None,
+            ..Self::new(assignment, GroupStage::Unable)
         }
     }
 }

@@ -3,13 +3,17 @@
 //! Those writes outlive the group's processes. Until the driver has drained them, the group does
 //! not start here again, and is reported as stopped only if they can no longer leave the host.
 
-use super::{Assigned, GroupRun, GroupStage, Report, Runner, State};
+use super::{Assigned, GroupReport, GroupRun, GroupStage, Runner, State};
 use crate::Instant;
 use crate::ids::Position;
 use std::collections::BTreeSet;
 
 /// Why a node cannot take a group back while an earlier assignment may still have cached writes.
 pub(crate) const CLEANING_UP: &str = "its previous run there is still being cleaned up";
+
+/// The beginning of the message about a storage gate that cannot be opened. Nodes below protocol
+/// level 5 recognise it, so it must not change.
+pub const DISCARD_FAILED: &str = "old writes to its unfenced storage cannot be discarded";
 
 /// What an assignment may do with its unfenced storage.
 #[doc(hidden)]
@@ -26,13 +30,14 @@ pub enum StorageAccess {
 }
 
 /// The state of unfenced storage for which a group may have cached writes.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Undrained {
+pub struct CachedWrites {
     /// Whether all those writes are behind a gate that will never open for them.
     pub is_held_back: bool,
     /// Why the drain has failed or is overdue.
     pub problem: Option<String>,
+    /// Whether that problem keeps the storage gate closed. It then begins with [`DISCARD_FAILED`].
+    pub is_gate_closed: bool,
 }
 
 #[doc(hidden)]
@@ -58,7 +63,12 @@ impl Runner {
     }
 
     /// Sets the state of a group's unfenced storage. `None` means that it is drained.
-    pub fn set_undrained(&mut self, now: Instant, group: &str, state: Option<Undrained>) {
+    pub(crate) fn set_cached_writes(
+        &mut self,
+        now: Instant,
+        group: &str,
+        state: Option<CachedWrites>,
+    ) {
         match state {
             Some(state) => self.undrained.insert(group.to_owned(), state),
             None => self.undrained.remove(group),
@@ -106,33 +116,38 @@ impl Runner {
     }
 
     /// Builds the report that replaces "stopped" while a released group's writes can still arrive.
-    pub(super) fn draining_report(&self, group: &str, named: &Assigned) -> Option<Report> {
+    pub(super) fn draining_report(&self, group: &str, named: &Assigned) -> Option<GroupReport> {
         let storage = self.undrained.get(group);
         let storage = storage.filter(|one| named.released && !one.is_held_back)?;
         let leftover = self.leftover_of(group).filter(|left| left.blocks_failover);
         let what = leftover.map(|left| &left.what).or(storage.problem.as_ref());
-        Some(Report {
-            stage: what.map_or(GroupStage::Stopping, |_| GroupStage::Unable),
+        let stage = what.map_or(GroupStage::Stopping, |_| GroupStage::Unable);
+        Some(GroupReport {
             why: what.map(|what| self.blocked_message(group, what)),
-            ..Report::for_unrunnable_group(named.assignment, String::new())
+            is_gate_closed: leftover.is_none() && storage.is_gate_closed,
+            ..GroupReport::new(named.assignment, stage)
         })
     }
 
     /// Builds the report for a group that has moved away, and whose cleanup is still running.
-    pub(super) fn cleanup_report(&self, group: &str) -> Option<Report> {
+    pub(super) fn cleanup_report(&self, group: &str) -> Option<GroupReport> {
         let has_moved = !self.named.groups.contains_key(group) && !self.runs.contains_key(group);
         let has_remains =
             self.undrained.contains_key(group) || self.overdue_teardowns.contains(group);
         (has_moved && has_remains)
-            .then(|| Report::for_unrunnable_group(Position::START, CLEANING_UP.to_owned()))
+            .then(|| GroupReport::for_unrunnable_group(Position::START, CLEANING_UP.to_owned()))
     }
 
     /// Builds the report for a group that cannot start here because its drain does not finish.
-    pub(super) fn failed_drain_report(&self, group: &str) -> Option<Report> {
-        let problem = self.undrained.get(group)?.problem.clone()?;
+    pub(super) fn failed_drain_report(&self, group: &str) -> Option<GroupReport> {
+        let storage = self.undrained.get(group)?;
+        let problem = storage.problem.clone()?;
         let named = self.named.groups.get(group);
         let assignment = named.map_or(Position::START, |named| named.assignment);
-        Some(Report::for_unrunnable_group(assignment, problem))
+        Some(GroupReport {
+            is_gate_closed: storage.is_gate_closed,
+            ..GroupReport::for_unrunnable_group(assignment, problem)
+        })
     }
 }
 

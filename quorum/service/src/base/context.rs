@@ -10,8 +10,9 @@ use quorum_core::change::{Change, Verb};
 use quorum_core::coordination::Facts;
 use quorum_core::ids::{NodeNumber, Position, RequestId};
 use quorum_core::membership::Role;
+use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Message, Node, Now, Request};
-use quorum_core::placement::Seen;
+use quorum_core::placement::internal::Facts as PlannerFacts;
 use quorum_core::times::ClusterTimes;
 use quorum_net::comms::{NotSent, Payload, Records};
 use quorum_net::identity::Identity;
@@ -155,8 +156,8 @@ impl Context {
 }
 
 /// Returns the planner's input with the actual owner. [`Node::seen`] always names this node.
-pub(crate) fn seen_with_owner(node: &Node, now: Now) -> Seen {
-    let mut seen = node.seen(now.at);
+pub(crate) fn facts_with_owner(node: &Node, now: Now) -> PlannerFacts<'static> {
+    let mut seen = node.facts(now.at);
     if let Role::Member { owner } = node.role(now.at)
         && let Some(name) = node.name_of(owner)
     {

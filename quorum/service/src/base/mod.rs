@@ -22,7 +22,7 @@ pub(crate) mod throttle;
 pub(crate) mod unsent;
 
 pub(crate) use clock::clock;
-pub(crate) use context::{Context, seen_with_owner};
+pub(crate) use context::{Context, facts_with_owner};
 pub use error::{AdminStartError, ServeError};
 pub(crate) use event::Event;
 pub(crate) use inbox::EventSender;

@@ -16,6 +16,7 @@ use quorum_core::ids::NodeNumber;
 use quorum_core::internal::{Probe, Severity, Subject};
 use quorum_core::level::Level;
 use quorum_core::node::Message;
+use quorum_core::node::internal::Reporting;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -79,7 +80,7 @@ impl NodeFaults {
 /// Updates this node's report, and sends it to the peers that lack it.
 pub(crate) fn poll(cx: &mut Context) {
     if (cx.node_faults.has_changed || !cx.node_faults.reports.contains_key(&cx.me))
-        && let Some(state) = cx.node.states().get(&cx.me)
+        && let Some(state) = cx.node.reports().get(&cx.me)
     {
         let last = cx.node_faults.reports.get(&cx.me);
         let faults = Vec::from_iter(cx.node_faults.own.values().flatten().cloned());

@@ -8,6 +8,7 @@
 use crate::base::journal::NewJournalEvent;
 use crate::base::{Context, event_text};
 use quorum_core::database::{Effect, Transaction};
+use quorum_core::node::internal::Reporting;
 use quorum_core::resource::{GroupStage, State};
 use std::collections::BTreeSet;
 
@@ -62,7 +63,7 @@ impl LocalFailures {
 
 /// Returns a local group's stage and the cause, if a failure has left it without a main resource.
 fn local_failure(cx: &Context, group: &str) -> Option<(GroupStage, String)> {
-    let report = cx.node.states().get(&cx.me)?.groups.get(group)?;
+    let report = cx.node.reports().get(&cx.me)?.groups.get(group)?;
     let mut main = cx.node.views().groups.get(group)?.main_resources();
     if main.any(|one| {
         matches!(

@@ -21,6 +21,7 @@ use crate::base::conditions::reported::followed::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::{Context, EventSender, clock, event_text};
 use quorum_core::node::Answer;
+use quorum_core::node::internal::Reporting;
 use quorum_core::resource::internal::followed::{
     Action, Reading, Request, Tracker, poll_files, stored_files, unstored,
 };
@@ -193,7 +194,7 @@ impl Follower {
         }
         let before = std::mem::replace(&mut self.failures, failures);
         for name @ (group, resource) in before.keys().chain(self.failures.keys()) {
-            let here = cx.node.states().get(&cx.me);
+            let here = cx.node.reports().get(&cx.me);
             let Some(report) = here.and_then(|here| here.groups.get(group)) else {
                 continue;
             };
@@ -230,7 +231,7 @@ fn paths_of<'a>(cx: &'a Context, group: &str, name: &str) -> &'a [String] {
 
 /// Returns a resource's state on this node.
 pub(crate) fn local_resource_state<'a>(cx: &'a Context, unit: &Unit) -> Option<&'a State> {
-    let report = cx.node.states().get(&cx.me)?.groups.get(&unit.group)?;
+    let report = cx.node.reports().get(&cx.me)?.groups.get(&unit.group)?;
     let is_current = report.assignment == unit.assignment;
     report.resources.get(&unit.resource).filter(|_| is_current)
 }

@@ -15,9 +15,9 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::change::code;
 use quorum_core::coordination::Failure;
-use quorum_core::ids::{NodeNumber, Position};
+use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
-use quorum_core::resource::{GroupStage, Report};
+use quorum_core::node::internal::Reporting;
 use quorum_core::views::Views;
 use quorum_net::files;
 use quorum_net::identity::Identity;
@@ -206,14 +206,7 @@ impl Links {
         // Terminate the groups that are frozen on this node, because they will never get a lease
         // again.
         cx.node.end_groups(clock());
-        let own = cx.node.states().get(&cx.me);
-        let mut groups = own.into_iter().flat_map(|state| &state.groups);
-        // A report without an assignment only means that the group cannot run on this node. No part
-        // of that group is running here.
-        let runs = |report: &Report| {
-            report.stage != GroupStage::Stopped && report.assignment != Position::START
-        };
-        let (group, _) = groups.find(|(_, report)| runs(report))?;
+        let group = cx.node.reports().get(&cx.me)?.any_running_group()?;
         let what = format!("{group} is still stopping on this machine");
         Some(Problem::new(EXIT_TRY_AGAIN, what, "try again"))
     }

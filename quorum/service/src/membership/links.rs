@@ -9,7 +9,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Position;
 use quorum_core::membership::{Packet, Role};
-use quorum_core::node::Interface;
+use quorum_core::node::internal::Findings;
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Prefix, Views};
 use quorum_net::comms::{Beat, BeatEvent, Peer, Peers, with_record_ports};
@@ -154,18 +154,14 @@ impl Links {
     }
 
     /// Publishes what this node can reach, if that has changed.
-    pub(crate) fn report_changed_links(
-        &mut self,
-        cx: &mut Context,
-        gaps: impl Iterator<Item = (String, Interface)>,
-    ) {
+    pub(crate) fn report_changed_links(&mut self, cx: &mut Context, probed: &Findings) {
         let at = now();
         if at >= self.next_report && std::mem::take(&mut self.has_unreported_change) {
             if self.are_connections_quiet() {
                 let peers = u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
                 self.next_report = at + REPORT_INTERVAL_PER_PEER * peers;
             }
-            self.update_networks(cx, gaps);
+            self.update_networks(cx, probed);
         }
     }
 

@@ -15,6 +15,7 @@ use quorum_core::SharedMap;
 use quorum_core::change::Verb;
 use quorum_core::ids::NodeNumber;
 use quorum_core::internal::Probe;
+use quorum_core::node::internal::{Findings, Reporting};
 use quorum_core::node::{Interface, Node};
 use quorum_core::reach::Reach;
 use quorum_core::views::{Network, check_name};
@@ -75,32 +76,23 @@ impl Links {
     pub(crate) fn on_interfaces(
         &mut self,
         cx: &mut Context,
-        gaps: impl Iterator<Item = (String, Interface)>,
+        probed: &Findings,
         on_host: Vec<HostAddress>,
     ) {
         update_link_state(cx, &on_host);
         self.on_host = on_host;
-        self.update_networks(cx, gaps);
+        self.update_networks(cx, probed);
     }
 
     /// Updates this node's state on each network, from its interfaces and the peers that are
     /// reachable there.
-    pub(crate) fn update_networks(
-        &mut self,
-        cx: &mut Context,
-        gaps: impl Iterator<Item = (String, Interface)>,
-    ) {
+    pub(crate) fn update_networks(&mut self, cx: &mut Context, probed: &Findings) {
         let on_host = std::mem::take(&mut self.on_host);
-        self.update_networks_with(cx, gaps, &on_host);
+        self.update_networks_with(cx, probed, &on_host);
         self.on_host = on_host;
     }
 
-    fn update_networks_with(
-        &self,
-        cx: &mut Context,
-        gaps: impl Iterator<Item = (String, Interface)>,
-        on_host: &[HostAddress],
-    ) {
+    fn update_networks_with(&self, cx: &mut Context, probed: &Findings, on_host: &[HostAddress]) {
         let on_host: Vec<&HostAddress> = on_host.iter().filter(|one| !one.is_single).collect();
         let views = cx.node.views();
         let Some(me) = views.nodes.values().find(|node| node.number == cx.me) else {
@@ -146,10 +138,13 @@ impl Links {
             };
             (network.name.clone(), interface)
         });
-        let mut networks: BTreeMap<String, Interface> = networks.collect();
+        let networks: BTreeMap<String, Interface> = networks.collect();
         report_interface_faults(cx, &networks);
-        networks.extend(gaps);
-        cx.node.networks(clock(), networks);
+        let findings = Findings {
+            networks,
+            ..probed.clone()
+        };
+        cx.node.set_findings(clock(), findings);
     }
 }
 
@@ -189,7 +184,11 @@ fn name_network(cx: &mut Context, network: String, prefix: String) {
 
 /// Logs the interface faults that have changed since the last scan.
 fn report_interface_faults(cx: &Context, networks: &BTreeMap<String, Interface>) {
-    let before = cx.node.states().get(&cx.me).map(|state| &state.networks);
+    let before = cx
+        .node
+        .reports()
+        .get(&cx.me)
+        .map(|state| &state.findings.networks);
     let node = cx.name_of(cx.me);
     for (network, now) in networks {
         let before = before.and_then(|before| before.get(network));
@@ -231,15 +230,15 @@ pub(crate) fn documents(node: &Node, me: NodeNumber) -> Vec<NetworkDocument> {
 
 fn document(node: &Node, network: &Network, members: &BTreeSet<NodeNumber>) -> NetworkDocument {
     let name_of = |number| node.name_of(number).unwrap_or_default().to_owned();
-    let reach_of = |number: &NodeNumber| Reach::of(node.states().get(number)?, &network.name);
+    let reach_of = |number: &NodeNumber| node.reports().get(number)?.reach(&network.name);
     let is_reference_up = members
         .iter()
         .any(|number| matches!(reach_of(number), Some(Reach::Reached(_))));
     let mut nodes = BTreeMap::new();
     for one in node.views().nodes.values().filter(|one| !one.evicted) {
-        let state = node.states().get(&one.number);
+        let state = node.reports().get(&one.number);
         let state = state.filter(|_| members.contains(&one.number));
-        let interface = state.and_then(|state| state.networks.get(&network.name));
+        let interface = state.and_then(|state| state.findings.networks.get(&network.name));
         let unreachable: Vec<String> = interface
             .map(|interface| interface.silent.iter().map(|one| name_of(*one)).collect())
             .unwrap_or_default();

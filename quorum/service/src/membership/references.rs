@@ -6,11 +6,14 @@ use crate::base::{Context, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::internal::Probe;
-use quorum_core::node::{Interface, Node, NodeState};
-use quorum_core::placement::Seen;
-use quorum_core::reach::{Outcome, ROUND_INTERVAL, Reach, Tracker, member_states, probed_networks};
+use quorum_core::node::Node;
+use quorum_core::node::internal::{NodeReport, Reporting};
+use quorum_core::placement::internal::Facts;
+use quorum_core::reach::internal::Tracker;
+use quorum_core::reach::{Outcome, ROUND_INTERVAL, Reach, probed_networks};
 use quorum_core::views::Network;
 use quorum_resources::kinds::address::references::probe_references;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a reference has to reply. The rest of a round is left for collecting the outcome.
@@ -38,27 +41,27 @@ impl ReferenceProber {
         if now() < self.next_round {
             return false;
         }
-        let before: Vec<_> = self.entries().collect();
+        let before = self.reports();
         self.collect(cx);
         match self.round {
             Some(_) => self.next_round = now() + LATE_ROUND_POLL_INTERVAL,
             None => self.start_round(cx),
         }
-        !self.entries().eq(before)
+        self.reports() != before
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.round.as_ref().map(|_| self.next_round)
     }
 
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (String, Interface)> {
-        self.tracker.entries()
+    pub(crate) fn reports(&self) -> BTreeMap<String, Reach> {
+        self.tracker.reports()
     }
 
     fn start_round(&mut self, cx: &Context) {
         let started = now();
         self.next_round = started + ROUND_INTERVAL;
-        let networks = self.tracker.start_round(cx.node.views(), cx.node.states());
+        let networks = self.tracker.start_round(cx.node.views(), cx.node.reports());
         if networks.is_empty() {
             self.thread = ProbeThread::default();
             return;
@@ -98,26 +101,29 @@ impl ReferenceProber {
 }
 
 /// Describes a node's trouble with the references of `network`, if it has any.
-pub(crate) fn fault(state: &NodeState, network: &Network) -> Option<String> {
-    match Reach::of(state, &network.name).filter(|_| !network.references.is_empty())? {
+pub(crate) fn fault(state: &NodeReport, network: &Network) -> Option<String> {
+    match state
+        .reach(&network.name)
+        .filter(|_| !network.references.is_empty())?
+    {
         Reach::Lost(_) => Some(format!("no reply from {}", addresses(network))),
-        Reach::Unprobed(why) => Some(why),
+        Reach::Unprobed(why) => Some(why.clone()),
         Reach::Reached(_) | Reach::Doubtful => None,
     }
 }
 
 /// Returns a condition for each network with lost references, and for each member that cannot probe.
-pub(crate) fn conditions(node: &Node, seen: &Seen) -> Vec<Condition> {
+pub(crate) fn conditions(node: &Node, seen: &Facts<'_>) -> Vec<Condition> {
     let mut found = Vec::new();
     for probed in probed_networks(node.views()) {
         let network = probed.name.clone();
         let (mut nodes, mut is_reached) = (Vec::new(), false);
-        for (member, state) in member_states(node.views(), node.states(), seen) {
-            match Reach::of(state, &network) {
+        for (member, state) in seen.member_reports(node.views(), node.reports()) {
+            match state.reach(&network) {
                 Some(Reach::Reached(_)) => is_reached = true,
                 Some(Reach::Lost(_)) => nodes.push(member.name.clone()),
                 Some(Reach::Unprobed(why)) => {
-                    let (network, node) = (network.clone(), member.name.clone());
+                    let (network, node, why) = (network.clone(), member.name.clone(), why.clone());
                     let details = ClusterDetails::ReferenceUnprobed { network, node, why };
                     found.push(details.into_condition().unknown());
                 }

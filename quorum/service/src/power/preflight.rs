@@ -16,6 +16,7 @@ use quorum_core::fencing::{FencingMethod, FencingWait};
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::node::Message;
+use quorum_core::node::internal::Reporting;
 use quorum_core::power::Method;
 use quorum_core::views::{Group, Views};
 use std::time::Duration;
@@ -40,8 +41,8 @@ pub(crate) fn start(
 ) {
     let database = cx.node.copy().database();
     let change = Change::from(verb.clone());
-    if let Err(refusal) = change.validate(database, &cx.node.seen_nodes(now()), database.position())
-    {
+    let seen = cx.node.node_facts(now());
+    if let Err(refusal) = seen.validate(&change, database, database.position()) {
         return ask.reply.fail(Problem::new(refusal.code, refusal.text, ""));
     }
     let query = Query {
@@ -111,7 +112,7 @@ pub(crate) fn finish(cx: &mut Context, ask: Ask, node: &str, verb: Verb, outcome
             format!("{prober} cannot use this power device: {why}"),
             "correct that, then repeat the command",
         ),
-        Some((_, Ok(false))) if cx.node.seen_nodes(now()).is_member(node) => Problem::new(
+        Some((_, Ok(false))) if cx.node.node_facts(now()).is_member(node) => Problem::new(
             code::REFUSED,
             format!("the power device reports \"off\", but {node} is running"),
             format!("check that the address and the plug are those of {node}"),

@@ -9,6 +9,7 @@ use quorum_api::exit::Exit;
 use quorum_api::requests::{AddPower, FenceMode, FenceNode, RemovePower};
 use quorum_arbiter::host::now;
 use quorum_core::change::{Verb, code};
+use quorum_core::node::internal::Reporting;
 use quorum_core::power::Method;
 
 pub(crate) fn add(
@@ -87,7 +88,7 @@ pub(crate) fn fence(cx: &Context, ask: &Ask) -> ParsedChange {
 /// Returns what `node fence` still waits for.
 pub(crate) fn unfinished(cx: &Context, node: &str) -> Option<String> {
     cx.node.views().nodes.get(node)?.power.demand.as_ref()?;
-    Some(match obstacle(node, &cx.node.seen_nodes(now())) {
+    Some(match obstacle(node, &cx.node.node_facts(now())) {
         Some(why) => format!("{node} to be switched off ({why})"),
         None => format!("{node} to be switched off"),
     })

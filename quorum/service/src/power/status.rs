@@ -10,7 +10,9 @@ use quorum_api::extensible::Fields;
 use quorum_api::requests::{NodePower, PowerDevice};
 use quorum_arbiter::host::now;
 use quorum_core::level::Level;
-use quorum_core::placement::{Gap, Seen};
+use quorum_core::node::internal::Reporting;
+use quorum_core::placement::Gap;
+use quorum_core::placement::internal::Facts;
 use quorum_core::power::internal::{TestResult, fault_subject, method_id, test_result};
 use quorum_core::power::{Device, Method};
 use quorum_core::views::{Node, Views};
@@ -27,7 +29,7 @@ pub(crate) fn gaps(cx: &Context) -> impl Iterator<Item = (Gap, String)> {
     }))
 }
 
-pub(crate) fn conditions(views: &Views, seen: &Seen) -> impl Iterator<Item = Condition> {
+pub(crate) fn conditions(views: &Views, seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
     views.nodes.values().flat_map(|node| {
         let faults = faults_of(node, seen).into_iter();
         faults.map(|details| details.about(&node.name))
@@ -57,13 +59,13 @@ pub(crate) fn test_warnings(views: &Views, node: &Node) -> Vec<(String, String)>
 }
 
 /// Returns the reason why a node is not yet off, if the owner has published one.
-pub(super) fn obstacle<'a>(node: &str, seen: &'a Seen) -> Option<&'a str> {
+pub(super) fn obstacle<'a>(node: &str, seen: &'a Facts<'_>) -> Option<&'a str> {
     reporters(seen, &Gap::Fencing(node.to_owned()))
         .into_keys()
         .next()
 }
 
-fn faults_of(node: &Node, seen: &Seen) -> Vec<NodeDetails> {
+fn faults_of(node: &Node, seen: &Facts<'_>) -> Vec<NodeDetails> {
     let (power, mut faults) = (&node.power, Vec::new());
     if power.is_confirmed_off() {
         faults.push(NodeDetails::Fenced);
@@ -102,11 +104,14 @@ fn faults_of(node: &Node, seen: &Seen) -> Vec<NodeDetails> {
 }
 
 /// Returns the members that report a gap, grouped by their reason.
-fn reporters<'a>(seen: &'a Seen, wanted: &Gap) -> BTreeMap<&'a str, Vec<&'a str>> {
+fn reporters<'a>(seen: &'a Facts<'_>, wanted: &Gap) -> BTreeMap<&'a str, Vec<&'a str>> {
     let mut by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (name, node) in seen.nodes.iter().filter(|(_, node)| node.member) {
-        if let Some((_, why)) = node.gaps().find(|(gap, _)| gap == wanted) {
-            by_reason.entry(why).or_default().push(name.as_str());
+        if let Some(why) = node.faults.gaps.get(wanted) {
+            by_reason
+                .entry(why.as_str())
+                .or_default()
+                .push(name.as_str());
         }
     }
     by_reason
@@ -115,12 +120,12 @@ fn reporters<'a>(seen: &'a Seen, wanted: &Gap) -> BTreeMap<&'a str, Vec<&'a str>
 pub(crate) fn show(cx: &Context, ask: Ask) {
     let (snapshot, at) = (cx.node.take_snapshot(), now());
     ask.reply.answer_in_background(move || {
-        let (nodes, seen) = (snapshot.views().nodes.values(), snapshot.seen(at));
+        let (nodes, seen) = (snapshot.views().nodes.values(), snapshot.facts(at));
         nodes.map(|node| document(node, &seen)).collect::<Vec<_>>()
     });
 }
 
-fn document(node: &Node, seen: &Seen) -> NodePower {
+fn document(node: &Node, seen: &Facts<'_>) -> NodePower {
     let device = |one: &Device| PowerDevice::new(&one.agent, one.parameters.clone());
     let method = |one: &Method| one.devices.iter().map(device).collect();
     let test = |one: &Method| match test_result(&node.power, one) {

@@ -6,14 +6,30 @@ use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::journal::time_text;
 use crate::probes::validity::Validity;
 use quorum_api::documents::Finding;
-use quorum_core::internal::is_not_served;
-use quorum_core::placement::{Gap, Seen};
+use quorum_core::placement::Gap;
+use quorum_core::placement::internal::Facts;
 use serde::{Deserialize, Serialize};
 
 const DAY_MS: u64 = 86_400_000;
 
 /// Remaining time below which a certificate counts as expiring.
 const NOTICE_MS: u64 = 14 * DAY_MS;
+
+/// What is wrong with a node's HTTPS. Each text is a phrase whose subject is the certificate.
+#[derive(Clone, Debug)]
+pub(crate) enum HttpsFault {
+    /// The node cannot listen.
+    NotServed(String),
+    /// The certificate cannot be loaded, is invalid, or is about to expire.
+    Certificate(String),
+}
+
+impl HttpsFault {
+    pub(crate) fn into_text(self) -> String {
+        let (Self::NotServed(text) | Self::Certificate(text)) = self;
+        text
+    }
+}
 
 /// The dates of a node's certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -89,11 +105,10 @@ fn describe(node: &str, predicate: &str) -> String {
 }
 
 /// Returns a condition for each node that reports a fault.
-pub(crate) fn conditions(seen: &Seen) -> impl Iterator<Item = Condition> {
+pub(crate) fn conditions(seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
     seen.nodes.iter().filter_map(|(name, node)| {
-        let (_, fault) = node.gaps().find(|(gap, _)| *gap == Gap::Certificate)?;
-        let why = fault.to_owned();
-        let details = if is_not_served(fault) {
+        let why = node.faults.gaps.get(&Gap::Certificate)?.clone();
+        let details = if node.is_https_down {
             NodeDetails::HttpsNotServed { why }
         } else {
             NodeDetails::Certificate { why }

@@ -4,6 +4,7 @@
 //! The node publishes each unreachable disk or member in its state, as a *gap*. Every node can then
 //! take gaps into account in `status`, in forecasts, and when choosing the next owner.
 
+use super::certificate::HttpsFault;
 use crate::base::Context;
 use crate::base::evidence::{ProbeThread, Probes};
 use crate::disks::Disks;
@@ -19,7 +20,7 @@ use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use quorum_core::internal::Probe;
 use quorum_core::membership::Role;
-use quorum_core::node::Interface;
+use quorum_core::node::internal::Findings;
 use quorum_core::placement::Gap;
 use quorum_core::views::DiskPlace;
 use std::collections::BTreeMap;
@@ -49,7 +50,7 @@ pub(crate) struct ReachabilityGaps {
     unreached: BTreeMap<NodeNumber, Instant>,
     /// The probes of the shared disks, by world-wide name.
     probes: BTreeMap<String, DiskProbe>,
-    found: BTreeMap<Gap, String>,
+    findings: Findings,
     state_directory: Watcher,
     overdue: OverdueProbes,
     mounts: MountCheck,
@@ -67,12 +68,9 @@ impl ReachabilityGaps {
         })
     }
 
-    /// Returns the gaps and the reports on references as entries for the node's list of networks.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (String, Interface)> {
-        self.found
-            .iter()
-            .map(|(gap, why)| gap.entry(why.clone()))
-            .chain(self.references.entries())
+    /// Returns the node's findings, except those about its interfaces.
+    pub(crate) const fn findings(&self) -> &Findings {
+        &self.findings
     }
 }
 
@@ -121,10 +119,11 @@ impl ReachabilityGaps {
         disks: &Disks,
         hosting: &Hosting,
         strays: &Strays,
-        certificate_fault: impl FnOnce() -> Option<String>,
+        https_fault: impl FnOnce() -> Option<HttpsFault>,
     ) {
         if self.references.poll(cx) {
-            links.update_networks(cx, self.entries());
+            self.findings.references = self.references.reports();
+            links.update_networks(cx, &self.findings);
         }
         let at = now();
         if at < self.next_poll {
@@ -132,7 +131,9 @@ impl ReachabilityGaps {
         }
         self.next_poll = at + POLL_INTERVAL;
         let mut found = BTreeMap::from_iter(self.state_directory.gap());
-        found.extend(certificate_fault().map(|why| (Gap::Certificate, why)));
+        let https = https_fault();
+        let is_https_down = matches!(https, Some(HttpsFault::NotServed(_)));
+        found.extend(https.map(|fault| (Gap::Certificate, fault.into_text())));
         found.extend(crate::power::status::gaps(cx));
         found.extend(self.mounts.poll(cx));
         found.extend(strays.gaps());
@@ -148,8 +149,9 @@ impl ReachabilityGaps {
             self.unreached.clear();
             self.probes.clear();
         }
-        if found != self.found {
-            self.found = found;
+        if found != self.findings.gaps {
+            self.findings.gaps = found;
+            self.findings.is_https_down = is_https_down;
             links.has_unreported_change = true;
         }
     }

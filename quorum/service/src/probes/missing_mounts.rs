@@ -10,7 +10,8 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::fencing::UnfencedStorage;
 use quorum_core::internal::Probe;
-use quorum_core::placement::{Gap, Seen};
+use quorum_core::placement::Gap;
+use quorum_core::placement::internal::Facts;
 use quorum_core::views::{Group, Subset, Views};
 use quorum_resources::unfenced::local_paths;
 use std::collections::BTreeSet;
@@ -88,12 +89,12 @@ fn paths_mounted_by_host(group: &Group) -> Vec<String> {
     declared
 }
 
-pub(crate) fn conditions(seen: &Seen) -> impl Iterator<Item = Condition> {
+pub(crate) fn conditions(seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
     let members = seen.nodes.iter().filter(|(_, node)| node.member);
     members.flat_map(|(name, node)| {
-        node.gaps().filter_map(move |(gap, why)| {
+        node.faults.gaps.iter().filter_map(move |(gap, why)| {
             let Gap::Mount(path) = gap else { return None };
-            let why = why.to_owned();
+            let (path, why) = (path.clone(), why.clone());
             Some(NodeDetails::MountMissing { path, why }.about(name))
         })
     })

@@ -7,7 +7,8 @@ use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::Probes;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use quorum_core::internal::Probe;
-use quorum_core::placement::{Gap, Seen};
+use quorum_core::placement::Gap;
+use quorum_core::placement::internal::Facts;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -45,10 +46,9 @@ pub(crate) fn fault(directory: &Path) -> Option<String> {
 }
 
 /// Returns a condition for each node that reports a fault.
-pub(crate) fn conditions(seen: &Seen) -> impl Iterator<Item = Condition> {
+pub(crate) fn conditions(seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
     seen.nodes.iter().filter_map(|(name, node)| {
-        let (_, fault) = node.gaps().find(|(gap, _)| *gap == Gap::StateDirectory)?;
-        let why = fault.to_owned();
+        let why = node.faults.gaps.get(&Gap::StateDirectory)?.clone();
         Some(NodeDetails::StateDirectory { why }.about(name))
     })
 }

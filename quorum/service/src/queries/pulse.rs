@@ -18,6 +18,7 @@ use quorum_api::extensible::Fields;
 use quorum_core::Instant;
 use quorum_core::ids::{Incarnation, NodeNumber};
 use quorum_core::node::Message;
+use quorum_core::node::internal::Reporting;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -180,7 +181,7 @@ fn hash_status_inputs(cx: &Context, disks: &Disks, now: Instant) -> u64 {
     for other in cx.node.others() {
         (other.node, other.heard, other.member, other.waits).hash(&mut hash);
     }
-    for state in cx.node.states().values() {
+    for state in cx.node.reports().values() {
         (state.life, state.number).hash(&mut hash);
     }
     hash.finish()

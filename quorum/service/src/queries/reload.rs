@@ -18,6 +18,7 @@ use quorum_core::ids::NodeNumber;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
 use quorum_core::node::Message;
+use quorum_core::node::internal::Reporting;
 use quorum_core::resource::{GroupStage, State, Unit};
 use quorum_core::views::Resource;
 use quorum_resources::kinds::unit;
@@ -94,7 +95,7 @@ pub(crate) fn local_reloader(
 
 /// Returns the group's running resources, or `None` unless the group is online on this node.
 fn online_resources(cx: &Context, name: &str) -> Option<Vec<(Unit, Resource)>> {
-    let report = cx.node.states().get(&cx.me)?.groups.get(name)?;
+    let report = cx.node.reports().get(&cx.me)?.groups.get(name)?;
     let resources = cx.node.views().groups.get(name)?.resources.values();
     let online = resources.filter(|one| report.resources.get(&one.name) == Some(&State::Online));
     let online = online.map(|one| {

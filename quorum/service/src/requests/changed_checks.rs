@@ -15,10 +15,12 @@ use crate::groups::health_checks::{CheckResult, Results};
 use quorum_api::documents::Changed;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
-use quorum_core::health_check::{FAILING_PREFIX, is_check_setting};
+use quorum_core::health_check::is_check_setting;
 use quorum_core::level::Level;
 use quorum_core::node::Message;
-use quorum_core::resource::{Report, State};
+use quorum_core::node::internal::Reporting;
+use quorum_core::resource::State;
+use quorum_core::resource::internal::GroupReport;
 use quorum_core::views::{Group, OnFailure, Resource, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -210,9 +212,8 @@ pub(crate) fn finish(
 /// An older node ignores the question, but its status has shown a failure by now.
 fn failure_on_older_node(cx: &Context, group: &Group, resource: &Resource) -> Option<CheckResult> {
     let may_be_older = !cx.node.views().cluster.has_level(Level::FOUR);
-    let said = report_of(cx, group)?.said.get(&resource.name)?;
-    let why = said.strip_prefix(FAILING_PREFIX).filter(|_| may_be_older)?;
-    Some(CheckResult::Failed(why.to_owned()))
+    let why = report_of(cx, group)?.check_failure(&resource.name)?;
+    may_be_older.then(|| CheckResult::Failed(why.to_owned()))
 }
 
 fn remark(
@@ -255,7 +256,7 @@ fn resource_of<'a>(views: &'a Views, check: &ChangedCheck) -> Option<(&'a Group,
     Some((group, group.resources.get(&check.resource)?))
 }
 
-fn report_of<'a>(cx: &'a Context, group: &Group) -> Option<&'a Report> {
+fn report_of<'a>(cx: &'a Context, group: &Group) -> Option<&'a GroupReport> {
     let node = cx.node.views().nodes.get(group.node()?)?;
-    cx.node.states().get(&node.number)?.groups.get(&group.name)
+    cx.node.reports().get(&node.number)?.groups.get(&group.name)
 }

@@ -108,7 +108,7 @@ impl Service {
             Event::Unfit(groups) => self.guests.report_unfit(&mut self.cx, groups),
             Event::Interfaces(on_host) => {
                 self.links
-                    .on_interfaces(&mut self.cx, self.gaps.entries(), on_host);
+                    .on_interfaces(&mut self.cx, self.gaps.findings(), on_host);
                 access::apply_access(&self.cx, &self.links, &self.https);
             }
             Event::Request(ask) => self.handle_request(*ask),
@@ -222,6 +222,7 @@ impl Service {
             | Message::GivenUp { .. }
             | Message::Seen { .. } => self.queries.on_reply(from, message),
             Message::Parcel(_)
+            | Message::Reports(_)
             | Message::State(_)
             | Message::States(_)
             | Message::StateDelta(_)

@@ -262,14 +262,10 @@ impl Service {
             &self.disks,
             &self.hosting,
             &self.resources.strays,
-            || {
-                self.https
-                    .failure()
-                    .or_else(|| self.https.certificate()?.fault(clock().clock.wall_ms))
-            },
+            || self.https.fault(clock().clock.wall_ms),
         );
         self.links
-            .report_changed_links(&mut self.cx, self.gaps.entries());
+            .report_changed_links(&mut self.cx, self.gaps.findings());
         self.disk_health.poll(&mut self.cx, &self.disks);
         self.host_rules.poll(&mut self.cx);
         self.nfs_servers.poll(&mut self.cx);

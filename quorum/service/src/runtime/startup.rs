@@ -41,6 +41,7 @@ use quorum_arbiter::internal::{memory, oom};
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Incarnation;
+use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Node, Origin};
 use quorum_core::resource::internal::Stepping;
 use quorum_core::times::ClusterTimes;
@@ -139,6 +140,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let clock = clock();
     let mut node = Node::new(origin, clock)
         .with_packets()
+        .without_released_states()
         .with_size(crate::groups::guests::host_capacity());
     node.enable_steps();
     if seat.without_disk {

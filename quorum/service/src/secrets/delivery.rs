@@ -15,6 +15,7 @@ use crate::base::Context;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::change::Verb;
 use quorum_core::kinds::TypeFacts;
+use quorum_core::node::internal::Reporting;
 use quorum_core::resource::{Spec, Unit};
 use quorum_core::secret::{SPEC_PARAMETER, SecretUse};
 use quorum_core::views::{Views, split_instance_name};
@@ -104,7 +105,7 @@ impl Deliveries {
     /// Removes the directories of resources that are neither assigned to this node nor still
     /// stopping here.
     pub(super) fn prune(&mut self, cx: &Context, is_evicted: bool) {
-        let (own_name, own_state) = (cx.node.name_of(cx.me), cx.node.states().get(&cx.me));
+        let (own_name, own_state) = (cx.node.name_of(cx.me), cx.node.reports().get(&cx.me));
         self.present.retain(|(group, resource)| {
             let is_assigned = cx.node.views().groups.get(group).is_some_and(|group| {
                 !is_evicted && group.node() == own_name && group.resources.contains_key(resource)

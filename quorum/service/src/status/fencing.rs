@@ -7,8 +7,10 @@ use quorum_api::extensible::Fields;
 use quorum_core::fencing::internal::all_storage;
 use quorum_core::fencing::{FencingMethod, FencingWait, capabilities};
 use quorum_core::internal::tolerance;
+use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::{Seen, State, Wait, power_off_obstacle};
+use quorum_core::placement::internal::Facts;
+use quorum_core::placement::{State, Wait};
 use quorum_core::power::HEARTBEAT_WAIT;
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Group, Views};
@@ -36,10 +38,10 @@ pub(crate) fn documents<'a>(
     now: Now,
     groups: impl Iterator<Item = &'a Group>,
 ) -> impl Iterator<Item = (String, GroupFencing)> {
-    let (views, seen) = (node.views(), node.seen_nodes(now.at));
+    let (views, seen) = (node.views(), node.node_facts(now.at));
     let members = views.nodes.keys().filter(|name| seen.is_member(name));
     let obstacles: BTreeMap<&str, String> = members
-        .filter_map(|name| Some((name.as_str(), power_off_obstacle(views, &seen, name)?)))
+        .filter_map(|name| Some((name.as_str(), seen.power_off_obstacle(views, name)?)))
         .collect();
     let unproven: BTreeMap<&str, _> = views
         .nodes
@@ -76,7 +78,7 @@ pub(crate) fn documents<'a>(
 
 fn document(
     node: &Node,
-    seen: &Seen,
+    seen: &Facts<'_>,
     times: &ClusterTimes,
     now: Now,
     group: &Group,

@@ -7,13 +7,14 @@
 
 use super::nodes::{NodeState, NodeStatus};
 use super::resources::Resources;
-use crate::base::conditions::{Condition, FaultKind, GroupDetails, Machine, ResourceFault};
+use crate::base::conditions::{Condition, GroupDetails, Machine, ResourceFault};
 use crate::groups::guests;
 use quorum_api::documents::{self, Group, GroupFacts, Resource};
 use quorum_api::extensible::Fields;
-use quorum_core::internal::{awaited_check, next_retries};
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::{self, Failover, Seen, State, Wait};
+use quorum_core::placement::internal::Facts;
+use quorum_core::placement::{Failover, State, Wait};
+use quorum_core::resource::internal::GroupReport;
 use quorum_core::resource::{self, GroupStage};
 use quorum_core::views::{self, Views};
 use std::collections::BTreeMap;
@@ -66,14 +67,14 @@ impl GroupState {
 /// Returns the settings and the status of all groups.
 pub(super) fn all<'a>(
     node: &'a Node,
-    seen: &'a Seen,
+    seen: &'a Facts<'_>,
     now: Now,
 ) -> impl Iterator<Item = (&'a views::Group, GroupStatus)> {
     let database = node.copy().database();
-    let mut failovers = placement::failovers(database, seen, now.clock);
-    let retries = next_retries(database, seen, now.clock);
+    let mut failovers = seen.failovers(database, now.clock);
+    let retries = seen.next_retries(database, now.clock);
     let absence_wait = super::absence::owner_wait(node, now).map(|wait| wait.text());
-    let groups = placement::states_and_obstacles(database, seen, now.clock);
+    let groups = seen.states_and_obstacles(database, now.clock);
     groups.map(move |(group, planned, obstacles)| {
         let failover = failovers.remove(&group.name).unwrap_or_default();
         let mut status = GroupStatus::new(node, seen, group, &planned, failover);
@@ -101,7 +102,7 @@ pub(super) fn all<'a>(
 impl GroupStatus {
     fn new(
         node: &Node,
-        seen: &Seen,
+        seen: &Facts<'_>,
         group: &views::Group,
         planned: &State,
         failover: Failover,
@@ -112,7 +113,7 @@ impl GroupStatus {
         let fault = reported
             .failures()
             .next()
-            .or_else(|| failing_check_or_job(&resources));
+            .or_else(|| reported.failing_check_or_job());
         let (mut state, mut why) = describe_state(planned, reported, fault.as_ref());
         let mut facts = facts(planned, reported, fault.as_ref());
         let is_frozen = reported
@@ -253,7 +254,7 @@ fn describe_state(
         (State::Online(on), Some(fault)) => {
             return (GroupState::Failed, format!("has failed on {on}: {fault}"));
         }
-        (State::Starting(_), _) => match reported.report.and_then(awaited_check) {
+        (State::Starting(_), _) => match reported.report.and_then(GroupReport::awaited_check) {
             Some((name, why)) => format!("{planned}; {name} is {why}"),
             None => planned.to_string(),
         },
@@ -276,21 +277,6 @@ fn discard_last_report(planned: &State, resources: &mut BTreeMap<String, Resourc
             one.why = None;
         }
     }
-}
-
-fn failing_check_or_job(resources: &BTreeMap<String, Resource>) -> Option<ResourceFault> {
-    let first = |kind, failure: fn(&Resource) -> Option<&str>| {
-        resources.iter().find_map(|(name, one)| {
-            let reason = failure(one)?.to_owned();
-            Some(ResourceFault {
-                kind,
-                resource: name.clone(),
-                reason,
-            })
-        })
-    };
-    first(FaultKind::Check, Resource::check_failure)
-        .or_else(|| first(FaultKind::Timer, Resource::job_failure))
 }
 
 fn facts(planned: &State, reported: Resources<'_>, fault: Option<&ResourceFault>) -> GroupFacts {

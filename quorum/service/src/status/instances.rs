@@ -5,8 +5,9 @@ use crate::base::conditions::{Condition, GroupDetails};
 use quorum_api::documents::ParentGroup;
 use quorum_api::extensible::Fields;
 use quorum_core::internal::Kind;
+use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::{State, state_of};
+use quorum_core::placement::State;
 use quorum_core::views::{Group, Instances, Views, configured_name};
 use std::collections::BTreeMap;
 
@@ -26,9 +27,12 @@ pub(crate) fn documents(node: &Node, now: Now) -> BTreeMap<String, ParentGroup> 
 /// Returns the instances of `parent`, each with its state.
 pub(crate) fn states<'a>(node: &'a Node, now: Now, parent: &Group) -> Vec<(&'a Group, State)> {
     let instances = node.views().instances_of(&parent.name);
-    let (database, seen) = (node.copy().database(), node.seen_for(now.at, &parent.name));
+    let (database, seen) = (
+        node.copy().database(),
+        node.group_facts(now.at, &parent.name),
+    );
     instances
-        .filter_map(|one| Some((one, state_of(database, &seen, now.clock, &one.name)?)))
+        .filter_map(|one| Some((one, seen.state_of(database, now.clock, &one.name)?)))
         .collect()
 }
 

@@ -6,7 +6,8 @@ use crate::groups::guests;
 use quorum_api::documents::Node as NodeDocument;
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::{self, Gap, ObservedNode, Seen, Votes};
+use quorum_core::placement::internal::{Facts, NodeFacts};
+use quorum_core::placement::{Gap, Votes};
 use quorum_core::views::Views;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,8 +28,8 @@ pub(super) enum NodeState {
     Unknown,
 }
 
-pub(super) fn all(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeStatus> {
-    let avoided = placement::quarantined_nodes(node.copy().database(), seen, now.clock);
+pub(super) fn all(node: &Node, seen: &Facts<'_>, now: Now, owner: Option<&str>) -> Vec<NodeStatus> {
+    let avoided = seen.quarantined_nodes(node.copy().database(), now.clock);
     let counts_room = guests::tracks_capacity(node);
     let lagging: Vec<_> = node.lagging(now.at).collect();
     let mut nodes = Vec::new();
@@ -95,12 +96,15 @@ pub(super) fn lagging(node: &Node, now: Now) -> impl Iterator<Item = Condition> 
 }
 
 /// Returns a condition for each working quorum disk or member that some member cannot reach.
-pub(super) fn missing_connections(views: &Views, seen: &Seen, votes: &Votes) -> Vec<Condition> {
-    let is_settled = |node: &ObservedNode| node.member && node.up_for >= SETTLE_TIME;
+pub(super) fn missing_connections(
+    views: &Views,
+    seen: &Facts<'_>,
+    votes: &Votes,
+) -> Vec<Condition> {
+    let is_settled = |node: &NodeFacts| node.member && node.up_for >= SETTLE_TIME;
     let mut found = Vec::new();
     for (name, node) in seen.nodes.iter().filter(|(_, node)| node.member) {
-        for (gap, why) in node.gaps() {
-            let why = why.to_owned();
+        for (gap, why) in node.faults.gaps.clone() {
             if let Gap::Disk(wwid) = &gap
                 && views.uses_disk(name)
                 && let Some(disk) = votes.name_if_responding(wwid)

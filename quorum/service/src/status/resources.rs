@@ -2,8 +2,12 @@
 
 use crate::base::conditions::{FaultKind, ResourceFault};
 use quorum_api::documents::Resource;
+use quorum_core::internal::compat::released_text;
+use quorum_core::kinds::TypeFacts;
 use quorum_core::node::Node;
-use quorum_core::resource::{Report, State};
+use quorum_core::node::internal::Reporting;
+use quorum_core::resource::State;
+use quorum_core::resource::internal::{GroupReport, Remark};
 use quorum_core::views::{self, Group};
 use quorum_resources::kinds::handed_on::detect_from_settings;
 use std::collections::BTreeMap;
@@ -11,13 +15,14 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy)]
 pub(crate) struct Resources<'a> {
     group: &'a Group,
-    pub(super) report: Option<&'a Report>,
+    pub(super) report: Option<&'a GroupReport>,
 }
 
 impl<'a> Resources<'a> {
     pub(crate) fn of(node: &'a Node, group: &'a Group) -> Self {
         let host = group.node().and_then(|name| node.views().nodes.get(name));
-        let report = host.and_then(|host| node.states().get(&host.number)?.groups.get(&group.name));
+        let report =
+            host.and_then(|host| node.reports().get(&host.number)?.groups.get(&group.name));
         Self { group, report }
     }
 
@@ -51,6 +56,31 @@ impl<'a> Resources<'a> {
                 resource: name.clone(),
                 reason: why.clone(),
             })
+        })
+    }
+
+    /// Returns the first failing health check of an online resource, or else the first failed job.
+    pub(super) fn failing_check_or_job(self) -> Option<ResourceFault> {
+        let (report, all) = (self.report?, || self.group.resources.values());
+        let check = all().find_map(|one| {
+            let why = report.check_failure(&one.name)?;
+            Some((FaultKind::Check, one, why.to_owned()))
+        });
+        let (kind, resource, reason) = check.or_else(|| {
+            let mut timers = all().filter(|one| TypeFacts::of(&one.kind).is_timer());
+            timers.find_map(|one| {
+                let Remark::Job(job) = report.remark_if_online(&one.name)? else {
+                    return None;
+                };
+                job.failure
+                    .is_some()
+                    .then(|| (FaultKind::Timer, one, job.to_string()))
+            })
+        })?;
+        Some(ResourceFault {
+            kind,
+            resource: resource.name.clone(),
+            reason,
         })
     }
 
@@ -92,7 +122,7 @@ impl<'a> Resources<'a> {
         };
         let message = self
             .report
-            .and_then(|report| report.said.get(&resource.name));
+            .and_then(|report| report.remarks.get(&resource.name));
         let warning = || {
             let may_warn = *state == State::Online && !self.group.fences_external_work(resource);
             may_warn
@@ -102,7 +132,7 @@ impl<'a> Resources<'a> {
         Resource {
             kind: resource.kind.clone(),
             state: word.to_owned(),
-            why: why.or_else(|| message.cloned()).or_else(warning),
+            why: why.or_else(|| message.map(released_text)).or_else(warning),
             parameters: resource.parameters.clone(),
         }
     }

@@ -1,15 +1,16 @@
 //! The conditions of the groups' storage.
 
 use crate::base::conditions::{Condition, DiskDetails, GroupDetails, NodeDetails};
-use quorum_core::internal::closed_gates;
-use quorum_core::placement::Seen;
+use quorum_core::placement::internal::Facts;
 use quorum_core::resource::internal::{DiskProblem, problems};
 use quorum_core::views::Views;
 
-pub(super) fn conditions(views: &Views, seen: &Seen) -> impl Iterator<Item = Condition> {
-    let gates = closed_gates(seen).map(|(group, node, why)| {
-        let (node, why) = (node.clone(), why.clone());
-        GroupDetails::GateClosed { node, why }.about(group)
+pub(super) fn conditions(views: &Views, seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
+    let gates = seen.nodes.iter().flat_map(|(node, facts)| {
+        facts.closed_gates.iter().map(move |(group, why)| {
+            let (node, why) = (node.clone(), why.clone());
+            GroupDetails::GateClosed { node, why }.about(group)
+        })
     });
     let disks = problems(views, |name| seen.is_member(name)).into_iter();
     gates.chain(disks.map(|problem| match problem {

@@ -11,8 +11,10 @@ use quorum_api::documents::{Disk, Fate, Hold, Plan, Status};
 use quorum_core::Instant;
 use quorum_core::internal::Severity;
 use quorum_core::membership::Role;
+use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::{Seen, Votes, WhatIf};
+use quorum_core::placement::internal::Facts;
+use quorum_core::placement::{Votes, WhatIf};
 use quorum_core::times::ClusterTimes;
 use quorum_net::seat::Seat;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +51,7 @@ pub(super) fn assess(
     on_group: GroupSink<'_>,
 ) -> Assessment {
     let status = outline(node, seat, now, evidence);
-    let (views, seen, votes) = (node.views(), node.seen(now.at), &evidence.votes);
+    let (views, seen, votes) = (node.views(), node.facts(now.at), &evidence.votes);
     let nodes = nodes::all(node, &seen, now, status.owner.as_deref());
     let has_owner = status.owner.is_some();
 
@@ -95,7 +97,7 @@ pub(super) fn common_problems(
     now: Now,
     evidence: &Evidence,
 ) -> Vec<Condition> {
-    let (status, seen) = (outline(node, seat, now, evidence), node.seen(now.at));
+    let (status, seen) = (outline(node, seat, now, evidence), node.facts(now.at));
     let nodes = nodes::all(node, &seen, now, status.owner.as_deref());
     let mut found = common_conditions(node, &seen, &status, &nodes, now, evidence);
     found.retain(Condition::is_problem);
@@ -106,7 +108,7 @@ pub(super) fn common_problems(
 
 fn common_conditions(
     node: &Node,
-    seen: &Seen,
+    seen: &Facts<'_>,
     status: &Status,
     nodes: &[NodeStatus],
     now: Now,
@@ -215,7 +217,7 @@ fn machine_conditions(
 /// Returns the conditions that the parts derive from the database and the nodes' reports.
 fn part_conditions(
     node: &Node,
-    seen: &Seen,
+    seen: &Facts<'_>,
     now: Now,
     votes: &Votes,
     has_owner: bool,
@@ -253,13 +255,13 @@ pub(crate) fn predict_failover(
     text: String,
     what: &WhatIf,
 ) -> Plan {
-    let seen = node.seen(now.at);
-    let delay = what.takeover_delay(node.views(), &seen).unwrap_or_default();
+    let seen = node.facts(now.at);
+    let delay = seen.takeover_delay(node.views(), what).unwrap_or_default();
     let failover_ms = |group: &str| {
         let group = node.views().groups.get(group);
         ms(super::fencing::failover_time(times, node.views(), group) + delay)
     };
-    let forecast = votes.forecast(node.copy().database(), &seen, now.clock, what);
+    let forecast = seen.forecast(votes, node.copy().database(), now.clock, what);
     let is_bound = |name: &str| {
         node.views()
             .groups

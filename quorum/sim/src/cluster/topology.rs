@@ -16,8 +16,10 @@ use crate::rng::Rng;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::{Database, Effect, TransactionPayload};
 use quorum_core::level::Level;
+use quorum_core::node::internal::{Findings, Reporting};
 use quorum_core::placement::Obstacle;
-use quorum_core::reach::{ROUND_INTERVAL, Tracker};
+use quorum_core::reach::ROUND_INTERVAL;
+use quorum_core::reach::internal::Tracker;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of rounds of probes in the fault phase.
@@ -116,10 +118,14 @@ impl World {
         let key = (number, host.incarnation);
         let mut tracker = gateway.trackers.remove(&key).unwrap_or_default();
         self.with_node(number, |node, now| {
-            for network in tracker.start_round(node.views(), node.states()) {
+            for network in tracker.start_round(node.views(), node.reports()) {
                 tracker.record(now.at, &network.name, Ok(replies));
             }
-            node.networks(now, tracker.entries().collect());
+            let findings = Findings {
+                references: tracker.reports(),
+                ..Findings::default()
+            };
+            node.set_findings(now, findings);
         });
         self.gateway.trackers.insert(key, tracker);
     }

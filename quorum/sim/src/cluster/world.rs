@@ -22,6 +22,7 @@ use quorum_core::ids::{Incarnation, NodeNumber};
 use quorum_core::level::Level;
 use quorum_core::membership::AbsenceGuards;
 use quorum_core::membership::Body;
+use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Guards, Node, Now, Origin};
 use quorum_core::placement;
 use quorum_core::resource::internal::Stepping;
@@ -565,7 +566,9 @@ impl World {
             known: host.known.clone(),
             belongs: host.belongs,
         };
-        let mut node = Node::new(origin, now).with_guards(guards);
+        let mut node = Node::new(origin, now)
+            .with_guards(guards)
+            .without_released_states();
         node.set_node_limit(node_limit);
         if has_steps {
             node.enable_steps();

@@ -4,7 +4,7 @@ use super::faults::is_out;
 use super::{Coordinator, FAULTS_SHOWN_MAX};
 use crate::database::Database;
 use crate::placement::board::Board;
-use crate::placement::{Clock, Facts, Guards, Seen};
+use crate::placement::{Clock, Facts, Guards};
 use crate::roll::{Fault, Stage, Turn};
 use crate::views::Node;
 use std::collections::BTreeSet;
@@ -21,25 +21,26 @@ pub struct TurnProgress {
     pub detail: Option<String>,
 }
 
-/// Returns the nodes of the current or the last roll, in the order of their turns.
-#[must_use]
-pub fn roll_progress(database: &Database, seen: &Seen, clock: Clock) -> Vec<TurnProgress> {
-    let seen = &Facts::from(seen);
-    let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
-    let coordinator = Coordinator::new(&board);
-    let current = board.current_turns();
-    let turns = board.turns_in_order().into_iter().map(|(node, turn)| {
-        let is_current = current.iter().any(|(one, _)| one.name == node.name);
-        TurnProgress {
-            node: node.name.clone(),
-            turn: turn.clone(),
-            detail: coordinator
-                .as_ref()
-                .filter(|_| is_current)
-                .map(|one| one.describe(node, turn)),
-        }
-    });
-    turns.collect()
+impl Facts<'_> {
+    /// Returns the nodes of the current or the last roll, in the order of their turns.
+    #[must_use]
+    pub fn roll_progress(&self, database: &Database, clock: Clock) -> Vec<TurnProgress> {
+        let board = Board::new(database, self, database.position(), clock, Guards::ALL_ON);
+        let coordinator = Coordinator::new(&board);
+        let current = board.current_turns();
+        let turns = board.turns_in_order().into_iter().map(|(node, turn)| {
+            let is_current = current.iter().any(|(one, _)| one.name == node.name);
+            TurnProgress {
+                node: node.name.clone(),
+                turn: turn.clone(),
+                detail: coordinator
+                    .as_ref()
+                    .filter(|_| is_current)
+                    .map(|one| one.describe(node, turn)),
+            }
+        });
+        turns.collect()
+    }
 }
 
 impl<'a> Coordinator<'a> {
@@ -95,11 +96,12 @@ pub struct RollMove {
     pub to: Option<String>,
 }
 
-/// Predicts each remaining turn from the present placement.
-#[must_use]
-pub fn forecast_roll(database: &Database, seen: &Seen, clock: Clock) -> RollForecast {
-    let seen = &Facts::from(seen);
-    forecast_turns(database, seen, clock, usize::MAX)
+impl Facts<'_> {
+    /// Predicts each remaining turn from the present placement.
+    #[must_use]
+    pub fn forecast_roll(&self, database: &Database, clock: Clock) -> RollForecast {
+        forecast_turns(database, self, clock, usize::MAX)
+    }
 }
 
 /// Returns the faults that an operator has to accept. The owner decides nothing else meanwhile, so

@@ -17,7 +17,7 @@ mod settling;
 mod stages;
 
 pub(crate) use explain::faults_to_accept;
-pub use explain::{RollForecast, RollMove, TurnProgress, forecast_roll, roll_progress};
+pub use explain::{RollForecast, RollMove, TurnProgress};
 pub(crate) use settling::longest_wait_for_group;
 
 use super::board::Board;

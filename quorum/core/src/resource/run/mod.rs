@@ -13,9 +13,11 @@ mod recovery;
 
 pub(crate) use recovery::{Setback, Situation};
 
+use super::Remark;
 use super::restarts::Restarts;
 use super::unit::{Order, Spec, State, Unit};
 use crate::Instant;
+use crate::compat::remarks::from_worker;
 use crate::guest;
 use crate::ids::Position;
 use crate::kinds::TypeFacts;
@@ -188,8 +190,8 @@ pub(super) struct GroupRun {
     pub(super) thawing: bool,
     /// Whether the group was instructed to terminate immediately.
     pub(super) ending: bool,
-    /// Why the group cannot stay on this node.
-    pub(super) failed: Option<String>,
+    /// The resource that forces the group off this node, and why it has failed.
+    pub(super) failed: Option<(String, String)>,
     pub(super) situation: Situation,
     /// Whether a resource has failed since the node last asked.
     pub(super) has_new_failure: bool,
@@ -386,10 +388,13 @@ impl GroupRun {
         }
     }
 
-    /// Returns the latest status message of each resource.
-    pub(super) fn status_texts(&self) -> impl Iterator<Item = (&String, &String)> {
-        let parts = self.resources.iter();
-        parts.filter_map(|(name, part)| Some((name, part.status_text.as_ref()?)))
+    /// Returns the latest message of each resource.
+    pub(super) fn remarks(&self) -> impl Iterator<Item = (String, Remark)> {
+        self.resources.iter().filter_map(|(name, part)| {
+            let text = part.status_text.as_ref()?;
+            let remark = from_worker(&self.group, &part.spec, &part.state, text);
+            Some((name.clone(), remark))
+        })
     }
 
     /// Sets a resource's human-readable status message.
@@ -583,7 +588,7 @@ impl GroupRun {
             (part.failed_at, part.lacked) = (now, cause == FailureCause::MissingPrerequisite);
             part.stays_failed = is_isolated;
             if part.spec.restart.moves_group && !part.stays_failed {
-                self.failed = Some(format!("{resource}: {why}"));
+                self.failed = Some((resource.to_owned(), why.clone()));
             }
             State::Failed(why)
         };

@@ -10,8 +10,8 @@ use super::systemd::{Systemd, SystemdError};
 use super::{Kind, Outcome, Place, REPLY_TIMEOUT, Service, Trouble, boot, name};
 use crate::kinds::spelling;
 use quorum_arbiter::internal::periodic;
-use quorum_core::internal::JOB_RUNNING;
 use quorum_core::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX};
+use quorum_core::resource::internal::Job;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -254,9 +254,11 @@ impl Kind for Timer {
     }
 
     fn remark(&self) -> Option<String> {
-        let activity = self.is_running.then_some(JOB_RUNNING);
-        let parts = Vec::from_iter(self.failure.as_deref().into_iter().chain(activity));
-        (!parts.is_empty()).then(|| parts.join("; "))
+        let job = Job {
+            is_running: self.is_running,
+            failure: self.failure.clone(),
+        };
+        (job != Job::default()).then(|| job.to_string())
     }
 
     fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {

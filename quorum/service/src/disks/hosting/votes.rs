@@ -5,6 +5,7 @@ use crate::base::Context;
 use crate::disks::hosting::Hosting;
 use quorum_arbiter::host::now;
 use quorum_core::membership::Role;
+use quorum_core::node::internal::Reporting;
 use quorum_core::placement::{Gap, NoQuorum, Votes};
 use quorum_core::views::{DiskPlace, DiskSet};
 use quorum_net::hosted::DiskName;
@@ -14,7 +15,7 @@ use std::time::Duration;
 impl Hosting {
     pub(crate) fn votes(&self, cx: &Context) -> Votes {
         let mut votes = self.own_votes(cx);
-        votes.record_members(&cx.node.seen_nodes(now()));
+        cx.node.node_facts(now()).record_members(&mut votes);
         votes
     }
 

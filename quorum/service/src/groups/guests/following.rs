@@ -11,6 +11,7 @@ use quorum_core::change::{Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::guest::Notice;
 use quorum_core::ids::Position;
+use quorum_core::node::internal::Reporting;
 use quorum_core::views::Subset;
 use std::collections::{BTreeMap, HashMap};
 use std::mem::{Discriminant, discriminant};
@@ -107,10 +108,8 @@ impl Guests {
         self.unfit.clone_from(&groups);
         let groups = groups.into_iter().chain(cx.secrets.unfit.clone());
         let groups = groups.chain(cx.unfit_for_copies.clone());
-        let notices = self.notices.iter();
-        let notices = notices.map(|((group, notice), text)| (notice.key(group), text.clone()));
-        let all = groups.chain(notices).collect();
-        cx.node.set_unfit_groups(clock(), all);
+        cx.node
+            .set_obstacles(clock(), groups.collect(), self.notices.clone());
     }
 
     pub(crate) fn on_report(&mut self, cx: &mut Context, report: Report) {

@@ -24,9 +24,11 @@ use quorum_api::extensible::Fields;
 use quorum_core::guest::Notice;
 use quorum_core::guest::internal::{missing_from, sighted_guests};
 use quorum_core::level::Level;
-use quorum_core::migration::{Stage, Step, group_of_side, source_side};
+use quorum_core::migration::{Stage, Step, group_of_side};
 use quorum_core::node::Node;
-use quorum_core::placement::{Seen, capacity, used_capacity};
+use quorum_core::node::internal::{Endpoint, Reporting};
+use quorum_core::placement::internal::Facts;
+use quorum_core::placement::used_capacity;
 use quorum_core::resource::News;
 use quorum_core::views::{self, Group, Size, Subset};
 use quorum_resources::kinds::internal::GuestRemark;
@@ -57,8 +59,8 @@ pub(crate) fn tracks_capacity(node: &Node) -> bool {
     groups.any(|group| group.size != Size::default())
 }
 
-pub(crate) fn node_capacity_usage(node: &Node, seen: &Seen, one: &views::Node) -> Room {
-    let (all, taken) = (capacity(seen, one), used_capacity(node.views(), &one.name));
+pub(crate) fn node_capacity_usage(node: &Node, seen: &Facts<'_>, one: &views::Node) -> Room {
+    let (all, taken) = (seen.capacity(one), used_capacity(node.views(), &one.name));
     Room::from(Fields::<Room> {
         memory_mib: all.memory,
         memory_taken_mib: taken.memory,
@@ -80,17 +82,15 @@ pub(crate) fn migration_status(node: &Node, group: &Group) -> Option<String> {
             .is_withdrawn()
             .then(|| format!(", but its live migration to {} failed: {why}", failure.node));
     };
-    let endpoint = || {
-        node.states()
-            .get(&here.number)?
-            .groups
-            .get(&source_side(&group.name))
-    };
-    let progress = || endpoint()?.said.get(Step::Send.name()).map(String::as_str);
+    let source = Endpoint::Source(group.name.clone());
+    let progress = node.reports().get(&here.number).and_then(|state| {
+        let steps = &state.endpoints.get(&source)?.remarks;
+        steps.get(Step::Send.name()).map(ToString::to_string)
+    });
     let how = match open.stage {
         Stage::Check => "both nodes are running pre-migration checks",
         Stage::Quiet => "its other resources are stopping",
-        Stage::Copy => progress().unwrap_or("the transfer is starting"),
+        Stage::Copy => progress.as_deref().unwrap_or("the transfer is starting"),
         Stage::Cancel | Stage::Resume => "the migration is being aborted",
         Stage::Switched | _ => return None,
     };
@@ -98,7 +98,7 @@ pub(crate) fn migration_status(node: &Node, group: &Group) -> Option<String> {
 }
 
 /// Returns the guest notices that make the cluster unhealthy, and the guests that no node reports.
-pub(crate) fn conditions(node: &Node, seen: &Seen) -> Vec<Condition> {
+pub(crate) fn conditions(node: &Node, seen: &Facts<'_>) -> Vec<Condition> {
     let (views, mut found) = (node.views(), Vec::new());
     for group in views.groups_in(Subset::WithGuest) {
         for (notice, can_adopt) in [
@@ -132,7 +132,11 @@ pub(crate) fn conditions(node: &Node, seen: &Seen) -> Vec<Condition> {
 }
 
 /// Appends the nodes' warnings to the status message of the group's first guest.
-pub(crate) fn add_warnings(seen: &Seen, group: &Group, resources: &mut BTreeMap<String, Resource>) {
+pub(crate) fn add_warnings(
+    seen: &Facts<'_>,
+    group: &Group,
+    resources: &mut BTreeMap<String, Resource>,
+) {
     let Some(guest) = group
         .guests()
         .next()
@@ -155,7 +159,7 @@ pub(crate) fn add_warnings(seen: &Seen, group: &Group, resources: &mut BTreeMap<
 pub(crate) fn report_migration(cx: &Context, news: &News) -> bool {
     let endpoint = group_of_side(news.group());
     let (group, node) = (endpoint.unwrap_or(news.group()), cx.name_of(cx.me));
-    let text = if let News::Says(_, text) = news {
+    let text = if let News::Says(unit, text) = news {
         let leaving = || endpoint.map(|_| format!("{group} is leaving {node}: {text}"));
         let is_due = |seconds: u64| {
             seconds < PROGRESS_EVENT_INTERVAL_S || seconds.is_multiple_of(PROGRESS_EVENT_INTERVAL_S)
@@ -163,7 +167,17 @@ pub(crate) fn report_migration(cx: &Context, news: &News) -> bool {
         match GuestRemark::of(text) {
             GuestRemark::Progress(elapsed) if is_due(elapsed.as_secs()) => leaving(),
             GuestRemark::Other => leaving(),
-            GuestRemark::MovedLive => Some(format!("{group} on {node} {text}")),
+            GuestRemark::MovedLive => {
+                let mut guests = cx
+                    .node
+                    .views()
+                    .groups
+                    .get(group)
+                    .into_iter()
+                    .flat_map(Group::guests);
+                let is_guest = guests.any(|one| one.name == unit.resource);
+                is_guest.then(|| format!("{group} on {node} {text}"))
+            }
             GuestRemark::Progress(_) | GuestRemark::Finished | GuestRemark::Cleared => None,
         }
     } else if let (Some(_), News::Failed(_, why) | News::Failing(_, why)) = (endpoint, news) {

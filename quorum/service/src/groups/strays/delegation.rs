@@ -11,7 +11,9 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::SharedMap;
 use quorum_core::kinds::TypeFacts;
-use quorum_core::resource::{Report, State};
+use quorum_core::node::internal::Reporting;
+use quorum_core::resource::State;
+use quorum_core::resource::internal::GroupReport;
 use quorum_core::views::{Group, Resource};
 use quorum_resources::kinds::handed_on::detect_on_this_node;
 use quorum_resources::kinds::unit::detect_delegation;
@@ -28,7 +30,7 @@ type Warnings = BTreeMap<String, Vec<Fault>>;
 #[derive(Default)]
 pub(super) struct Delegations {
     /// This node's reports when the last search began.
-    reports: SharedMap<String, Report>,
+    reports: SharedMap<String, GroupReport>,
     search: Option<JoinHandle<Warnings>>,
     next_search: Instant,
     warnings: Warnings,
@@ -44,7 +46,7 @@ impl Delegations {
                 .set(Reporter::Delegations, faults.map(NodeFault::Stray));
         }
         let is_due = self.search.is_none() && now() >= self.next_search;
-        let Some(state) = cx.node.states().get(&cx.me).filter(|_| is_due) else {
+        let Some(state) = cx.node.reports().get(&cx.me).filter(|_| is_due) else {
             return;
         };
         let changed = Vec::from_iter(
@@ -72,7 +74,7 @@ impl Delegations {
     }
 }
 
-fn search_group(group: &Group, report: &Report) -> Vec<Fault> {
+fn search_group(group: &Group, report: &GroupReport) -> Vec<Fault> {
     let is_online = |one: &&Resource| report.resources.get(&one.name) == Some(&State::Online);
     let warnings = group
         .resources

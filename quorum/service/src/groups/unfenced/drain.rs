@@ -4,7 +4,7 @@ use crate::base::{Context, Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
-use quorum_core::internal::DISCARD_FAILED;
+use quorum_core::resource::internal::DISCARD_FAILED;
 use quorum_net::hosted::lock;
 use quorum_resources::unfenced::{DrainControl, Locations, Record, drain_storage};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -62,11 +62,10 @@ impl Drain {
     }
 
     /// Describes an overdue drain on `node`.
-    pub(super) fn problem(&self, node: &str) -> Option<String> {
+    pub(super) fn problem(&self, progress: &Progress, node: &str) -> Option<String> {
         if now() < self.overdue_at {
             return None;
         }
-        let progress = self.progress();
         let error = progress.last_error.as_ref();
         let error = error.map(|why| format!(" ({why})")).unwrap_or_default();
         Some(if progress.to_discard.is_some() {

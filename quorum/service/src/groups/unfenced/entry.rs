@@ -7,8 +7,8 @@ use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
-use quorum_core::resource::internal::{Step, StepAnswer, Stepping};
-use quorum_core::resource::{StorageAccess, Undrained};
+use quorum_core::resource::StorageAccess;
+use quorum_core::resource::internal::{CachedWrites, Step, StepAnswer, Stepping};
 use quorum_resources::unfenced::{Gate, Locations, Record};
 use std::io;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) struct Entry {
     pub(super) has_lost_writes: bool,
     pub(super) drain: Option<Arc<Drain>>,
     /// The state that the node was last given.
-    pub(super) reported: Option<Undrained>,
+    pub(super) reported: Option<CachedWrites>,
 }
 
 impl Entry {
@@ -140,18 +140,20 @@ impl Entry {
     }
 
     /// Returns the state of the storage, or `None` once it is drained.
-    pub(super) fn state(&self, cx: &Context) -> Option<Undrained> {
+    pub(super) fn state(&self, cx: &Context) -> Option<CachedWrites> {
         let Some(drain) = &self.drain else {
-            return Some(Undrained::default());
+            return Some(CachedWrites::default());
         };
-        let problem = drain.problem(cx.node.name_of(cx.me).unwrap_or(&cx.seat.own_name));
+        let node = cx.node.name_of(cx.me).unwrap_or(&cx.seat.own_name);
         let progress = drain.progress();
+        let problem = drain.problem(&progress, node);
         let discarded = progress
             .to_discard
             .as_ref()
             .filter(|_| progress.may_discard);
-        (!progress.is_done).then(|| Undrained {
+        (!progress.is_done).then(|| CachedWrites {
             is_held_back: discarded.is_some_and(Record::is_fully_gated),
+            is_gate_closed: problem.is_some() && progress.to_discard.is_some(),
             problem,
         })
     }

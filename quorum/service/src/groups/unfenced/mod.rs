@@ -11,8 +11,8 @@ use crate::base::{Context, clock, event_text};
 use entry::Entry;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::resource::internal::StepAnswer;
-use quorum_core::resource::{StorageAccess, Undrained, Unit};
+use quorum_core::resource::internal::{CachedWrites, StepAnswer, set_cached_writes};
+use quorum_core::resource::{StorageAccess, Unit};
 use quorum_resources::unfenced::{Gate, MountChanges, Record, drain_all, start_flush};
 use std::collections::BTreeMap;
 use std::io;
@@ -28,7 +28,7 @@ pub(crate) struct StorageGuard {
     /// The last end of a lease after which the storage was flushed.
     flushed_after: Option<Instant>,
     /// The groups without a gate that wait for the drain of their mount, as reported to the node.
-    ungated_neighbours: BTreeMap<String, Undrained>,
+    ungated_neighbours: BTreeMap<String, CachedWrites>,
     mount_changes: MountChanges,
 }
 
@@ -134,7 +134,7 @@ impl StorageGuard {
                     log(cx, group, problem);
                 }
                 entry.reported.clone_from(&state);
-                cx.node.set_undrained(clock(), group, state);
+                set_cached_writes(&mut cx.node, clock(), group, state);
                 has_changed = true;
             }
             entry.reported.is_some()
@@ -187,9 +187,9 @@ impl StorageGuard {
         let mut waiting = BTreeMap::new();
         for entry in self.entries.values() {
             let Some(drain) = &entry.drain else { continue };
-            let state = Undrained {
+            let state = CachedWrites {
                 is_held_back: true,
-                problem: entry.state(cx).and_then(|state| state.problem),
+                ..entry.state(cx).unwrap_or_default()
             };
             let groups = drain.progress().ungated_neighbours.clone();
             waiting.extend(groups.into_iter().map(|group| (group, state.clone())));
@@ -203,7 +203,7 @@ impl StorageGuard {
             if state.is_some() && cx.node.on_writes_lost(clock(), group) {
                 log(cx, group, WRITES_LOST);
             }
-            cx.node.set_undrained(clock(), group, state);
+            set_cached_writes(&mut cx.node, clock(), group, state);
         }
         self.ungated_neighbours = waiting;
         true

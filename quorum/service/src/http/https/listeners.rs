@@ -7,10 +7,10 @@ use super::{ListenSettings, Policy, State};
 use crate::base::clock;
 use crate::base::evidence::Evidence;
 use crate::http::blocking;
-use crate::probes::certificate::CertificateDates;
+use crate::probes::certificate::{CertificateDates, HttpsFault};
 use crate::probes::validity::Validity;
 use quorum_api::requests::Listening;
-use quorum_core::internal::NOT_SERVED;
+use quorum_core::node::internal::NOT_SERVED;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -42,7 +42,7 @@ pub(super) struct Listeners {
     /// The dates of the last certificate that was loaded, if they kept it from being used.
     rejected: Option<Validity>,
     /// Why the last attempt to load the certificate or to listen failed.
-    failure: Option<String>,
+    failure: Option<HttpsFault>,
     /// The running task that loads the certificate. At most one thread reads the certificate files,
     /// however long the read takes.
     loading: Option<JoinHandle<Result<Certificate, LoadError>>>,
@@ -133,9 +133,8 @@ impl Listeners {
         if listen.addresses.is_empty() {
             let why = "this node has no address in the specified network";
             listening.troubles.push(why.to_owned());
-            self.failure = Some(format!(
-                "{NOT_SERVED}: the node has no address in the access network"
-            ));
+            let text = format!("{NOT_SERVED}: the node has no address in the access network");
+            self.failure = Some(HttpsFault::NotServed(text));
             return listening;
         }
         let (loaded, wall_ms) = (self.load_certificate(listen).await, clock().clock.wall_ms);
@@ -143,7 +142,8 @@ impl Listeners {
             Ok(certificate) => self.adopt(certificate, wall_ms),
             Err(why) => {
                 let (LoadError::Unusable(cause) | LoadError::Unfinished(cause)) = &why;
-                self.failure = Some(format!("cannot be loaded: {cause}"));
+                let text = format!("cannot be loaded: {cause}");
+                self.failure = Some(HttpsFault::Certificate(text));
                 listening.troubles.push(why.to_string());
             }
         }
@@ -162,7 +162,8 @@ impl Listeners {
             match self.bind(address, listen.floating == Some(address)).await {
                 Ok(()) => listening.urls.push(format!("https://{address}/")),
                 Err(why) => {
-                    self.failure = Some(format!("{NOT_SERVED} on {address}: {why}"));
+                    let text = format!("{NOT_SERVED} on {address}: {why}");
+                    self.failure = Some(HttpsFault::NotServed(text));
                     listening
                         .troubles
                         .push(format!("cannot listen on {address}: {why}"));

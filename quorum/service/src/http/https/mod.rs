@@ -31,7 +31,7 @@ pub use policy::{new_token, token_hash};
 use super::intake::Intake;
 use crate::base::client::Ask;
 use crate::base::evidence::Probes;
-use crate::probes::certificate::CertificateDates;
+use crate::probes::certificate::{CertificateDates, HttpsFault};
 use gate::Gate;
 use listeners::Listeners;
 use quorum_api::requests::Listening;
@@ -50,7 +50,7 @@ struct State {
     listening: Listening,
     floating: Option<(String, String)>,
     dates: Option<CertificateDates>,
-    failure: Option<String>,
+    failure: Option<HttpsFault>,
 }
 
 /// An HTTPS server that runs according to its policy until it is dropped.
@@ -116,10 +116,16 @@ impl HttpsServer {
         self.state.borrow().as_ref()?.dates
     }
 
-    /// Returns a lasting failure to load the certificate or to listen, as a predicate of the
-    /// certificate.
-    pub(crate) fn failure(&self) -> Option<String> {
+    /// Returns a lasting failure to load the certificate or to listen.
+    pub(crate) fn failure(&self) -> Option<HttpsFault> {
         self.state.borrow().as_ref()?.failure.clone()
+    }
+
+    /// Like [`Self::failure`], but also reports a certificate that is invalid or about to expire.
+    pub(crate) fn fault(&self, wall_ms: u64) -> Option<HttpsFault> {
+        let dates = || self.certificate()?.fault(wall_ms);
+        self.failure()
+            .or_else(|| dates().map(HttpsFault::Certificate))
     }
 }
 

@@ -10,7 +10,7 @@ use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::level::Level;
-use quorum_core::placement::Seen;
+use quorum_core::placement::internal::Facts;
 use quorum_core::times::Profile;
 use quorum_net::identity::Identity;
 use quorum_net::random;
@@ -147,7 +147,7 @@ impl Founding {
         verbs.extend(accepted.map(|wwid| Verb::AcceptNoAptpl { wwid }));
         for verb in verbs {
             let so_far = Database::new().with(&effects);
-            let validated = Change::from(verb).validate(&so_far, &Seen::default(), position);
+            let validated = Facts::default().validate(&Change::from(verb), &so_far, position);
             effects.extend(validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?);
         }
         effects.extend(log_range);

@@ -15,7 +15,7 @@ use quorum_core::database::limits::STANDARD_LOG_BYTES;
 use quorum_core::database::{Database, Effect};
 use quorum_core::disks::recovery::history;
 use quorum_core::ids::{ClusterId, Position};
-use quorum_core::placement::Seen;
+use quorum_core::placement::internal::Facts;
 use quorum_core::views::{Cluster, DiskPlace};
 use quorum_net::seat::Seat;
 use scsi::disk::Disk;
@@ -123,7 +123,7 @@ impl Recovery {
 
     pub(super) fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {
         let change = Change::from(Verb::AcceptNoAptpl { wwid });
-        let validated = change.validate(&self.replica, &Seen::default(), self.position);
+        let validated = Facts::default().validate(&change, &self.replica, self.position);
         self.changes = validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?;
         Ok(())
     }

@@ -23,6 +23,7 @@ use crate::history::latency::WorstLatencies;
 use crate::http::HttpsServer;
 use crate::membership::links::Links;
 use crate::membership::versions::Reports;
+use crate::probes::certificate::HttpsFault;
 use crate::probes::state_directory;
 use crate::status::alerts::Alerts;
 use crate::status::builder::Sources;
@@ -122,7 +123,7 @@ impl SelfCheck {
     ) {
         look.latencies = Some(latencies);
         look.certificate = https.certificate();
-        look.https_failure = https.failure();
+        look.https_failure = https.failure().map(HttpsFault::into_text);
         self.own_result = Some(look);
     }
 

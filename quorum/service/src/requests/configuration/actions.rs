@@ -12,7 +12,7 @@ use quorum_core::database::{Database, Effect};
 use quorum_core::guest::internal::is_adopting;
 use quorum_core::guest::restarts;
 use quorum_core::kinds::TypeFacts;
-use quorum_core::placement::{WhatIf, forecast, forecast_roll, roll_progress, state_of};
+use quorum_core::placement::{Votes, WhatIf};
 use quorum_core::roll::Stage;
 use quorum_core::views::{Group, Resource};
 use quorum_resources::kinds::vm::recorded_move_obstacle;
@@ -30,13 +30,21 @@ pub(super) fn plan_actions(
         seen,
         clock,
     } = outlook;
+    let seen = seen.facts();
     let touched = effects.iter().filter_map(|effect| {
         let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
         Some(key.below("groups")?.split('/').next()?.to_owned())
     });
     let touched: BTreeSet<String> = touched.collect();
     // The forecast builds its own views. Let it free them before those of `after` are built.
-    let fates = forecast(database, seen, *clock, &WhatIf::Change(effects)).fates;
+    let fates = seen
+        .forecast(
+            &Votes::default(),
+            database,
+            *clock,
+            &WhatIf::Change(effects),
+        )
+        .fates;
     let members = touched
         .iter()
         .flat_map(|name| after.views().members_of(name));
@@ -73,7 +81,7 @@ pub(super) fn plan_actions(
             }
             Some((before, node)) => actions.extend(plan_resource_actions(before, group, node)),
             None if should_run(group) => {
-                let state = state_of(after, seen, *clock, &group.name);
+                let state = seen.state_of(after, *clock, &group.name);
                 remarks.extend(
                     state.map(|state| format!("{} will not start: it {state}", group.name)),
                 );
@@ -87,7 +95,8 @@ pub(super) fn plan_actions(
 
 /// Returns the moves that the roll in `after` would cause, and remarks on its order and its faults.
 pub(super) fn plan_roll(state: &PlanningState<'_>, after: &Database) -> (Vec<Action>, Vec<String>) {
-    let forecast = forecast_roll(after, &state.seen, state.clock);
+    let seen = state.seen.facts();
+    let forecast = seen.forecast_roll(after, state.clock);
     let obstacles = BTreeSet::from_iter(forecast.moves.iter().filter_map(|one| {
         let group = after
             .views()
@@ -111,7 +120,7 @@ pub(super) fn plan_roll(state: &PlanningState<'_>, after: &Database) -> (Vec<Act
             actions.push(restart);
         }
     }
-    let turns = roll_progress(after, &state.seen, state.clock).into_iter();
+    let turns = seen.roll_progress(after, state.clock).into_iter();
     let order = Vec::from_iter(
         turns
             .filter(|one| one.turn.stage < Stage::Done)

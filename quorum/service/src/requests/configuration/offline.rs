@@ -9,7 +9,8 @@ use quorum_core::change::{Change, Revision, Verb, code, digest};
 use quorum_core::database::limits::LARGE_LOG_BYTES;
 use quorum_core::database::{Database, Effect, Refusal, Value};
 use quorum_core::level::Level;
-use quorum_core::placement::{Clock, ObservedNode, Seen, WhatIf, forecast};
+use quorum_core::placement::internal::{Facts, NodeFacts};
+use quorum_core::placement::{Clock, Votes, WhatIf};
 use quorum_core::views::NODES_MAX;
 use std::time::Duration;
 
@@ -58,7 +59,8 @@ impl OfflineCluster {
         let mut cluster = Self {
             database: Database::new().with(&effects),
         };
-        let state = PlanningState::new(&cluster.database, cluster.seen(None), Clock::default());
+        let state =
+            PlanningState::with_facts(&cluster.database, cluster.facts(None), Clock::default());
         for step in state.plan_file(&with_secrets_set(file))?.steps {
             cluster.change(verb_of(step))?;
         }
@@ -70,7 +72,7 @@ impl OfflineCluster {
     /// # Errors
     /// Returns the refusal that a real cluster would give. Nothing has changed then.
     pub fn change(&mut self, verb: Verb) -> Result<(), Refusal> {
-        let state = PlanningState::new(&self.database, self.seen(None), Clock::default());
+        let state = PlanningState::with_facts(&self.database, self.facts(None), Clock::default());
         let effects = state.evaluate(&Change::from(verb), &self.database)?;
         self.database = self.database.with(&effects);
         Ok(())
@@ -111,8 +113,10 @@ impl OfflineCluster {
     /// Returns what would run if the cluster started with all nodes, or with only the node `alone`.
     #[must_use]
     pub fn place(&self, alone: Option<&str>) -> Vec<PlacedGroup> {
-        let (seen, start) = (self.seen(alone), WhatIf::Change(Vec::new()));
-        let fates = forecast(&self.database, &seen, Clock::default(), &start).fates;
+        let (seen, start) = (self.facts(alone), WhatIf::Change(Vec::new()));
+        let fates = seen
+            .forecast(&Votes::default(), &self.database, Clock::default(), &start)
+            .fates;
         let placed = fates.into_iter().filter_map(|fate| {
             let group = self.database.views().groups.get(&fate.group)?;
             let resources = running_resources(group).into_iter();
@@ -125,18 +129,18 @@ impl OfflineCluster {
         placed.collect()
     }
 
-    fn seen(&self, alone: Option<&str>) -> Seen {
-        let mut seen = Seen::default();
+    fn facts(&self, alone: Option<&str>) -> Facts<'static> {
+        let mut seen = Facts::default();
         for name in self.nodes() {
             let member = alone.is_none_or(|alone| alone == name);
             if member && seen.owner.is_empty() {
                 seen.owner.clone_from(&name);
             }
-            let node = ObservedNode {
+            let node = NodeFacts {
                 member,
                 up_for: Duration::MAX,
                 end_is_over: !member,
-                ..ObservedNode::default()
+                ..NodeFacts::default()
             };
             seen.nodes.insert(name, node);
         }

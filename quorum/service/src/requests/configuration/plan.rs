@@ -10,8 +10,10 @@ use quorum_api::extensible::Fields;
 use quorum_api::requests::{ApplyStep, ChangePlan, ConfigPlan};
 use quorum_core::change::{Change, Verb, is_configuration};
 use quorum_core::database::{Database, Effect, Refusal};
+use quorum_core::placement::internal::Facts;
 use quorum_core::placement::{Clock, Seen};
 use ring::digest::{Context, SHA256};
+use std::borrow::Cow;
 
 /// Length of a plan token, in bytes.
 const TOKEN_BYTES: usize = 6;
@@ -20,8 +22,24 @@ const TOKEN_BYTES: usize = 6;
 #[derive(Debug)]
 pub struct PlanningState<'a> {
     pub(super) database: &'a Database,
-    pub(super) seen: Seen,
+    pub(super) seen: Observed,
     pub(super) clock: Clock,
+}
+
+/// The reported state. [`PlanningState::new`] is `const`, so it cannot convert its argument.
+#[derive(Debug)]
+pub(super) enum Observed {
+    Typed(Facts<'static>),
+    Released(Seen),
+}
+
+impl Observed {
+    pub(super) fn facts(&self) -> Cow<'_, Facts<'_>> {
+        match self {
+            Self::Typed(facts) => Cow::Borrowed(facts),
+            Self::Released(seen) => Cow::Owned(seen.into()),
+        }
+    }
 }
 
 impl<'a> PlanningState<'a> {
@@ -30,7 +48,19 @@ impl<'a> PlanningState<'a> {
     pub const fn new(database: &'a Database, seen: Seen, clock: Clock) -> Self {
         Self {
             database,
-            seen,
+            seen: Observed::Released(seen),
+            clock,
+        }
+    }
+
+    pub(crate) const fn with_facts(
+        database: &'a Database,
+        facts: Facts<'static>,
+        clock: Clock,
+    ) -> Self {
+        Self {
+            database,
+            seen: Observed::Typed(facts),
             clock,
         }
     }
@@ -91,7 +121,7 @@ impl<'a> PlanningState<'a> {
     ) -> Result<Vec<Effect>, Refusal> {
         let mut next = database.position();
         next.place += 1;
-        change.validate(database, &self.seen, next)
+        self.seen.facts().validate(change, database, next)
     }
 
     fn plan(&self, effects: Vec<Effect>) -> ChangePlan {

@@ -14,6 +14,7 @@ use quorum_core::history::{self, Entry};
 use quorum_core::ids::{ClusterId, Incarnation, NodeNumber};
 use quorum_core::internal::{Kind, Severity, Subject};
 use quorum_core::level::Level;
+use quorum_core::node::internal::Reporting;
 use quorum_core::{Instant, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -106,7 +107,7 @@ impl EpisodeDriver {
     fn note_starts(&mut self, cx: &Context) {
         let own = cx
             .node
-            .states()
+            .reports()
             .get(&cx.me)
             .map(|state| (cx.me, state.life));
         let peers = cx

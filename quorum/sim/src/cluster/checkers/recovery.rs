@@ -6,6 +6,7 @@ use crate::cluster::initial_log::node_name;
 use quorum_core::database::{Database, Value};
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
+use quorum_core::node::internal::Reporting;
 use quorum_core::views::DiskSet;
 
 /// Returns whether a node has left on request. It rejoins only when its service is started again.
@@ -157,7 +158,7 @@ pub(super) fn check_recovered(world: &World) -> Option<String> {
             .collect();
         let reports = world.hosts.iter().filter_map(|(number, host)| {
             let node = host.node.as_ref()?;
-            let state = node.states().get(&NodeNumber(*number));
+            let state = node.reports().get(&NodeNumber(*number));
             let state = state.and_then(|state| state.groups.get(group));
             let acts = node.lease().acts(world.local_time(*number));
             let copy = node.copy().position();

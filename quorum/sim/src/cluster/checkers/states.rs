@@ -1,22 +1,29 @@
-//! Checks that nodes rebuild each other's runtime states correctly from deltas.
+//! Checks that nodes rebuild each other's runtime states correctly from deltas, and from the
+//! messages of older protocol levels.
 
 use crate::cluster::World;
 use crate::cluster::transitions::NodeRole;
 use quorum_core::ids::NodeNumber;
-use quorum_core::node::{Message, NodeState};
+use quorum_core::node::Message;
+use quorum_core::node::internal::{NodeReport, Reporting, reported_nodes};
 
-/// Returns the nodes whose states `message` updates by a delta.
+/// Returns the nodes whose states `message` updates.
 pub(crate) fn updated_by(message: &Message, sender: u8) -> Vec<u8> {
     match message {
-        Message::StateDelta(_) => vec![sender],
+        Message::Reports(reports) => {
+            let nodes = reported_nodes(reports, NodeNumber(sender));
+            nodes.iter().map(|node| node.0).collect()
+        }
+        Message::State(_) | Message::StateDelta(_) => vec![sender],
+        Message::States(states) => states.keys().map(|node| node.0).collect(),
         Message::StateDeltas(deltas) => deltas.keys().map(|node| node.0).collect(),
         _ => Vec::new(),
     }
 }
 
-fn state_on(world: &World, holder: u8, subject: u8) -> Option<&NodeState> {
+fn state_on(world: &World, holder: u8, subject: u8) -> Option<&NodeReport> {
     let node = world.hosts.get(&holder)?.node.as_ref()?;
-    node.states().get(&NodeNumber(subject))
+    node.reports().get(&NodeNumber(subject))
 }
 
 /// Checks that `holder` has the same state as `subject`, if it has the same version.

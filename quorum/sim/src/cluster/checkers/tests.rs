@@ -13,6 +13,7 @@ use quorum_core::arbitration::Mode;
 use quorum_core::database::{Database, Effect, Key, Transaction, TransactionPayload, Value};
 use quorum_core::ids::{NodeNumber, Position};
 use quorum_core::node::Message;
+use quorum_core::node::internal::Reporting;
 use quorum_core::resource::Order;
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::DatabaseReplica;
@@ -311,11 +312,11 @@ fn a_wrong_state_of_another_node_is_reported() {
     let mut world = start_world(World::new(Mode::Persistent, times, &clocks, 3, &GROUPS, 1));
     let (owner, member) = owner_and_member(&world);
     let from = NodeNumber(owner);
-    let mut forged = world.hosts[&owner].node.as_ref().unwrap().states()[&from].clone();
+    let mut forged = world.hosts[&owner].node.as_ref().unwrap().reports()[&from].clone();
     let had_freezer = forged.has_freezer;
     forged.number += 1;
     world.with_node(member, |node, now| {
-        node.message(now, from, Message::State(forged));
+        node.message(now, from, Message::State((&forged).into()));
     });
     let violation = states::check_converged(&world).unwrap();
     assert!(violation.contains("lacks the state of"), "{violation}");

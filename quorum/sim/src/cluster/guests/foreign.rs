@@ -6,6 +6,8 @@ use crate::cluster::initial_log::node_name;
 use quorum_core::guest::Notice;
 use quorum_core::guest::internal::{Origin, Process, due_updates, is_departure_logged};
 use quorum_core::migration::GUEST;
+use quorum_core::node::internal::Reporting;
+use std::collections::BTreeMap;
 
 impl World {
     /// Lets a node's service scan its host, and report what it finds.
@@ -14,9 +16,14 @@ impl World {
             return;
         }
         let runs = self.guests.host_state_mut(number).has_foreign;
-        let notice = (Notice::Foreign.key(GROUP), "it runs here".to_owned());
+        let notice = (
+            (GROUP.to_owned(), Notice::Foreign),
+            "it runs here".to_owned(),
+        );
         let notices = runs.then_some(notice).into_iter().collect();
-        self.with_node(number, |node, now| node.set_unfit_groups(now, notices));
+        self.with_node(number, |node, now| {
+            node.set_obstacles(now, BTreeMap::new(), notices)
+        });
         let found = ((GROUP.to_owned(), GUEST.to_owned()), Process::default());
         let found = runs.then_some(found).into_iter().collect();
         let has_left = self.guests.host_state_mut(number).has_departure;

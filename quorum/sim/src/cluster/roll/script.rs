@@ -8,16 +8,16 @@
 //! roll stays-off N                 N does not come up after its reboot
 //! roll inhibited N | free N        whether a program inhibits N's reboot
 //! roll crash N G                   a resource of G on N fails once
-//! roll busy N G | idle N G         whether a timer's job in G runs on N
+//! roll busy N G | idle N G         whether G's first resource on N says that its job is running
 //! ```
 
 use super::POLL_INTERVAL;
 use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use crate::typed::Words;
-use quorum_core::internal::JOB_RUNNING;
 use quorum_core::placement::roll_progress;
 use quorum_core::resource::News;
+use quorum_core::resource::internal::Job;
 use quorum_core::roll::{Outcome, Stage};
 use std::time::Duration;
 
@@ -74,8 +74,13 @@ impl World {
             .find(|(unit, _)| unit.group == group)
             .ok_or("it does not run there")?;
         let news = match event {
-            "busy" => News::Says(unit, JOB_RUNNING.into()),
-            "idle" => News::Says(unit, String::new()),
+            "busy" | "idle" => {
+                let job = Job {
+                    is_running: event == "busy",
+                    failure: None,
+                };
+                News::Says(unit, job.to_string())
+            }
             _ => {
                 monitors.forget(&unit);
                 News::Failed(unit, "it has ended".into())
