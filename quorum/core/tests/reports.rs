@@ -214,6 +214,11 @@ fn older_nodes_get_the_words_that_they_know() {
 #[test]
 fn older_nodes_cannot_mistake_a_services_words_for_a_fact() {
     let sent = |text: &str| released_text(&Remark::Text(text.into()));
+    let failing = released_text(&Remark::CheckFailing("its job is running".into()));
+    assert_eq!(
+        failing,
+        "its health check is failing: \"its job is running\""
+    );
     assert_eq!(sent("mail queue: 3 messages"), "mail queue: 3 messages");
     for text in [
         "mail queue: its job is running",

@@ -8,7 +8,8 @@
 
 use crate::guest::Notice;
 use crate::node::internal::Endpoint;
-use crate::placement::Seen;
+use crate::placement::{ObservedGroup, Seen};
+use std::collections::BTreeMap;
 
 impl Notice {
     const fn suffix(self) -> &'static str {
@@ -38,13 +39,23 @@ pub(super) fn notice_named(name: &str) -> Option<(String, Notice)> {
     all.find_map(|notice| Some((notice.group_of(name)?.to_owned(), notice)))
 }
 
+/// Returns the texts of a notice by node, from the groups of a [`Seen`].
+pub(crate) fn notices_in<'a>(
+    groups: &'a BTreeMap<String, ObservedGroup>,
+    notice: Notice,
+    group: &str,
+) -> Option<&'a BTreeMap<String, String>> {
+    Some(&groups.get(&notice.key(group))?.unable)
+}
+
 impl Seen {
     /// Returns the nodes that report `notice` for the group's guest, each with its text. Lost nodes
     /// are excluded.
     #[must_use]
     pub fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
-        let seen = self.groups.get(&notice.key(group)).into_iter();
-        let all = seen.flat_map(|seen| &seen.unable);
+        let all = notices_in(&self.groups, notice, group)
+            .into_iter()
+            .flatten();
         let all = all.filter(|(node, _)| !self.is_certainly_stopped(node));
         all.map(|(node, text)| (node.as_str(), text.as_str()))
             .collect()

@@ -28,11 +28,18 @@ pub(super) fn from_report(group: &str, state: Option<&State>, text: &str) -> Rem
 #[must_use]
 pub fn released_text(remark: &Remark) -> String {
     // Version 0.1.4 recognises a running job by the end of any text.
-    let misleads = |text: &str| text.ends_with(JOB_RUNNING) || check_or_job(text).is_some();
-    if matches!(remark, Remark::Text(text) if misleads(text)) {
-        format!("\"{remark}\"")
-    } else {
-        remark.to_string()
+    let ends_like_job = |text: &str| text.ends_with(JOB_RUNNING);
+    match remark {
+        Remark::Text(text) if ends_like_job(text) || check_or_job(text).is_some() => {
+            format!("\"{text}\"")
+        }
+        Remark::CheckAwaited(why) if ends_like_job(why) => format!("{WAITING_PREFIX}\"{why}\""),
+        Remark::CheckFailing(why) if ends_like_job(why) => format!("{FAILING_PREFIX}\"{why}\""),
+        Remark::Text(_)
+        | Remark::CheckAwaited(_)
+        | Remark::CheckFailing(_)
+        | Remark::Job(_)
+        | Remark::Verdict(_) => remark.to_string(),
     }
 }
 

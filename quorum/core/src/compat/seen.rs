@@ -4,7 +4,6 @@
 //! have. The planner's rules never see these names.
 
 use super::network_map::{REACH_PREFIX, reach_key};
-use super::pseudo_groups::notice_named;
 use crate::ids::Incarnation;
 use crate::placement::{Facts, Faults, Gap, NodeFacts, ObservedGroup};
 use crate::views::Size;
@@ -87,17 +86,14 @@ impl Seen {
 impl<'a> From<&'a Seen> for Facts<'a> {
     fn from(seen: &'a Seen) -> Self {
         let nodes = seen.nodes.iter();
-        let notices = seen
-            .groups
-            .iter()
-            .filter_map(|(name, group)| Some((notice_named(name)?, group.unable.clone())));
         Self {
             owner: seen.owner.clone(),
             nodes: nodes
                 .map(|(name, node)| (name.clone(), node.into()))
                 .collect(),
             groups: Cow::Borrowed(&seen.groups),
-            notices: notices.collect(),
+            // Finding them all would mean reading every group, so they are looked up on demand.
+            notices: BTreeMap::new(),
             cold: seen.cold,
         }
     }

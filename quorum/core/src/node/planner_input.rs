@@ -124,7 +124,7 @@ pub(super) fn build_planner_input<'a>(
         let some = few.map(some).into_iter().flatten();
         for (group, report) in all.chain(some) {
             if let Some(node) = seen.nodes.get_mut(*name) {
-                add_group_facts(node, group, report);
+                add_group_facts(node, views, group, report);
             }
             let online_for = states.online_for(now, *number, group);
             let is_superseded = is_superseded(views, group, name, report);
@@ -184,11 +184,12 @@ fn add_node_facts(node: &mut NodeFacts, report: &NodeReport) {
     node.predates_guests = report.size.is_none();
 }
 
-fn add_group_facts(node: &mut NodeFacts, group: &str, report: &GroupReport) {
-    if report.is_failing() {
+fn add_group_facts(node: &mut NodeFacts, views: &Views, group: &str, report: &GroupReport) {
+    let settings = views.groups.get(group);
+    if settings.is_some_and(|settings| report.is_failing(settings)) {
         node.failing_groups.insert(group.to_owned());
     }
-    if report.has_running_job() {
+    if settings.is_some_and(|settings| report.has_running_job(settings)) {
         node.groups_with_jobs.insert(group.to_owned());
     }
     if let Some(why) = report.why.as_ref().filter(|_| report.is_gate_closed) {

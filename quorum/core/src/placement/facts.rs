@@ -4,6 +4,7 @@
 //! cannot gain fields, and `compat` converts it. A new fact is a new field here.
 
 use super::{Gap, ObservedGroup};
+use crate::compat::pseudo_groups::notices_in;
 use crate::guest::Notice;
 use crate::ids::{Incarnation, NodeNumber};
 use crate::node::internal::NodeReport;
@@ -19,7 +20,7 @@ pub struct Facts<'a> {
     pub owner: String,
     /// The nodes by name. A node without an entry is unreachable and may still run its groups.
     pub nodes: BTreeMap<String, NodeFacts>,
-    /// The reports by group. A conversion borrows them.
+    /// The reports by group. A conversion borrows them, so its cost is independent of their number.
     pub groups: Cow<'a, BTreeMap<String, ObservedGroup>>,
     /// The findings about guests, by group and kind, and then by node.
     pub notices: BTreeMap<(String, Notice), BTreeMap<String, String>>,
@@ -144,12 +145,11 @@ impl Facts<'_> {
     /// are excluded.
     #[must_use]
     pub fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
-        let all = self
-            .notices
-            .get(&(group.to_owned(), notice))
-            .into_iter()
-            .flatten();
-        all.filter(|(node, _)| !self.is_certainly_stopped(node))
+        let reported = self.notices.get(&(group.to_owned(), notice));
+        let all = reported.or_else(|| notices_in(&self.groups, notice, group));
+        all.into_iter()
+            .flatten()
+            .filter(|(node, _)| !self.is_certainly_stopped(node))
             .map(|(node, text)| (node.as_str(), text.as_str()))
             .collect()
     }

@@ -32,8 +32,6 @@ impl Facts<'_> {
     }
 }
 
-impl WhatIf {}
-
 /// Marks the nodes as unreachable, with all their leases expired.
 pub(super) fn simulate_node_failure(
     views: &Views,

@@ -1,8 +1,11 @@
 //! Status reports on the groups that involve this node, for the owner and for clients.
 
+use super::remark::Job;
 use super::run::GroupRun;
 use super::{Assigned, Leftover, Remark, Runner, State};
 use crate::ids::Position;
+use crate::kinds::TypeFacts;
+use crate::views::{Group, Resource};
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -244,33 +247,43 @@ impl GroupReport {
     }
 
     /// Returns why the health check of a resource is failing, while the resource is still online.
+    ///
+    /// The resource must have a check, because an older node reports a service's own words alike.
     #[must_use]
-    pub fn check_failure(&self, resource: &str) -> Option<&str> {
-        let Remark::CheckFailing(why) = self.remark_if_online(resource)? else {
+    pub fn check_failure(&self, resource: &Resource) -> Option<&str> {
+        let Remark::CheckFailing(why) = self.remark_if_online(&resource.name)? else {
             return None;
         };
-        Some(why)
+        resource.check.is_some().then_some(why)
     }
 
-    /// Returns the message of a resource that is online.
+    /// Returns the state of the job, if the resource is an online timer.
     #[must_use]
-    pub fn remark_if_online(&self, resource: &str) -> Option<&Remark> {
-        let is_online = self.resources.get(resource) == Some(&State::Online);
-        self.remarks.get(resource).filter(|_| is_online)
+    pub fn job(&self, resource: &Resource) -> Option<&Job> {
+        let Remark::Job(job) = self.remark_if_online(&resource.name)? else {
+            return None;
+        };
+        TypeFacts::of(&resource.kind).is_timer().then_some(job)
+    }
+
+    pub(crate) fn remark_if_online(&self, resource: &str) -> Option<&Remark> {
+        let remark = self.remarks.get(resource);
+        remark.filter(|_| self.resources.get(resource) == Some(&State::Online))
     }
 
     /// Returns whether the group is online with a failed resource or a failing health check.
-    pub(crate) fn is_failing(&self) -> bool {
+    pub(crate) fn is_failing(&self, group: &Group) -> bool {
         let has_failed = |state: &State| matches!(state, State::Failed(_) | State::Leftover(_));
-        let fails_check = |name: &String| self.check_failure(name).is_some();
+        let fails_check = |resource| self.check_failure(resource).is_some();
         self.stage == GroupStage::Online
-            && (self.resources.values().any(has_failed) || self.remarks.keys().any(fails_check))
+            && (self.resources.values().any(has_failed)
+                || group.resources.values().any(fails_check))
     }
 
     /// Returns whether the job of one of the group's timers is running.
-    pub(crate) fn has_running_job(&self) -> bool {
-        let is_running = |remark: &Remark| matches!(remark, Remark::Job(job) if job.is_running);
-        self.stage == GroupStage::Online && self.remarks.values().any(is_running)
+    pub(crate) fn has_running_job(&self, group: &Group) -> bool {
+        let mut jobs = group.resources.values().filter_map(|one| self.job(one));
+        self.stage == GroupStage::Online && jobs.any(|job| job.is_running)
     }
 
     /// Returns whether a stop of the group has left something behind on the node.

@@ -212,7 +212,7 @@ pub(crate) fn finish(
 /// An older node ignores the question, but its status has shown a failure by now.
 fn failure_on_older_node(cx: &Context, group: &Group, resource: &Resource) -> Option<CheckResult> {
     let may_be_older = !cx.node.views().cluster.has_level(Level::FOUR);
-    let why = report_of(cx, group)?.check_failure(&resource.name)?;
+    let why = report_of(cx, group)?.check_failure(resource)?;
     may_be_older.then(|| CheckResult::Failed(why.to_owned()))
 }
 

@@ -3,11 +3,10 @@
 use crate::base::conditions::{FaultKind, ResourceFault};
 use quorum_api::documents::Resource;
 use quorum_core::internal::compat::released_text;
-use quorum_core::kinds::TypeFacts;
 use quorum_core::node::Node;
 use quorum_core::node::internal::Reporting;
 use quorum_core::resource::State;
-use quorum_core::resource::internal::{GroupReport, Remark};
+use quorum_core::resource::internal::GroupReport;
 use quorum_core::views::{self, Group};
 use quorum_resources::kinds::handed_on::detect_from_settings;
 use std::collections::BTreeMap;
@@ -63,18 +62,13 @@ impl<'a> Resources<'a> {
     pub(super) fn failing_check_or_job(self) -> Option<ResourceFault> {
         let (report, all) = (self.report?, || self.group.resources.values());
         let check = all().find_map(|one| {
-            let why = report.check_failure(&one.name)?;
+            let why = report.check_failure(one)?;
             Some((FaultKind::Check, one, why.to_owned()))
         });
         let (kind, resource, reason) = check.or_else(|| {
-            let mut timers = all().filter(|one| TypeFacts::of(&one.kind).is_timer());
-            timers.find_map(|one| {
-                let Remark::Job(job) = report.remark_if_online(&one.name)? else {
-                    return None;
-                };
-                job.failure
-                    .is_some()
-                    .then(|| (FaultKind::Timer, one, job.to_string()))
+            all().find_map(|one| {
+                let job = report.job(one).filter(|job| job.failure.is_some())?;
+                Some((FaultKind::Timer, one, job.to_string()))
             })
         })?;
         Some(ResourceFault {
