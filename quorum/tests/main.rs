@@ -8,6 +8,7 @@ mod handlers;
 mod kinds;
 mod kinds_disk;
 mod kinds_unit;
+mod released;
 mod service;
 mod sources;
 mod type_names;

@@ -9,6 +9,8 @@ use crate::world::{World, until};
 use quorum::service::store;
 use quorum_core::database::Database;
 use quorum_core::history::Ledger;
+use quorum_core::resource::internal::Holdings;
+use quorum_core::views::Views;
 use serde_json::json;
 use std::process::Command;
 
@@ -66,4 +68,28 @@ fn files_of_level_3_open() {
         let entries = entries.map(|entry| (entry.kind.name(), entry.length_ms()));
         assert_eq!(Vec::from_iter(entries), [("restart", 369)]);
     });
+}
+
+#[test]
+fn files_of_level_4_open() {
+    run_in_namespace("released::files_of_level_4_open", || {
+        start_and_upgrade(include_bytes!("0.1.4-level-4.tar.gz"), 4, |world| {
+            assert!(world.text("a", "config export").contains("tolerate_s = 7"));
+        });
+    });
+}
+
+/// These two files are from a node whose group `files` had reserved a disk. They name a device of
+/// another machine, so no service starts from them.
+#[test]
+fn records_of_a_data_disk_open() {
+    let stored = store::read(include_bytes!("0.1.4-data-disk.replica"), None).unwrap();
+    let views = Views::of(stored.database());
+    let holdings = Holdings::from_bytes(include_bytes!("0.1.4-data-disk.holdings")).unwrap();
+    let record = holdings.disks["naa.3842c8b28acd1914"]
+        .record(&views)
+        .unwrap();
+    assert_eq!(record.user(&views).unwrap().name, "files");
+    assert_eq!(record.assignment, holdings.assignment);
+    assert_eq!(Vec::from_iter(holdings.disks_of("disk")), [&record.disk]);
 }
