@@ -1,29 +1,12 @@
 //! Tests of when a group's disks are reserved. The file system is on a loop device, and `fence`
 //! names an emulated disk. `tests/labs/volume-lab` has real LUNs.
 
-use crate::mount::{LoopDevice, create_files_group, loop_device, unshare_mounts};
+use crate::fixtures::data_disks::{is_reserved, lun};
+use crate::fixtures::mount::{LoopDevice, create_files_group, loop_device, unshare_mounts};
 use crate::world::{Target, World, until};
 use quorum_core::resource::internal::Disk;
 use quorum_resources::kinds::internal::{GroupFence, in_parallel};
-use scsi::reservation::{Answer, Reply, Verb};
-use std::time::{Duration, Instant};
-
-fn lun(world: &World) -> String {
-    format!("emu:{}?nexus=hosts&size=1M", world.file("lun").display())
-}
-
-pub(crate) fn is_reserved(world: &World) -> bool {
-    let mut disk = scsi::disk::open(&lun(world), &scsi::disk::Options::default()).unwrap();
-    until("the state of the disk", || {
-        let read = disk.paths[0]
-            .reservations
-            .perform(&Verb::ReadState, Duration::from_secs(30));
-        let Answer::Done(Reply::State(state)) = read.answer else {
-            return None;
-        };
-        Some(state.reservation.is_some())
-    })
-}
+use std::time::Instant;
 
 /// Creates the group `files` on node `b`.
 fn create(world: &World) -> Option<LoopDevice> {

@@ -1,6 +1,6 @@
 //! Agents whose work runs outside their group. The agent `Xen` is real, and `xl.sh` imitates Xen.
 
-use crate::configuring::apply;
+use crate::fixtures::configuring::apply;
 use crate::world::{World, until};
 use std::fs;
 use std::path::Path;
@@ -35,7 +35,7 @@ fn cluster_with_domain(hosts: &[&str]) -> Option<World> {
         return None;
     }
     let world = World::cluster(hosts);
-    fs::write(world.file("xl"), include_str!("xl.sh")).unwrap();
+    fs::write(world.file("xl"), include_str!("../fixtures/xl.sh")).unwrap();
     for host in hosts {
         // Another process writes the program, so that running it cannot fail with ETXTBSY.
         let paths = [world.file("xl"), world.file(host).join("bin/xl")];

@@ -1,7 +1,7 @@
 //! Memory settings, and the guest features that need no libvirt. `tests/labs/guest-lab` runs real
 //! guests.
 
-use crate::configuring::apply;
+use crate::fixtures::configuring::apply;
 use crate::world::{World, until};
 use quorum::kinds::vm::Definition;
 

@@ -2,6 +2,8 @@
 //! address, and all share an emulated disk.
 //!
 //! No test asserts a duration. Each waits for a condition, and gives up only after a minute.
+//!
+//! This target has a quick test of each feature, and `scenarios` has the others.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -12,15 +14,11 @@ mod alerting;
 mod another_disk;
 mod apps;
 mod bad_input;
-mod certificates;
 mod changing;
 mod checking;
-mod command_line;
-mod conditions;
 mod config_file;
 mod configuring;
 mod console;
-mod curl;
 mod data_disks;
 mod destroying;
 mod disk_sets;
@@ -29,17 +27,18 @@ mod episodes;
 mod external_work;
 mod failing;
 mod fencing_methods;
+#[expect(dead_code, reason = "the other target uses the rest")]
+#[path = "../fixtures/mod.rs"]
+mod fixtures;
 #[path = "../common/folder.rs"]
 mod folder;
 mod followed;
 mod giving_way;
-mod group_settings;
 mod guests;
 mod health;
 mod health_checks;
 mod history;
 mod http;
-mod hung_probes;
 mod importing;
 mod instances;
 mod kinds;
@@ -48,9 +47,7 @@ mod leaving;
 mod library;
 mod mount;
 mod moving;
-mod namespace;
 mod networks;
-mod odd_machines;
 mod ordering;
 mod path_health;
 mod power_fencing;
@@ -60,18 +57,13 @@ mod reloading;
 mod replicating;
 mod resources;
 mod rights;
-mod roll_commands;
 mod rolling;
 #[path = "../common/schema.rs"]
 mod schema;
 mod secrets;
 mod service_in_process;
-#[path = "../common/shortage.rs"]
-mod shortage;
-mod sick_host;
 mod ssh;
 mod strays;
-mod to_hosted_disks;
 mod topology;
 mod troubleshooting;
 mod upgrading;
@@ -81,4 +73,5 @@ mod watchdog;
 mod watching;
 mod without_disk;
 mod witness;
-mod world;
+
+use fixtures::{curl, namespace, world};

@@ -1,68 +1,12 @@
 //! Tests a file system that a process outside its group is using. The tests are skipped unless
 //! root, a loop device and mkfs.ext4 are available.
 
+use crate::fixtures::mount::{create_files_group, unshare_mounts};
 use crate::world::{World, until};
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
-use std::fs::File;
 use std::process::{Child, Command, Stdio};
-
-fn run(program: &str, arguments: &[&str]) -> Option<String> {
-    let output = Command::new(program).args(arguments).output().ok()?;
-    let stdout = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    output.status.success().then_some(stdout)
-}
-
-/// Moves this test into a private mount namespace. Otherwise the namespaces that concurrent tests
-/// create would keep this test's mounts alive.
-pub(crate) fn unshare_mounts() {
-    let nothing = None::<&str>;
-    if unshare(CloneFlags::CLONE_NEWNS).is_ok() {
-        let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
-        mount(nothing, "/", nothing, private, nothing).unwrap();
-    }
-}
 
 fn mounts() -> String {
     std::fs::read_to_string("/proc/thread-self/mounts").unwrap()
-}
-
-/// A loop device that is detached once it is unmounted, even if the test fails.
-pub(crate) struct LoopDevice(pub(crate) String);
-
-impl Drop for LoopDevice {
-    fn drop(&mut self) {
-        let _gone = run("losetup", &["--detach", &self.0]);
-    }
-}
-
-pub(crate) fn loop_device(world: &World) -> Option<LoopDevice> {
-    let image = world.file("image");
-    File::create(&image).unwrap().set_len(16 << 20).unwrap();
-    let device = run("mkfs.ext4", &["-V"])
-        .and_then(|_| run("losetup", &["--find", "--show", image.to_str()?]));
-    let Some(device) = device.map(LoopDevice) else {
-        test_support::skip("it needs root, a loop device and mkfs.ext4");
-        return None;
-    };
-    Some(device)
-}
-
-/// Creates the group `files` on node `a`, with an unfenced file system. Returns `None` if this
-/// machine does not allow mounting.
-pub(crate) fn create_files_group(world: &World, stop_s: u32) -> Option<LoopDevice> {
-    let device = loop_device(world)?;
-    let create = ["group", "create", "files", "--prefer", "a", "--"];
-    world
-        .run("a", &[&create[..], &["sleep", "1000"]].concat())
-        .done();
-    let disk = format!("disk={}", device.0);
-    let at = format!("at={}", world.file("srv").display());
-    let stop = format!("stop_s={stop_s}");
-    let add = ["resource", "add", "files.disk", "filesystem", &disk, &at];
-    let add = [&add[..], &["format=ext4", "fence=none", &stop]].concat();
-    world.run("a", &add).done();
-    Some(device)
 }
 
 /// Starts a process outside the group that keeps the file system busy.

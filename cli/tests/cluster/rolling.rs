@@ -1,7 +1,7 @@
 //! `qctl roll` as an operator sees it. The simulator tests the coordinator's rules.
 
-use crate::alerting::start_mock_chat_server;
-use crate::health::wait_for_summary;
+use crate::fixtures::alerting::start_mock_chat_server;
+use crate::fixtures::health::wait_for_summary;
 use crate::world::{World, until};
 use std::fs;
 

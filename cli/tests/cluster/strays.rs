@@ -1,7 +1,7 @@
 //! Work that runs on a node without its group. The agents are real, and `docker.sh` and `xl.sh`
 //! imitate what they control. `tests/labs/strays-lab` covers units and podman.
 
-use crate::configuring::apply;
+use crate::fixtures::configuring::apply;
 use crate::world::{World, until};
 use std::fs;
 use std::path::Path;
@@ -17,9 +17,12 @@ fn cluster() -> Option<World> {
     for host in ["a", "b"] {
         let bin = world.file(host).join("bin");
         fs::create_dir_all(&bin).unwrap();
-        write_script(&bin.join("docker"), include_str!("docker.sh"));
-        write_script(&bin.join("xl"), include_str!("xl.sh"));
-        write_script(&bin.join("fence_file"), include_str!("fence_file.sh"));
+        write_script(&bin.join("docker"), include_str!("../fixtures/docker.sh"));
+        write_script(&bin.join("xl"), include_str!("../fixtures/xl.sh"));
+        write_script(
+            &bin.join("fence_file"),
+            include_str!("../fixtures/fence_file.sh"),
+        );
     }
     fs::create_dir(world.file("shop")).unwrap();
     fs::write(world.file("shop/docker-compose.yml"), "").unwrap();

@@ -1,68 +1,10 @@
 //! Tests of volumes whose tools misbehave. The agents, the tools and `/sys/block` are imitations in
 //! the test's own mount namespace, and each volume group is on the emulated disk of its name.
 
-use crate::data_disks::is_reserved;
+use crate::fixtures::data_disks::is_reserved;
+use crate::fixtures::volumes::{AGENT, create, run, write};
 use crate::world::{World, until};
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
-
-const AGENT: &str = r#"case $1 in
-meta-data) echo '<resource-agent name="it"><parameters><parameter name="vgname"/></parameters></resource-agent>';;
-start) touch "$OCF_RESOURCE_INSTANCE";;
-stop) while [ -e hang ]; do sleep 0.2; done; rm -f "$OCF_RESOURCE_INSTANCE";;
-monitor) [ -e "$OCF_RESOURCE_INSTANCE" ] || exit 7;;
-esac"#;
-
-const LVM: &str = r#"while [ -e hang ]; do sleep 0.2; done
-for word; do case $word in vg_name=*) name=${word#*=};; esac; done
-echo >>"$name.scans"
-echo "emu:$PWD/$name?nexus=hosts&size=1M|uuid|""#;
-
-const DMSETUP: &str = r#"while [ -e hang ]; do sleep 0.2; done; [ "$1" = status ]"#;
-
-fn write(world: &World, name: &str, text: &str) {
-    let path = world.file(name);
-    fs::create_dir_all(path.parent().unwrap()).unwrap();
-    fs::write(&path, text).unwrap();
-    fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
-}
-
-fn run(world: &World, line: &str) {
-    world.run("a", &Vec::from_iter(line.split(' '))).done();
-}
-
-/// Creates a cluster whose group `db` has the volume group `lun`.
-pub(crate) fn create() -> Option<World> {
-    let (world, none) = (World::new(), None::<&str>);
-    for (name, body) in [
-        ("ocf/resource.d/heartbeat/LVM-activate", AGENT),
-        ("sbin/lvm", LVM),
-        ("sbin/dmsetup", DMSETUP),
-    ] {
-        let script = format!("#!/bin/sh\ncd {}\n{body}\n", world.file("").display());
-        write(&world, name, &script);
-    }
-    write(&world, "block/map/dm/uuid", "mpath-1");
-    let bind = |from, to: &str| mount(Some(&world.file(from)), to, none, MsFlags::MS_BIND, none);
-    let mounted = unshare(CloneFlags::CLONE_NEWNS)
-        .and_then(|()| mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none))
-        .and_then(|()| bind("ocf", "/usr/lib/ocf"))
-        .and_then(|()| bind("sbin", "/usr/local/sbin"))
-        .and_then(|()| bind("block", "/sys/block"));
-    if mounted.is_err() {
-        test_support::skip("it needs root and resource-agents");
-        return None;
-    }
-    world.create("a", "alpha").done();
-    run(&world, "group create db -- sleep 1000");
-    run(
-        &world,
-        "resource add db.vg ocf:heartbeat:LVM-activate vgname=lun stop_s=2",
-    );
-    Some(world)
-}
+use std::fs::{self};
 
 fn until_problem(world: &World, words: &str) {
     until(words, || {

@@ -3,7 +3,6 @@
 
 use crate::world::{Watch, World, until};
 use serde_json::{Value, json};
-use std::fs::{File, read_to_string};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -108,23 +107,4 @@ fn node_serves_prometheus_metrics() {
         let answer = until("an answer", || ask(request).filter(|it| !it.is_empty()));
         assert!(answer.starts_with("HTTP/1.1 200 "), "{request}: {answer}");
     }
-}
-
-#[test]
-fn a_running_watch_warns_while_its_node_has_no_lease() {
-    let mut world = World::cluster(&["a"]);
-    world.run_line("a", "config set apps/n=1").done();
-    let path = world.file("watched");
-    let file = File::create(&path).unwrap();
-    let mut watch = world.text_command("a", "config watch apps");
-    let watch = watch.stdout(file.try_clone().unwrap()).stderr(file);
-    let mut watch = watch.spawn().unwrap();
-    let shows = |text| until(text, || read_to_string(&path).unwrap().find(text));
-    shows("apps/n=1");
-    let address = world.stop_disk();
-    shows("may be out of date");
-    world.restart_disk(&address);
-    shows("up to date again");
-    watch.kill().unwrap();
-    watch.wait().unwrap();
 }

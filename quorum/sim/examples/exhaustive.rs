@@ -16,7 +16,7 @@
     reason = "how long it took is told, and decides nothing"
 )]
 
-#[path = "../tests/exhaustive/model.rs"]
+#[path = "../tests/searches/exhaustive/model.rs"]
 mod model;
 
 use model::{SAFETY_PROPERTY, SmallWorldModel};

@@ -1,10 +1,8 @@
 //! Absence marks in whole clusters. Their scripts are in `testscripts/absence`.
 
-use crate::seeds;
 use crate::whole::run_script;
 use crate::worlds::read_script;
 use quorum_core::membership::{AbsenceGuard as Guard, AbsenceGuards as Guards};
-use quorum_sim::cluster::run_with_absent_nodes;
 use quorum_sim::cluster::script::Script;
 
 /// Returns the scripts that need `guard`, and what they print only without it.
@@ -47,12 +45,4 @@ fn each_guard_prevents_damage() {
         }
     }
     assert!(unnoticed.is_empty(), "{}", unnoticed.join("\n"));
-}
-
-/// `ABSENCE_SEEDS=FROM..END` selects other seeds.
-#[test]
-fn returning_nodes_run_no_group_twice() {
-    let range = seeds::selected("ABSENCE_SEEDS", 0..12);
-    let reached = seeds::check(range, run_with_absent_nodes);
-    assert!(reached.contains("groups run by an excuse"));
 }

@@ -1,30 +1,14 @@
-//! The simulation tests, built as one binary.
+//! The scripts, random worlds of arbitration, and one random cluster for each feature.
 
 mod absence;
 mod cluster_guards;
 mod cluster_traces;
-mod data_disks;
-mod disk_sets;
-mod exhaustive;
+mod features;
 mod giving_way;
-mod guards;
-mod history;
-mod instances;
-mod large;
 mod lost_write_model;
-mod migrations;
-mod mixed;
-mod no_aptpl;
-mod ordering;
 mod power;
 mod random;
-mod recovery;
-mod replicated;
-mod roll;
 mod scripts;
-mod seeds;
-mod steps;
-mod topology;
 mod traces;
 mod unfenced;
 mod whole;

@@ -1,10 +1,8 @@
 //! Power fencing in whole clusters. Its scripts are in `testscripts/power`.
 
-use crate::seeds;
 use crate::whole::run_script;
 use crate::worlds::read_script;
 use quorum_core::power::{Guard, Guards, Method};
-use quorum_sim::cluster::run_with_power_devices;
 use quorum_sim::cluster::script::Script;
 
 /// Returns the script that needs `guard`, and what it prints only without the guard.
@@ -37,19 +35,6 @@ fn each_guard_prevents_damage() {
     });
     let unnoticed: String = unnoticed.collect();
     assert!(unnoticed.is_empty(), "{unnoticed}");
-}
-
-/// `POWER_SEEDS=FROM..END` selects other seeds.
-#[test]
-fn hung_hosts_and_faulty_devices_cause_no_late_write() {
-    let range = seeds::selected("POWER_SEEDS", 0..12);
-    let reached = seeds::check(range, run_with_power_devices);
-    for case in ["hung host switched off", "switched on", "no response"] {
-        assert!(
-            reached.contains(format!("power: {case}").as_str()),
-            "{case}"
-        );
-    }
 }
 
 #[test]

@@ -22,6 +22,18 @@ fn workspace_members() -> Vec<(PathBuf, String)> {
     dirs.map(with_manifest).collect()
 }
 
+/// Returns the root files of the libraries whose unit tests `tests/units` builds.
+fn libraries_of_the_unit_package() -> Vec<PathBuf> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../units");
+    let manifest = read_to_string(dir.join("Cargo.toml")).unwrap();
+    let paths = manifest
+        .lines()
+        .filter_map(|line| line.strip_prefix("path = "));
+    paths
+        .map(|path| dir.join(path.trim_matches('"')).canonicalize().unwrap())
+        .collect()
+}
+
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
 }
@@ -62,7 +74,8 @@ fn every_integration_test_belongs_to_a_program() {
             let name = entry.file_stem().unwrap().to_str().unwrap();
             let is_listed = main.contains(&format!("mod {name};"))
                 || main.contains(&format!("#[path = \"{name}/"))
-                || manifest.contains(&format!("[[test]]\nname = \"{name}\"\n\n"));
+                || manifest.contains(&format!("[[test]]\nname = \"{name}\"\n"))
+                    && entry.join("main.rs").exists();
             assert!(
                 is_listed || !sources(&entry).iter().any(|file| has_test(file)),
                 "the tests in {} never run: add `mod {name};` to tests/main.rs",
@@ -74,13 +87,18 @@ fn every_integration_test_belongs_to_a_program() {
 
 #[test]
 fn targets_that_are_not_tested_have_no_tests() {
+    let built_elsewhere = libraries_of_the_unit_package();
     for (dir, manifest) in workspace_members() {
-        for table in manifest.split("\n[") {
+        // `.ci/complete` checks that CI names the integration tests that are off by default.
+        for table in manifest
+            .split("\n[")
+            .filter(|table| !table.starts_with("[test]]"))
+        {
             let path = table.lines().find_map(|line| line.strip_prefix("path = "));
             let root = dir.join(path.unwrap_or("src/lib.rs").trim_matches('"'));
             let files = || sources(root.parent().unwrap()).into_iter();
             let is_set = |setting| table.lines().any(|line| line == setting);
-            if is_set("test = false") {
+            if is_set("test = false") && !built_elsewhere.contains(&root.canonicalize().unwrap()) {
                 let hidden = files().find(|file| has_test(file));
                 assert_eq!(hidden, None, "remove `test = false` from its target");
             }

@@ -12,7 +12,7 @@
 //! | cleanup after a loss, refusal or release | `persistent::leave` |
 //!
 //! [`Guard`] lists the safety conditions. `tests/arbitration/guards.rs` and
-//! `quorum/sim/tests/guards.rs` show which script and which checker covers each.
+//! `quorum/sim/tests/searches/guards.rs` show which script and which checker covers each.
 //!
 //! Every behaviour has a script in `testscripts/arbitration`, named after its scenario. A script
 //! that replays a counterexample from the model of the first design names the trace. The checkers

@@ -1,4 +1,5 @@
 //! Tests each forecast by simulating the failure that it describes and comparing the outcomes.
+//! Each check panics if they differ.
 
 use super::World;
 use super::initial_log::{GROUPS, node_name};
@@ -14,6 +15,7 @@ use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::DiskSet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Enough time for a failover followed by a change of the set of quorum disks.
@@ -85,10 +87,10 @@ fn forecast(world: &World, owner: u8, what: &WhatIf) -> GroupPlacement {
     expected
 }
 
-#[test]
-fn node_failure_forecasts_match_the_outcome() {
+/// Fails the machines of each cluster in turn. Returns the numbers of failovers and lost quorums.
+pub fn check_node_forecasts(seeds: Range<u64>) -> (usize, usize) {
     let (mut failovers, mut lost_quorums) = (0, 0);
-    for seed in 0..36 {
+    for seed in seeds {
         let mut rng = Rng(seed);
         let nodes = 2 + u8::try_from(seed % 3).expect("it is small");
         let (is_hosted, has_witness) = (seed / 3 % 3 > 0, seed / 3 % 3 > 1);
@@ -120,10 +122,7 @@ fn node_failure_forecasts_match_the_outcome() {
             lost_quorums += usize::from(expected.is_empty() && has_nodes);
         }
     }
-    assert!(
-        failovers >= 20 && lost_quorums >= 10,
-        "{failovers}, {lost_quorums}"
-    );
+    (failovers, lost_quorums)
 }
 
 /// Configures two networks: `lan` with all nodes, and `heart` with those in `in_heart`.
@@ -204,11 +203,11 @@ fn check_pause_forecast(world: &mut World, number: u8, seed: u64) {
     );
 }
 
-#[test]
-fn pause_and_network_failure_forecasts_match_the_outcome() {
-    let seeds = std::env::var("SEEDS").map_or(48, |text| text.parse().expect("SEEDS is a number"));
+/// Fails a network of each cluster, sometimes after pausing a node. Returns the numbers of outvoted
+/// owners and lost quorums.
+pub fn check_network_forecasts(seeds: Range<u64>) -> (usize, usize) {
     let (mut outvoted, mut lost_quorums) = (0, 0);
-    for seed in 0..seeds {
+    for seed in seeds {
         let mut rng = Rng(seed);
         let nodes = 2 + u8::try_from(seed % 4).expect("it is small");
         let (is_hosted, has_witness) = (seed / 4 % 3 > 0, seed / 4 % 3 > 1);
@@ -245,14 +244,11 @@ fn pause_and_network_failure_forecasts_match_the_outcome() {
         outvoted += usize::from(has_changed && in_heart.contains(&owner));
         lost_quorums += usize::from(expected.is_empty());
     }
-    assert!(
-        outvoted >= 2 && lost_quorums >= 2,
-        "{outvoted}, {lost_quorums}"
-    );
+    (outvoted, lost_quorums)
 }
 
-#[test]
-fn disk_failure_forecasts_match_the_outcome() {
+/// Fails the quorum disk, with all nodes running and with one off.
+pub fn check_disk_forecasts() {
     for (seed, is_one_off) in [(0, false), (1, true)] {
         let mut world = cluster(seed, 3, false, false);
         if is_one_off {

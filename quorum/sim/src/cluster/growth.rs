@@ -97,15 +97,3 @@ impl Scaling {
         })
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cost_of_a_change_grows_linearly_with_cluster_size() {
-        let [small, large] = [4, 16].map(|nodes| Growth::of(nodes).expect("all ends well"));
-        assert!(large.update.messages <= small.update.messages * 8);
-        assert!(large.update.messages >= small.update.messages);
-    }
-}

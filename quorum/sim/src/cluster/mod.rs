@@ -70,7 +70,6 @@ mod data_disks;
 mod databases;
 mod disks;
 mod faults;
-#[cfg(test)]
 mod forecasts;
 mod growth;
 mod guests;
@@ -107,8 +106,6 @@ mod service;
 mod sets;
 mod slots;
 mod step;
-#[cfg(test)]
-mod tests;
 mod topology;
 mod transitions;
 mod truth;
@@ -122,9 +119,14 @@ mod writer;
 /// Items for this project's tests. They may change in any release.
 pub mod internal {
     pub use super::data_disks::{Mistake, run_with_data_disks, run_with_faulty_steps};
+    pub use super::forecasts::{
+        check_disk_forecasts, check_network_forecasts, check_node_forecasts,
+    };
     pub use super::mixed_runs::run_mixed;
     pub use super::no_aptpl_runs::run_without_aptpl;
     pub use super::outage_runs::run_with_history;
+    pub use super::partitions::failover::measure_failover;
+    pub use super::partitions::simulate as run_partition;
     pub use super::recovery_runs::run_with_recovery;
     pub use super::write_faults::run_with_write_faults;
 }

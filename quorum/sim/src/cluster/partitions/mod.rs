@@ -14,6 +14,8 @@
 //! requires a side to win only if it is a majority. If links break at random, a lost heartbeat can
 //! also complete a majority, which takes the disk late, but only once.
 
+pub(super) mod failover;
+
 use super::World;
 use super::initial_log::{GROUPS, node_name};
 use super::plan::{Report, pick, run_until_recovered};
@@ -95,7 +97,8 @@ struct Outcome {
 }
 
 /// Simulates the partition generated from `seed`, by default among two to five nodes.
-pub(super) fn simulate(seed: u64, nodes: Option<u8>, level: Level, with_timeline: bool) -> Report {
+#[must_use]
+pub fn simulate(seed: u64, nodes: Option<u8>, level: Level, with_timeline: bool) -> Report {
     let mut rng = Rng(seed);
     let mut world = build_cluster(&mut rng, nodes, level, with_timeline);
     let workers = choose_workers(&mut world, &mut rng);

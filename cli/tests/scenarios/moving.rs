@@ -1,0 +1,118 @@
+//! Tests commands on a machine that is already a cluster member. Repeating a command changes
+//! nothing. The node keeps its membership record when its name or address changes.
+
+use crate::namespace::{run_in_namespace, shell};
+use crate::world::{World, until};
+use serde_json::Value;
+
+/// Returns the named node's entry in the node list that node `a` reports.
+fn node(world: &World, name: &str) -> Option<Value> {
+    let listed = world.run("a", &["node", "list"]).document;
+    let mut nodes = listed["nodes"].as_array()?.iter();
+    nodes.find(|node| node["name"] == name).cloned()
+}
+
+#[test]
+fn create_and_join_are_idempotent_and_reject_conflicts() {
+    let world = World::new();
+    assert_eq!(world.create("a", "alpha").done()["changed"], true);
+    let again = world.create("a", "alpha").done();
+    assert_eq!(
+        (&again["changed"], &again["node"]),
+        (&false.into(), &"a".into())
+    );
+    world
+        .create("a", "beta")
+        .refused(107, "already belongs to the cluster alpha");
+    let other = world.serve_another_disk("other");
+    let create = ["cluster", "create", "alpha", "--disk", &other.disk, "--yes"];
+    world
+        .run("a", &create)
+        .refused(107, "alpha, on the quorum disk");
+
+    let token = world.invite("a", &[]);
+    assert_eq!(world.join("b", "b", &token).done()["changed"], true);
+    // Join again with the same invitation. Then join with a new invitation, as a playbook would.
+    for token in [&token, &world.invite("a", &[])] {
+        assert_eq!(world.join("b", "b", token).done()["changed"], false);
+        world.join("b", "c", token).refused(107, "alpha, as b");
+    }
+    // If the service is down, joining again starts it.
+    world.kill_host("b");
+    assert_eq!(world.join("b", "b", &token).done()["changed"], false);
+    until("both to be well", || {
+        (world.run("a", &["status"]).code == 0).then_some(())
+    });
+}
+
+#[test]
+fn a_machine_that_has_got_another_address_takes_part_from_there() {
+    let test = "moving::a_machine_that_has_got_another_address_takes_part_from_there";
+    run_in_namespace(test, || {
+        let world = World::with_networks(&["a", "b"]);
+        let addresses = |last: u8| [format!("10.9.0.{last}"), format!("10.7.0.{last}")];
+        let readdress = |from: u8, to: u8| {
+            world.kill_host("b");
+            for (network, (old, new)) in ["lan", "heart"]
+                .iter()
+                .zip(addresses(from).iter().zip(addresses(to)))
+            {
+                shell(&format!(
+                    "ip -n b address del {old}/24 dev {network}; ip -n b address add {new}/24 dev {network}"
+                ));
+            }
+        };
+        let is_at = |last: u8| {
+            until("the others to know where it is", || {
+                let node = node(&world, "b")?;
+                let wanted = addresses(last).map(|address| Value::from(address + ":3343"));
+                (node["state"] == "online" && node["addresses"] == Value::from(wanted.to_vec()))
+                    .then_some(())
+            });
+        };
+        readdress(2, 22);
+        let lost = world.run("b", &["cluster", "start"]);
+        lost.refused(15, "no longer has the address");
+        let next = lost.document["error"]["next"].as_str().unwrap();
+        assert!(
+            next.starts_with("qctl cluster start --address 10."),
+            "{next}"
+        );
+        let [lan, heart] = addresses(22);
+        let start = ["cluster", "start", "--address", &lan, "--address", &heart];
+        world.run("b", &start).done();
+        is_at(22);
+
+        // An invitation also brings the machine back as the same node.
+        readdress(22, 23);
+        let [lan, heart] = addresses(23).map(|address| format!("--address={address}"));
+        let joined = world.join_with_addresses("b", "b", &world.invite("a", &[]), &[lan, heart]);
+        assert_eq!(joined.done()["number"], 2);
+        is_at(23);
+    });
+}
+
+#[test]
+fn a_node_gets_another_name_and_address_while_its_group_runs() {
+    let world = World::cluster(&["a", "b"]);
+    world.create_workload("a", "web").done();
+    world.run("a", &["group", "move", "web", "b"]).done();
+    let before = world.wait_for_active_instance("web");
+    let set = |settings: &[&str]| world.run("a", &[&["node", "set"], settings].concat());
+    set(&["c", "name=d"]).refused(105, "unknown node \"c\"");
+    set(&["b", "name=a"]).refused(107, "node a already exists");
+    set(&["b", "colour=red"]).refused(1, "invalid node setting \"colour\"");
+    let address = world.address("c");
+    set(&["b", &format!("address={address}"), "name=web2"]).done();
+    until("the node to be there under its new name", || {
+        let node = node(&world, "web2")?;
+        let own = world.run("b", &["status"]).document;
+        let is_there = node["state"] == "online" && own["seen_by"] == "web2";
+        let listens = std::fs::read_to_string(world.file("b").join("state/seat.json")).unwrap();
+        (is_there && listens.contains(&address)).then_some(())
+    });
+    assert_eq!(world.wait_for_active_instance("web"), before, "it runs on");
+    let moved = world.run("a", &["group", "move", "web", "a"]).done();
+    assert_eq!(moved["result"], "web is online on a");
+    world.run("b", &["group", "move", "web", "web2"]).done();
+}

@@ -1,0 +1,134 @@
+//! One random cluster for each feature. The target `searches` plays many.
+
+use quorum_core::level::Level;
+use quorum_core::node::Guards;
+use quorum_sim::cluster::{self, Report, UnfencedRun, internal};
+
+const SEED: u64 = 1;
+
+#[track_caller]
+fn assert_safe(report: &Report) {
+    let (violations, timeline) = (&report.violations, report.timeline.join("\n"));
+    assert!(violations.is_empty(), "{timeline}\n{violations:?}");
+}
+
+fn run_first(mut seeds: impl Iterator<Item = u64>) -> Report {
+    cluster::run(seeds.next().expect("a seed"), Guards::default(), true)
+}
+
+#[test]
+fn absent_nodes() {
+    assert_safe(&cluster::run_with_absent_nodes(SEED));
+}
+
+#[test]
+fn data_disks() {
+    assert_safe(&internal::run_with_data_disks(SEED, None));
+}
+
+#[test]
+fn disk_sets() {
+    assert_safe(&run_first(cluster::seeds_with_sets(SEED)));
+}
+
+#[test]
+fn failing_writes() {
+    assert_safe(&internal::run_with_write_faults(SEED));
+}
+
+#[test]
+fn faulty_steps() {
+    assert_safe(&internal::run_with_faulty_steps(SEED, None));
+}
+
+#[test]
+fn guests() {
+    assert_safe(&cluster::run_with_guests(SEED, Guards::default(), true));
+}
+
+#[test]
+fn history() {
+    assert_safe(&internal::run_with_history(SEED));
+}
+
+#[test]
+fn hosted_disks() {
+    assert_safe(&run_first(cluster::seeds_with_hosted_disks(SEED)));
+}
+
+#[test]
+fn instances() {
+    assert_safe(&cluster::run_with_instances(SEED));
+}
+
+#[test]
+fn mixed_features() {
+    assert_safe(&internal::run_mixed(SEED, true));
+}
+
+#[test]
+fn no_aptpl() {
+    assert_safe(&internal::run_without_aptpl(SEED));
+}
+
+#[test]
+fn one_disk() {
+    assert_safe(&cluster::run(SEED, Guards::default(), true));
+}
+
+#[test]
+fn order_and_priority() {
+    assert_safe(&cluster::run_with_order_and_priority(SEED));
+}
+
+#[test]
+fn partition() {
+    assert_safe(&internal::run_partition(SEED, None, Level::TWO, true));
+}
+
+#[test]
+fn power_devices() {
+    assert_safe(&cluster::run_with_power_devices(SEED));
+}
+
+#[test]
+fn racks() {
+    assert_safe(&cluster::run_large(SEED, 8, Guards::default(), true));
+}
+
+#[test]
+fn retries() {
+    assert_safe(&internal::run_with_recovery(SEED, true));
+}
+
+#[test]
+fn roll() {
+    assert_safe(&cluster::run_with_roll(SEED));
+}
+
+#[test]
+fn topology() {
+    assert_safe(&cluster::run_with_topology(SEED));
+}
+
+#[test]
+fn watchdogs() {
+    let run = UnfencedRun {
+        is_declared: true,
+        has_watchdogs: true,
+        has_hung_hosts: true,
+    };
+    assert_safe(&run.simulate(SEED));
+}
+
+#[test]
+fn replicated_database() {
+    cluster::run_with_database(SEED).unwrap_or_else(|why| panic!("{why}"));
+}
+
+#[test]
+fn forecasts() {
+    internal::check_disk_forecasts();
+    internal::check_network_forecasts(SEED..SEED + 1);
+    internal::check_node_forecasts(SEED..SEED + 1);
+}

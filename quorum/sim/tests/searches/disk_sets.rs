@@ -1,0 +1,104 @@
+//! Tests of clusters with sets of one, three and five quorum disks.
+//!
+//! For more seeds, run `SEED=0 SEEDS=1000 cargo test --workspace --test searches disk_sets::`.
+//! Add `STEP=1` for every single-fault run.
+
+use quorum_core::node::Guards;
+use quorum_sim::cluster::{
+    Report, disk_move_run_count, disk_set_run_count, one_fault, run, seeds_with_hosted_disks,
+    seeds_with_sets, single_fault_run_count,
+};
+use std::collections::BTreeMap;
+
+fn number_from_env(name: &str) -> Option<usize> {
+    std::env::var(name).ok()?.parse().ok()
+}
+
+/// Asserts that a run has no violations. A failing run is repeated with the timeline enabled.
+fn assert_no_violations(what: &str, simulate: impl Fn(bool) -> Report) -> Report {
+    let report = simulate(false);
+    if !report.violations.is_empty() {
+        let timeline = simulate(true).timeline.join("\n");
+        panic!("{timeline}\n{what}: {:?}", report.violations);
+    }
+    report
+}
+
+#[test]
+fn disk_sets_keep_their_invariants_and_recover() {
+    let (first, seeds) = (
+        number_from_env("SEED").unwrap_or(0),
+        number_from_env("SEEDS").unwrap_or(12),
+    );
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+    for seed in seeds_with_sets(first as u64).take(seeds) {
+        let report = assert_no_violations(&format!("seed {seed}"), |traces| {
+            run(seed, Guards::default(), traces)
+        });
+        for (what, count) in report.counts {
+            *counts.entry(what).or_default() += count;
+        }
+    }
+    for what in [
+        "operator: another set of disks",
+        "fault: one silent disk",
+        "log replaced",
+    ] {
+        let count = counts.get(what).copied().unwrap_or(0);
+        assert!(
+            count >= seeds as u64,
+            "{what}: {count} times in {seeds} clusters"
+        );
+    }
+    let recovered = counts.get("operator: recover").copied().unwrap_or(0);
+    assert!(recovered * 2 >= seeds as u64, "{recovered} recoveries");
+}
+
+#[test]
+fn hosted_disks_keep_their_invariants_and_survive_a_lost_machine() {
+    let (first, seeds) = (
+        number_from_env("SEED").unwrap_or(0),
+        number_from_env("SEEDS").unwrap_or(8),
+    );
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+    for seed in seeds_with_hosted_disks(first as u64).take(seeds) {
+        let report = assert_no_violations(&format!("seed {seed}"), |traces| {
+            run(seed, Guards::default(), traces)
+        });
+        for (what, count) in report.counts {
+            *counts.entry(what).or_default() += count;
+        }
+    }
+    for what in [
+        "owner: other hosted disks",
+        "fault: witness dies",
+        "fault: a machine is lost for good",
+    ] {
+        let count = counts.get(what).copied().unwrap_or(0);
+        assert!(
+            count * 2 >= seeds as u64,
+            "{what}: {count} times in {seeds} clusters"
+        );
+    }
+}
+
+/// Only one node may still contend. It has lost its replica, and the disk named in its membership
+/// record was wiped.
+#[test]
+fn node_without_a_replica_inspects_every_known_disk() {
+    for seed in [5_000_162, 5_000_402] {
+        assert_no_violations(&format!("seed {seed}"), |traces| {
+            run(seed, Guards::default(), traces)
+        });
+    }
+}
+
+#[test]
+fn one_fault_while_the_set_changes_harms_nothing() {
+    let end = single_fault_run_count() - disk_move_run_count();
+    for life in (end - disk_set_run_count()..end).step_by(number_from_env("STEP").unwrap_or(1201)) {
+        assert_no_violations(&format!("life {life}"), |traces| {
+            one_fault(life, Guards::default(), traces)
+        });
+    }
+}

@@ -1,0 +1,22 @@
+//! Compares forecasts with what random clusters do.
+
+use quorum_sim::cluster::internal::{check_network_forecasts, check_node_forecasts};
+
+#[test]
+fn node_failure_forecasts_match_the_outcome() {
+    let (failovers, lost_quorums) = check_node_forecasts(0..36);
+    assert!(
+        failovers >= 20 && lost_quorums >= 10,
+        "{failovers}, {lost_quorums}"
+    );
+}
+
+#[test]
+fn pause_and_network_failure_forecasts_match_the_outcome() {
+    let seeds = std::env::var("SEEDS").map_or(48, |text| text.parse().expect("SEEDS is a number"));
+    let (outvoted, lost_quorums) = check_network_forecasts(0..seeds);
+    assert!(
+        outvoted >= 2 && lost_quorums >= 2,
+        "{outvoted}, {lost_quorums}"
+    );
+}

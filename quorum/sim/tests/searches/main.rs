@@ -1,0 +1,31 @@
+//! Many random clusters for each feature, and the long searches of arbitration.
+//!
+//! They take minutes, so they run only with `cargo test --workspace --test searches`.
+
+mod absence;
+mod clusters;
+mod data_disks;
+mod disk_sets;
+mod exhaustive;
+mod forecasts;
+mod giving_way;
+mod guards;
+mod history;
+mod instances;
+mod large;
+mod lost_writes;
+mod migrations;
+mod mixed;
+mod no_aptpl;
+mod ordering;
+mod partitions;
+mod power;
+mod recovery;
+mod replicated;
+mod roll;
+mod seeds;
+mod steps;
+mod topology;
+mod unfenced;
+#[path = "../worlds/mod.rs"]
+mod worlds;
