@@ -411,7 +411,8 @@ fn boot_all<'a>(
             vmlinux: kernel.vmlinux.clone(),
             initramfs: archive.clone(),
             cpus: group.cpus,
-            memory_mib: 512,
+            // The archive is unpacked into memory, and debug programs are much larger.
+            memory_mib: if cfg!(debug_assertions) { 768 } else { 512 },
             devices: disk.as_ref().map(Disk::qemu_args).unwrap_or_default(),
         };
         let mut boot_remarks = Vec::new();
