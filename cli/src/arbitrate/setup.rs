@@ -10,13 +10,15 @@ use crate::common::exit::{Exit, Failure};
 pub(crate) use crate::common::named::ProfileArg;
 use crate::common::words::quoted;
 use quorum::arbiter::{Settings, WatchdogOptions};
-use quorum_arbiter::internal::setup::{self, OPEN_TIMEOUT, SetupError};
+use quorum_arbiter::internal::setup::{
+    self, ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, ReadyDisk, SetupError,
+};
 use quorum_core::arbitration::{Config, Mode, NodeNumber, Policy};
 use quorum_core::times::{Demand, Times};
 use scsi::disk::{AccessMethod, Disk, Options, Purpose};
 use scsi::internal::hash::fnv1a64;
 use scsi::reservation::{Answer, Capabilities, Reply, Support, Verb};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Advice for a file system that is still active.
@@ -26,7 +28,7 @@ pub(super) const STILL_IN_USE_HINT: &str = "stop the processes using the file sy
 /// Everything needed to start an arbitration.
 pub(super) struct Setup {
     /// The open disk.
-    pub(super) disk: Disk,
+    pub(super) disk: ReadyDisk,
     /// The arbiter's settings.
     pub(super) settings: Settings,
     /// The quorum log.
@@ -49,18 +51,19 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     if let (Some(place), None) = (&args.log, &args.mount) {
         place.ensure_exists()?;
     }
-    let mut disk = open(args, context)?;
     let to_mount = args.mount.as_ref().map(|mount| mount.source());
-    setup::refuse_if_used(&disk, to_mount).map_err(refusal)?;
-    let (mode, why) = choose_mode(args, &mut disk)?;
+    let mut checked = guards(to_mount).open(|purpose| open(args, context, purpose), refusal)?;
+    let (mode, why) = choose_mode(args, checked.disk())?;
     if mode == Mode::Spc2 {
-        remove_dead_paths(&mut disk);
+        remove_dead_paths(checked.disk());
     }
     let times = resolve_timings(args, mode)?;
+    let (mut ready, warnings) = checked.drain().map_err(refusal)?;
+    let disk = ready.disk();
     let mut remarks = std::mem::take(&mut disk.remarks);
-    remarks.extend(setup::sync_block_devices(&disk).map_err(refusal)?);
+    remarks.extend(warnings);
     if disk.identity.wwid.is_none() {
-        let name = setup::unique_name(&disk);
+        let name = setup::unique_name(disk);
         remarks.push(format!(
             "the disk has no world-wide name; identifying it as {name}, so other paths to it \
              will not be detected"
@@ -69,7 +72,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let node = match args.node {
         Some(node) => NodeNumber(node),
         None => {
-            let (node, of) = default_node_number(&disk);
+            let (node, of) = default_node_number(disk);
             remarks.push(format!(
                 "this is node {}, derived from {of}; use --node to override",
                 node.0
@@ -80,7 +83,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let log = args
         .log
         .as_ref()
-        .map(|place| LogAccess::new(place, &mut disk, &args.cluster, node.0, times))
+        .map(|place| LogAccess::new(place, disk, &args.cluster, node.0, times))
         .transpose()?;
     if let (Some(place), Some(log)) = (&args.log, &log)
         // With --mount, skip this check. Files on that file system are readable only once this node
@@ -89,18 +92,18 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     {
         log.validate(place, &args.disk)?;
     }
-    let count = u16::try_from(disk.paths.len()).map_err(|_| too_many_paths_error(&disk))?;
+    let count = u16::try_from(disk.paths.len()).map_err(|_| too_many_paths_error(disk))?;
     let mut config = Config::new(mode, &args.cluster, node, times);
     config.paths = count;
     config.policy = policy(args);
     let host = simulated_host_dir(args);
-    let mut settings = setup::settings(&disk, config, host.as_deref()).map_err(refusal)?;
+    let mut settings = setup::settings(disk, config, host.as_deref()).map_err(refusal)?;
     settings.watchdog = args.watchdog.as_ref().map(|path| WatchdogOptions {
         path: path.clone(),
         accept_no_way_out: args.watchdog_nowayout_ok,
     });
     Ok(Setup {
-        started: start_event(args, &disk, &settings, mode, &why),
+        started: start_event(args, disk, &settings, mode, &why),
         settings,
         log,
         remarks,
@@ -110,14 +113,21 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
             .filter(|_| mode == Mode::Spc2)
             .map(|address| address.to_string()),
         loss_grace: args.grace.min(times.stop_time / 2),
-        disk,
+        disk: ready,
     })
 }
 
-fn open(args: &Args, context: &Context) -> Result<Disk, Failure> {
+const fn guards(to_mount: Option<&Path>) -> Guards<'_> {
+    Guards {
+        expected: ExpectedDisk::Any,
+        local_use: LocalUse::Refused { to_mount },
+    }
+}
+
+fn open(args: &Args, context: &Context, purpose: Purpose) -> Result<Disk, Failure> {
     let options = Options {
         bound: OPEN_TIMEOUT,
-        purpose: Purpose::Arbitrate,
+        purpose,
         ..Options::default()
     };
     crate::disk::opening::open(&args.disk, &context.global, &options)
@@ -127,6 +137,11 @@ fn open(args: &Args, context: &Context) -> Result<Disk, Failure> {
 fn refusal(error: SetupError) -> Failure {
     let message = error.to_string();
     match error {
+        SetupError::OtherDisk(_) => Failure::new(
+            Exit::Unsafe,
+            message,
+            "qctl disk list   (the disks of this host)",
+        ),
         SetupError::InUse(_) => Failure::new(
             Exit::Unsafe,
             message,
@@ -344,7 +359,7 @@ mod tests {
     #[test]
     fn disk_in_use_by_this_host_is_refused_with_107() {
         let (directory, mut disk) = disk("arbitrate-in-use");
-        assert!(setup::refuse_if_used(&disk, None).is_ok());
+        assert!(guards(None).check(&disk).is_ok());
         let mounted = UsageKind::Mounted {
             at: "/srv".to_owned(),
             file_system: "ext4".to_owned(),
@@ -359,7 +374,7 @@ mod tests {
                 kind,
             };
             disk.usages = vec![usage.clone()];
-            let failure = refusal(setup::refuse_if_used(&disk, None).unwrap_err());
+            let failure = refusal(guards(None).check(&disk).unwrap_err());
             assert_eq!(failure.exit, Exit::Unsafe);
             assert!(failure.message.contains(&usage.to_string()));
         }
@@ -369,9 +384,9 @@ mod tests {
     #[test]
     fn attached_disk_is_refused_with_107_naming_its_devices() {
         let (directory, mut disk) = disk("arbitrate-attached");
-        assert!(setup::refuse_if_used(&disk, None).is_ok());
+        assert!(guards(None).check(&disk).is_ok());
         disk.attached = vec!["/dev/sdb".to_owned(), "/dev/sdc".to_owned()];
-        let failure = refusal(setup::refuse_if_used(&disk, None).unwrap_err());
+        let failure = refusal(guards(None).check(&disk).unwrap_err());
         assert_eq!(failure.exit, Exit::Unsafe);
         assert!(failure.message.contains("/dev/sdb, /dev/sdc"));
         std::fs::remove_dir_all(directory).unwrap();

@@ -13,4 +13,6 @@ pub mod internal;
 pub mod keeper;
 pub mod log;
 pub mod lun;
+#[cfg(test)]
+mod test_dir;
 pub mod testing;

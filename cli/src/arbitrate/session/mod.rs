@@ -39,7 +39,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::Output;
 use nix::sys::signal::{SigSet, Signal};
 use qlog::ClaimError;
-use quorum::arbiter::internal::{access_right, start_on_disk};
+use quorum::arbiter::internal::access_right;
 use quorum::arbiter::{Arbiter, ArbiterEvent, Notice, Settings, make_thread_urgent, now};
 use quorum::keeper::{CommandUpdate, SupervisedCommand};
 use quorum::log::{LogError, ParkError};
@@ -168,7 +168,9 @@ pub(super) fn run(
     let runtime_dir = setup.settings.runtime_dir.clone();
     let lun = setup.log.as_ref().and_then(LogAccess::lun);
     let reader = setup.log.as_ref().map(LogAccess::reader);
-    let arbiter = start_on_disk(setup.disk, lun, reader, setup.settings, Default::default())
+    let arbiter = setup
+        .disk
+        .contend(lun, reader, setup.settings, Default::default())
         .map_err(|error| start::failure_from_start_error(&error))?;
     let quiet = Output::new(context.global.json, context.global.color);
     let output = std::mem::replace(&mut context.output, quiet);

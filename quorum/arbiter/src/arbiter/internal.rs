@@ -1,5 +1,4 @@
-//! Starts an arbiter on all paths of a disk, with the options that only `qctl` needs. This module
-//! is not part of the supported API.
+//! Starts an arbiter on all paths of a disk. This module is not part of the supported API.
 
 use super::lost_write_file::LostWriteFile;
 use super::path_watcher::PathWatcher;
@@ -18,7 +17,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// See [`StartError`].
-pub fn start_on_disk(
+pub(crate) fn start_on_disk(
     disk: Disk,
     lun: Option<&Lun>,
     log: Option<Box<dyn QuorumLog>>,

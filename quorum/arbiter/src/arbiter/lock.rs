@@ -189,8 +189,8 @@ fn read_pid(file: &mut File) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::{LockError, NexusLock};
-    use crate::arbiter::test_dir::TestDir;
     use crate::host::now;
+    use crate::test_dir::TestDir;
     use std::time::Duration;
 
     #[test]

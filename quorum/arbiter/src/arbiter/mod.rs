@@ -58,8 +58,6 @@ mod self_stop;
 mod serial_worker;
 mod serials;
 mod stall;
-#[cfg(test)]
-mod test_dir;
 mod uevents;
 mod urgent;
 mod watchdog_feeder;

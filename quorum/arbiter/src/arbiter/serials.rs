@@ -281,7 +281,7 @@ fn random_serial() -> Result<u32, SaveError> {
 #[cfg(test)]
 mod tests {
     use super::{SERIAL_MAX, SERIALS_PER_BLOCK, SerialNotice, Serials, mark_text, parse_mark};
-    use crate::arbiter::test_dir::TestDir;
+    use crate::test_dir::TestDir;
     use quorum_protocol::arbitration::{ClusterTag, NodeNumber};
 
     fn serials_in(dir: &TestDir) -> Serials {

@@ -4,9 +4,8 @@ use super::events::{Events, Level};
 use super::log_format::{self, Contents};
 use super::term::Message;
 use super::{Builder, Error, ErrorKind};
-use crate::arbiter::internal::start_on_disk;
 use crate::arbiter::{Arbiter, ContendOptions, Settings};
-use crate::internal::setup;
+use crate::internal::setup::{self, ExpectedDisk, Guards, LocalUse};
 use crate::log::ExpectedCluster;
 use crate::lun::Lun;
 use qlog::OpenError;
@@ -39,7 +38,9 @@ impl Candidate {
         config.policy.accept_no_aptpl = options.accepts_no_aptpl;
         // A session for arbitration would end that of a leader on this host.
         let mut disk = open(&options, Purpose::Verb)?;
-        setup::refuse_if_used(&disk, None).map_err(Error::from_setup)?;
+        guards(ExpectedDisk::Any)
+            .check(&disk)
+            .map_err(Error::from_setup)?;
         let settings = setup::settings(&disk, config, options.simulated_host.as_deref());
         let candidate = Self {
             settings: settings.map_err(Error::from_setup)?,
@@ -90,22 +91,23 @@ impl Candidate {
 
     /// Repeats all checks, because the disk may have changed, and starts to contend.
     pub(super) fn start_arbiter(&self) -> Result<(Arbiter, Lun, Contents), Error> {
-        let mut disk = self.reopen(Purpose::Arbitrate)?;
-        setup::refuse_if_used(&disk, None).map_err(Error::from_setup)?;
-        for remark in &disk.remarks {
+        let transport = |purpose| open(&self.options, purpose);
+        let mut checked = guards(self.expected_disk()).open(transport, Error::from_setup)?;
+        for remark in &checked.disk().remarks {
             self.events.emit(Level::Info, remark);
         }
-        for remark in setup::sync_block_devices(&disk).map_err(Error::from_setup)? {
-            self.events.emit(Level::Warning, remark);
+        let (mut ready, warnings) = checked.drain().map_err(Error::from_setup)?;
+        for warning in warnings {
+            self.events.emit(Level::Warning, warning);
         }
-        let lun = lun_of(&mut disk, self.times().command_bound)?;
+        let lun = lun_of(ready.disk(), self.times().command_bound)?;
         let contents = self.check_contents(&lun)?;
         let contend = ContendOptions {
             scheduling: self.options.scheduling,
             ..ContendOptions::default()
         };
         let (reader, settings) = (Box::new(lun.reader()), self.settings.clone());
-        let arbiter = start_on_disk(disk, Some(&lun), Some(reader), settings, contend);
+        let arbiter = ready.contend(Some(&lun), Some(reader), settings, contend);
         Ok((arbiter.map_err(Error::from_start)?, lun, contents))
     }
 
@@ -115,7 +117,10 @@ impl Candidate {
         &self,
         mut is_done: impl FnMut(Option<u8>) -> bool,
     ) -> Result<(), Error> {
-        let mut disk = self.reopen(Purpose::Verb)?;
+        let mut disk = open(&self.options, Purpose::Verb)?;
+        self.expected_disk()
+            .check(&disk)
+            .map_err(Error::from_setup)?;
         let reader = lun_of(&mut disk, setup::OPEN_TIMEOUT)?.reader();
         loop {
             let state = scsi::internal::read_state(&mut disk.paths, setup::OPEN_TIMEOUT)
@@ -140,14 +145,15 @@ impl Candidate {
         (parts.cluster == self.settings.config.cluster).then_some(parts.node.0)
     }
 
-    fn reopen(&self, purpose: Purpose) -> Result<Disk, Error> {
-        let disk = open(&self.options, purpose)?;
-        let (found, wanted) = (setup::unique_name(&disk), &self.settings.wwid);
-        if found != *wanted {
-            let why = format!("{} now leads to {found} instead of {wanted}", disk.name);
-            return Err(Error::unavailable(why));
-        }
-        Ok(disk)
+    fn expected_disk(&self) -> ExpectedDisk<'_> {
+        ExpectedDisk::UniqueName(&self.settings.wwid)
+    }
+}
+
+const fn guards(expected: ExpectedDisk<'_>) -> Guards<'_> {
+    Guards {
+        expected,
+        local_use: LocalUse::Refused { to_mount: None },
     }
 }
 

@@ -100,7 +100,9 @@ impl Error {
             SetupError::Attached(_) => {
                 Self::new(ErrorKind::InUse, error).advise("name the block device, or detach it")
             }
-            SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => Self::unavailable(error),
+            SetupError::OtherDisk(_) | SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => {
+                Self::unavailable(error)
+            }
             SetupError::NotSimulated => {
                 Self::new(ErrorKind::InvalidInput, error).advise("unset the variable")
             }

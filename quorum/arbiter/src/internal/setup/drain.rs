@@ -20,7 +20,7 @@ use std::os::unix::fs::OpenOptionsExt;
 ///
 /// # Errors
 /// Fails if a sync does not return in time, which means that writes are still in flight.
-pub fn sync_block_devices(disk: &Disk) -> Result<Vec<String>, SetupError> {
+pub(super) fn sync_block_devices(disk: &Disk) -> Result<Vec<String>, SetupError> {
     let mut nodes = Vec::new();
     for path in &disk.paths {
         nodes.extend(block_nodes(&path.name, &Roots::default()));

@@ -4,11 +4,11 @@
 use super::aptpl_consent::AptplConsent;
 use super::{DiskUpdate, Seat};
 use qlog::{Cluster, Format, Storage};
-use quorum_arbiter::arbiter::internal::start_on_disk;
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Ownership, QuorumLog, Settings, StartError,
 };
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::setup::{ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT};
 use quorum_arbiter::internal::threads::{self, ReservedThread};
 use quorum_arbiter::log::ExpectedCluster;
 use quorum_arbiter::lun::internal::on_disk;
@@ -27,9 +27,6 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-
-/// Timeout for opening the disk.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 enum ContenderOrder {
     Arbiter(ArbiterOrder),
@@ -385,9 +382,10 @@ impl Worker {
         let started = threads::spawn("log-read", move || {
             // A node that is not contending does not have the disk open.
             let lun = lun.or_else(|| {
-                let opened = open(&seat, Purpose::Verb, OPEN_TIMEOUT, seat.times.command_bound);
+                let opened = open(&seat, OPEN_TIMEOUT, seat.times.command_bound);
                 let (disk, lun) = opened.ok()?;
-                check_wwid(&disk, wwid.as_deref()).ok().map(|()| lun)
+                expected_disk(wwid.as_deref()).check(&disk).ok()?;
+                Some(lun)
             });
             let found = lun.and_then(|lun| read_log_state(&seat, &lun, &replica));
             let _ended = orders.send(ContenderOrder::LogRead(found));
@@ -398,12 +396,18 @@ impl Worker {
     }
 
     fn start(&mut self, mut manner: ContendOptions) -> Result<Term, String> {
-        let bound = self.seat.times.command_bound;
-        let (disk, lun) = open(&self.seat, Purpose::Arbitrate, OPEN_TIMEOUT, bound)?;
-        check_wwid(&disk, self.wwid.as_deref())?;
-        let mut settings = self.settings(&disk);
+        let guards = Guards {
+            expected: expected_disk(self.wwid.as_deref()),
+            local_use: LocalUse::Allowed,
+        };
+        let transport = |purpose| open_disk(&self.seat, purpose, OPEN_TIMEOUT);
+        let checked = guards.open(transport, |why| why.to_string())?;
+        let (mut ready, _no_warnings) = checked.drain().map_err(|why| why.to_string())?;
+        let disk = ready.disk();
+        let lun = log_region(&self.seat, disk, self.seat.times.command_bound)?;
+        let mut settings = self.settings(disk);
         let read_log = || read_log_state(&self.seat, &lun, &Database::new());
-        settings.config.policy.accept_no_aptpl = self.aptpl_consent.covers(&disk, read_log);
+        settings.config.policy.accept_no_aptpl = self.aptpl_consent.covers(disk, read_log);
         let wwid = disk.identity.wwid.clone();
         let log: Box<dyn QuorumLog> = if lun.is_hosted() {
             Box::new(NoReadAheadLog(lun.reader()))
@@ -413,7 +417,8 @@ impl Worker {
         // Load the key flags only now. Opening the disk may have taken seconds, and they may have
         // changed in that time.
         manner.marks = Some(KeyMarks::from_bits(self.marks.load(Ordering::Acquire)));
-        let arbiter = start_on_disk(disk, Some(&lun), Some(log), settings, manner)
+        let arbiter = ready
+            .contend(Some(&lun), Some(log), settings, manner)
             .map_err(|why: StartError| why.to_string())?;
         Ok(Term {
             arbiter: Arc::new(arbiter),
@@ -450,35 +455,30 @@ impl QuorumLog for NoReadAheadLog {
     }
 }
 
-/// Checks the disk's world-wide name, because a name such as `/dev/sdb` may refer to another disk
-/// by now. A set of quorum disks must never contain the same disk twice.
-fn check_wwid(disk: &Disk, wwid: Option<&str>) -> Result<(), String> {
-    match (wwid, disk.identity.wwid.as_deref()) {
-        (Some(expected), found) if found != Some(expected) => Err(format!(
-            "{} now refers to the disk {}, not {expected}",
-            disk.name,
-            found.unwrap_or("without a name")
-        )),
-        _ => Ok(()),
-    }
+/// Insists on a slot's WWID, because a set of quorum disks must never contain the same disk twice.
+fn expected_disk(wwid: Option<&str>) -> ExpectedDisk<'_> {
+    wwid.map_or(ExpectedDisk::Any, ExpectedDisk::Wwid)
 }
 
-/// Opens the disk and its log region. `command_bound` is the timeout of each command on that
-/// region.
+/// Opens the disk and its log region without contending. `command_bound` is the timeout of each
+/// command on that region.
 pub(super) fn open(
     seat: &Seat,
-    purpose: Purpose,
     bound: Duration,
     command_bound: Duration,
 ) -> Result<(Disk, Lun), String> {
-    let mut disk = open_disk(seat, purpose, bound)?;
-    let hosted = DiskName::parse(&seat.disk).map(|_| seat.times.self_stop);
-    let whole = on_disk(&mut disk, command_bound, hosted).map_err(|why| why.to_string())?;
-    let lun = match &seat.log_bytes {
-        Some(bytes) => whole.part(bytes.clone()).map_err(|why| why.to_string())?,
-        None => whole,
-    };
+    let mut disk = open_disk(seat, Purpose::Verb, bound)?;
+    let lun = log_region(seat, &mut disk, command_bound)?;
     Ok((disk, lun))
+}
+
+fn log_region(seat: &Seat, disk: &mut Disk, command_bound: Duration) -> Result<Lun, String> {
+    let hosted = DiskName::parse(&seat.disk).map(|_| seat.times.self_stop);
+    let whole = on_disk(disk, command_bound, hosted).map_err(|why| why.to_string())?;
+    match &seat.log_bytes {
+        Some(bytes) => whole.part(bytes.clone()).map_err(|why| why.to_string()),
+        None => Ok(whole),
+    }
 }
 
 fn open_disk(seat: &Seat, purpose: Purpose, bound: Duration) -> Result<Disk, String> {
@@ -504,14 +504,14 @@ pub(crate) fn read_wwid(seat: &Seat, bound: Duration) -> Result<Option<String>, 
 
 /// Checks that the disk responds, and returns its world-wide name.
 pub(crate) fn check_disk_responds(seat: &Seat, bound: Duration) -> Result<Option<String>, String> {
-    let (disk, _) = open(seat, Purpose::Verb, bound, seat.times.command_bound)?;
+    let (disk, _) = open(seat, bound, seat.times.command_bound)?;
     Ok(disk.identity.wwid)
 }
 
 /// Creates an empty log for this cluster on the disk. No other node uses the disk, so each command
 /// gets the full timeout.
 pub(crate) fn create_log(seat: &Seat, bound: Duration) -> Result<(), String> {
-    let (_, lun) = open(seat, Purpose::Verb, bound, bound)?;
+    let (_, lun) = open(seat, bound, bound)?;
     let storage = lun.unfenced();
     let format = Format::for_region(storage.region_bytes(), storage.block_bytes());
     let cluster = Cluster {

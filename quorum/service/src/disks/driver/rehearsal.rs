@@ -6,7 +6,6 @@ use super::contender::open;
 use qlog::Storage;
 use quorum_core::database::Database;
 use quorum_net::hosted::{ReadPurpose, open_log};
-use scsi::disk::Purpose;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
@@ -31,7 +30,7 @@ pub(crate) fn measure_disk_times(seat: Seat, copy: Database, until: Instant) -> 
     let (report, times) = channel();
     let measure = move || {
         // A round trip that exceeds the command timeout must be measurable too.
-        let (_, lun) = open(&seat, Purpose::Verb, left(), left()).ok()?;
+        let (_, lun) = open(&seat, left(), left()).ok()?;
         let mut block = qlog::Aligned::zeroed(lun.reader().block_bytes() as usize);
         let mut samples = [Duration::ZERO; ROUND_TRIP_SAMPLES];
         for sample in &mut samples {

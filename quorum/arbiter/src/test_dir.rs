@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
 
-pub(super) struct TestDir(PathBuf);
+pub(crate) struct TestDir(PathBuf);
 
 impl TestDir {
-    pub(super) fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
         let unique = format!("quorum-{name}-{}-{number}", std::process::id());
         let path = std::env::temp_dir().join(unique);
@@ -16,7 +16,7 @@ impl TestDir {
         Self(path)
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 }

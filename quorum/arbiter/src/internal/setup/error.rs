@@ -1,0 +1,44 @@
+//! The refusals of the guards.
+
+use scsi::disk::Usage;
+
+/// Why this host must not contend for a disk.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    /// The name leads to another disk than the expected one.
+    #[error("{0}")]
+    OtherDisk(String),
+    /// The disk is mounted, used as swap or part of a stacked device. Once this host is registered,
+    /// nothing blocks their writes, even while another node owns the disk.
+    #[error("not started, nothing was sent: {}", describe_usages(.0))]
+    InUse(Vec<Usage>),
+    /// The disk has an active file system that this process's mount table does not show, such as
+    /// one in a container. Registering would let its dirty pages through.
+    #[error("not started, nothing was sent: {0}")]
+    HiddenMount(String),
+    /// A block device of this disk does not open.
+    #[error("not started, nothing was sent: timed out opening a block device of {0}")]
+    OpenHangs(String),
+    /// The disk is also attached as these block devices. They use the kernel's nexus, so nothing
+    /// would stop their I/O if this node lost the disk.
+    #[error(
+        "not started, nothing was changed: the same disk is also attached to this host as {}; a \
+         disk arbitrated over iscsi:// must be accessed only through that session",
+        .0.join(", ")
+    )]
+    Attached(Vec<String>),
+    /// Writes to this device node are still in flight.
+    #[error("not started: timed out flushing this host's pending writes to {0}")]
+    FlushHangs(String),
+    /// A simulated host has named a real disk.
+    #[error(
+        "--host-files and QCTL_HOST_FILES are only for disks emulated on this host, because a \
+         lock in another directory would not exclude a second arbiter"
+    )]
+    NotSimulated,
+}
+
+fn describe_usages(usages: &[Usage]) -> String {
+    let describe = |usage| format!("this disk is in use on this host: {usage}");
+    Vec::from_iter(usages.iter().map(describe)).join("; ")
+}

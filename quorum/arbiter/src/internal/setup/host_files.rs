@@ -1,0 +1,41 @@
+//! Chooses where an arbiter without a cluster keeps its locks and serial numbers.
+
+use super::{SetupError, unique_name};
+use crate::arbiter::{Settings, runtime_dir, state_dir};
+use quorum_protocol::arbitration::Config;
+use scsi::disk::{AccessMethod, Disk};
+use std::path::Path;
+
+/// Returns an arbiter's settings, without a watchdog.
+///
+/// # Errors
+/// Refuses a simulated host unless its nexus is independent of the real host. That is true of an
+/// emulated disk, and of loopback iSCSI if each simulated host has its own initiator name.
+pub fn settings(
+    disk: &Disk,
+    config: Config,
+    simulated_host: Option<&Path>,
+) -> Result<Settings, SetupError> {
+    let (state_dir, runtime_dir) = match simulated_host {
+        None => (state_dir(), runtime_dir()),
+        Some(dir) if disk.paths.iter().all(is_simulated) => (dir.join("state"), dir.join("run")),
+        Some(_) => return Err(SetupError::NotSimulated),
+    };
+    Ok(Settings {
+        config,
+        wwid: unique_name(disk),
+        nexuses: Vec::new(),
+        state_dir,
+        runtime_dir,
+        watchdog: None,
+    })
+}
+
+fn is_simulated(path: &scsi::disk::Path) -> bool {
+    let loopback = ["iscsi://127.", "iscsi://[::1]"];
+    match path.way {
+        AccessMethod::Emulated => true,
+        AccessMethod::Iscsi => loopback.iter().any(|start| path.name.starts_with(start)),
+        AccessMethod::SgIo | AccessMethod::IocPr | AccessMethod::Nvme => false,
+    }
+}

@@ -1,0 +1,60 @@
+//! Checks what else on this host may write to a disk.
+
+use super::{OPEN_TIMEOUT, SetupError, within};
+use crate::block::in_use;
+use scsi::disk::Disk;
+use scsi::linux::{Roots, claimable_nodes};
+use std::path::{Path, PathBuf};
+
+/// How many times to check whether a block device is in use. Another process may only be probing it
+/// briefly.
+const IN_USE_CHECKS: u32 = 10;
+
+/// Whether anything else on this host may use the disk when a term begins.
+#[derive(Clone, Copy, Debug)]
+pub enum LocalUse<'a> {
+    /// A disk in use is refused, and the pending writes of earlier users are flushed.
+    Refused {
+        /// A further device that must be unused, because the owner will mount it.
+        to_mount: Option<&'a Path>,
+    },
+    /// Nothing is checked or flushed. A cluster's group may have a file system on the quorum disk,
+    /// which stays mounted while the service restarts or the disk pauses.
+    Allowed,
+}
+
+impl LocalUse<'_> {
+    pub(super) fn check(self, disk: &Disk) -> Result<(), SetupError> {
+        match self {
+            Self::Refused { to_mount } => refuse_if_used(disk, to_mount),
+            Self::Allowed => Ok(()),
+        }
+    }
+}
+
+fn refuse_if_used(disk: &Disk, to_mount: Option<&Path>) -> Result<(), SetupError> {
+    if !disk.usages.is_empty() {
+        return Err(SetupError::InUse(disk.usages.clone()));
+    }
+    refuse_hidden_mount(disk, to_mount)?;
+    if !disk.attached.is_empty() {
+        return Err(SetupError::Attached(disk.attached.clone()));
+    }
+    Ok(())
+}
+
+/// Checks only the paths that will be registered, because the disk rejects writes on the others.
+fn refuse_hidden_mount(disk: &Disk, to_mount: Option<&Path>) -> Result<(), SetupError> {
+    let mut devices = Vec::from_iter(to_mount.map(Path::to_owned));
+    for path in &disk.paths {
+        let nodes = claimable_nodes(&path.name, &Roots::default());
+        devices.extend(nodes.into_iter().map(PathBuf::from));
+    }
+    // A device that cannot be opened is reported by the code that uses it.
+    let probe = |device: &PathBuf| in_use::describe_claimant(device, IN_USE_CHECKS).ok()?;
+    match within(2 * OPEN_TIMEOUT, move || devices.iter().find_map(probe)) {
+        Some(None) => Ok(()),
+        Some(Some(claimant)) => Err(SetupError::HiddenMount(claimant)),
+        None => Err(SetupError::OpenHangs(disk.name.clone())),
+    }
+}

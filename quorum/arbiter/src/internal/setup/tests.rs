@@ -1,0 +1,95 @@
+use super::{ExpectedDisk, Guards, LocalUse, ReadyDisk, SetupError, settings};
+use crate::arbiter::{ContendOptions, LockError, Scheduling, StartError};
+use crate::test_dir::TestDir;
+use quorum_protocol::arbitration::{Config, Mode, NodeNumber};
+use quorum_protocol::times::Profile;
+use scsi::disk::{Disk, Options, Purpose, Usage, UsageKind};
+
+const UNUSED: Guards<'static> = Guards {
+    expected: ExpectedDisk::Any,
+    local_use: LocalUse::Refused { to_mount: None },
+};
+
+#[test]
+fn a_name_that_leads_to_another_disk_is_refused() {
+    let dir = TestDir::new("setup-identity");
+    let refusal = |expected, wwid: Option<&str>| {
+        let result = prepare(&dir, Guards { expected, ..UNUSED }, |disk| {
+            disk.name = "sdb".into();
+            disk.identity.wwid = wwid.map(str::to_owned);
+        });
+        result.err().map(|error| error.to_string())
+    };
+    assert_eq!(refusal(ExpectedDisk::Any, None), None);
+    assert_eq!(refusal(ExpectedDisk::Wwid("naa.1"), Some("naa.1")), None);
+    assert_eq!(refusal(ExpectedDisk::UniqueName("sdb"), None), None);
+    assert_eq!(
+        refusal(ExpectedDisk::Wwid("naa.1"), Some("naa.2")).unwrap(),
+        "sdb now refers to the disk naa.2, not naa.1"
+    );
+    assert_eq!(
+        refusal(ExpectedDisk::Wwid("sdb"), None).unwrap(),
+        "sdb now refers to the disk without a name, not sdb"
+    );
+    assert_eq!(
+        refusal(ExpectedDisk::UniqueName("naa.1"), Some("naa.2")).unwrap(),
+        "sdb now leads to naa.2 instead of naa.1"
+    );
+}
+
+#[test]
+fn a_disk_in_use_is_refused_unless_that_is_allowed() {
+    let dir = TestDir::new("setup-use");
+    let swap = |disk: &mut Disk| {
+        let (node, kind) = ("sdb1".into(), UsageKind::Swap);
+        disk.usages.push(Usage { node, kind });
+    };
+    let attach = |disk: &mut Disk| disk.attached.push("sdb".into());
+    let refusal = prepare(&dir, UNUSED, swap).unwrap_err();
+    assert!(matches!(refusal, SetupError::InUse(_)), "{refusal}");
+    let refusal = prepare(&dir, UNUSED, attach).unwrap_err();
+    assert!(matches!(refusal, SetupError::Attached(_)), "{refusal}");
+    let shared = Guards {
+        local_use: LocalUse::Allowed,
+        ..UNUSED
+    };
+    prepare(&dir, shared, swap).unwrap();
+    prepare(&dir, shared, attach).unwrap();
+}
+
+#[test]
+fn the_hosts_lock_excludes_a_second_contender() {
+    let dir = TestDir::new("setup-lock");
+    let contend = |cluster| {
+        let mut ready = prepare(&dir, UNUSED, |_| ()).unwrap();
+        let times = Profile::Default.times(Mode::Persistent);
+        let config = Config::new(Mode::Persistent, cluster, NodeNumber(1), times);
+        let settings = settings(ready.disk(), config, Some(dir.path())).unwrap();
+        let options = ContendOptions {
+            scheduling: Scheduling::Ordinary,
+            ..ContendOptions::default()
+        };
+        ready.contend(None, None, settings, options)
+    };
+    let _first = contend("alpha").unwrap();
+    let refusal = contend("beta").unwrap_err();
+    assert!(matches!(refusal, StartError::Lock(LockError::Taken { .. })));
+}
+
+/// Prepares an emulated disk, whose description `edit` changes before the guards see it.
+fn prepare(
+    dir: &TestDir,
+    guards: Guards<'_>,
+    edit: impl FnOnce(&mut Disk),
+) -> Result<ReadyDisk, SetupError> {
+    let name = format!("emu:{}?nexus=a", dir.path().join("disk").display());
+    let transport = |purpose| {
+        assert_eq!(purpose, Purpose::Arbitrate);
+        let mut disk = scsi::disk::open(&name, &Options::default()).unwrap();
+        edit(&mut disk);
+        Ok(disk)
+    };
+    let (ready, warnings) = guards.open(transport, |error| error)?.drain()?;
+    assert!(warnings.is_empty(), "{warnings:?}");
+    Ok(ready)
+}
