@@ -69,7 +69,8 @@ pub mod internal {
     pub use crate::compat::outputs;
     pub use crate::compat::reasons::{ADMISSION_REASON, is_admission};
     pub use crate::conditions::*;
-    pub use crate::node::requests::ClientRequests;
+    pub use crate::node::requester::{PartReply, ServicePart};
+    pub use crate::node::requests::{ClientRequests, ServiceRequests};
     pub use crate::placement::retries::Retry;
     pub use crate::placement::tolerance_advice::*;
 

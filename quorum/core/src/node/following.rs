@@ -2,7 +2,7 @@
 //! owner.
 
 use super::message::Message;
-use super::requests::Requester;
+use super::requests::ReplyAddress;
 use super::unstable::UnstableGroups;
 use super::{CachedViews, Event, Node, Now, Output, assignments, continuity};
 use crate::ids::NodeNumber;
@@ -175,11 +175,11 @@ impl Node {
         let known = follows.then(|| self.local_replica.replica().position());
         for (ticket, request) in self.requests.due_requests(now.at, owner, known) {
             if owner == self.me {
-                let requester = Requester {
+                let reply_to = ReplyAddress {
                     node: self.me,
                     ticket,
                 };
-                self.handle_request_as_owner(now, requester, &request);
+                self.handle_request_as_owner(now, reply_to, &request);
             } else {
                 let ticket = self.mask_ticket(ticket);
                 self.push(Output::Message(

@@ -44,6 +44,7 @@ mod power_checks;
 mod recovery;
 mod report;
 mod reporting;
+pub(crate) mod requester;
 pub(crate) mod requests;
 mod scrub;
 mod silences;
@@ -83,7 +84,7 @@ use crate::{Instant, SharedMap};
 use boot::Boot;
 use catch_up::PollSchedule;
 use local_replica::LocalReplica;
-use requests::{Requester, Requests};
+use requests::{ReplyAddress, Requests};
 use state::States;
 use state_exchange::StateExchange;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -398,8 +399,8 @@ impl Node {
             Message::WantState => self.on_want_state(from),
             Message::WantStates(known) => self.on_want_states(from, &known),
             Message::Ask { ticket, request } => {
-                let requester = Requester { node: from, ticket };
-                self.handle_request_as_owner(now, requester, &request);
+                let reply_to = ReplyAddress { node: from, ticket };
+                self.handle_request_as_owner(now, reply_to, &request);
             }
             Message::Answer { ticket, answer } => {
                 self.deliver_reply(self.mask_ticket(ticket), answer);

@@ -320,15 +320,15 @@ impl Node {
                 }
                 update::Output::Answer { caller, reply } => {
                     let last = !matches!(reply, update::Reply::Done { .. });
-                    let requester = self.requests.resolve_caller(caller, last);
-                    self.send_reply(requester, |ticket| Message::Answer {
+                    let reply_to = self.requests.resolve_caller(caller, last);
+                    self.send_reply(reply_to, |ticket| Message::Answer {
                         ticket,
                         answer: reply.into(),
                     });
                 }
                 update::Output::Everywhere { caller, position } => {
-                    let requester = self.requests.resolve_caller(caller, true);
-                    self.send_reply(requester, |ticket| Message::Everywhere { ticket, position });
+                    let reply_to = self.requests.resolve_caller(caller, true);
+                    self.send_reply(reply_to, |ticket| Message::Everywhere { ticket, position });
                 }
                 update::Output::Prove => self.push(Output::Disk(DiskOrder::Prove)),
                 update::Output::Found(found) => {

@@ -1,15 +1,11 @@
 //! Chooses the power devices that this node checks, and reports wrong ones to the owner.
 
-use super::requests::Origin;
 use super::{Node, Now, Request};
 use crate::change::{Change, Verb};
 use crate::ids::{Incarnation, NodeNumber, RequestId};
 use crate::membership::Role;
 use crate::power::{AUTHOR, CHECKERS, CheckTarget, DeviceCheck, Fencer, Record};
 use std::collections::BTreeMap;
-
-/// The ticket of this node's report about a wrong device. No driver uses it or sees its reply.
-pub(super) const REPORT_TICKET: u64 = (1 << 56) - 1;
 
 #[doc(hidden)]
 impl Node {
@@ -97,7 +93,6 @@ impl Node {
             change: Change::from(verb).to_bytes(),
             everywhere: false,
         };
-        self.requests
-            .add(REPORT_TICKET, request, false, Origin::Service);
+        self.requests.add_power_report(request);
     }
 }

@@ -1,14 +1,14 @@
 //! Tracks pending change requests from local clients and, on the owner, from other nodes.
 
 use super::message::{Answer, Message, Request};
-use super::power_checks::REPORT_TICKET;
+use super::requester::{PartReply, Requester, ServicePart};
 use super::{Node, Now, Output};
 use crate::Instant;
 use crate::change::{Change, Verb};
 use crate::database::Refusal;
 use crate::ids::{Incarnation, NodeNumber, Position, RequestId};
 use crate::update::{self, Caller, Reply};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// A local client's request, kept until it gets a reply or the client goes away.
@@ -21,24 +21,12 @@ struct PendingRequest {
     sent: Option<(NodeNumber, Instant)>,
     /// Whether the request has its reply and is waiting for the change to be applied everywhere.
     answered: bool,
-    origin: Origin,
+    requester: Requester,
 }
 
-/// Who made a local request, which determines whether it may overtake earlier ones.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Origin {
-    /// The service itself. Its requests never wait, because failovers depend on them.
-    Service,
-    /// A client that is waiting for the reply.
-    Client,
-    /// A client that has timed out, and was told that its change is queued. It may undo the change
-    /// with its next request, so all later requests of clients wait for the reply to this one.
-    LateClient,
-}
-
-/// The origin of a request to the owner.
+/// Where the owner sends its reply to a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(super) struct Requester {
+pub(super) struct ReplyAddress {
     /// The node on which the request was made.
     pub(super) node: NodeNumber,
     /// The request's identifier on that node.
@@ -50,20 +38,21 @@ pub(super) struct Requester {
 pub(super) struct Requests {
     pending: BTreeMap<u64, PendingRequest>,
     next_caller: u64,
-    /// The number of reports that this node has made.
-    reports: u64,
+    /// The number of tickets that this node has allocated.
+    tickets: u64,
+    part_replies: VecDeque<PartReply>,
     /// Each caller, and whether it also waits until its change is applied on every node.
-    callers: BTreeMap<u64, (Requester, bool)>,
+    callers: BTreeMap<u64, (ReplyAddress, bool)>,
 }
 
 /// Interval at which a request is resent until it gets a reply.
 const RESEND_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Maximum number of pending reports. A further one replaces the oldest.
-const REPORTS_MAX: u64 = 256;
+/// Maximum number of pending failure reports.
+const REPORTS_MAX: usize = 256;
 
-/// The first ticket of the node's own requests. No driver uses these or sees their replies.
-const FIRST_OWN_TICKET: u64 = REPORT_TICKET - REPORTS_MAX;
+/// The highest ticket that is left to drivers that number their requests themselves.
+const DRIVER_TICKET_MAX: u64 = 1 << 62;
 
 impl Requests {
     /// Maximum number of pending requests per node.
@@ -73,13 +62,18 @@ impl Requests {
         self.pending.len() >= Self::PENDING_MAX
     }
 
-    pub(super) fn add(&mut self, ticket: u64, request: Request, id_is_fixed: bool, origin: Origin) {
+    const fn new_ticket(&mut self) -> u64 {
+        self.tickets += 1;
+        DRIVER_TICKET_MAX + self.tickets
+    }
+
+    fn add(&mut self, ticket: u64, request: Request, id_is_fixed: bool, requester: Requester) {
         let pending = PendingRequest {
             request,
             id_is_fixed,
             sent: None,
             answered: false,
-            origin,
+            requester,
         };
         self.pending.insert(ticket, pending);
     }
@@ -93,8 +87,8 @@ impl Requests {
         reason: String,
         verb: Verb,
     ) {
-        self.reports += 1;
-        let random = (u128::from(incarnation.0) << 64 | u128::from(!self.reports)).to_be_bytes();
+        let ticket = self.new_ticket();
+        let random = (u128::from(incarnation.0) << 64 | u128::from(ticket)).to_be_bytes();
         let request = Request {
             id: RequestId { known, random },
             who: who.into(),
@@ -102,8 +96,24 @@ impl Requests {
             change: Change::from(verb).to_bytes(),
             everywhere: false,
         };
-        let ticket = FIRST_OWN_TICKET + self.reports % REPORTS_MAX;
-        self.add(ticket, request, false, Origin::Service);
+        self.make_room(Requester::FailureReport, REPORTS_MAX);
+        self.add(ticket, request, false, Requester::FailureReport);
+    }
+
+    /// Adds a report about a wrong power device, in place of the previous one.
+    pub(super) fn add_power_report(&mut self, request: Request) {
+        let ticket = self.new_ticket();
+        self.make_room(Requester::PowerCheck, 1);
+        self.add(ticket, request, false, Requester::PowerCheck);
+    }
+
+    /// Drops the oldest request of a requester that has reached its limit.
+    fn make_room(&mut self, requester: Requester, limit: usize) {
+        let all = self.pending.iter();
+        let mut own = all.filter(|(_, one)| one.requester == requester);
+        if let Some((&oldest, _)) = own.nth_back(limit - 1) {
+            self.forget(oldest);
+        }
     }
 
     pub(super) fn forget(&mut self, ticket: u64) {
@@ -124,11 +134,11 @@ impl Requests {
         let mut follows_late_request = false;
         for (ticket, pending) in &mut self.pending {
             // Sending them in order is not enough: an owner may defer one and accept the next.
-            if follows_late_request && pending.origin != Origin::Service {
+            if follows_late_request && pending.requester.is_client() {
                 pending.sent = None;
                 continue;
             }
-            follows_late_request |= pending.origin == Origin::LateClient && !pending.answered;
+            follows_late_request |= pending.requester == Requester::LateClient && !pending.answered;
             if !pending.id_is_fixed {
                 let Some(known) = known else { continue };
                 pending.request.id.known = known;
@@ -159,21 +169,40 @@ impl Requests {
             .min()
     }
 
-    /// Records a reply. Returns `false` if no client is waiting for it or the request will be
-    /// resent.
-    pub(super) fn record_reply(&mut self, ticket: u64, answer: &Answer) -> bool {
-        let Some(pending) = self.pending.get_mut(&ticket) else {
-            return false;
-        };
+    /// Records a reply and routes it, unless nobody waits for it or the request will be resent.
+    fn record_reply(&mut self, ticket: u64, answer: Answer) -> Option<Output> {
+        let pending = self.pending.get_mut(&ticket)?;
         if matches!(answer, Answer::Unknown { .. }) || pending.answered {
-            return false;
+            return None;
         }
         pending.answered = true;
+        let requester = pending.requester;
         let waits_on = pending.request.everywhere && matches!(answer, Answer::Done { .. });
         if !waits_on {
             self.pending.remove(&ticket);
         }
-        true
+        self.route_reply(requester, ticket, answer)
+    }
+
+    /// Returns the output that carries a reply, if its requester receives replies as outputs.
+    fn route_reply(&mut self, requester: Requester, ticket: u64, answer: Answer) -> Option<Output> {
+        match requester {
+            // The disk manager reads the node's outputs on their way to the driver.
+            Requester::Client
+            | Requester::LateClient
+            | Requester::Driver
+            | Requester::DiskManager => Some(Output::Answer { ticket, answer }),
+            Requester::Part(part) => {
+                self.part_replies.push_back(PartReply {
+                    part,
+                    ticket,
+                    answer,
+                });
+                None
+            }
+            // These see the result in the database.
+            Requester::FailureReport | Requester::PowerCheck => None,
+        }
     }
 
     /// Completes a request whose change has been applied on every node. Returns `false` if no
@@ -191,20 +220,20 @@ impl Requests {
     }
 
     /// Allocates a caller id for a request to this owner.
-    pub(super) fn register_caller(&mut self, requester: Requester, everywhere: bool) -> Caller {
+    pub(super) fn register_caller(&mut self, reply_to: ReplyAddress, everywhere: bool) -> Caller {
         self.next_caller += 1;
         self.callers
-            .insert(self.next_caller, (requester, everywhere));
+            .insert(self.next_caller, (reply_to, everywhere));
         Caller(self.next_caller)
     }
 
     /// Looks up who sent a request. Removes the pending entry unless another reply will follow.
-    pub(super) fn resolve_caller(&mut self, caller: Caller, last: bool) -> Option<Requester> {
-        let (requester, everywhere) = *self.callers.get(&caller.0)?;
+    pub(super) fn resolve_caller(&mut self, caller: Caller, last: bool) -> Option<ReplyAddress> {
+        let (reply_to, everywhere) = *self.callers.get(&caller.0)?;
         if last || !everywhere {
             self.callers.remove(&caller.0);
         }
-        Some(requester)
+        Some(reply_to)
     }
 
     /// Drops all callers when this node stops being the owner.
@@ -225,32 +254,74 @@ pub trait ClientRequests {
 
 impl ClientRequests for Node {
     fn ask_for_clients(&mut self, now: Now, asked: Vec<(u64, Request)>) {
-        self.take_requests(asked, false, Origin::Client);
+        self.take_requests(asked, false, Requester::Client);
         self.propagate_outputs(now);
     }
 
     fn on_client_timed_out(&mut self, ticket: u64) {
         if let Some(pending) = self.requests.pending.get_mut(&ticket) {
-            pending.origin = Origin::LateClient;
+            pending.requester = Requester::LateClient;
         }
     }
 }
 
+/// The requests of the service. All their tickets come from the node, so that no two are equal.
+pub trait ServiceRequests {
+    /// Allocates a ticket, which is higher than all earlier ones.
+    fn new_ticket(&mut self) -> u64;
+
+    /// Submits a part's request, and returns its ticket.
+    fn ask_for_part(&mut self, now: Now, part: ServicePart, request: Request) -> u64;
+
+    /// Returns the next reply to [`Self::ask_for_part`]. Drain these after the node's outputs.
+    fn poll_part_reply(&mut self) -> Option<PartReply>;
+}
+
+impl ServiceRequests for Node {
+    fn new_ticket(&mut self) -> u64 {
+        self.requests.new_ticket()
+    }
+
+    fn ask_for_part(&mut self, now: Now, part: ServicePart, request: Request) -> u64 {
+        let ticket = self.new_ticket();
+        // Outages are submitted while the node is cut off, when its position may be outdated.
+        let id_is_fixed = part != ServicePart::History;
+        self.take_requests(vec![(ticket, request)], id_is_fixed, Requester::Part(part));
+        self.propagate_outputs(now);
+        ticket
+    }
+
+    fn poll_part_reply(&mut self) -> Option<PartReply> {
+        self.requests.part_replies.pop_front()
+    }
+}
+
 impl Node {
-    /// Submits a local change request, which may be a retry. The reply carries `ticket`.
+    /// Submits a local change request, which may be a retry. The reply carries `ticket`. The node
+    /// allocates the tickets above 2^62, so a driver that chooses its own must use lower ones.
     pub fn ask(&mut self, now: Now, ticket: u64, request: Request) {
-        self.take_requests(vec![(ticket, request)], true, Origin::Service);
+        self.take_requests(vec![(ticket, request)], true, Requester::Driver);
         self.propagate_outputs(now);
     }
 
     /// Submits a batch of new requests, each with its ticket. When a request is first sent, its id
     /// is stamped with the replica's current position.
     pub fn ask_all(&mut self, now: Now, asked: Vec<(u64, Request)>) {
-        self.take_requests(asked, false, Origin::Service);
+        self.take_requests(asked, false, Requester::Driver);
         self.propagate_outputs(now);
     }
 
-    fn take_requests(&mut self, asked: Vec<(u64, Request)>, id_is_fixed: bool, origin: Origin) {
+    pub(crate) fn ask_for_disk_manager(&mut self, now: Now, ticket: u64, request: Request) {
+        self.take_requests(vec![(ticket, request)], false, Requester::DiskManager);
+        self.propagate_outputs(now);
+    }
+
+    fn take_requests(
+        &mut self,
+        asked: Vec<(u64, Request)>,
+        id_is_fixed: bool,
+        requester: Requester,
+    ) {
         for (ticket, request) in asked {
             if self.requests.is_full() {
                 let answer = Answer::Refused {
@@ -261,9 +332,10 @@ impl Node {
                                 .into(),
                     },
                 };
-                self.push(Output::Answer { ticket, answer });
+                let output = self.requests.route_reply(requester, ticket, answer);
+                self.outputs.extend(output);
             } else {
-                self.requests.add(ticket, request, id_is_fixed, origin);
+                self.requests.add(ticket, request, id_is_fixed, requester);
             }
         }
     }
@@ -286,7 +358,7 @@ impl Node {
     pub(super) fn handle_request_as_owner(
         &mut self,
         now: Now,
-        requester: Requester,
+        reply_to: ReplyAddress,
         request: &Request,
     ) {
         let change = Change::from_bytes(&request.change);
@@ -296,7 +368,7 @@ impl Node {
                 position,
                 changed: false,
             };
-            return self.send_reply(Some(requester), |ticket| Message::Answer { ticket, answer });
+            return self.send_reply(Some(reply_to), |ticket| Message::Answer { ticket, answer });
         }
         let concerns_cluster = !change.as_ref().is_ok_and(Change::is_application_change);
         let groups = change
@@ -313,12 +385,12 @@ impl Node {
             self.level_refusal(verb)
                 .or_else(|| self.fencing_refusal(verb))
         });
-        let caller = self.requests.register_caller(requester, request.everywhere);
+        let caller = self.requests.register_caller(reply_to, request.everywhere);
         let Some(ordering) = self.local_replica.ordering() else {
             let why = String::from("this node is not the owner");
-            let requester = self.requests.resolve_caller(caller, true);
+            let reply_to = self.requests.resolve_caller(caller, true);
             let answer = Answer::Unknown { why };
-            return self.send_reply(requester, |ticket| Message::Answer { ticket, answer });
+            return self.send_reply(reply_to, |ticket| Message::Answer { ticket, answer });
         };
         let ask = update::Ask {
             caller,
@@ -355,15 +427,15 @@ impl Node {
 
     pub(super) fn send_reply(
         &mut self,
-        requester: Option<Requester>,
+        reply_to: Option<ReplyAddress>,
         message: impl FnOnce(u64) -> Message,
     ) {
-        let Some(requester) = requester else {
+        let Some(reply_to) = reply_to else {
             return;
         };
-        let message = message(requester.ticket);
-        if requester.node != self.me {
-            self.push(Output::Message(vec![requester.node], message));
+        let message = message(reply_to.ticket);
+        if reply_to.node != self.me {
+            self.push(Output::Message(vec![reply_to.node], message));
             return;
         }
         if let Message::Answer { ticket, answer } = message {
@@ -374,11 +446,8 @@ impl Node {
     }
 
     pub(super) fn deliver_reply(&mut self, ticket: u64, answer: Answer) {
-        if self.requests.record_reply(ticket, &answer)
-            && !(FIRST_OWN_TICKET..=REPORT_TICKET).contains(&ticket)
-        {
-            self.push(Output::Answer { ticket, answer });
-        }
+        let output = self.requests.record_reply(ticket, answer);
+        self.outputs.extend(output);
     }
 
     pub(super) fn report_applied_everywhere(&mut self, ticket: u64, position: Position) {
@@ -416,18 +485,85 @@ impl From<Reply> for Answer {
 
 #[cfg(test)]
 mod tests {
-    use super::{NodeNumber, Requester, Requests};
+    use super::*;
+
+    const DONE: Answer = Answer::Done {
+        position: Position::START,
+        changed: true,
+    };
+
+    fn request() -> Request {
+        Request {
+            id: RequestId {
+                known: Position::START,
+                random: [0; 16],
+            },
+            who: String::new(),
+            reason: String::new(),
+            change: Vec::new(),
+            everywhere: false,
+        }
+    }
+
+    fn submit(requests: &mut Requests, requester: Requester) -> u64 {
+        let ticket = requests.new_ticket();
+        requests.add(ticket, request(), false, requester);
+        ticket
+    }
+
+    #[test]
+    fn a_part_gets_only_the_reply_to_its_own_request() {
+        let (mut requests, part) = (Requests::default(), ServicePart::Copies);
+        let of_manager = submit(&mut requests, Requester::DiskManager);
+        let of_copies = submit(&mut requests, Requester::Part(part));
+        let of_client = submit(&mut requests, Requester::Client);
+        requests.add(1, request(), true, Requester::Driver);
+        assert_eq!(requests.pending.len(), 4);
+
+        for asked in [of_manager, of_client, 1] {
+            let output = requests.record_reply(asked, DONE);
+            assert!(matches!(output, Some(Output::Answer { ticket, .. }) if ticket == asked));
+        }
+        assert!(requests.part_replies.is_empty());
+
+        assert!(requests.record_reply(of_copies, DONE).is_none());
+        let reply = PartReply {
+            part,
+            ticket: of_copies,
+            answer: DONE,
+        };
+        assert_eq!(requests.part_replies, [reply]);
+        assert!(requests.pending.is_empty());
+    }
+
+    #[test]
+    fn a_report_replaces_only_the_oldest_of_its_kind() {
+        let mut requests = Requests::default();
+        let of_client = submit(&mut requests, Requester::Client);
+        let replaced = [Requester::FailureReport, Requester::PowerCheck];
+        let replaced = replaced.map(|requester| submit(&mut requests, requester));
+        requests.add_power_report(request());
+        for _ in 0..REPORTS_MAX {
+            let verb = Verb::StartCluster;
+            requests.add_report(Incarnation(1), Position::START, "", String::new(), verb);
+        }
+        for ticket in replaced {
+            assert!(!requests.pending.contains_key(&ticket));
+        }
+        assert!(requests.pending.contains_key(&of_client));
+        assert_eq!(requests.pending.len(), REPORTS_MAX + 2);
+    }
 
     #[test]
     fn a_caller_is_kept_only_while_it_waits_for_another_reply() {
-        let requester = Requester {
+        let reply_to = ReplyAddress {
             node: NodeNumber(1),
             ticket: 7,
         };
         for everywhere in [false, true] {
             let mut requests = Requests::default();
-            let caller = requests.register_caller(requester, everywhere);
-            assert_eq!(requests.resolve_caller(caller, false), Some(requester));
+            let caller = requests.register_caller(reply_to, everywhere);
+            assert_eq!(requests.resolve_caller(caller, false), Some(reply_to));
             assert_eq!(requests.resolve_caller(caller, true).is_some(), everywhere);
             assert!(requests.callers.is_empty());
         }

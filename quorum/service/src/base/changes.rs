@@ -7,6 +7,7 @@ use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
 use quorum_core::completion::{Completion, Decision, Observations, Until};
 use quorum_core::ids::Position;
+use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::node::{Answer, Node};
 use quorum_core::update::Reached;
 use std::collections::BTreeMap;
@@ -44,19 +45,12 @@ pub(crate) struct PreparedChange {
 
 #[derive(Default)]
 pub(crate) struct Changes {
-    last_ticket: u64,
     /// This node's own changes that are not complete, by ticket.
     proposals: BTreeMap<u64, Completion>,
     prepared: Vec<PreparedChange>,
 }
 
 impl Changes {
-    /// Returns a new ticket for a request to the owner.
-    pub(crate) const fn allocate_ticket(&mut self) -> u64 {
-        self.last_ticket += 1;
-        self.last_ticket
-    }
-
     pub(crate) fn has_proposals(&self) -> bool {
         !self.proposals.is_empty()
     }
@@ -98,11 +92,12 @@ impl Context {
     /// repeats a change that has no effect.
     pub(crate) fn propose(&mut self, verb: Verb, who: String, reason: String) -> u64 {
         let request = self.new_request(verb, who, reason, false, None);
-        let ticket = self.changes.allocate_ticket();
+        let ticket = self
+            .node
+            .ask_for_part(clock(), ServicePart::Proposals, request);
         self.changes
             .proposals
             .insert(ticket, Completion::new(Until::Answered, None));
-        self.node.ask(clock(), ticket, request);
         ticket
     }
 

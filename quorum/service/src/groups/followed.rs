@@ -20,6 +20,7 @@ pub(crate) use worker::FilesEvent;
 use crate::base::conditions::reported::followed::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::{Context, EventSender, clock, event_text};
+use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::node::Answer;
 use quorum_core::node::internal::Reporting;
 use quorum_core::resource::internal::followed::{
@@ -92,18 +93,15 @@ impl Follower {
                     let (who, reason) = (cx.name_of(cx.me), update.describe(&unit));
                     let verb = update.into_verb(cx.node.views(), &unit);
                     let request = cx.new_request(verb, who, reason, false, None);
-                    let ticket = cx.changes.allocate_ticket();
+                    let ticket = cx
+                        .node
+                        .ask_for_part(clock(), ServicePart::FollowedFiles, request);
                     self.requests.insert(ticket, (unit, kind));
-                    cx.node.ask(clock(), ticket, request);
                     has_changed = true;
                 }
             }
         }
         self.report_failures(cx) || has_changed
-    }
-
-    pub(crate) fn owns_ticket(&self, ticket: u64) -> bool {
-        self.requests.contains_key(&ticket)
     }
 
     pub(crate) fn on_reply(&mut self, cx: &mut Context, ticket: u64, answer: Answer) {

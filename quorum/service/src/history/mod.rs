@@ -19,6 +19,7 @@ use quorum_core::health_check::CheckOutput;
 use quorum_core::history::internal::{self, Scene, Tracker};
 use quorum_core::history::{ROOT, Update};
 use quorum_core::ids::NodeNumber;
+use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::level::Level;
 use quorum_core::node::{Answer, Message, Node};
 use quorum_core::resource::News;
@@ -60,8 +61,8 @@ pub(crate) struct Recorder {
     file: StateFile,
     /// The updates that the owner has not acknowledged, oldest first.
     queue: Vec<(String, Update)>,
-    /// The ticket of the pending request, and the number of updates in it.
-    in_flight: Option<(u64, usize)>,
+    /// The number of updates in the pending request.
+    in_flight: Option<usize>,
     /// The nodes that need a snapshot.
     uninformed: BTreeSet<NodeNumber>,
     /// The number of peers in the owner's last roster.
@@ -178,12 +179,8 @@ impl Recorder {
         }
     }
 
-    pub(crate) fn owns_ticket(&self, ticket: u64) -> bool {
-        self.in_flight.is_some_and(|(own, _)| own == ticket)
-    }
-
     pub(crate) fn on_reply(&mut self, cx: &Context, answer: &Answer) {
-        let count = self.in_flight.take().map_or(0, |(_, count)| count);
+        let count = self.in_flight.take().unwrap_or(0);
         match answer {
             Answer::Done { .. } => {
                 self.queue.drain(..count);
@@ -230,8 +227,7 @@ impl Recorder {
         }
         let submits = !self.queue.is_empty() && self.in_flight.is_none() && at >= self.next_submit;
         if submits {
-            let ticket = cx.changes.allocate_ticket();
-            self.submit(cx, ticket);
+            self.submit(cx);
         }
         submits
     }
@@ -259,12 +255,12 @@ impl Recorder {
         }
     }
 
-    fn submit(&mut self, cx: &mut Context, ticket: u64) {
+    fn submit(&mut self, cx: &mut Context) {
         let updates: Vec<_> = self.queue.iter().take(BATCH_MAX).cloned().collect();
-        self.in_flight = Some((ticket, updates.len()));
+        self.in_flight = Some(updates.len());
         let verb = Verb::RecordHistory { updates };
         let request = cx.new_request(verb, ROOT.to_owned(), String::new(), false, None);
-        cx.node.ask_all(clock(), vec![(ticket, request)]);
+        cx.node.ask_for_part(clock(), ServicePart::History, request);
     }
 
     /// Stores the final state, or removes it if the machine forgets its cluster.

@@ -26,8 +26,8 @@ use quorum_core::Instant;
 use quorum_core::change::{Change, Verb, code};
 use quorum_core::completion::{AbandonedChangeOutcome, Completion, Decision, Stage, Until};
 use quorum_core::ids::Position;
-use quorum_core::internal::ClientRequests;
 use quorum_core::internal::outputs::CompletionStep;
+use quorum_core::internal::{ClientRequests, ServiceRequests};
 use quorum_core::node::{Answer, Request};
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::invite::Invitations;
@@ -222,7 +222,7 @@ pub(crate) struct PendingRequests {
 
 impl PendingRequests {
     pub(crate) fn insert(&mut self, cx: &mut Context, waiting: PendingChange) -> u64 {
-        let ticket = cx.changes.allocate_ticket();
+        let ticket = cx.node.new_ticket();
         self.waiting.insert(ticket, Box::new(waiting));
         ticket
     }

@@ -18,6 +18,7 @@ use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
+use quorum_core::internal::ServiceRequests;
 use quorum_core::node::Answer;
 use quorum_core::update::Reached;
 use std::collections::BTreeMap;
@@ -75,7 +76,7 @@ impl PendingRequests {
         };
         let reason = "a read of the latest state".to_owned();
         let request = cx.new_request(verb, ask.who.name.clone(), reason, false, None);
-        let ticket = cx.changes.allocate_ticket();
+        let ticket = cx.node.new_ticket();
         self.barriers.0.insert(ticket, (ask, None));
         self.batch.push((ticket, request));
     }

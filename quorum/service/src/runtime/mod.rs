@@ -54,6 +54,7 @@ use quorum_arbiter::host::realtime::make_thread_preferred;
 use quorum_core::database::{Effect, Key};
 use quorum_core::ids::Position;
 use quorum_core::internal::outputs::NodeOutput;
+use quorum_core::internal::{PartReply, ServicePart, ServiceRequests};
 use quorum_core::level::Level;
 use quorum_core::node::Output;
 use quorum_core::resource::internal::Stepping;
@@ -373,24 +374,6 @@ impl Service {
                 }
                 NodeOutput::Power(output) => self.fence_agents.execute(&self.cx, *output),
                 NodeOutput::Monitor(order) => self.resources.execute(&self.cx, order),
-                NodeOutput::Answer { ticket, answer } if self.cx.changes.is_waiting(ticket) => {
-                    self.cx.changes.on_reply(ticket, answer);
-                }
-                NodeOutput::Answer { ticket, answer }
-                    if copies::Replication::owns_ticket(ticket) =>
-                {
-                    self.copies.on_reply(ticket, &answer);
-                }
-                NodeOutput::Answer { ticket, answer } if self.history.owns_ticket(ticket) => {
-                    self.history.on_reply(&self.cx, &answer);
-                }
-                NodeOutput::Answer { ticket, answer }
-                    if self.resources.follower.owns_ticket(ticket) =>
-                {
-                    self.resources
-                        .follower
-                        .on_reply(&mut self.cx, ticket, answer);
-                }
                 NodeOutput::Answer { ticket, answer } => self.pending.on_reply(ticket, answer),
                 NodeOutput::Everywhere { ticket, .. } => self.pending.on_applied_everywhere(ticket),
                 NodeOutput::SetAside(aside) => {
@@ -414,11 +397,28 @@ impl Service {
                 self.routine.interrupt();
             }
         }
+        while let Some(reply) = self.cx.node.poll_part_reply() {
+            self.routine.interrupt();
+            self.deliver_reply(reply);
+        }
         self.links.send_datagrams(datagrams);
         self.persist_replica();
         self.resources.publish_rights(&self.cx);
         if self.resources.poll_storage(&mut self.cx) {
             self.execute_outputs();
+        }
+    }
+
+    fn deliver_reply(&mut self, reply: PartReply) {
+        let PartReply { ticket, answer, .. } = reply;
+        match reply.part {
+            ServicePart::Proposals => self.cx.changes.on_reply(ticket, answer),
+            ServicePart::Copies => self.copies.on_reply(ticket, &answer),
+            ServicePart::History => self.history.on_reply(&self.cx, &answer),
+            ServicePart::FollowedFiles => {
+                let follower = &mut self.resources.follower;
+                follower.on_reply(&mut self.cx, ticket, answer);
+            }
         }
     }
 

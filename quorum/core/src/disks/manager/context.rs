@@ -8,15 +8,13 @@ use crate::arbitration::{Event, KeyParts};
 use crate::change::{Change, Verb};
 use crate::ids::{Position, RequestId};
 use crate::membership::DiskStatusUpdate;
+use crate::node::requests::ServiceRequests;
 use crate::node::{Node, Now, Request};
 use crate::times::Times;
 use std::collections::VecDeque;
 
 /// The requester name for changes that the owner itself initiates.
 pub const OWNER: &str = "the owner";
-
-/// The first request ID for the owner's own requests. It is far above the IDs of client requests.
-const FIRST_OWNER_TICKET: u64 = 1 << 62;
 
 /// What a node intends to do with its quorum disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -27,7 +25,7 @@ pub(super) enum Intent {
     Contend,
 }
 
-/// The queued outputs, and the counters for unique slot and ticket numbers.
+/// The queued outputs, and the counters for slots and for the tickets of log claims.
 #[derive(Debug, Default)]
 pub(super) struct OutputQueue {
     queue: VecDeque<Output>,
@@ -115,7 +113,7 @@ impl<'a> Context<'a> {
 
     /// Submits a change to the owner for validation, and returns the request's ticket.
     pub(super) fn submit(&mut self, verb: Verb, everywhere: bool) -> u64 {
-        let ticket = FIRST_OWNER_TICKET + self.new_ticket();
+        let ticket = self.node.new_ticket();
         let random = u128::from(self.node.incarnation().0) << 64 | u128::from(ticket);
         let request = Request {
             id: RequestId {
@@ -127,7 +125,7 @@ impl<'a> Context<'a> {
             change: Change::from(verb).to_bytes(),
             everywhere,
         };
-        self.node.ask_all(self.now, vec![(ticket, request)]);
+        self.node.ask_for_disk_manager(self.now, ticket, request);
         ticket
     }
 

@@ -32,6 +32,7 @@ use quorum_arbiter::host::now;
 use quorum_core::copies::internal::{first_entry, may_lose_partition};
 use quorum_core::copies::{Proposal, RemoteDataPresence, ReplicationContext};
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
+use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
 use quorum_core::node::Answer;
@@ -48,8 +49,6 @@ use worker_input::{WorkerInput, WorkerMessage};
 
 /// The author name used for every change to a group's record of current copies.
 pub(crate) const AUTHOR: &str = "copies";
-/// The first ticket used for proposals, far above the tickets of client requests.
-const FIRST_TICKET: u64 = 1 << 62;
 /// Interval at which the groups' threads receive membership updates. They receive database changes
 /// immediately.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -91,7 +90,6 @@ pub(crate) struct Replication {
     /// Change requests that are waiting for a newer report about a copy, each with its arrival
     /// time.
     pub(crate) deferred: Vec<(Ask, Instant)>,
-    next_ticket: u64,
     last_poll: (Position, Instant),
     reported_at: Instant,
     /// The members that were sent the current reports on their current connection.
@@ -113,16 +111,11 @@ impl Replication {
             reports: BTreeMap::new(),
             senders: BTreeMap::new(),
             deferred: Vec::new(),
-            next_ticket: FIRST_TICKET,
             last_poll: (Position::START, Instant::ZERO),
             reported_at: Instant::ZERO,
             informed: BTreeSet::new(),
             report_requests: BTreeMap::new(),
         }
-    }
-
-    pub(crate) const fn owns_ticket(ticket: u64) -> bool {
-        ticket >= FIRST_TICKET
     }
 
     pub(crate) fn on_reply(&mut self, ticket: u64, answer: &Answer) {
@@ -380,9 +373,7 @@ impl Replication {
         let Some(worker) = self.workers.get_mut(&group) else {
             return;
         };
-        self.next_ticket += 1;
-        let ticket = self.next_ticket;
-        if let Some((abandoned, _)) = worker.pending.replace((ticket, number)) {
+        if let Some((abandoned, _)) = worker.pending.take() {
             cx.node.forget(abandoned);
         }
         let question = &proposal.question;
@@ -398,7 +389,8 @@ impl Replication {
         }
         let verb = proposal.into_verb(group, clock().clock.wall_ms);
         let request = cx.new_request(verb, AUTHOR.into(), reason, false, None);
-        cx.node.ask(clock(), ticket, request);
+        let ticket = cx.node.ask_for_part(clock(), ServicePart::Copies, request);
+        worker.pending = Some((ticket, number));
     }
 }
 
